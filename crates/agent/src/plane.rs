@@ -66,6 +66,7 @@ async fn ensure(inner: &Arc<Inner>, wanted: Dataplane) -> Result<(), String> {
     })
     .await?;
     let seen = result.map_err(|error| error.message)?;
+    let is_news = verify || inner.lock().applied.as_ref().is_none_or(|(before, _)| *before != made);
     inner.lock().applied = Some((made, now));
     inner.problem("network", None);
     inner.problem("ports", complaint(&taken));
@@ -77,7 +78,9 @@ async fn ensure(inner: &Arc<Inner>, wanted: Dataplane) -> Result<(), String> {
         drop(state);
         inner.dirty.wake();
     }
-    inner.kick_all();
+    if is_news {
+        inner.kick_all();
+    }
     Ok(())
 }
 

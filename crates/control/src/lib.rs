@@ -74,6 +74,8 @@ pub(crate) struct Control {
     pub port: u16,
     /// Wakes the planner.
     pub look: Signal,
+    /// Counts the runs of the planner.
+    pub plans: prometheus_client::metrics::counter::Counter,
     pub discovery: discovery::Discovery,
     /// Held for reading while content is here that no record leads to yet, for writing while what none leads to is removed.
     pub coming: Arc<RwLock<()>>,
@@ -119,6 +121,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
         leader,
         port: options.listen.port(),
         look: Signal::new(),
+        plans: Default::default(),
         discovery: discovery::Discovery::default(),
         coming: Arc::default(),
         scope: scope.clone(),

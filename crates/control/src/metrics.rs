@@ -47,6 +47,7 @@ fn collect(control: &Control) -> Registry {
     let revision = Gauge::<i64>::default();
     revision.set(number(snapshot.revision));
     registry.register("store_revision", "Revision of the cluster's store", revision);
+    registry.register("plans", "Runs of the planner since the manager started", control.plans.clone());
     servers(&mut registry, &snapshot);
     ages(&mut registry, control, &snapshot);
     jobs(&mut registry, &snapshot);

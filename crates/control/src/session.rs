@@ -8,9 +8,10 @@ use tokio::{sync::watch, time::Instant};
 
 /// Changes within this time of the last assignment go out together, so that a burst of reports is not a burst of assignments.
 const GATHER: Duration = Duration::from_millis(5);
-/// An assignment is repeated after this time, so that both sides notice a dead connection. One that its server has not taken by then,
-/// whatever the reason, comes under a new number.
+/// An assignment that its server has not taken after this time, whatever the reason, comes again under a new number.
 const REPEAT: Duration = Duration::from_secs(3);
+/// An assignment that was taken is repeated after this time. TCP keepalive finds a dead connection long before (`wire::tcp`).
+const REPEAT_TAKEN: Duration = Duration::from_secs(120);
 
 struct Session {
     control: Control,
@@ -72,7 +73,7 @@ impl Session {
         if has < same.generation {
             return self.number(same, world);
         }
-        self.due = base::env::timer() + REPEAT;
+        self.due = base::env::timer() + REPEAT_TAKEN;
         same
     }
 

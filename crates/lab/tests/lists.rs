@@ -54,3 +54,20 @@ fn a_program_reads_pages_and_changes() {
     lab.ok(&["rm", "-f", "alone"]);
     eventually(SOON, "its end", || lines().iter().any(|line| line["gone"] == serde_json::json!([alone])));
 }
+
+#[test]
+fn an_idle_cluster_plans_nothing_and_commits_nothing() {
+    let lab = Lab::with_tiny(2);
+    lab.ok(&["addjob", "tiny", "4", "--", "/bin/sleep", "600"]);
+    let counters = || -> Vec<String> {
+        let is_counter = |line: &&str| line.starts_with("roost_plans_total") || line.starts_with("roost_store_revision");
+        lab.ok(&["metrics"]).stdout.lines().filter(is_counter).map(str::to_owned).collect()
+    };
+    assert_eq!(counters().len(), 2);
+    let quiet = Duration::from_secs(if lab::is_long() { 60 } else { 5 });
+    eventually(quiet * 8, "the counters stand still", || {
+        let before = counters();
+        std::thread::sleep(quiet);
+        before == counters()
+    });
+}

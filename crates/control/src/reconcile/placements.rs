@@ -5,7 +5,11 @@ use api::key;
 use base::reconcile::Outcome;
 use plan::Proposal;
 use serde::Serialize;
-use std::{collections::HashSet, time::Duration};
+use std::{
+    collections::HashSet,
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
 use store::{Commit, Guard, StoreError, Write};
 
 /// Looked at no later than this, whatever happens.
@@ -13,17 +17,33 @@ const PERIOD: Duration = Duration::from_secs(2);
 
 /// Starts the reconciler.
 pub fn start(control: &Control) {
-    let (control_task, signal) = (control.clone(), control.look.clone());
-    control.scope.component("planner", async move { base::reconcile::run(&signal, PERIOD, || look(&control_task)).await });
+    let own = control.clone();
+    control.scope.component("planner", async move {
+        let settled = AtomicU64::new(u64::MAX);
+        base::reconcile::run(&own.look, PERIOD, || look(&own, &settled)).await
+    });
 }
 
-async fn look(control: &Control) -> Outcome {
+/// Plans, unless the world is still the one whose sequence is `settled`: its plan left nothing to wait for.
+async fn look(control: &Control, settled: &AtomicU64) -> Outcome {
     let world = control.world.now();
+    if settled.load(Ordering::Relaxed) == world.sequence {
+        return Outcome::Settled;
+    }
+    let outcome = replan(control, &world).await;
+    if outcome == Outcome::Settled {
+        settled.store(world.sequence, Ordering::Relaxed);
+    }
+    outcome
+}
+
+async fn replan(control: &Control, world: &World) -> Outcome {
+    control.plans.inc();
     let now = clock::now();
     let mut proposal = plan::propose(&world.snapshot, now, base::env::seed());
     let again = proposal.look_again.map_or(Outcome::Settled, |span| Outcome::Again(span.duration()));
     let notes = std::mem::take(&mut proposal.notes);
-    let pieces = match pieces(&world, &proposal) {
+    let pieces = match pieces(world, &proposal) {
         Ok(pieces) => pieces,
         Err(error) => {
             tracing::error!(%error, "plan cannot be written");

@@ -150,6 +150,7 @@ pub async fn control() -> Control {
         server: name("s1"),
         port: 7443,
         look: Signal::new(),
+        plans: Default::default(),
         discovery: crate::discovery::Discovery::default(),
         scope: Scope::new(),
     };
