@@ -10,12 +10,16 @@ use crate::{
 };
 use api::{
     name::{InstanceId, Name},
-    spec::{HealthCheck, Probe},
+    spec::{HealthCheck, HttpOptions, Probe},
     stream::ExecRequest,
 };
 use base::supervise::Scope;
 use driver::runtime::PodState;
-use std::{net::Ipv4Addr, sync::Arc, time::Duration};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -145,9 +149,13 @@ pub async fn attempt(inner: &Arc<Inner>, id: InstanceId, target: &Target) -> Res
     let most = target.check.timeout.duration();
     match &target.check.probe {
         Probe::Tcp(port) => limited(most, tcp(target.address, *port)).await,
-        Probe::Http { port, path, host } => {
+        Probe::Http { port, path, host, options } => {
             let host = host.clone().unwrap_or_else(|| target.address.to_string());
-            limited(most, http(target.address, *port, path, &host)).await
+            if **options == HttpOptions::default() {
+                return limited(most, http(target.address, *port, path, &host)).await;
+            }
+            let url = format!("{}://{host}:{port}{path}", if options.tls { "https" } else { "http" });
+            limited(most, request(&url, (target.address, *port).into(), options)).await.map_err(|why| format!("{url}: {why}"))
         }
         Probe::Grpc { port, service } => {
             let (address, port) = (target.address, *port);
@@ -174,6 +182,14 @@ async fn tcp(address: Ipv4Addr, port: u16) -> Result<(), String> {
     connect(address, port).await.map(drop)
 }
 
+/// A check that needs a whole HTTP client: for TLS, or to read a body.
+async fn request(url: &str, at: SocketAddr, options: &HttpOptions) -> Result<(), String> {
+    let get = wire::web::Get { url, at, headers: &options.headers, verify: false, body: options.body.is_some() };
+    let answer = get.send().await?;
+    options.objection(answer.status, &answer.body).map_or(Ok(()), Err)
+}
+
+/// The usual check, which reads the status line only.
 async fn http(address: Ipv4Addr, port: u16, path: &str, host: &str) -> Result<(), String> {
     let mut stream = connect(address, port).await?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: roost\r\nAccept: */*\r\nConnection: close\r\n\r\n");

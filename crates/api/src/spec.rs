@@ -13,7 +13,7 @@ mod template;
 mod tuning;
 mod vip;
 
-pub use check::{HealthCheck, Pace, Probe, Probes};
+pub use check::{HealthCheck, HttpOptions, Pace, Probe, Probes};
 pub use disks::{Disk, Disks};
 pub use given::{GivenFile, OnChange, Source, complaints as file_complaints};
 pub use logging::Logging;

@@ -234,6 +234,7 @@ fn check_complaints(check: &HealthCheck) -> Option<String> {
             Some("port 0 cannot be checked: use 1 to 65535".to_owned())
         }
         Probe::Http { path, .. } if !path.starts_with('/') => Some(format!("path {path:?} must begin with /")),
+        Probe::Http { options, .. } if options.complaint().is_some() => options.complaint(),
         Probe::Grpc { service, .. } if service.len() > SERVICE_MAX => {
             Some(format!("a service's name has at most {SERVICE_MAX} bytes"))
         }

@@ -117,7 +117,7 @@ fn check_database(app: &App, request: &Request) -> Result<(), Problem> {
 
 fn probe(app: &App) -> Option<Probe> {
     Some(match app.check.as_ref()? {
-        Check::Http(path) => Probe::Http { port: app.web?, path: path.clone(), host: None },
+        Check::Http(path) => Probe::http(app.web?, path),
         Check::Tcp(port) => Probe::Tcp(*port),
         Check::Command(words) => Probe::Command(words.clone()),
     })

@@ -55,7 +55,7 @@ pub fn labelled(text: &str) -> Option<HealthCheck> {
     let (form, port, path) = (words.next()?, words.next()?.parse().ok()?, words.next());
     let probe = match (form, path) {
         ("tcp", None) => Probe::Tcp(port),
-        ("http", Some(path)) if path.starts_with('/') => Probe::Http { port, path: path.to_owned(), host: None },
+        ("http", Some(path)) if path.starts_with('/') => Probe::http(port, path),
         ("grpc", service) => Probe::Grpc { port, service: service.unwrap_or_default().to_owned() },
         _ => return None,
     };
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn labels_of_recipes() {
         assert_eq!(labelled("tcp 5432").unwrap().probe, Probe::Tcp(5432));
-        let http = Probe::Http { port: 80, path: "/a b".to_owned(), host: None };
+        let http = Probe::http(80, "/a b");
         assert_eq!(labelled("http 80 /a b").unwrap().probe, http);
         for none in ["", "tcp", "tcp x", "tcp 0", "tcp 80 /", "http 80", "http 80 x", "command [\"x\"]"] {
             assert_eq!(labelled(none), None, "{none}");

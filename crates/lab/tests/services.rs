@@ -50,6 +50,34 @@ fn services_are_there_while_who_offers_them_runs_and_is_well() {
 }
 
 #[test]
+fn checks_look_at_status_and_body_send_headers_speak_tls_and_run_commands() {
+    let lab = Lab::with_tiny(1);
+    let serve = "echo hello > /srv/index.html; echo /:a:b > /httpd.conf; exec httpd -f -p 8000 -h /srv -c /httpd.conf";
+    // In the server's network, where the machine's own openssl can listen for it.
+    lab.ok(&["run", "-d", "--name", "c1", "--network", "host", "tiny", "/bin/sh", "-c", serve]);
+    let tls =
+        "cd $0; openssl req -x509 -newkey ed25519 -nodes -subj /CN=a -keyout k -out c; exec openssl s_server -www -key k -cert c";
+    let _tls = lab.inside("s1", &["sh", "-c", tls, &lab.files().display().to_string()]).start();
+    let login = "Authorization: Basic YTpi";
+    let table: [(&str, &[&str], &str); 8] = [
+        ("a", &["http", ":8000/"], "critical"),
+        ("b", &["http", ":8000/", "--status", "401"], "passing"),
+        ("c", &["http", ":8000/", "-H", login, "--body", "hello"], "passing"),
+        ("d", &["http", ":8000/", "-H", login, "--body", "bye"], "critical"),
+        ("e", &["http", "https://a.example:4433/"], "passing"),
+        ("f", &["http", "https://:8000/", "--status", "401"], "critical"),
+        ("g", &["command", "grep -q 'hello' /srv/index.html"], "passing"),
+        ("h", &["command", "grep -q bye /srv/index.html"], "critical"),
+    ];
+    for (name, words, _) in table {
+        lab.ok(&[&["addcheck", "c1", name], words].concat());
+    }
+    let expected = table.map(|(name, _, state)| (format!("{name}@c1"), state.to_owned()));
+    eventually(SOON, "each has its verdict", || states(&lab, "listchecks") == expected);
+    eventually(SOON, "the reason is shown", || lab.ok(&["listchecks"]).stdout.contains("does not contain"));
+}
+
+#[test]
 fn every_instance_of_a_job_offers_its_services() {
     let lab = Lab::with_tiny(2);
     lab.ok(&["addjob", "tiny", "2", "--name", "web", "--stop-timeout", "1", "--", "/bin/sleep", "600"]);
@@ -70,6 +98,9 @@ fn what_cannot_be_is_one_sentence_and_changes_nothing() {
         ("addservice c1 my_web 80", 2, "my_web"),
         ("addcheck c1 up udp 80", 2, "udp"),
         ("addcheck c1 up tcp 80 --interval 1ms", 2, "the shortest interval is 100"),
+        ("addcheck c1 up tcp 80 --body a", 2, "for checks of the kind http"),
+        ("addcheck c1 up http / --status 99", 2, "99 is not an HTTP status"),
+        ("addcheck c1 up http / -H Accept", 2, "is not a header"),
         ("delservice c1 web", 3, "container c1 offers no service web"),
         ("delcheck c1 up", 3, "container c1 has no check up"),
     ] {

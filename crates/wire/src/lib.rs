@@ -12,6 +12,7 @@ pub mod seal;
 pub mod server;
 pub mod site;
 pub mod token;
+pub mod web;
 
 mod io;
 mod tcp;

@@ -105,6 +105,9 @@ pub enum Probe {
         /// Host header; the instance's address when absent.
         #[serde(default)]
         host: Option<String>,
+        /// TLS, further headers, and what the answer must be.
+        #[serde(default, skip_serializing_if = "super::unsaid")]
+        options: Box<HttpOptions>,
     },
     /// The health protocol of gRPC (`grpc.health.v1`), without TLS.
     Grpc {
@@ -116,6 +119,48 @@ pub enum Probe {
     },
     /// Nothing, and the image's own check does not count either: healthy when running.
     Off,
+}
+
+impl Probe {
+    /// A plain HTTP GET.
+    pub fn http(port: u16, path: impl Into<String>) -> Self {
+        Self::Http { port, path: path.into(), host: None, options: Box::default() }
+    }
+}
+
+/// What an HTTP check sends and expects beyond a plain GET.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct HttpOptions {
+    /// Ask by HTTPS. The certificate is not verified, as in Kubernetes: the request never leaves the server.
+    pub tls: bool,
+    /// Headers of the request, by name.
+    pub headers: std::collections::BTreeMap<String, String>,
+    /// Status codes that pass, 100 to 599. Default: 200 to 399.
+    pub status: Vec<u16>,
+    /// Text that the first 64 KiB of the body must contain.
+    pub body: Option<String>,
+}
+
+impl HttpOptions {
+    /// What is wrong with these options.
+    pub fn complaint(&self) -> Option<String> {
+        if let Some(status) = self.status.iter().find(|status| !(100..=599).contains(*status)) {
+            return Some(format!("{status} is not an HTTP status: use 100 to 599"));
+        }
+        let is_token = |name: &str| !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
+        let (name, _) = self.headers.iter().find(|(name, value)| !is_token(name) || value.contains(char::is_control))?;
+        Some(format!("header {name:?} cannot be sent: write it on one line, as in \"Accept: text/plain\""))
+    }
+
+    /// Why an answer fails the check.
+    pub fn objection(&self, status: u16, body: &str) -> Option<String> {
+        let passes = if self.status.is_empty() { (200..=399).contains(&status) } else { self.status.contains(&status) };
+        if !passes {
+            return Some(format!("status {status}"));
+        }
+        self.body.as_ref().filter(|text| !body.contains(*text)).map(|text| format!("the body does not contain {text:?}"))
+    }
 }
 
 /// Probes that each do one thing, as in Kubernetes, beside the health check, which does all: while that fails, nothing leads to an instance,

@@ -107,10 +107,12 @@ fn complaint(check: &HealthCheck) -> Option<String> {
         Probe::Tcp(port) | Probe::Http { port, .. } | Probe::Grpc { port, .. } => Some(*port),
         Probe::Command(_) | Probe::Off => None,
     };
-    match check {
+    match &check.probe {
         _ if port == Some(0) => Some("a port is a number from 1 to 65535".to_owned()),
         _ if check.interval < SHORTEST => Some(format!("the shortest interval is {SHORTEST}")),
         _ if check.retries == 0 => Some("it fails after 1 failure at least".to_owned()),
+        Probe::Command(words) if words.is_empty() => Some("the command is empty".to_owned()),
+        Probe::Http { options, .. } => options.complaint(),
         _ => None,
     }
 }

@@ -45,7 +45,7 @@ fn wordpress_gets_its_database() {
     assert_eq!(instance.secrets, ["WORDPRESS_DB_PASSWORD".to_owned()].into());
     assert_eq!(instance.volumes, ["/var/www/html"]);
     assert_eq!((instance.ports[0].number, instance.ports[0].protocol), (80, Protocol::Tcp));
-    assert_eq!(instance.check, Some(Probe::Http { port: 80, path: "/wp-login.php".into(), host: None }));
+    assert_eq!(instance.check, Some(Probe::http(80, "/wp-login.php")));
 }
 
 /// An app with one of everything.

@@ -7,7 +7,7 @@ use crate::{
 };
 use api::{
     Error, Name, Result, Span, path,
-    spec::{HealthCheck, Offer, Offering, Probe},
+    spec::{HealthCheck, HttpOptions, Offer, Offering, Probe},
     view::{OutsideCheck, PublishRequest, ServiceKind, ServiceView},
 };
 use clap::{Args, Subcommand, ValueEnum};
@@ -126,8 +126,17 @@ pub struct CheckArgs {
     pub check: Name,
     /// What is tried
     pub kind: CheckKind,
-    /// A port; for http a URL, a host name or a path
+    /// A port; for http a URL (http or https), a host name or a path; for command a command line in quotes
     pub what: String,
+    /// For http: status codes that pass. Default: 200 to 399
+    #[arg(long, value_name = "CODE", value_delimiter = ',')]
+    pub status: Vec<u16>,
+    /// For http: text that the body must contain
+    #[arg(long, value_name = "TEXT")]
+    pub body: Option<String>,
+    /// For http: a header to send
+    #[arg(short = 'H', long, value_name = "NAME: VALUE")]
+    pub header: Vec<String>,
     /// Time between two tries
     #[arg(long, value_name = "DURATION", default_value = "5s")]
     pub interval: Span,
@@ -181,6 +190,8 @@ pub enum CheckKind {
     Tcp,
     /// A request that is answered with status 200 to 399
     Http,
+    /// A command in the container that exits with 0
+    Command,
 }
 
 const COLUMNS: &[Column<ServiceView>] = &[
@@ -198,7 +209,8 @@ const COLUMNS: &[Column<ServiceView>] = &[
 fn tried(probe: &Probe) -> String {
     match probe {
         Probe::Tcp(port) => format!("tcp {port}"),
-        Probe::Http { port, path, host } => match host {
+        Probe::Http { port, path, host, options } => match host {
+            _ if options.tls => format!("http https://{}:{port}{path}", host.as_deref().unwrap_or_default()),
             Some(host) => format!("http http://{host}:{port}{path}"),
             None => format!("http :{port}{path}"),
         },
@@ -235,7 +247,7 @@ pub async fn check(client: &Client, command: CheckCommand) -> Result<u8> {
     match command {
         CheckCommand::Add(args) => {
             let CheckArgs { interval, timeout, retries, .. } = args;
-            let check = HealthCheck { interval, timeout, retries, ..HealthCheck::new(probe(args.kind, &args.what)?) };
+            let check = HealthCheck { interval, timeout, retries, ..HealthCheck::new(with_options(&args)?) };
             change(client, &args.target, &Offering::Check { name: args.check, check }, args.change).await
         }
         CheckCommand::Publish(args) => publish(client, &outside(args)?).await,
@@ -261,6 +273,10 @@ fn outside(args: PublishCheckArgs) -> Result<PublishRequest> {
     let rest = args.target.strip_prefix("http://").unwrap_or(&args.target);
     let (place, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let (place, check) = match args.kind {
+        CheckKind::Command => return Err(Error::usage("a command needs a container to run in: use roost addcheck")),
+        CheckKind::Http if args.target.starts_with("https://") => {
+            return Err(Error::usage("endpoints check by plain HTTP: use tcp, or roost addcheck for a container"));
+        }
         CheckKind::Tcp => (args.target.as_str(), OutsideCheck::Tcp),
         CheckKind::Http => (place, OutsideCheck::Http(if path.is_empty() { "/".to_owned() } else { path.to_owned() })),
     };
@@ -289,20 +305,43 @@ fn is_of(row: &ServiceView, name: &str) -> bool {
 
 /// What is tried, from what was typed: `80`, `http://wiki.example:8080/up`, `wiki.example`, `/up`. Port 0 stands for that of the service.
 fn probe(kind: CheckKind, what: &str) -> Result<Probe> {
-    if let CheckKind::Tcp = kind {
-        return Ok(Probe::Tcp(what.parse::<NumberArg>()?.0));
+    match kind {
+        CheckKind::Tcp => Ok(Probe::Tcp(what.parse::<NumberArg>()?.0)),
+        CheckKind::Http => http_probe(what),
+        CheckKind::Command => {
+            shlex::split(what).map(Probe::Command).ok_or_else(|| Error::usage(format!("a quote is not closed in {what:?}")))
+        }
     }
-    if what.starts_with("https://") {
-        return Err(Error::usage("checks speak plain http").hint("check that the port accepts: tcp 443"));
+}
+
+/// The probe with the flags that only HTTP has.
+fn with_options(args: &CheckArgs) -> Result<Probe> {
+    let header = |line: &String| match line.split_once(':') {
+        Some((name, value)) => Ok((name.to_owned(), value.trim().to_owned())),
+        None => Err(Error::usage(format!("{line:?} is not a header: write it as in \"Accept: text/plain\""))),
+    };
+    let headers = args.header.iter().map(header).collect::<Result<_>>()?;
+    let asked = HttpOptions { tls: false, headers, status: args.status.clone(), body: args.body.clone() };
+    let mut probe = probe(args.kind, &args.what)?;
+    match &mut probe {
+        Probe::Http { options, .. } => **options = HttpOptions { tls: options.tls, ..asked },
+        _ if asked == HttpOptions::default() => {}
+        _ => return Err(Error::usage("--status, --body and --header are for checks of the kind http")),
     }
-    let rest = what.strip_prefix("http://").unwrap_or(what);
+    Ok(probe)
+}
+
+fn http_probe(what: &str) -> Result<Probe> {
+    let secure = what.strip_prefix("https://");
+    let rest = secure.or(what.strip_prefix("http://")).unwrap_or(what);
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let (host, port) = match authority.rsplit_once(':') {
         Some((host, port)) => (host, port.parse::<NumberArg>()?.0),
-        None => (authority, 0),
+        None => (authority, if secure.is_some() { 443 } else { 0 }),
     };
     let path = if path.is_empty() { "/" } else { path };
-    Ok(Probe::Http { port, path: path.to_owned(), host: (!host.is_empty()).then(|| host.to_owned()) })
+    let options = Box::new(HttpOptions { tls: secure.is_some(), ..HttpOptions::default() });
+    Ok(Probe::Http { port, path: path.to_owned(), host: (!host.is_empty()).then(|| host.to_owned()), options })
 }
 
 #[cfg(test)]
@@ -316,11 +355,13 @@ mod tests {
             (CheckKind::Http, "mywordpress.org", "http http://mywordpress.org:0/"),
             (CheckKind::Http, "http://wiki.example:8080/up?x=1", "http http://wiki.example:8080/up?x=1"),
             (CheckKind::Http, "/up", "http :0/up"),
+            (CheckKind::Http, "https://a", "http https://a:443/"),
+            (CheckKind::Command, "test -e '/up'", "test -e /up"),
         ] {
             assert_eq!(tried(&probe(kind, what).unwrap()), expected, "{what}");
         }
         let error = probe(CheckKind::Tcp, "80.").unwrap_err().message;
         assert_eq!(error, "\"80.\" is not a port: leave out the full stop, as in 80");
-        assert!(probe(CheckKind::Http, "https://a").is_err() && probe(CheckKind::Http, "a:0").is_err());
+        assert!(probe(CheckKind::Command, "echo 'a").is_err() && probe(CheckKind::Http, "a:0").is_err());
     }
 }

@@ -79,7 +79,7 @@ fn container(record: &Record, spec: &Webserver, files: Vec<GivenFile>, sign: Str
         files,
         folders: vec![SITES.to_owned()],
         on_change: OnChange::Exec(words(&["nginx", "-s", "reload"])),
-        taken_in: Some(Probe::Http { port: 80, path: sign, host: Some(SIGN.to_owned()) }),
+        taken_in: Some(Probe::Http { port: 80, path: sign, host: Some(SIGN.to_owned()), options: Box::default() }),
         health: Some(HealthCheck::new(Probe::Tcp(80))),
         restart: Restart::Always,
         ..ContainerTemplate::new(main_name(), ImageRef::clone(&spec.image))

@@ -181,7 +181,7 @@ impl Compiler {
             Some((Check::HttpPath(path), line)) => {
                 let text = format!("http {path}");
                 let port = self.first_port.ok_or_else(|| self.build.at(line).problem(Problem::CheckPort { text }))?;
-                Ok(Some(Probe::Http { port, path, host: None }))
+                Ok(Some(Probe::http(port, path)))
             }
         }
     }

@@ -59,7 +59,7 @@ fn a_whole_recipe() {
     CMD nginx -g 'daemon off;'
     LABEL roost.kind=app roost.check=http\ 80\ /health roost.services=blog\ 80,\ blog-tls\ 443 roost.limits=memory\ 512M\ cpu\ 0.5\ pids\ 100 roost.needs=mysql\ redis
     "#);
-    assert_eq!(recipe.check, Some(Probe::Http { port: 80, path: "/health".into(), host: None }));
+    assert_eq!(recipe.check, Some(Probe::http(80, "/health")));
     assert_eq!(recipe.kind, ContainerKind::App);
     assert_eq!(recipe.needs.iter().map(api::Name::as_str).collect::<Vec<_>>(), ["mysql", "redis"]);
     assert_eq!(

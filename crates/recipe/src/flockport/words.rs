@@ -47,7 +47,7 @@ pub fn check(text: &Text<'_>) -> Result<Check, Problem> {
         ("http", [path]) if path.starts_with('/') => Ok(Check::HttpPath(path.clone())),
         ("http", [port, path]) if path.starts_with('/') => {
             let port = number(port)?;
-            Ok(Check::Done(Probe::Http { port, path: path.clone(), host: None }))
+            Ok(Check::Done(Probe::http(port, path)))
         }
         ("command", [_, ..]) => Ok(Check::Done(Probe::Command(argv(&command::command_line(rest)?)))),
         ("tcp" | "http", _) => Err(wrong()),

@@ -80,5 +80,5 @@ impl HealthArgs {
 fn http(text: &str) -> Result<Probe> {
     let (port, path) = text.split_once('/').unwrap_or((text, ""));
     let wrong = |_| Error::usage(format!("{text:?} is not an HTTP check: write a port and a path, as in 80/health"));
-    Ok(Probe::Http { port: port.parse().map_err(wrong)?, path: format!("/{path}"), host: None })
+    Ok(Probe::http(port.parse().map_err(wrong)?, format!("/{path}")))
 }
