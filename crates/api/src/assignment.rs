@@ -1,5 +1,9 @@
 //! Assignments: everything one server must be, with a generation. Cut from specs, plan and reports by the control plane.
 
+mod backend;
+
+pub use backend::Backend;
+
 use crate::{
     name::{InstanceId, Name},
     noun::NetworkType,
@@ -13,7 +17,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr, SocketAddrV4},
+    net::{IpAddr, Ipv4Addr},
     sync::Arc,
 };
 
@@ -165,6 +169,7 @@ pub struct Route {
     /// How connections are spread over the targets.
     #[serde(default)]
     pub spread: Spread,
-    /// Pods that serve, in order of slot. Empty: the port is known, and refused.
-    pub targets: Vec<SocketAddrV4>,
+    /// Pods that serve, in order of slot, with their weights. Empty: the port is known, and refused.
+    #[schemars(with = "Vec<String>")]
+    pub targets: Vec<Backend>,
 }

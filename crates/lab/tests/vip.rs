@@ -62,6 +62,9 @@ fn a_client_can_be_led_to_one_instance() {
         (&["--vip", "10.0.0.9", "--vip-port", "80"][..], 4, "is another job's"),
         (&["--vip", "10.0.1.9", "--vip-port", "80"], 2, "is outside of 10.0.0.0/24"),
         (&["--vip", "auto"], 2, "needs a port"),
+        (&["--vip", "auto", "--vip-port", "80", "--vip-weight", "s1=0"], 2, "use 1 to 100"),
+        (&["--vip", "auto", "--vip-port", "80", "--vip-weight", "s1"], 2, "as s1=3"),
+        (&["--vip", "auto", "--vip-port", "80", "--vip-weight", "s9=2"], 3, "no server s9"),
         (&["--vip", "here", "--vip-port", "80"], 2, "is no address"),
     ] {
         let out = lab.refused(&[&["addjob", "tiny", "1", "--name", "other"], words, &sleep[..]].concat(), code);
@@ -87,4 +90,12 @@ fn each_instance_has_its_share_and_none_is_asked_in_vain_while_they_come_and_go(
         lab.ok(&["scalejob", "web", count]);
     }
     requests.stop().none_lost(200);
+}
+
+#[test]
+fn instances_get_connections_by_the_weight_of_their_server() {
+    let lab = Lab::with_tiny(2);
+    serve(&lab, &["--vip", "auto", "--vip-port", "80:8080", "--vip-weight", "s2=3"]);
+    let shares = |server, each| lab.instances_on("web", server).into_iter().map(move |one| (one.name.replace('/', "-"), each));
+    assert_eq!(ask(&lab, "http://web/", 40), shares("s1", 5).chain(shares("s2", 15)).collect());
 }

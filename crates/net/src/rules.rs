@@ -10,16 +10,19 @@ mod bridge;
 mod carried;
 mod crossings;
 mod segments;
+mod spread;
 
 pub use bridge::CLEAR as CLEAR_BRIDGE;
 
 use crate::ours::{MARK_BASE, MARK_MASK, WAY_PREFIX, WAY_RANGE, mark};
 use api::{
+    assignment::Backend,
     dataplane::{Crossing, Dataplane, TUNNEL},
     noun::NetworkType,
     spec::{Protocol, Spread},
 };
 use ipnet::Ipv4Net;
+use spread::spread;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
@@ -63,7 +66,7 @@ struct Lead {
     /// Only from this address of the server.
     address: Option<Ipv4Addr>,
     spread: Spread,
-    targets: Vec<SocketAddrV4>,
+    targets: Vec<Backend>,
 }
 
 /// Everything the table is made from.
@@ -166,7 +169,7 @@ impl Ruleset {
         let udp = |ruleset: &Self| -> BTreeMap<u16, Vec<SocketAddrV4>> {
             let own = |published: &Published| published.protocol == Proto::Udp && published.vip.is_none();
             let routes = ruleset.routes.iter().filter(|(published, _)| own(published));
-            routes.map(|(published, lead)| (published.port, lead.targets.clone())).collect()
+            routes.map(|(published, lead)| (published.port, lead.targets.iter().map(|to| to.address).collect())).collect()
         };
         let (mut changes, former) = (udp(self), former.map(udp).unwrap_or_default());
         changes.retain(|port, targets| former.get(port) != Some(targets));
@@ -299,16 +302,6 @@ fn change_route(out: &mut String, published: Published, old: Option<&Lead>, new:
     if refused(new) {
         line(format!("add element inet roost {vacant} {{ {key} }}"));
     }
-}
-
-/// Targets in turn, one connection each; or one target for each client.
-fn spread(targets: &[SocketAddrV4], how: Spread) -> String {
-    if let [only] = targets {
-        return format!("dnat ip to {}:{}", only.ip(), only.port());
-    }
-    let turns: Vec<_> = targets.iter().enumerate().map(|(i, t)| format!("{i} : {} . {}", t.ip(), t.port())).collect();
-    let number = if how == Spread::Source { "jhash ip saddr" } else { "numgen inc" };
-    format!("dnat ip addr . port to {number} mod {} map {{ {} }}", targets.len(), turns.join(", "))
 }
 
 /// The table without elements of sets and without routes.

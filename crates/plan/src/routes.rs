@@ -7,7 +7,7 @@ use crate::{
 };
 use api::{
     Name, Snapshot, Timestamp,
-    assignment::Route,
+    assignment::{Backend, Route},
     plan::{Placement, Wanted},
     spec::{PodTemplate, Power, Protocol, Spread, Vip},
 };
@@ -28,7 +28,7 @@ pub(crate) struct Claim<'a> {
     owner: &'a Name,
     address: Option<Ipv4Addr>,
     spread: Spread,
-    targets: Vec<SocketAddrV4>,
+    targets: Vec<Backend>,
 }
 
 /// Every port of a server that leads to pods: a job's on every server, a lone container's on its own.
@@ -62,7 +62,7 @@ pub(crate) fn of_jobs<'a>(look: &Look<'a>) -> Table<'a> {
             if let Some(template) = template_of(spec, placement.revision) {
                 claim(&mut table, job, template);
                 aim(&mut table, job, template, placement);
-                behind.extend(placement.own_address(template.network));
+                behind.extend(placement.own_address(template.network).map(|address| (address, &placement.server)));
             }
         }
         table.extend(spec.vip.iter().flat_map(|vip| of_vip(job, vip, &behind)));
@@ -71,9 +71,11 @@ pub(crate) fn of_jobs<'a>(look: &Look<'a>) -> Table<'a> {
 }
 
 /// Ports of a job's virtual address, each with all instances that serve behind it.
-fn of_vip<'a>(owner: &'a Name, vip: &Vip, behind: &[Ipv4Addr]) -> impl Iterator<Item = (Port, Claim<'a>)> {
+fn of_vip<'a>(owner: &'a Name, vip: &Vip, behind: &[(Ipv4Addr, &Name)]) -> impl Iterator<Item = (Port, Claim<'a>)> {
     vip.ports.iter().map(|port| {
-        let targets = behind.iter().map(|address| SocketAddrV4::new(*address, port.target)).collect();
+        let backend =
+            |&(address, server)| Backend { address: SocketAddrV4::new(address, port.target), weight: vip.weight(server) };
+        let targets = behind.iter().map(backend).collect();
         ((vip.address, port.port, port.protocol), Claim { owner, address: None, spread: vip.spread, targets })
     })
 }
@@ -103,7 +105,7 @@ fn aim(table: &mut Table<'_>, owner: &Name, template: &PodTemplate, placement: &
     let Some(address) = placement.own_address(template.network) else { return };
     for port in &template.publish {
         match table.get_mut(&(None, port.host, port.protocol)) {
-            Some(claim) if claim.owner == owner => claim.targets.push(SocketAddrV4::new(address, port.container)),
+            Some(claim) if claim.owner == owner => claim.targets.push(SocketAddrV4::new(address, port.container).into()),
             _ => {}
         }
     }

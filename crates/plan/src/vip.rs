@@ -15,6 +15,9 @@ pub fn virtual_address(snapshot: &Snapshot, mut vip: Vip, template: &PodTemplate
             published.map(|port| VipPort { port: port.container, target: port.container, protocol: port.protocol }).collect();
     }
     vip.check()?;
+    if let Some(server) = vip.weights.keys().find(|server| !snapshot.servers.contains_key(*server)) {
+        return Err(Error::not_found(format!("no server {server} to give a weight to")).hint("see: roost server list"));
+    }
     let home = home(snapshot)?;
     let taken: BTreeSet<Ipv4Addr> = snapshot.jobs.values().filter_map(|job| job.vip.as_ref()?.address).collect();
     vip.address = Some(match vip.address {

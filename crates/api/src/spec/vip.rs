@@ -1,11 +1,14 @@
 //! Virtual addresses of jobs: one address that stays, and that every server leads to the instances which serve.
 
-use crate::{Error, Result};
+use crate::{Error, Name, Result};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::net::Ipv4Addr;
+use std::{collections::BTreeMap, net::Ipv4Addr, num::NonZeroU16};
 
 use super::Protocol;
+
+/// The largest weight: enough to write shares as percentages.
+const WEIGHT_MAX: u16 = 100;
 
 /// A job's virtual address. The kernel of whoever connects to it picks an instance, so there is no program in between.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -20,6 +23,9 @@ pub struct Vip {
     /// How connections are spread.
     #[serde(default)]
     pub spread: Spread,
+    /// Weight of each instance on a server, from 1 to 100. Instances on other servers have the weight 1.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub weights: BTreeMap<Name, u16>,
 }
 
 /// A port of a virtual address.
@@ -46,8 +52,16 @@ pub enum Spread {
 }
 
 impl Vip {
-    /// Refuses ports that cannot be.
+    /// The weight of an instance on this server.
+    pub fn weight(&self, server: &Name) -> NonZeroU16 {
+        self.weights.get(server).copied().and_then(NonZeroU16::new).unwrap_or(NonZeroU16::MIN)
+    }
+
+    /// Refuses ports and weights that cannot be.
     pub fn check(&self) -> Result<()> {
+        if let Some((server, weight)) = self.weights.iter().find(|(_, weight)| !(1..=WEIGHT_MAX).contains(*weight)) {
+            return Err(Error::usage(format!("weight {weight} of server {server} is out of range: use 1 to {WEIGHT_MAX}")));
+        }
         let key = |port: &VipPort| (port.port, port.protocol);
         let twice =
             self.ports.iter().enumerate().find(|(at, port)| self.ports[..*at].iter().any(|other| key(other) == key(port)));

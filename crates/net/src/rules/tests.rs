@@ -156,7 +156,7 @@ fn any_routes() -> impl Strategy<Value = Vec<Route>> {
                 address: None,
                 vip: None,
                 spread: Default::default(),
-                targets: targets.into_iter().map(target).collect(),
+                targets: targets.into_iter().map(target).map(Into::into).collect(),
             })
             .collect()
     })

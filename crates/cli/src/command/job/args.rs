@@ -97,6 +97,15 @@ pub struct VipArgs {
     /// Lead each client to one instance, instead of its connections in turn
     #[arg(long, requires = "vip")]
     pub vip_by_source: bool,
+    /// Give each instance on this server so many shares of the connections, 1 to 100; others get one
+    #[arg(long, value_name = "SERVER=WEIGHT", requires = "vip", value_delimiter = ',', value_parser = weight)]
+    pub vip_weight: Vec<(Name, u16)>,
+}
+
+fn weight(text: &str) -> Result<(Name, u16)> {
+    let wrong = || Error::usage(format!("{text:?} is no weight: write a server and a number from 1 to 100, as s1=3"));
+    let (server, weight) = text.split_once('=').ok_or_else(wrong)?;
+    Ok((Name::parse("server", server)?, weight.parse().map_err(|_| wrong())?))
 }
 
 /// A virtual address, or the next free one.
@@ -126,7 +135,8 @@ impl VipArgs {
             protocol: port.protocol,
         };
         let spread = if self.vip_by_source { Spread::Source } else { Spread::Turns };
-        Some(Vip { address, ports: self.vip_port.iter().map(port).collect(), spread })
+        let weights = self.vip_weight.iter().cloned().collect();
+        Some(Vip { address, ports: self.vip_port.iter().map(port).collect(), spread, weights })
     }
 }
 

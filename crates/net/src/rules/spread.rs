@@ -1,0 +1,52 @@
+//! How the connections of a route are spread over its backends. Pure.
+
+use api::{assignment::Backend, spec::Spread};
+use std::net::SocketAddrV4;
+
+/// Weights that add up to more than this are scaled down, because each turn is one element of a map in the kernel.
+const TURNS_MAX: u64 = 8192;
+
+/// The `dnat` statement: backends in turn, or one backend for each client address.
+pub fn spread(backends: &[Backend], how: Spread) -> String {
+    if let [only] = backends {
+        return format!("dnat ip to {}", only.address);
+    }
+    let turns: Vec<_> = turns(backends).iter().enumerate().map(|(i, to)| format!("{i} : {} . {}", to.ip(), to.port())).collect();
+    let number = if how == Spread::Source { "jhash ip saddr" } else { "numgen inc" };
+    format!("dnat ip addr . port to {number} mod {} map {{ {} }}", turns.len(), turns.join(", "))
+}
+
+/// One round. A backend has as many turns as its weight, at even distances, so that a heavy one gets no bursts.
+fn turns(backends: &[Backend]) -> Vec<SocketAddrV4> {
+    let weight = |backend: &Backend| u64::from(backend.weight.get());
+    let total = backends.iter().map(weight).sum::<u64>().max(TURNS_MAX);
+    let places = |backend: &Backend| {
+        let (count, address) = ((weight(backend) * TURNS_MAX / total).max(1), backend.address);
+        (0..count).map(move |turn| ((2 * turn + 1) * TURNS_MAX / count, address))
+    };
+    let mut turns: Vec<_> = backends.iter().flat_map(places).collect();
+    turns.sort_by_key(|(place, _)| *place);
+    turns.into_iter().map(|(_, address)| address).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn round(weights: &[u16]) -> Vec<u16> {
+        let backend = |(weight, port)| format!("10.0.0.1:{port} weight={weight}").parse().unwrap();
+        turns(&weights.iter().zip(1..).map(backend).collect::<Vec<_>>()).iter().map(SocketAddrV4::port).collect()
+    }
+
+    #[test]
+    fn turns_follow_the_weights_and_are_interleaved() {
+        assert_eq!(round(&[1, 1, 1]), [1, 2, 3]);
+        assert_eq!(round(&[3, 2]), [1, 2, 1, 2, 1]);
+    }
+
+    #[test]
+    fn large_weights_are_scaled_down_and_no_backend_is_lost() {
+        let round = round(&[60_000, 30_000, 1]);
+        assert_eq!([1, 2, 3].map(|port| round.iter().filter(|turn| **turn == port).count()), [5461, 2730, 1]);
+    }
+}
