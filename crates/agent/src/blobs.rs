@@ -61,7 +61,8 @@ struct Peer {
 fn peers(told: &Assignment, manager: IpAddr) -> Vec<Peer> {
     let mut others: Vec<_> = told.network.peers.iter().collect();
     others.sort_by_key(|peer| (peer.underlay != manager, peer.number < told.network.number, peer.number));
-    let mut list: Vec<_> = others.into_iter().map(|peer| Peer { name: Some(peer.name.clone()), ip: peer.underlay }).collect();
+    let mut list: Vec<_> =
+        others.into_iter().map(|peer| Peer { name: Some(peer.name.clone()), ip: told.network.agent_address(peer) }).collect();
     if manager != told.network.underlay && !list.iter().any(|peer| peer.ip == manager) {
         list.insert(0, Peer { name: None, ip: manager });
     }

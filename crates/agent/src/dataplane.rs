@@ -24,6 +24,7 @@ pub fn dataplane(told: &Assignment) -> Dataplane {
         range: network.range,
         routes: told.routes.to_vec(),
         segments: told.networks.values().cloned().collect(),
+        mesh: network.mesh.clone(),
     }
 }
 

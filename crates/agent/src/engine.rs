@@ -109,6 +109,12 @@ impl Engine {
         self.0.try_again_now();
     }
 
+    /// The public WireGuard key in use.
+    pub async fn link_key(&self) -> Option<api::wireguard::PublicKey> {
+        let keys = Arc::clone(&self.0.drivers.keys);
+        Scope::blocking(move || keys.current()).await.ok()?.ok()
+    }
+
     /// What this server is.
     pub fn report(&self) -> Report {
         report::report(&self.0.server, &self.0.lock(), base::env::timer())

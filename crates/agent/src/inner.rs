@@ -210,7 +210,7 @@ impl Inner {
     /// Writes down what this server lives by.
     pub async fn write_assignment(&self, told: &Arc<Assignment>) {
         let (ledger, written) = (self.ledger.clone(), Arc::clone(told));
-        let result = Scope::blocking(move || ledger.write_assignment(&written)).await;
+        let result = Scope::blocking(move || ledger.write_assignment(&written).and_then(|()| ledger.flush_keys(&written))).await;
         let failed = result.and_then(|done| done.map_err(|error| error.to_string())).err();
         self.lock().unwritten = failed.is_some();
         self.problem("ledger", failed);

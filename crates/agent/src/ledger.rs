@@ -189,6 +189,16 @@ impl Ledger {
         load(&self.assignment_path())
     }
 
+    /// Flushes the assignment to the disk if it names new WireGuard keys: without them a power cut would part this server from the others.
+    pub fn flush_keys(&self, written: &Assignment) -> Result<(), LedgerError> {
+        if written.network.mesh.successors.is_empty() {
+            return Ok(());
+        }
+        let flush =
+            |path: PathBuf| File::open(&path).and_then(|file| file.sync_all()).map_err(|source| LedgerError::Io { path, source });
+        flush(self.assignment_path()).and_then(|()| flush(self.directory.clone()))
+    }
+
     /// Everything remembered of pods.
     pub fn records(&self) -> Result<BTreeMap<InstanceId, Record>, LedgerError> {
         let mut records = BTreeMap::new();

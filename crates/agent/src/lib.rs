@@ -60,7 +60,7 @@ pub use renew::Renewed;
 
 use api::{assignment::Assignment, name::Name, server::ServerFacts};
 use base::supervise::Scope;
-use driver::{Builder, Content, Images, Network, Ports, Reach, Runtime, runtime::Inspect};
+use driver::{Builder, Content, Images, LinkKeys, Network, Ports, Reach, Runtime, runtime::Inspect};
 use engine::Engine;
 use inner::Setup;
 use std::{
@@ -115,6 +115,8 @@ pub struct Drivers {
     pub network: Arc<dyn Network>,
     /// The same, to find out whether packets arrive.
     pub reach: Arc<dyn Reach>,
+    /// The server's WireGuard keys.
+    pub keys: Arc<dyn LinkKeys>,
     /// The server's own ports.
     pub ports: Arc<dyn Ports>,
     /// The content store.

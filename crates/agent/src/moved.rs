@@ -62,8 +62,8 @@ pub fn present(chosen: IpAddr, manager: SocketAddr) -> Option<IpAddr> {
     speaks_from(if manager.ip().is_loopback() { ANYBODY } else { manager })
 }
 
-/// Connecting a UDP socket sends nothing: the kernel only looks its routes up.
-fn speaks_from(other: SocketAddr) -> Option<IpAddr> {
+/// The source address of connections to `other`. Connecting a UDP socket sends nothing: the kernel only looks its routes up.
+pub fn speaks_from(other: SocketAddr) -> Option<IpAddr> {
     let any: IpAddr = if other.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { std::net::Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).ok()?;
     socket.connect(other).ok()?;

@@ -1,7 +1,12 @@
 //! Keeps the kernel's network as the assignment says: at once when that changes, and verified now and then.
 
 use crate::{dataplane, inner::Inner};
-use api::{dataplane::Dataplane, report::HeldPort, spec::Protocol};
+use api::{
+    dataplane::Dataplane,
+    mesh::{OwnKeys, Rotation},
+    report::HeldPort,
+    spec::Protocol,
+};
 use base::{
     reconcile::{self, Outcome},
     supervise::Scope,
@@ -58,6 +63,7 @@ async fn ensure(inner: &Arc<Inner>, wanted: Dataplane) -> Result<(), String> {
     let now = base::env::timer();
     let (network, ports) = (Arc::clone(&inner.drivers.network), Arc::clone(&inner.drivers.ports));
     let verify = inner.lock().verified.is_none_or(|at| now.saturating_duration_since(at) >= VERIFY);
+    let keys = rotate(inner, wanted.mesh.rotation).await;
     let (made, taken, result) = Scope::blocking(move || {
         let taken = ports.keep(&wanted.routes.iter().map(|route| (route.port, route.protocol)).collect());
         let result = network.ensure(&without(&wanted, &taken));
@@ -68,6 +74,9 @@ async fn ensure(inner: &Arc<Inner>, wanted: Dataplane) -> Result<(), String> {
     let seen = result.map_err(|error| error.message)?;
     let is_news = verify || inner.lock().applied.as_ref().is_none_or(|(before, _)| *before != made);
     inner.lock().applied = Some((made, now));
+    if std::mem::replace(&mut inner.lock().keys, keys) != keys {
+        inner.dirty.wake();
+    }
     inner.problem("network", None);
     inner.problem("ports", complaint(&taken));
     if let Some((problems, held)) = seen {
@@ -82,6 +91,18 @@ async fn ensure(inner: &Arc<Inner>, wanted: Dataplane) -> Result<(), String> {
         inner.kick_all();
     }
     Ok(())
+}
+
+/// Does this server's part of a key rotation. When that fails the old key stays in use, and the next look tries again.
+async fn rotate(inner: &Inner, rotation: Option<Rotation>) -> Option<OwnKeys> {
+    let keys = Arc::clone(&inner.drivers.keys);
+    let done = match rotation {
+        Some(rotation) => Scope::blocking(move || keys.rotate(&rotation)).await.ok(),
+        None => None,
+    };
+    let done = done.transpose();
+    inner.problem("keys", done.as_ref().err().map(|error| format!("key rotation: {}", error.message)));
+    done.ok().flatten()
 }
 
 /// The network without the published ports that programs of the server have: those were there first.

@@ -2,6 +2,7 @@
 
 use crate::{health::Tracker, pod::Pod, state::State, steps};
 use api::{
+    mesh::KeyReport,
     name::{InstanceId, Name},
     report::{Health, InstanceReport, Phase, Report},
 };
@@ -20,7 +21,14 @@ pub fn report(server: &Name, state: &State, now: Instant) -> Report {
         usage: state.usage.clone(),
         problems: state.problems.values().cloned().collect(),
         ports: state.ports.clone(),
+        keys: keys(state),
     }
+}
+
+/// A new key of another server counts as accepted when the network has it and the assignment that names it is on the disk.
+fn keys(state: &State) -> KeyReport {
+    let durable = state.applied.iter().filter(|_| !state.unwritten);
+    KeyReport { own: state.keys, accepted: durable.flat_map(|(made, _)| made.mesh.successors.values().copied()).collect() }
 }
 
 fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceReport {

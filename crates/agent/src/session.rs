@@ -10,6 +10,7 @@ use api::{
     error::{Error, Kind, Result},
     path::{AGENT_ASSIGNMENT, AGENT_HELLO, AGENT_KEY, AGENT_REPORT},
     report::Report,
+    server::ServerFacts,
 };
 use base::backoff::Backoff;
 use http::Method;
@@ -80,8 +81,7 @@ impl Session {
 
     async fn once(&self, client: &Client, heartbeat: &mut Option<Sender>) -> Result<std::convert::Infallible> {
         let address = self.address();
-        let hello = address.map_or_else(|| AGENT_HELLO.to_owned(), |address| format!("{AGENT_HELLO}?address={address}"));
-        let _: IgnoredAny = client.send(Method::POST, &hello, &self.options.facts).await?;
+        self.hello(client, address).await?;
         if !self.engine.has_secrets_key() {
             match client.get::<String>(AGENT_KEY).await {
                 Ok(key) => self.engine.take_secrets_key(SealKey::from_hex(&key)?).await,
@@ -104,6 +104,14 @@ impl Session {
             failed = report(&self.engine, client) => failed,
             moved = self.moved(address) => Err(moved),
         }
+    }
+
+    /// Tells the manager where this server is and what it has. The key is read each time, because it is rotated while the agent runs.
+    async fn hello(&self, client: &Client, address: Option<IpAddr>) -> Result<IgnoredAny> {
+        let places = [("address", address), ("source", moved::speaks_from(self.options.manager))];
+        let query: Vec<String> = places.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?))).collect();
+        let facts = ServerFacts { wireguard: self.engine.link_key().await, ..self.options.facts.clone() };
+        client.send(Method::POST, &format!("{AGENT_HELLO}?{}", query.join("&")), &facts).await
     }
 
     fn address(&self) -> Option<IpAddr> {

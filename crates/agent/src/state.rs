@@ -14,6 +14,7 @@ use api::{
     assignment::Assignment,
     dataplane::Dataplane,
     dataplane::Segment,
+    mesh::OwnKeys,
     name::InstanceId,
     plan::{Lease, Wanted},
     report::{HeldPort, Phase, ServerUsage},
@@ -34,6 +35,8 @@ pub struct State {
     pub images: LocalImages,
     /// The network that was last made, and when.
     pub applied: Option<(Dataplane, Instant)>,
+    /// Its WireGuard keys, while they are being rotated.
+    pub keys: Option<OwnKeys>,
     /// When its surroundings were last looked at.
     pub verified: Option<Instant>,
     /// Generation that the network and the names are those of.

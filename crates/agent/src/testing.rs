@@ -56,6 +56,7 @@ pub fn assignment(generation: u64) -> Assignment {
             kind: Default::default(),
             domain: "internal".to_owned(),
             peers: Vec::new(),
+            mesh: Default::default(),
         },
         networks: BTreeMap::new(),
         pods: BTreeMap::new(),

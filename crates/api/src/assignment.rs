@@ -5,13 +5,14 @@ mod backend;
 pub use backend::Backend;
 
 use crate::{
+    mesh::Mesh,
     name::{InstanceId, Name},
     noun::NetworkType,
     plan::{Lease, Wanted},
     quantity::Span,
     segment::Segment,
     spec::{HealthCheck, PodTemplate, Power, Protocol, Spread},
-    wireguard::PublicKey,
+    wireguard::{PublicKey, carried_address},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -116,6 +117,17 @@ pub struct NetworkAssignment {
     pub domain: String,
     /// Every other server.
     pub peers: Vec<Peer>,
+    /// Key rotations, and servers behind NAT.
+    #[serde(default)]
+    pub mesh: Mesh,
+}
+
+impl NetworkAssignment {
+    /// The address at which this server reaches the agent of another: through the WireGuard interface when that one is behind NAT.
+    pub fn agent_address(&self, peer: &Peer) -> IpAddr {
+        let is_behind_nat = peer.key.is_some_and(|key| self.mesh.behind_nat.contains(&key));
+        if is_behind_nat && self.kind == NetworkType::Wireguard { carried_address(peer.number).into() } else { peer.underlay }
+    }
 }
 
 /// Another server.

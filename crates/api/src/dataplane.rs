@@ -1,9 +1,11 @@
 //! The kernel's network state as a value: computed purely from an assignment, made true by the `net` driver.
 
 pub use crate::segment::{Beyond, Bridge, Crossing, Keeper, SEGMENT_PREFIX, SEGMENT_TUNNEL_PREFIX, Segment, Speaker};
+pub use crate::wireguard::{CARRIED, carried_address};
 
 use crate::{
     assignment::Route,
+    mesh::Mesh,
     name::InstanceId,
     noun::NetworkType,
     path::{AGENT_PORT, MANAGER_PORT, REGISTRY_PORT},
@@ -27,6 +29,9 @@ pub struct Dataplane {
     /// Parts of further networks.
     #[serde(default)]
     pub segments: Vec<Segment>,
+    /// Key rotations, and servers behind NAT.
+    #[serde(default)]
+    pub mesh: Mesh,
 }
 
 /// The VXLAN device and what is known through it: static neighbours and forwarding entries, so nothing is flooded.
@@ -64,15 +69,6 @@ impl Overlay {
     pub fn end(&self, remote: &Remote) -> IpAddr {
         if self.kind == NetworkType::Wireguard { carried_address(remote.number).into() } else { remote.underlay }
     }
-}
-
-/// Addresses between which tunnels go by encrypted links. They are for measuring devices (RFC 2544), so no machine beyond has one.
-pub const CARRIED: &str = "198.18.0.0/16";
-
-/// That of a server.
-pub const fn carried_address(number: u16) -> Ipv4Addr {
-    let [high, low] = number.to_be_bytes();
-    Ipv4Addr::new(198, 18, high, low)
 }
 
 /// Another server's end of the tunnel.

@@ -12,6 +12,7 @@ pub mod error;
 pub mod event;
 pub mod image;
 pub mod key;
+pub mod mesh;
 pub mod name;
 pub mod noun;
 pub mod path;

@@ -125,6 +125,8 @@ pub const STATS: &str = "/v1/stats";
 pub const PORTS: &str = "/v1/ports";
 /// Service discovery: `POST` commands, `GET` changes.
 pub const DISCOVERY: &str = "/v1/discovery";
+/// Rotates WireGuard keys: `mesh::RotateRequest`.
+pub const ROTATE: &str = "/v1/networks:rotate";
 /// Finds the broken hop between servers or containers.
 pub const CHECK: &str = "/v1/networks:check";
 /// Whether packets arrive, tried by an agent.

@@ -1,6 +1,7 @@
 //! Reports: what a server says it is. Written by its agent only; soft state, sent whole on every new session.
 
 use crate::{
+    mesh::KeyReport,
     name::{InstanceId, Name},
     quantity::{Bytes, Timestamp},
     spec::{Limits, Protocol},
@@ -33,6 +34,9 @@ pub struct Report {
     /// Ports that programs of the server itself have, and that so cannot be published there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<HeldPort>,
+    /// How far it is with rotations of WireGuard keys.
+    #[serde(default)]
+    pub keys: KeyReport,
 }
 
 /// A port that a program of the server itself has.

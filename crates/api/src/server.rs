@@ -1,6 +1,7 @@
 //! Servers as the cluster records them.
 
 use crate::{
+    mesh::Member,
     name::Name,
     quantity::{Bytes, Cpu, Timestamp},
     wireguard::PublicKey,
@@ -37,9 +38,27 @@ pub struct ServerSpec {
     pub facts: ServerFacts,
     /// When it joined.
     pub joined: Timestamp,
+    /// The rotation of its WireGuard key, and whether it is behind NAT.
+    #[serde(default)]
+    pub mesh: Member,
 }
 
 impl ServerSpec {
+    /// The address of its own interface on the underlay.
+    pub fn local_address(&self) -> IpAddr {
+        self.mesh.nat.and_then(|nat| nat.inside).unwrap_or(self.address)
+    }
+
+    /// The address at which the manager reaches its agent.
+    pub fn agent_address(&self) -> IpAddr {
+        self.mesh.nat.and_then(|nat| nat.tunnel).unwrap_or(self.address)
+    }
+
+    /// Since when it has its WireGuard key.
+    pub fn keyed(&self) -> Timestamp {
+        self.mesh.rotated.unwrap_or(self.joined)
+    }
+
     /// The bridge's address: gateway and DNS server of its containers.
     pub fn gateway(&self) -> Ipv4Addr {
         let base = u32::from(self.subnet.network());

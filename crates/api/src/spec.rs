@@ -296,6 +296,9 @@ pub struct ClusterSpec {
     /// How its own network connects the servers: `vxlan`, `routed` or `wireguard`.
     #[serde(default)]
     pub network: NetworkType,
+    /// The age at which WireGuard keys are rotated; [`crate::mesh::KEY_AGE`] when absent.
+    #[serde(default)]
+    pub key_age: Option<Span>,
     /// When it was made.
     pub created: Timestamp,
 }

@@ -5,7 +5,12 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt, net::SocketAddr, str::FromStr};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    net::{Ipv4Addr, SocketAddr},
+    str::FromStr,
+};
 
 /// UDP port that WireGuard links listen on where nothing else is said, as in its documentation.
 pub const PORT: u16 = 51820;
@@ -13,6 +18,15 @@ pub const PORT: u16 = 51820;
 pub const OVERHEAD_V4: u32 = 60;
 /// The same over IPv6, whose header has 40 bytes.
 pub const OVERHEAD_V6: u32 = 80;
+
+/// Addresses between which tunnels go by encrypted links. They are for measuring devices (RFC 2544), so no machine beyond has one.
+pub const CARRIED: &str = "198.18.0.0/16";
+
+/// That of a server.
+pub const fn carried_address(number: u16) -> Ipv4Addr {
+    let [high, low] = number.to_be_bytes();
+    Ipv4Addr::new(198, 18, high, low)
+}
 
 /// An encrypted link to other servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -22,7 +22,7 @@ impl Agents {
 
     /// The client to a server's agent.
     pub fn client(&self, server: &ServerSpec) -> Result<Client> {
-        let address = SocketAddr::new(server.address, path::AGENT_PORT);
+        let address = SocketAddr::new(server.agent_address(), path::AGENT_PORT);
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((known, client)) = clients.get(&server.name)
             && *known == address

@@ -175,7 +175,7 @@ fn tell(control: &Control, server: &Name, liveness: Liveness, silence: Option<Sp
 /// Asks the machine for any answer on the agent's port. A refusal is an answer: the kernel is there, the agent is not.
 fn probe(control: &Control, server: &ServerSpec) {
     let (control_task, name) = (control.clone(), server.name.clone());
-    let address = SocketAddr::new(server.address, path::AGENT_PORT);
+    let address = SocketAddr::new(server.agent_address(), path::AGENT_PORT);
     control.beats.with(&name, |signs| {
         signs.probing = true;
         signs.probe = Some(now());

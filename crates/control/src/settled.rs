@@ -103,6 +103,7 @@ mod tests {
             usage: ServerUsage::default(),
             problems,
             ports: Vec::new(),
+            keys: Default::default(),
         };
         snapshot.reports.insert(name("s1"), Arc::new(report));
         snapshot

@@ -149,13 +149,14 @@ pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, Decode>
 
 /// Does a report say nothing that anything depends on, but at most how busy its server is? That is taken in, and wakes nobody.
 fn is_no_news(known: &Report, fresh: &Report) -> bool {
-    let Report { server: _, generation, applied, instances, images, usage, problems, ports } = fresh;
+    let Report { server: _, generation, applied, instances, images, usage, problems, ports, keys } = fresh;
     (known.generation, known.applied) == (*generation, *applied)
         && known.usage.volumes == usage.volumes
         && known.instances == *instances
         && known.images == *images
         && known.problems == *problems
         && known.ports == *ports
+        && known.keys == *keys
 }
 
 /// The current world, for everybody to see; changed only through this.

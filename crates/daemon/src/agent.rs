@@ -173,7 +173,8 @@ pub fn run() -> Result<()> {
         let content = Arc::clone(&images) as Arc<dyn driver::Content>;
         let ports = Arc::new(net::ServerPorts::default());
         let reach = Arc::clone(&network) as Arc<dyn driver::Reach>;
-        let drivers = Drivers { runtimes, inspect, network, reach, ports, images, content, builder, names };
+        let keys = Arc::new(network.keys().clone());
+        let drivers = Drivers { runtimes, inspect, network, reach, keys, ports, images, content, builder, names };
         let ended = agent::run(options, drivers, receiver, scope).await;
         ended.map_err(|error| Error::from_chain(Kind::Failed, "the agent ended", &error))
     })

@@ -127,6 +127,7 @@ fn specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, Ser
         vni: VNI,
         network: request.network,
         created: now,
+        key_age: None,
     };
     let server = ServerSpec {
         name: name.clone(),
@@ -139,6 +140,7 @@ fn specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, Ser
         key_fingerprint: String::new(),
         facts: machine::facts(),
         joined: now,
+        mesh: Default::default(),
     };
     Ok((cluster, server))
 }

@@ -17,7 +17,7 @@ pub mod suite;
 pub use build::{Builder, Layers, WayOut};
 pub use content::{Content, Registries, Uploads};
 pub use image::{Archives, Commit, Images};
-pub use network::{Network, Ports, Reach};
+pub use network::{LinkKeys, Network, Ports, Reach};
 pub use runtime::Runtime;
 
 /// An error of a driver: a sentence, and whether trying again may help.

@@ -4,9 +4,11 @@ use crate::Result;
 use api::{
     InstanceId,
     dataplane::{Dataplane, PodLink},
+    mesh::{OwnKeys, Rotation},
     reach::{Attempt, Outcome},
     report::HeldPort,
     spec::Protocol,
+    wireguard::PublicKey,
 };
 use std::{collections::BTreeSet, path::PathBuf};
 
@@ -56,4 +58,14 @@ pub trait Ports: Send + Sync {
 pub trait Reach: Send + Sync {
     /// Tries it, for two seconds at most.
     fn attempt(&self, attempt: &Attempt) -> Outcome;
+}
+
+/// The server's WireGuard keys. Private keys stay behind this trait.
+pub trait LinkKeys: Send + Sync {
+    /// The public key in use. The pair is made if there is none.
+    fn current(&self) -> Result<PublicKey>;
+
+    /// Does this server's part of a rotation, however often it is called: makes the new key, and switches to it once it is accepted. The
+    /// interface has the key after the next [`Network::ensure`].
+    fn rotate(&self, rotation: &Rotation) -> Result<OwnKeys>;
 }

@@ -2,7 +2,7 @@
 //!
 //! One is enough: what may come from another server is a matter of its slices, and which networks reach each other one of our rules.
 
-use crate::{KernelNetwork, State, companion::Ways, error::Result, links, paths::encrypted_mtu, sysctl, wireguard::Keys};
+use crate::{KernelNetwork, State, companion::Ways, error::Result, links, mesh, paths::encrypted_mtu, sysctl, wireguard::Keys};
 use api::{
     dataplane::{Beyond, Dataplane, ENCRYPTED, Keeper, Overlay},
     noun::NetworkType,
@@ -66,7 +66,8 @@ impl KernelNetwork {
     fn ensure_encrypted(&self, dataplane: &Dataplane) -> Result<usize> {
         let outer = links::way_mtu(&self.netlink, dataplane.overlay.as_ref())?;
         let Some(wanted) = link(dataplane, outer) else { return Ok(0) };
-        let changes = self.wireguard.ensure(&wanted)?;
+        let seen = if dataplane.mesh.successors.is_empty() { None } else { self.wireguard.observe(ENCRYPTED)? };
+        let changes = self.wireguard.ensure(&mesh::adapt(wanted, &dataplane.mesh, &seen.unwrap_or_default()))?;
         Ok(changes + usize::from(sysctl::ensure(&format!("net/ipv4/conf/{ENCRYPTED}/forwarding"), 1)?))
     }
 
@@ -91,7 +92,14 @@ mod tests {
 
     fn plane(segments: &[Segment]) -> Dataplane {
         let bridge = Bridge { name: "roost0".into(), address: [10, 88, 1, 1].into(), subnet: "10.88.1.0/24".parse().unwrap() };
-        Dataplane { bridge, overlay: None, range: "10.88.0.0/16".parse().unwrap(), routes: vec![], segments: segments.to_vec() }
+        Dataplane {
+            bridge,
+            overlay: None,
+            range: "10.88.0.0/16".parse().unwrap(),
+            routes: vec![],
+            segments: segments.to_vec(),
+            mesh: Default::default(),
+        }
     }
 
     fn words(link: &WireGuardLink) -> Vec<String> {

@@ -23,6 +23,7 @@ mod events;
 mod kernel;
 mod links;
 mod listeners;
+mod mesh;
 mod namespace;
 mod netlink;
 mod nfnetlink;

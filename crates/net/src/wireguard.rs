@@ -5,6 +5,7 @@
 //!
 //! Private keys are made here and stay here ([`Keys`]); what others need is [`Keys::public`].
 
+mod endpoints;
 mod kernel;
 mod keys;
 mod link;
@@ -21,13 +22,14 @@ use crate::{
     netlink::Netlink,
 };
 use api::wireguard::WireGuardLink;
+use endpoints::Endpoints;
 use kernel::Kernel;
 use process::Processes;
 use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_EXCL},
     packet_route::link::InfoKind,
 };
-use state::{Known, LinkOrder, orders};
+use state::{Known, LinkOrder, handshakes, orders};
 use std::{
     collections::BTreeMap,
     ffi::OsString,
@@ -57,6 +59,7 @@ pub struct WireGuard {
     kernel: Kernel,
     processes: Processes,
     keys: Keys,
+    endpoints: Endpoints,
     takes_kernel: bool,
     known: Mutex<BTreeMap<String, Known>>,
 }
@@ -68,6 +71,7 @@ impl WireGuard {
             netlink: Netlink::open()?,
             kernel: Kernel::open()?,
             processes: Processes { directory: options.sockets, program: options.program },
+            endpoints: Endpoints(options.keys.clone()),
             keys: Keys::new(options.keys),
             takes_kernel: options.kernel,
             known: Mutex::default(),
@@ -88,12 +92,20 @@ impl WireGuard {
         let in_kernel = self.create(&wanted.name)?;
         let seen = if in_kernel { self.kernel.state(&wanted.name) } else { self.processes.state(&wanted.name) }?;
         let mut all = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = all.entry(wanted.name.clone()).or_default();
+        let saved = || Known { places: self.endpoints.load(&wanted.name), ..Known::default() };
+        let known = all.entry(wanted.name.clone()).or_insert_with(saved);
         let order = orders(wanted, &private_key, &seen, known);
         // Addresses first: to say hello to a peer is to send something.
         let changes = link::ensure(&self.netlink, wanted)? + order.len();
         self.order(&wanted.name, &order, in_kernel)?;
+        if in_kernel && order.private_key.is_some() && seen.public_key.is_some() {
+            self.kernel.order(&wanted.name, &handshakes(wanted))?;
+        }
+        let before = known.learnt();
         known.note(wanted, &seen);
+        if known.learnt() != before {
+            self.endpoints.save(&wanted.name, &known.learnt());
+        }
         Ok(changes)
     }
 
@@ -134,6 +146,7 @@ impl WireGuard {
     /// Removes a link with all that belongs to it, its keys included. None there is fine.
     pub fn remove(&self, name: &str) -> Result<()> {
         self.close(name)?;
+        self.endpoints.save(name, &BTreeMap::new());
         self.keys.forget(name)
     }
 

@@ -95,6 +95,7 @@ fn server(index: usize) -> ServerSpec {
             ..ServerFacts::default()
         },
         joined: NOW,
+        mesh: Default::default(),
     }
 }
 
@@ -154,6 +155,7 @@ fn cluster(servers: usize) -> Snapshot {
         vni: 7,
         network: Default::default(),
         created: NOW,
+        key_age: None,
     }));
     for server in (0..servers).map(server) {
         snapshot.liveness.insert(server.name.clone(), Liveness::Alive);
@@ -199,6 +201,7 @@ fn all_serve(mut snapshot: Snapshot) -> Snapshot {
             usage: ServerUsage::default(),
             problems,
             ports: Vec::new(),
+            keys: Default::default(),
         };
         snapshot.reports.insert(server, Arc::new(report));
     }

@@ -3,7 +3,7 @@
 use crate::{
     given,
     look::Look,
-    noun, routes,
+    mesh, noun, routes,
     template::template_digest,
     workload::{Orders, expand},
 };
@@ -179,12 +179,13 @@ fn network(look: &Look<'_>, cluster: &ClusterSpec, own: &ServerSpec) -> NetworkA
     });
     NetworkAssignment {
         number: own.number,
-        underlay: own.address,
+        underlay: own.local_address(),
         subnet: own.subnet,
         range: cluster.range,
         vni: cluster.vni,
         kind: cluster.network,
         domain: cluster.domain.clone(),
         peers: peers.collect(),
+        mesh: mesh::of(look.snapshot, own),
     }
 }

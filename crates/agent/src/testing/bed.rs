@@ -97,6 +97,7 @@ impl Bed {
             inspect: self.inspect.clone(),
             network: self.network.clone(),
             reach: self.network.clone(),
+            keys: self.network.clone(),
             ports: self.ports.clone(),
             images: self.images.clone(),
             content: self.images.clone(),

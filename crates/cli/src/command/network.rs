@@ -1,5 +1,7 @@
 //! Networks beside the cluster's own, and who is in them.
 
+mod keys;
+
 use super::noun::{self, DeleteArgs, ShowArgs, Which};
 use crate::{
     docker::idle::{OfNetwork, Unneeded},
@@ -43,6 +45,11 @@ pub enum Command {
     Join(JoinArgs),
     Leave(LeaveArgs),
     Check(CheckArgs),
+    /// List the servers' public WireGuard keys with their age, and which servers are behind NAT
+    ///
+    /// Example: roost network keys
+    Keys(ListArgs),
+    Rotate(keys::RotateArgs),
 }
 
 /// Make a network: containers in it reach each other on all its servers, and nobody else reaches them
@@ -268,6 +275,8 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::List(args) => noun::listed(client, &path::nouns(Kind::Network), COLUMNS, &args).await.map(|()| 0),
         Command::Show(args) => noun::show(client, Kind::Network, &args).await,
         Command::Delete(args) => noun::delete(client, Kind::Network, &args).await,
+        Command::Keys(args) => keys::list(client, &args).await,
+        Command::Rotate(args) => keys::rotate(client, args).await,
         Command::Check(args) => check(client, args).await,
         Command::Join(JoinArgs { network, container, ip, alias, change }) => {
             let attachment = Attachment { network, address: ip, aliases: alias };

@@ -32,6 +32,7 @@ fn cluster() -> Snapshot {
         vni: 1,
         network: Default::default(),
         created: NOW,
+        key_age: None,
     }));
     for number in 1..=3u16 {
         let server = ServerSpec {
@@ -45,6 +46,7 @@ fn cluster() -> Snapshot {
             key_fingerprint: String::new(),
             facts: ServerFacts { cpu: api::Cpu(2000), memory: Bytes(1 << 30), ..ServerFacts::default() },
             joined: NOW,
+            mesh: Default::default(),
         };
         let liveness = if number == 3 { Liveness::Lost } else { Liveness::Alive };
         snapshot.liveness.insert(server.name.clone(), liveness);

@@ -5,7 +5,9 @@ use crate::{Control, access, events::Events, session};
 use api::{
     Error, Name, Snapshot,
     event::Noun,
-    key, path,
+    key,
+    mesh::Member,
+    path,
     report::{Health, InstanceReport, Phase, Report},
     server::{ServerFacts, ServerSpec},
     view::Changed,
@@ -82,11 +84,14 @@ async fn renew(
 pub struct Whereabouts {
     /// Address at which others reach it now; as before when absent.
     address: Option<IpAddr>,
+    /// Source address of this connection on the server itself. The server is behind NAT when the manager sees another.
+    source: Option<IpAddr>,
 }
 
 /// Where an agent says that its server is, and from where it says so.
 struct Reached {
     said: Option<IpAddr>,
+    source: Option<IpAddr>,
     peer: Option<IpAddr>,
 }
 
@@ -94,9 +99,9 @@ impl<S: Send + Sync> FromRequestParts<S> for Reached {
     type Rejection = QueryRejection;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, QueryRejection> {
-        let Query(Whereabouts { address }) = Query::try_from_uri(&parts.uri)?;
+        let Query(Whereabouts { address, source }) = Query::try_from_uri(&parts.uri)?;
         let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(peer)| peer.ip().to_canonical());
-        Ok(Self { said: address, peer })
+        Ok(Self { said: address, source, peer })
     }
 }
 
@@ -106,17 +111,22 @@ async fn hello(
     reached: Reached,
     Body(facts): Body<ServerFacts>,
 ) -> Result<Json<Changed>, ApiError> {
-    let spec = server(&control, &who)?;
-    let address = address(&control, &spec, &reached);
-    if spec.facts == facts && spec.address == address {
+    let world = control.world.now();
+    let spec = access::member(&world.snapshot, &who)?;
+    let address = address(&control, spec, &reached);
+    let origin =
+        reached.source.zip(reached.peer).map(|(sent, seen)| plan::Origin { sent, seen, has_address: reached.said.is_some() });
+    let mesh = Member { nat: origin.and_then(|origin| plan::nat(&world.snapshot, spec, origin)), ..spec.mesh };
+    let fresh = ServerSpec { facts, address, mesh, ..spec.as_ref().clone() };
+    if fresh == **spec {
         return Ok(Json(Changed { revision: 0, unchanged: true, summary: Vec::new() }));
     }
-    let fresh = ServerSpec { facts, address, ..spec.as_ref().clone() };
-    let writes = Decision::default().put(&control.world.now(), key::of(key::SERVERS, &fresh.name), &fresh)?;
+    let writes = Decision::default().put(&world, key::of(key::SERVERS, &fresh.name), &fresh)?;
     let commit = store::Commit { guards: writes.guards, writes: writes.writes };
     match control.store.commit(commit).await {
         Ok(revision) => {
             control.world.reaches(revision).await;
+            control.look.wake();
             Ok(Json(Changed { revision, unchanged: false, summary: Vec::new() }))
         }
         Err(error @ store::StoreError::Refused { .. }) => Err(crate::stored::failed(error).into()),

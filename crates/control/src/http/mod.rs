@@ -9,6 +9,7 @@ mod discovery;
 mod events;
 mod images;
 mod jobs;
+mod keys;
 mod list;
 mod nouns;
 mod openapi;
@@ -77,6 +78,7 @@ fn router(control: Control) -> Router {
         .merge(publish::routes())
         .merge(attach::routes())
         .merge(reach::routes())
+        .merge(keys::routes())
         .merge(commits::routes())
         .merge(jobs::routes())
         .merge(images::routes())

@@ -31,6 +31,7 @@ use api::{
     assignment::Assignment,
     event::Event,
     image::{HistoryEntry, ImageProgress, ImageRecord},
+    mesh::RotateRequest,
     path,
     reach::{Ends, WayView},
     registry::RegistryView,
@@ -199,6 +200,10 @@ const OPERATIONS: &[Operation] = &[
     get("/v1/networks:check", "check_network", "Find the broken hop between servers or containers")
         .query::<Ends>()
         .answers::<Vec<WayView>>(),
+    post("/v1/networks:rotate", "rotate_keys", "Rotate WireGuard keys, or set at which age")
+        .query::<Trying>()
+        .takes::<RotateRequest>()
+        .answers::<Changed>(),
     get("/v1/settled", "settled", "Wait until names and routes of now are everywhere").answers::<Settled>(),
     post("/v1/agent/hello", "agent_hello", "An agent says what its server has, and where it is")
         .query::<Whereabouts>()

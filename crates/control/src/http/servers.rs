@@ -231,7 +231,8 @@ fn record(world: &World, request: &JoinRequest, address: IpAddr, key_fingerprint
             .hint("join under another name: --name"));
     }
     if let Some(other) = snapshot.servers.values().find(|server| server.address == address) {
-        return Err(Error::conflict(format!("server {} has the address {address} already", other.name)));
+        return Err(Error::conflict(format!("server {} has the address {address} already", other.name))
+            .hint("servers behind one NAT router join with their own addresses: --advertise"));
     }
     let subnet = match request.subnet {
         Some(subnet) => {
@@ -251,6 +252,7 @@ fn record(world: &World, request: &JoinRequest, address: IpAddr, key_fingerprint
         key_fingerprint: key_fingerprint.to_owned(),
         facts: request.facts.clone(),
         joined: Timestamp(base::env::now_millis()),
+        mesh: Default::default(),
     })
 }
 

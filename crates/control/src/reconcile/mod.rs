@@ -3,6 +3,7 @@
 mod apps;
 mod commits;
 mod copies;
+mod keys;
 mod placements;
 mod services;
 
@@ -14,5 +15,6 @@ pub fn start(control: &Control) {
     apps::start(control);
     commits::start(control);
     copies::start(control);
+    keys::start(control);
     services::start(control);
 }

@@ -1,13 +1,15 @@
 //! A network of values.
 
 use super::{Faults, lock};
-use crate::{DriverError, Network, Ports, Reach, Result, network::OWN_NAMESPACE};
+use crate::{DriverError, LinkKeys, Network, Ports, Reach, Result, network::OWN_NAMESPACE};
 use api::{
     InstanceId,
     dataplane::{Dataplane, PodLink},
+    mesh::{OwnKeys, Rotation},
     reach::{Attempt, Outcome},
     report::HeldPort,
     spec::{NetworkMode, Protocol},
+    wireguard::PublicKey,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -111,6 +113,17 @@ impl Network for FakeNetwork {
         self.faults.enter("clear", "")?;
         *lock(&self.state) = State::default();
         Ok(())
+    }
+}
+
+/// A server whose keys cannot be read: everything else has to work there.
+impl LinkKeys for FakeNetwork {
+    fn current(&self) -> Result<PublicKey> {
+        Err(DriverError::retryable("this server has no WireGuard key"))
+    }
+
+    fn rotate(&self, _: &Rotation) -> Result<OwnKeys> {
+        self.current().map(|current| OwnKeys { current, next: None })
     }
 }
 

@@ -63,8 +63,14 @@ fn the_runtime_passes_the_suite() {
 fn the_network_passes_the_suite() {
     let gateway = Ipv4Addr::new(10, 70, 1, 1);
     let bridge = Bridge { name: BRIDGE.to_owned(), address: gateway, subnet: "10.70.1.0/24".parse().unwrap() };
-    let dataplane =
-        Dataplane { bridge, overlay: None, range: "10.70.0.0/16".parse().unwrap(), routes: Vec::new(), segments: Vec::new() };
+    let dataplane = Dataplane {
+        bridge,
+        overlay: None,
+        range: "10.70.0.0/16".parse().unwrap(),
+        routes: Vec::new(),
+        segments: Vec::new(),
+        mesh: Default::default(),
+    };
     let address = Ipv4Addr::new(10, 70, 1, 2);
     let link = PodLink {
         id: InstanceId(7),

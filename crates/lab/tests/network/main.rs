@@ -6,6 +6,8 @@ mod announced;
 mod encrypted;
 mod first;
 mod further;
+mod nat;
+mod rotation;
 mod rules;
 
 use lab::{Client, Lab, OUTSIDE, eventually};

@@ -3,12 +3,18 @@
 use super::Fixed;
 use api::dataplane::{CARRIED, ENCRYPTED};
 
+/// The rule that lets a relay forward the tunnel's packets from one server behind NAT to another.
+pub(super) fn relayed() -> String {
+    format!(r#"iifname "{ENCRYPTED}" oifname "{ENCRYPTED}" ip saddr {CARRIED} ip daddr {CARRIED} accept"#)
+}
+
 impl Fixed {
     /// `sealed` drops packets of the tunnel that came in plain text. Others' tunnels have the same port, so the network's number decides: it
     /// is behind the header of UDP and a word of flags (RFC 7348, section 5). `seal` keeps the tunnel from sending where no link leads, and
-    /// nobody but the server itself sends there.
+    /// nobody but servers sends there.
     pub(super) fn carried(&self) -> String {
         let (Some(vni), port) = (self.carried, self.tunnel_port) else { return String::new() };
+        let relayed = relayed();
         format!(
             r#"  chain sealed {{
     type filter hook input priority filter; policy accept;
@@ -20,6 +26,7 @@ impl Fixed {
   }}
   chain apart_from_links {{
     type filter hook forward priority filter; policy accept;
+    {relayed}
     ip daddr {CARRIED} drop
   }}
 "#

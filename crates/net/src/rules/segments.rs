@@ -55,6 +55,7 @@ impl Fixed {
     pub(super) fn segments(&self) -> String {
         let (links, port) = (self.links(), self.tunnel_port);
         let (sets, crossings) = (crossings::SETS, crossings::CHAIN);
+        let relayed = super::carried::relayed();
         let here = format!("iifname \"{SEGMENT_PREFIX}*\"");
         // From containers on other servers too, who see the bridge's address as a neighbour's.
         let (input, forward) = (self.no_control("ip saddr @networks"), self.no_control(&format!("{here} ip daddr @peers")));
@@ -84,6 +85,7 @@ impl Fixed {
     iifname {links} ip daddr @open drop
     {here} ip daddr @open drop
     iifname != "{ENCRYPTED}" ip daddr @open accept
+    {relayed}
     iifname "{ENCRYPTED}" drop
     oifname "{ENCRYPTED}" drop
     {here} oifname {links} drop

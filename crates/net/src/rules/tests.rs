@@ -47,6 +47,7 @@ fn dataplane(remotes: Vec<Remote>, routes: Vec<Route>) -> Dataplane {
         range: "10.88.0.0/16".parse().unwrap(),
         routes,
         segments: Vec::new(),
+        mesh: Default::default(),
     }
 }
 

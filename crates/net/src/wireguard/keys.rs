@@ -1,7 +1,11 @@
 //! Key pairs of a server's links. They are made here, kept in files for root only, and nothing but public halves is ever told.
 
 use crate::error::{Error, Result};
-use api::wireguard::PublicKey;
+use api::{
+    dataplane::ENCRYPTED,
+    mesh::{OwnKeys, Rotation},
+    wireguard::PublicKey,
+};
 use boringtun::x25519;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -131,6 +135,24 @@ impl Keys {
     }
 }
 
+impl driver::LinkKeys for Keys {
+    fn current(&self) -> driver::Result<PublicKey> {
+        Ok(self.public(ENCRYPTED)?)
+    }
+
+    fn rotate(&self, rotation: &Rotation) -> driver::Result<OwnKeys> {
+        let current = self.public(ENCRYPTED)?;
+        if current != rotation.old {
+            return Ok(OwnKeys { current, next: None });
+        }
+        let next = Some(self.next(ENCRYPTED)?);
+        if rotation.accepted && rotation.new == next {
+            return Ok(OwnKeys { current: self.take_over(ENCRYPTED)?, next: None });
+        }
+        Ok(OwnKeys { current, next })
+    }
+}
+
 fn failed(what: &str, path: &std::path::Path) -> impl Fn(io::Error) -> Error {
     move |error| Error::kernel(format!("{what} {}", path.display()), error)
 }
@@ -158,6 +180,19 @@ mod tests {
         assert_eq!((mode(directory.path().join("keys")), mode(directory.path().join("keys/wg0.key"))), (0o700, 0o600));
         keys.forget("wg0").unwrap();
         assert_eq!(fs::read_dir(directory.path().join("keys")).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_rotation_switches_once_and_only_to_the_key_that_was_accepted() {
+        use driver::LinkKeys as _;
+        let directory = tempfile::tempdir().unwrap();
+        let keys = Keys::new(directory.path());
+        let old = keys.current().unwrap();
+        let step = |new, accepted| keys.rotate(&Rotation { old, new, accepted }).unwrap();
+        let made = step(None, false);
+        assert_eq!([step(made.next, false), step(Some(PublicKey([1; 32])), true)], [OwnKeys { current: old, ..made }; 2]);
+        let switched = OwnKeys { current: made.next.unwrap(), next: None };
+        assert_eq!([step(made.next, true), step(made.next, true), step(None, false)], [switched; 3]);
     }
 
     #[test]

@@ -112,6 +112,16 @@ fn peer_order(wanted: &WireGuardPeer, seen: Option<&PeerState>, before: &Known) 
     (!is_so).then(|| PeerOrder::Put { key, endpoint, allowed: allowed.into_iter().collect(), keep_alive })
 }
 
+/// Makes the kernel begin a session with every peer, which tells them of a new private key. It has no command for that, but sends a packet
+/// when a keepalive is switched on.
+pub fn handshakes(link: &WireGuardLink) -> LinkOrder {
+    let toggle = |peer: &WireGuardPeer| {
+        let put = |keep_alive| PeerOrder::Put { key: peer.public_key, endpoint: None, allowed: peer.allowed.clone(), keep_alive };
+        [0, 1, peer.keep_alive.unwrap_or(0)].map(put)
+    };
+    LinkOrder { peers: link.peers.iter().flat_map(toggle).collect(), ..LinkOrder::default() }
+}
+
 /// What is remembered of a link's peers from one look to the next.
 #[derive(Clone, Debug, Default)]
 pub struct Known {
@@ -122,6 +132,11 @@ pub struct Known {
 }
 
 impl Known {
+    /// Where the peers were seen that have no configured endpoint.
+    pub fn learnt(&self) -> BTreeMap<PublicKey, SocketAddr> {
+        self.places.iter().filter(|(key, _)| self.wanted.get(key) == Some(&None)).map(|(key, place)| (*key, *place)).collect()
+    }
+
     /// Remembers a look. Peers that were not seen are where they were.
     pub fn note(&mut self, wanted: &WireGuardLink, seen: &LinkState) {
         self.wanted = wanted.peers.iter().map(|peer| (peer.public_key, peer.endpoint)).collect();

@@ -172,7 +172,7 @@ impl Carrier {
             self.udp = Udp::open(port)?;
         }
         if let Some(key) = &order.private_key {
-            self.peers.set_key(key);
+            self.peers.set_key(key, &mut self.udp);
         }
         for peer in &order.peers {
             self.peers.order(peer, &mut self.udp);

@@ -210,6 +210,7 @@ pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
         range: "10.88.0.0/16".parse().unwrap(),
         routes,
         segments: Vec::new(),
+        mesh: Default::default(),
     }
 }
 

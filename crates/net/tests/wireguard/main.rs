@@ -10,6 +10,7 @@
 mod lab;
 mod servers;
 
+use api::wireguard::WireGuardPeer;
 use base::env::instant;
 use lab::everything;
 use servers::{Capture, Servers, eventually, is_in_vm, link};
@@ -99,6 +100,23 @@ fn who_has_another_key_is_not_heard() {
 }
 
 #[test]
+fn a_new_key_is_announced_by_a_handshake_without_any_traffic() {
+    let servers = Servers::connected(2);
+    for (own, other) in [(1, 2), (2, 1)] {
+        eventually(PATIENCE, || servers.reaches(own, other));
+        let (old, new) = (servers.key(own), servers.next_key(own));
+        servers.ensure_with(other, |link| {
+            link.peers[0].public_key = old;
+            link.peers.push(WireGuardPeer { public_key: new, endpoint: None, allowed: Vec::new(), keep_alive: None });
+        });
+        servers.ensure(own);
+        eventually(PATIENCE, || servers.state(other).unwrap().peers[&new].session_seconds.ok_or("no session".to_owned()));
+        servers.ensure(other);
+        servers.reaches(other, own).unwrap();
+    }
+}
+
+#[test]
 fn traffic_goes_on_when_the_driver_and_the_links_process_begin_anew() {
     let mut servers = Servers::connected(2);
     let two = servers.host(2);
@@ -176,14 +194,14 @@ fn a_link_that_cannot_be_is_refused() {
     assert_eq!(link(1, &[]).complaint(), None);
 }
 
-/// The same with the kernel's own WireGuard at one end: the first two, or with `ROOST_LONG` all of it.
+/// The same with the kernel's own WireGuard at one end: three of them, or with `ROOST_LONG` all of it.
 #[test]
 fn all_of_it_holds_with_the_kernels_own_wireguard() {
     if is_in_vm() {
         return;
     }
     let own = std::env::current_exe().unwrap();
-    let some = ["three_servers", "a_link_that_is_right"].map(AsRef::as_ref);
+    let some = ["three_servers", "a_link_that_is_right", "a_new_key"].map(AsRef::as_ref);
     let which: &[&OsStr] = if std::env::var_os("ROOST_LONG").is_some() { &[] } else { &some };
     let words = [own.as_os_str(), "--test-threads=1".as_ref(), "--show-output".as_ref()];
     let out = ::lab::Vm::new().run(&[&words, which].concat()).must(0);

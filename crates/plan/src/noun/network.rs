@@ -25,7 +25,7 @@ pub(crate) fn of<'a>(snapshot: &'a Snapshot, name: &Name) -> Option<&'a Network>
     }
 }
 
-pub(super) fn all(snapshot: &Snapshot) -> impl Iterator<Item = (&Name, &Network)> {
+pub(crate) fn all(snapshot: &Snapshot) -> impl Iterator<Item = (&Name, &Network)> {
     snapshot.records.of(Kind::Network).filter_map(|record| match &record.spec {
         Spec::Network(network) => Some((&record.name, network)),
         _ => None,

@@ -1,6 +1,7 @@
 //! Each server's part of networks: which it has, and what leads to the others.
 
 use super::{network, rule};
+use crate::mesh;
 use api::{
     Name, Snapshot,
     dataplane::{Beyond, Keeper, Segment, Speaker},
@@ -13,21 +14,23 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// A server's part of every network that pods of it are in, and of those whose routes it tells.
+/// A server's part of every network that pods of it are in, and of those whose routes it tells or whose packets it relays.
 pub(crate) fn segments<'a>(
     snapshot: &'a Snapshot,
     own: &ServerSpec,
     here: impl Iterator<Item = &'a Name>,
 ) -> BTreeMap<Name, Segment> {
     let mut segments = BTreeMap::new();
+    let is_relay = mesh::is_relay(snapshot, own);
+    let relays = |network: &Network| is_relay && network.kind == NetworkType::Wireguard;
     // Routes are told before the first container needs them.
-    let told = network::all(snapshot).filter(|(_, network)| network.kind == NetworkType::Bgp);
+    let told = network::all(snapshot).filter(|(_, network)| network.kind == NetworkType::Bgp || relays(network));
     let mut here: Vec<&Name> = here.chain(told.map(|(name, _)| name)).collect();
     here.extend(rule::partners(snapshot, &here));
     for name in here {
         if !segments.contains_key(name)
             && let Some(segment) = network::of(snapshot, name)
-                .filter(|network| network.is_on(&own.name))
+                .filter(|network| network.is_on(&own.name) || relays(network))
                 .and_then(|network| segment(snapshot, name, network, own))
         {
             segments.insert(name.clone(), segment);
@@ -41,7 +44,7 @@ fn segment(snapshot: &Snapshot, name: &Name, network: &Network, own: &ServerSpec
     let slices = others.filter_map(|server| Some((network.part(server.number)?, server)));
     let beyond = match network.kind {
         NetworkType::Bridge => Beyond::Nowhere,
-        NetworkType::Vxlan => Beyond::Tunnel { local: own.address, remotes: remotes(snapshot, name, own) },
+        NetworkType::Vxlan => Beyond::Tunnel { local: own.local_address(), remotes: remotes(snapshot, name, own) },
         NetworkType::Routed => Beyond::Routes(slices.map(|(slice, server)| (slice, server.address)).collect()),
         NetworkType::Bgp => Beyond::Announced(speaker(snapshot, network, own)?),
         // Whose key is not known yet is another version, and cannot be spoken with.

@@ -32,6 +32,7 @@ fn has(world: &mut World, server: &str, free: u64, images: &[&str]) {
         usage: ServerUsage { disk_free: Bytes(free), ..ServerUsage::default() },
         problems: Vec::new(),
         ports: Vec::new(),
+        keys: Default::default(),
     };
     world.snapshot.reports.insert(name(server), Arc::new(report));
 }

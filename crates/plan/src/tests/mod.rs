@@ -6,6 +6,7 @@ mod data;
 mod histories;
 mod jobs;
 mod lone;
+mod mesh;
 mod networks;
 mod packing;
 mod rollouts;

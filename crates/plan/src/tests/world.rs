@@ -66,6 +66,7 @@ pub fn world(commands: &str) -> World {
         vni: 7,
         network: Default::default(),
         created: world.now,
+        key_age: None,
     }));
     world.run(commands);
     world
@@ -217,6 +218,7 @@ impl World {
                 ..ServerFacts::default()
             },
             joined: self.now,
+            mesh: Default::default(),
         };
         self.up.insert(spec.name.clone());
         self.machines.insert(spec.name.clone(), BTreeMap::new());
@@ -424,6 +426,7 @@ impl World {
                 usage: ServerUsage { volumes: self.volumes[&server].clone(), ..ServerUsage::default() },
                 problems: Vec::new(),
                 ports: self.snapshot.reports.get(&server).map(|former| former.ports.clone()).unwrap_or_default(),
+                keys: Default::default(),
             };
             self.snapshot.take_report(Arc::new(report));
         }

@@ -54,13 +54,14 @@ impl Peers {
         PublicKey(self.public.to_bytes())
     }
 
-    /// Becomes somebody else: all sessions end.
-    pub fn set_key(&mut self, private: &PrivateKey) {
+    /// Takes another key: all sessions end, and new ones are begun at once.
+    pub fn set_key(&mut self, private: &PrivateKey, udp: &mut Udp) {
         self.private = private.secret();
         self.public = x25519::PublicKey::from(&self.private);
         self.limiter = Arc::new(RateLimiter::new(&self.public, HANDSHAKES_PER_SECOND));
         for peer in self.peers.iter_mut().flatten() {
             peer.tunnel.set_static_private(self.private.clone(), self.public, Some(Arc::clone(&self.limiter)));
+            peer.greet(udp);
         }
     }
 
@@ -71,13 +72,14 @@ impl Peers {
             PeerOrder::Put { key, endpoint, allowed, keep_alive } => {
                 let known = self.numbers.get(key).copied();
                 let alike = |number: &usize| self.peers[*number].as_ref().is_some_and(|peer| peer.keep_alive == *keep_alive);
-                let number = known.filter(alike).or_else(|| self.add(*key, *keep_alive, known));
+                let kept = known.filter(alike);
+                let number = kept.or_else(|| self.add(*key, *keep_alive, known));
                 let Some(number) = number else { return };
                 self.subnets.take(number);
                 allowed.iter().for_each(|subnet| self.subnets.give(*subnet, number));
                 let Some(peer) = &mut self.peers[number] else { return };
                 peer.endpoint = endpoint.or(peer.endpoint);
-                if known != Some(number) || endpoint.is_some() {
+                if kept.is_none() || endpoint.is_some() {
                     peer.greet(udp);
                 }
             }
@@ -172,11 +174,11 @@ impl Peers {
 }
 
 impl Peer {
-    /// Begins a session if none is being begun.
+    /// Begins a session. A handshake that is under way may have the wrong key or endpoint, and is not waited for.
     fn greet(&mut self, udp: &mut Udp) {
         let mut message = [0; MESSAGE_MAX];
         let Some(to) = self.endpoint else { return };
-        if let TunnResult::WriteToNetwork(greeting) = self.tunnel.format_handshake_initiation(&mut message, false) {
+        if let TunnResult::WriteToNetwork(greeting) = self.tunnel.format_handshake_initiation(&mut message, true) {
             udp.send(to, greeting, greeting.len());
         }
     }

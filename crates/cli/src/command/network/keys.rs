@@ -1,0 +1,83 @@
+//! The servers' WireGuard keys: listed and rotated.
+
+use crate::{
+    command::{To, change},
+    flags::ChangeArgs,
+    output::{self, Column, ListArgs, column, or_dash},
+    say,
+};
+use api::{
+    Error, Kind, Name, Result, Span, Timestamp,
+    mesh::{RotateRequest, Rotation},
+    path,
+    view::ServerView,
+};
+use clap::Args;
+use http::Method;
+use wire::client::Client;
+
+/// Replace the WireGuard keys of servers now, or set the age at which Roost does. Open connections go on
+///
+/// Example: roost network rotate s2
+#[derive(Args)]
+pub struct RotateArgs {
+    /// Whose keys; those of all servers when none is named
+    #[arg(value_name = "SERVER")]
+    pub servers: Vec<Name>,
+    /// Do not rotate now: rotate each key from now on when it has this age. A new cluster has 30d
+    #[arg(long, value_name = "DURATION", conflicts_with = "servers")]
+    pub every: Option<Span>,
+    #[command(flatten)]
+    pub change: ChangeArgs,
+}
+
+const COLUMNS: &[Column<ServerView>] = &[
+    column("SERVER", |view| view.spec.name.to_string()),
+    column("PUBLIC-KEY", |view| or_dash(view.spec.facts.wireguard)),
+    column("AGE", |view| Timestamp(base::env::now_millis()).since(view.spec.keyed()).to_string()),
+    column("NAT", |view| if view.spec.mesh.nat.is_some() { "yes" } else { "no" }.to_owned()),
+    column("ROTATION", |view| or_dash(view.spec.mesh.rotation.map(stage))),
+];
+
+const fn stage(rotation: Rotation) -> &'static str {
+    match (rotation.new, rotation.accepted) {
+        (None, _) => "making the new key",
+        (Some(_), false) => "waiting for the other servers",
+        (Some(_), true) => "switching",
+    }
+}
+
+/// `network keys`.
+pub async fn list(client: &Client, args: &ListArgs) -> Result<u8> {
+    output::list(client.get(path::SERVERS).await?, COLUMNS, args).map(|()| 0)
+}
+
+/// `network rotate`.
+pub async fn rotate(client: &Client, args: RotateArgs) -> Result<u8> {
+    let ChangeArgs { detach, timeout, dry_run } = args.change;
+    let request = RotateRequest { servers: args.servers, every: args.every };
+    let code = change(client, To::post(path::ROTATE), &request, dry_run).await?;
+    if dry_run || detach || request.every.is_some() {
+        return Ok(code);
+    }
+    let late = |_| {
+        Error::new(Kind::NotPlaced, format!("the key rotation has not finished after {timeout}, and goes on"))
+            .hint("every server has to answer: roost server list, roost network keys")
+    };
+    tokio::time::timeout(timeout.duration(), finished(client, &request.servers)).await.map_err(late)??;
+    crate::progress::settled(client).await;
+    say::done("the new keys are in use");
+    Ok(0)
+}
+
+async fn finished(client: &Client, names: &[Name]) -> Result<()> {
+    let mut lists = client.lines::<Vec<ServerView>>(Method::GET, &format!("{}?watch=true", path::SERVERS), None, &[]).await?;
+    let is_rotating =
+        |view: &ServerView| view.spec.mesh.rotation.is_some() && (names.is_empty() || names.contains(&view.spec.name));
+    while let Some(views) = lists.next().await {
+        if !views?.iter().any(is_rotating) {
+            return Ok(());
+        }
+    }
+    Err(Error::unreachable("the manager has stopped; the key rotation goes on when it is back"))
+}

@@ -1,0 +1,55 @@
+//! The WireGuard mesh: which servers are behind NAT, which server relays between them, and which new keys each must accept.
+
+use api::{
+    Snapshot,
+    dataplane::carried_address,
+    mesh::{Mesh, Nat, Relay},
+    noun::NetworkType,
+    server::ServerSpec,
+};
+use std::net::IpAddr;
+
+/// The source of an agent's connection to the manager.
+#[derive(Clone, Copy, Debug)]
+pub struct Origin {
+    /// The source address as the agent sees it.
+    pub sent: IpAddr,
+    /// The source address as the manager sees it.
+    pub seen: IpAddr,
+    /// The server's recorded address is on one of its own interfaces.
+    pub has_address: bool,
+}
+
+/// A server is behind NAT when its source address is rewritten on the way to the manager.
+pub fn nat(snapshot: &Snapshot, server: &ServerSpec, origin: Origin) -> Option<Nat> {
+    let is_encrypted = snapshot.cluster.as_ref().is_some_and(|cluster| cluster.network == NetworkType::Wireguard);
+    (origin.sent != origin.seen && !server.manager).then(|| Nat {
+        inside: (!origin.has_address).then_some(origin.sent),
+        tunnel: is_encrypted.then(|| carried_address(server.number).into()),
+    })
+}
+
+/// What a server is told about the mesh.
+pub(crate) fn of(snapshot: &Snapshot, own: &ServerSpec) -> Mesh {
+    let others = || snapshot.servers.values().filter(|server| server.name != own.name);
+    let rotations = others().filter_map(|server| server.mesh.rotation);
+    let relay = own.mesh.nat.and_then(|_| relay(snapshot));
+    Mesh {
+        rotation: own.mesh.rotation,
+        successors: rotations.filter_map(|rotation| Some((rotation.old, rotation.new?))).collect(),
+        behind_nat: others().filter_map(|server| server.mesh.nat.and(server.facts.wireguard)).collect(),
+        relay: relay.and_then(|server| Some(Relay { address: server.address, key: server.facts.wireguard? })),
+    }
+}
+
+/// Whether this server forwards packets between others.
+pub(crate) fn is_relay(snapshot: &Snapshot, server: &ServerSpec) -> bool {
+    let mut behind_nat = snapshot.servers.values().filter(|server| server.mesh.nat.is_some());
+    behind_nat.nth(1).is_some() && relay(snapshot).is_some_and(|relay| relay.name == server.name)
+}
+
+/// The manager's server relays, because every server is known to reach it.
+fn relay(snapshot: &Snapshot) -> Option<&ServerSpec> {
+    let reachable = snapshot.servers.values().filter(|server| server.mesh.nat.is_none() && server.facts.wireguard.is_some());
+    reachable.min_by_key(|server| (!server.manager, server.number)).map(AsRef::as_ref)
+}
