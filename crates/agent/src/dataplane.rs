@@ -25,6 +25,7 @@ pub fn dataplane(told: &Assignment) -> Dataplane {
         routes: told.routes.to_vec(),
         segments: told.networks.values().cloned().collect(),
         mesh: network.mesh.clone(),
+        speaker: network.speaker.clone(),
     }
 }
 

@@ -57,6 +57,7 @@ pub fn assignment(generation: u64) -> Assignment {
             domain: "internal".to_owned(),
             peers: Vec::new(),
             mesh: Default::default(),
+            speaker: None,
         },
         networks: BTreeMap::new(),
         pods: BTreeMap::new(),

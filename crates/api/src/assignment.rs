@@ -10,7 +10,7 @@ use crate::{
     noun::NetworkType,
     plan::{Lease, Wanted},
     quantity::Span,
-    segment::Segment,
+    segment::{Segment, Speaker},
     spec::{HealthCheck, PodTemplate, Power, Protocol, Spread},
     wireguard::{PublicKey, carried_address},
 };
@@ -120,6 +120,9 @@ pub struct NetworkAssignment {
     /// Key rotations, and servers behind NAT.
     #[serde(default)]
     pub mesh: Mesh,
+    /// The BGP sessions of the first network, when it has the type `bgp`.
+    #[serde(default)]
+    pub speaker: Option<Speaker>,
 }
 
 impl NetworkAssignment {

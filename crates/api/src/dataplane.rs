@@ -32,6 +32,9 @@ pub struct Dataplane {
     /// Key rotations, and servers behind NAT.
     #[serde(default)]
     pub mesh: Mesh,
+    /// The BGP sessions of the first network, when it has the type `bgp`.
+    #[serde(default)]
+    pub speaker: Option<Speaker>,
 }
 
 /// The VXLAN device and what is known through it: static neighbours and forwarding entries, so nothing is flooded.
@@ -51,7 +54,7 @@ pub struct Overlay {
     pub mac: [u8; 6],
     /// Own number, for connection marks.
     pub number: u16,
-    /// How its packets go from server to server: `vxlan`; `wireguard`, by the encrypted link; or `routed`, those between containers as they
+    /// How its packets go from server to server: `vxlan`; `wireguard`, by the encrypted link; or `routed` and `bgp`, those between containers as they
     /// are and all others as with `vxlan`.
     #[serde(default)]
     pub kind: NetworkType,

@@ -30,7 +30,7 @@ pub use vip::{Spread, Vip, VipPort};
 
 use crate::{
     name::Name,
-    noun::NetworkType,
+    noun::{NetworkType, network::Bgp},
     quantity::{Span, Timestamp},
 };
 use schemars::JsonSchema;
@@ -293,9 +293,12 @@ pub struct ClusterSpec {
     pub server_prefix: u8,
     /// VXLAN network identifier (RFC 7348).
     pub vni: u32,
-    /// How its own network connects the servers: `vxlan`, `routed` or `wireguard`.
+    /// How its own network connects the servers: `vxlan`, `routed`, `bgp` or `wireguard`.
     #[serde(default)]
     pub network: NetworkType,
+    /// For the type `bgp`: its AS, routers and reflectors.
+    #[serde(default)]
+    pub bgp: Option<Bgp>,
     /// The age at which WireGuard keys are rotated; [`crate::mesh::KEY_AGE`] when absent.
     #[serde(default)]
     pub key_age: Option<Span>,

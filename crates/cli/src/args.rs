@@ -186,6 +186,8 @@ pub enum FirstNetwork {
     Vxlan,
     /// The same for what clients send; containers reach each other by routes, for servers on one link
     Routed,
+    /// As routed, with routes that the servers tell each other and your routers (BGP)
+    Bgp,
     /// Everything between two servers is encrypted (WireGuard)
     Wireguard,
 }
@@ -196,6 +198,7 @@ impl FirstNetwork {
         match self {
             Self::Vxlan => NetworkType::Vxlan,
             Self::Routed => NetworkType::Routed,
+            Self::Bgp => NetworkType::Bgp,
             Self::Wireguard => NetworkType::Wireguard,
         }
     }

@@ -51,7 +51,7 @@ pub struct Up {
     pub prefix: u8,
     /// Names end in this.
     pub domain: String,
-    /// How its own network connects servers: `vxlan`, `routed` or `wireguard`.
+    /// How its own network connects servers: `vxlan`, `routed`, `bgp` or `wireguard`.
     pub network: NetworkType,
 }
 

@@ -128,6 +128,7 @@ fn specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, Ser
         network: request.network,
         created: now,
         key_age: None,
+        bgp: None,
     };
     let server = ServerSpec {
         name: name.clone(),

@@ -1,5 +1,7 @@
 //! Routes that servers tell each other, and routers outside: what BIRD is told follows from the server's parts of such networks.
 
+mod first;
+
 use crate::{KernelNetwork, State, companion::Ways, error::Result, netlink::Request};
 use api::dataplane::{Beyond, Dataplane, Segment, Speaker};
 use ipnet::Ipv4Net;
@@ -29,7 +31,7 @@ const METRIC: u32 = 0x5253;
 impl KernelNetwork {
     /// Has the routes of this server told, or ends that.
     pub(crate) fn apply_announced(&self, state: &mut State, dataplane: &Dataplane) -> usize {
-        let config = config(&dataplane.segments, dataplane.range);
+        let config = config(first::segment(dataplane).iter().chain(&dataplane.segments), dataplane.range);
         let ways = Ways { make: || self.bird.ensure(config.as_deref().unwrap_or_default()), end: || self.close_announced() };
         state.announced.keep("networks of the type bgp", config.is_some(), ways)
     }
@@ -61,8 +63,8 @@ fn removal(route: RouteNetlinkMessage) -> Option<Request> {
 }
 
 /// What BIRD is told; None if no network needs it. `cluster` is where no route of others may lead.
-fn config(segments: &[Segment], cluster: Ipv4Net) -> Option<String> {
-    let told = segments.iter().filter_map(|segment| match &segment.beyond {
+fn config<'a>(segments: impl IntoIterator<Item = &'a Segment>, cluster: Ipv4Net) -> Option<String> {
+    let told = segments.into_iter().filter_map(|segment| match &segment.beyond {
         Beyond::Announced(speaker) => Some((segment, speaker)),
         _ => None,
     });
@@ -70,6 +72,7 @@ fn config(segments: &[Segment], cluster: Ipv4Net) -> Option<String> {
     let Speaker { address, number, .. } = told.first()?.1;
     let ranges: Vec<String> = told.iter().map(|(segment, _)| format!("{}+", segment.range.trunc())).collect();
     let ranges = ranges.join(", ");
+    let (main, direct) = first::kernel(told.iter().any(|(segment, _)| segment.range == cluster).then_some(cluster), METRIC);
     let mut out = format!(
         "router id {address};
 log \"bird.log\" 1000000 \"bird.log.old\" {{ warning, error, auth, fatal, bug }};
@@ -81,9 +84,9 @@ protocol kernel {{
   learn;
   metric {METRIC};
   graceful restart on;
-  ipv4 {{ import all; export where source = RTS_BGP; }};
+  ipv4 {{ {main} }};
 }}
-template bgp servers {{
+{direct}template bgp servers {{
   local {address} as {number};
 {SESSION}  ipv4 {{ import where net ~ [ {ranges} ]; export where net ~ [ {ranges} ]; }};
 }}

@@ -99,6 +99,7 @@ mod tests {
             routes: vec![],
             segments: segments.to_vec(),
             mesh: Default::default(),
+            speaker: None,
         }
     }
 

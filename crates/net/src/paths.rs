@@ -86,7 +86,7 @@ impl Paths {
     pub fn wanted(overlay: Option<&Overlay>, range: Ipv4Net) -> Self {
         let Some(overlay) = overlay.filter(|overlay| !overlay.remotes.is_empty()) else { return Self::default() };
         let mut paths = Self { policies: BTreeSet::from([skip(), end()]), ..Self::default() };
-        if overlay.kind == NetworkType::Routed {
+        if matches!(overlay.kind, NetworkType::Routed | NetworkType::Bgp) {
             paths.policies.insert(direct(range));
         }
         for remote in &overlay.remotes {

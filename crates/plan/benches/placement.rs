@@ -156,6 +156,7 @@ fn cluster(servers: usize) -> Snapshot {
         network: Default::default(),
         created: NOW,
         key_age: None,
+        bgp: None,
     }));
     for server in (0..servers).map(server) {
         snapshot.liveness.insert(server.name.clone(), Liveness::Alive);

@@ -187,5 +187,6 @@ fn network(look: &Look<'_>, cluster: &ClusterSpec, own: &ServerSpec) -> NetworkA
         domain: cluster.domain.clone(),
         peers: peers.collect(),
         mesh: mesh::of(look.snapshot, own),
+        speaker: noun::first::speaker(look.snapshot, own),
     }
 }

@@ -46,7 +46,7 @@ pub use given::{missing, users};
 pub use lease::attachable;
 pub use mesh::{Origin, nat};
 pub use names::{address, names};
-pub use noun::{Expansion, expand, expansion, inborn, settle};
+pub use noun::{Expansion, expand, expansion, first::set_first_network, inborn, settle};
 pub use order::{circle, followers, is_stuck};
 pub use ports::{choose_ports, port_conflicts, ports_in_use};
 pub use proposal::{Note, Proposal, apply};

@@ -1,6 +1,7 @@
 //! What nouns come to: containers, and texts of files. Computed from the snapshot whenever it says something else, and stored nowhere.
 
 mod endpoint;
+pub(crate) mod first;
 pub(crate) mod network;
 pub(crate) mod rule;
 pub(crate) mod segment;

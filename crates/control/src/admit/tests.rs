@@ -33,6 +33,7 @@ fn cluster() -> Snapshot {
         network: Default::default(),
         created: NOW,
         key_age: None,
+        bgp: None,
     }));
     for number in 1..=3u16 {
         let server = ServerSpec {

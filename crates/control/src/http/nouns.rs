@@ -141,6 +141,13 @@ async fn replace(
     }
     let changed = change(&control, query.dry_run, |world| {
         let snapshot = &world.snapshot;
+        if let Spec::Network(network) = &spec
+            && name.as_str() == api::noun::network::DEFAULT
+            && query.generation != Some(0)
+        {
+            let cluster = plan::set_first_network(snapshot, network)?;
+            return Decision::saying(format!("change {word} {name}")).put(world, key::CLUSTER.to_owned(), &cluster);
+        }
         let mut spec = spec.clone();
         let made = snapshot.images.contains_key(PROGRAM);
         for image in spec.images().into_iter().filter(|image| made || image.name != PROGRAM) {

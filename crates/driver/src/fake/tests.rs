@@ -70,6 +70,7 @@ fn the_network_passes_the_suite() {
         routes: Vec::new(),
         segments: Vec::new(),
         mesh: Default::default(),
+        speaker: None,
     };
     let address = Ipv4Addr::new(10, 70, 1, 2);
     let link = PodLink {

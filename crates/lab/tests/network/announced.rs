@@ -75,6 +75,25 @@ fn a_router_outside_leads_to_containers_and_they_see_who_asks() {
 }
 
 #[test]
+fn a_router_outside_leads_to_containers_of_the_first_network() {
+    let lab = Lab::up_with(2, &["--network", "bgp"]);
+    lab.import("tiny", lab::Root::tiny());
+    let own = outside(&lab);
+    lab.ok(&["network", "set", "default", "--as", "64600", "--router", &format!("{own}:65001")]);
+    assert!(lab.refused(&["network", "set", "default", "--mtu", "1400"], 2).stderr.contains("only its AS"));
+    assert!(lab.refused(&["network", "add", "more", "--type", "bgp"], 4).stderr.contains("default has the servers in AS 64600"));
+    lab.ok(&["network", "add", "more", "--type", "bgp", "--as", "64600"]);
+    let _router = router(&lab, own);
+    for number in 1..=2 {
+        run(&lab, &format!("s{number}:more{number}"), &["--network", "more"]);
+        run(&lab, &format!("s{number}:first{number}"), &[]);
+        let url = format!("http://{}/", lab.container(&format!("first{number}")).address.unwrap());
+        eventually(SOON, &format!("{url} is reached from outside"), || lab.curl(&url).code == 0);
+    }
+    all_reach(&lab, "more", &members("more")[..2]);
+}
+
+#[test]
 fn what_cannot_be_told_is_refused_in_a_sentence() {
     let lab = Lab::with_tiny(1);
     lab.ok(&["network", "add", "one", "--type", "bgp"]);

@@ -36,6 +36,10 @@ fn heard(network: &str) -> [[usize; 3]; 2] {
     lab.ok(&["addjob", "tiny", "2", "--name", "web", "-p", "8080:80", "--", "/bin/httpd", "-f", "-p", "80", "-h", "/www"]);
     lab.ok(&["exec", "two", "--", "/bin/sh", "-c", "echo the-quick-brown-fox > /www/secret"]);
     eventually(SOON, "they reach each other", || page(&lab, "one", "two"));
+    for server in lab.servers().iter().filter(|_| network == "bgp") {
+        let routes = || lab.inside(server, &["ip", "route", "show", "table", "all", "proto", "bird"]).run().stdout;
+        eventually(SOON, "the routes are announced", || routes().contains("table 9999"));
+    }
     let between = overheard(&lab, || assert!(page(&lab, "one", "two.internal")));
     let client = overheard(&lab, || (0..4).for_each(|_| drop(lab.curl("http://10.200.0.1:8080/").must(0))));
     let address = lab.container("two").address.unwrap().to_string();
@@ -64,6 +68,13 @@ fn the_first_network_can_be_encrypted() {
 #[test]
 fn the_first_network_can_go_by_routes() {
     let [between, client] = heard("routed");
+    assert!(between[0] > 0 && between[1..] == [0, 0], "between containers: {between:?}");
+    assert!(client[1] > 3 && client[2] == 0, "from a client, whose address has to find back: {client:?}");
+}
+
+#[test]
+fn the_first_network_can_go_by_announced_routes() {
+    let [between, client] = heard("bgp");
     assert!(between[0] > 0 && between[1..] == [0, 0], "between containers: {between:?}");
     assert!(client[1] > 3 && client[2] == 0, "from a client, whose address has to find back: {client:?}");
 }

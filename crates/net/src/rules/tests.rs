@@ -48,6 +48,7 @@ fn dataplane(remotes: Vec<Remote>, routes: Vec<Route>) -> Dataplane {
         routes,
         segments: Vec::new(),
         mesh: Default::default(),
+        speaker: None,
     }
 }
 

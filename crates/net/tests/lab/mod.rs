@@ -211,6 +211,7 @@ pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
         routes,
         segments: Vec::new(),
         mesh: Default::default(),
+        speaker: None,
     }
 }
 

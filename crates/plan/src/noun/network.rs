@@ -26,10 +26,15 @@ pub(crate) fn of<'a>(snapshot: &'a Snapshot, name: &Name) -> Option<&'a Network>
 }
 
 pub(crate) fn all(snapshot: &Snapshot) -> impl Iterator<Item = (&Name, &Network)> {
-    snapshot.records.of(Kind::Network).filter_map(|record| match &record.spec {
+    snapshot.records.of(Kind::Network).filter_map(|record| named(record))
+}
+
+/// The name and the spec of a record that is a network.
+pub(super) const fn named(record: &Record) -> Option<(&Name, &Network)> {
+    match &record.spec {
         Spec::Network(network) => Some((&record.name, network)),
         _ => None,
-    })
+    }
 }
 
 /// The network beside the cluster's that has an address.
@@ -45,7 +50,13 @@ pub(crate) fn subnets(snapshot: &Snapshot) -> Vec<Ipv4Net> {
 /// The network that comes with the cluster.
 pub(super) fn first(snapshot: &Snapshot) -> Option<Record> {
     let cluster = snapshot.cluster.as_ref()?;
-    let spec = Network { kind: cluster.network, subnet: Some(cluster.range), number: cluster.vni, ..Network::default() };
+    let spec = Network {
+        kind: cluster.network,
+        subnet: Some(cluster.range),
+        number: cluster.vni,
+        bgp: cluster.bgp.clone(),
+        ..Network::default()
+    };
     let name = Name::parse("network", DEFAULT).ok()?;
     Some(Record { name, generation: 1, created: cluster.created, changed: cluster.created, spec: spec.into() })
 }
@@ -55,11 +66,7 @@ pub(super) fn settle(snapshot: &Snapshot, name: &Name, mut spec: Network, before
     if TAKEN.contains(&name.as_str()) {
         return Err(Error::conflict(format!("{name} means a network already: choose another name")));
     }
-    let reflectors = spec.bgp.iter().flat_map(|bgp| &bgp.reflectors);
-    if let Some(server) = spec.servers.iter().chain(reflectors).find(|server| !snapshot.servers.contains_key(*server)) {
-        let known: Vec<&str> = snapshot.servers.keys().map(Name::as_str).collect();
-        return Err(Error::not_found(format!("no server {server}")).hint(format!("did you mean {}?", known.join(", "))));
-    }
+    check_servers(snapshot, &spec)?;
     check_bgp(snapshot, name, &spec)?;
     if let Some(before) = before {
         return keep(snapshot, name, spec, before);
@@ -75,8 +82,18 @@ pub(super) fn settle(snapshot: &Snapshot, name: &Name, mut spec: Network, before
     Ok(spec)
 }
 
+/// The servers that a network names have to be there.
+pub(super) fn check_servers(snapshot: &Snapshot, spec: &Network) -> Result<()> {
+    let reflectors = spec.bgp.iter().flat_map(|bgp| &bgp.reflectors);
+    if let Some(server) = spec.servers.iter().chain(reflectors).find(|server| !snapshot.servers.contains_key(*server)) {
+        let known: Vec<&str> = snapshot.servers.keys().map(Name::as_str).collect();
+        return Err(Error::not_found(format!("no server {server}")).hint(format!("did you mean {}?", known.join(", "))));
+    }
+    Ok(())
+}
+
 /// A server is in one autonomous system, whatever its networks are.
-fn check_bgp(snapshot: &Snapshot, name: &Name, spec: &Network) -> Result<()> {
+pub(super) fn check_bgp(snapshot: &Snapshot, name: &Name, spec: &Network) -> Result<()> {
     let routers = || spec.bgp.iter().flat_map(|bgp| &bgp.routers);
     let mut servers = snapshot.servers.values();
     if let Some(server) = servers.find(|server| routers().any(|router| IpAddr::from(router.address) == server.address)) {
@@ -84,7 +101,12 @@ fn check_bgp(snapshot: &Snapshot, name: &Name, spec: &Network) -> Result<()> {
         return Err(Error::usage(error).hint("servers tell each other their routes anyway"));
     }
     let number = |network: &Network| network.bgp.as_ref().map_or(USUAL_AS, |bgp| bgp.number);
-    let mut others = all(snapshot).filter(|(other, network)| *other != name && network.kind == NetworkType::Bgp);
+    let first = first(snapshot);
+    let mut others = first
+        .iter()
+        .filter_map(named)
+        .chain(all(snapshot))
+        .filter(|(other, network)| *other != name && network.kind == NetworkType::Bgp);
     match others.find(|(_, network)| spec.kind == NetworkType::Bgp && number(network) != number(spec)) {
         Some((other, network)) => Err(Error::conflict(format!(
             "network {other} has the servers in AS {}, so network {name} cannot have them in AS {}",

@@ -59,7 +59,7 @@ fn segment(snapshot: &Snapshot, name: &Name, network: &Network, own: &ServerSpec
 }
 
 /// With whom a server speaks of routes: with all others, or as reflector or by them. None: BGP is spoken over IPv4 here.
-fn speaker(snapshot: &Snapshot, network: &Network, own: &ServerSpec) -> Option<Speaker> {
+pub(super) fn speaker(snapshot: &Snapshot, network: &Network, own: &ServerSpec) -> Option<Speaker> {
     let bgp = network.bgp.clone().unwrap_or_default();
     let v4 = |server: &ServerSpec| if let IpAddr::V4(address) = server.address { Some(address) } else { None };
     let reflects = |server: &ServerSpec| bgp.reflectors.contains(&server.name);

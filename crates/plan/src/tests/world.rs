@@ -67,6 +67,7 @@ pub fn world(commands: &str) -> World {
         network: Default::default(),
         created: world.now,
         key_age: None,
+        bgp: None,
     }));
     world.run(commands);
     world
