@@ -5,7 +5,7 @@ use api::{Error, Result, path};
 use base::supervise::Scope;
 use discovery::{Batch, Command, Outcome};
 use edge::{
-    consul::{self, DNS_PORTS, HTTP_PORT, Options, Outside, Upstream},
+    consul::{self, Access, DNS_PORTS, HTTP_PORT, Options, Outside, Upstream},
     dns::Upstreams,
 };
 use futures_util::{FutureExt as _, StreamExt as _, TryFutureExt as _, future::BoxFuture, stream::BoxStream};
@@ -68,6 +68,10 @@ impl Flags {
         Ok(flags)
     }
 
+    fn access(&mut self) -> Result<&mut Access> {
+        self.options.outside.as_mut().map(|outside| &mut outside.access).ok_or_else(|| Error::usage("--consul has to come first"))
+    }
+
     fn set(&mut self, name: &str, value: &str) -> Result<()> {
         let wrong = || Error::usage(format!("{value:?} does not fit {name}"));
         let options = &mut self.options;
@@ -82,8 +86,12 @@ impl Flags {
             "--clients" => options.clients = listed(value).ok_or_else(wrong)?,
             "--consul" => {
                 let (mark, agent) = value.split_once('@').ok_or_else(wrong)?;
-                options.outside = Some(Outside { agent: agent.to_owned(), mark: mark.to_owned() });
+                options.outside = Some(Outside { agent: agent.to_owned(), mark: mark.to_owned(), access: Access::default() });
             }
+            "--consul-token" => self.access()?.token = Some(value.into()),
+            "--consul-authority" => self.access()?.authority = Some(value.into()),
+            "--consul-client" => self.access()?.client = Some(value.into()),
+            "--consul-name" => self.access()?.server_name = Some(value.into()),
             "--resolvers" => options.resolvers = Upstreams::Fixed(listed::<SocketAddr>(value).ok_or_else(wrong)?),
             _ => return Err(Error::usage(format!("endpoint-serve knows no {name}"))),
         }

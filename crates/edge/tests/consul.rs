@@ -200,7 +200,7 @@ async fn services_are_exchanged_with_a_consul_that_is_there_already() {
     let (_, theirs) = endpoint(3, &scope).await;
     // An endpoint answers when it has heard something.
     ask(theirs, "PUT /v1/kv/any", "").await;
-    let outside = Outside { agent: format!("{theirs}:{HTTP}"), mark: "home-1".into() };
+    let outside = Outside { agent: format!("{theirs}:{HTTP}"), mark: "home-1".into(), access: Default::default() };
     let (manager, ours) = endpoint_with(4, Some(outside), &scope).await;
     let node = Node { name: "s1".into(), address: "10.0.1.2".into(), origin: Origin::Cluster, ..Node::default() };
     let web = |tag: &str| {

@@ -141,3 +141,33 @@ fn a_library_for_python_does_all_that_it_can_do_with_a_consul() {
     let out = lab.inside("s1", &["/usr/bin/python3", "-", ENDPOINT]).stdin(script).run().must(0);
     assert_eq!(out.text().split('\n').collect::<Vec<_>>(), ["services", "targets", "health", "keys", "locks", "farewell"]);
 }
+
+#[test]
+fn an_agent_of_consul_is_asked_with_a_token_over_tls() {
+    let lab = Lab::up(1);
+    let file = |name: &str| lab.files().join(name).display().to_string();
+    for who in ["agent", "client"] {
+        let (certificate, key) = wire::site::self_signed(&format!("{who}.dc1.consul")).unwrap();
+        std::fs::write(file(&format!("{who}.crt")), &certificate).unwrap();
+        std::fs::write(file(&format!("{who}.pem")), certificate + &key).unwrap();
+    }
+    let argv = ["/usr/sbin/haproxy", "-db", "-f", "FILES/secured.cfg"];
+    let _agent = start(&lab, &argv, Given { name: "secured.cfg", text: include_str!("clients/secured.cfg") });
+    let add = |address: &str, authority: &str| {
+        let flags = "--engine consul --agent https://10.200.0.1:8501 --tls-server-name agent.dc1.consul --token-secret token --client-secret client";
+        lab.roost(&[vec!["addep", "s1", address, "--ca-file", &file(authority)], flags.split(' ').collect()].concat())
+    };
+    lab.ok(&["secret", "add", "client", &file("client.pem")]);
+    assert!(add("10.0.1.10", "agent.crt").must(3).stderr.contains("no secret token"));
+    lab.typed(&["secret", "add", "token", "-"]).stdin("wrong").run().must(0);
+    assert!(add("10.0.1.10", "agent.pem").must(2).stderr.contains("private key"));
+    add("10.0.1.11", "client.crt").must(0);
+    add("10.0.1.10", "agent.crt").must(0);
+    for (endpoint, why) in [("consul-11", "invalid peer certificate"), ("consul-10", "ACL not found")] {
+        eventually(SOON, why, || lab.ok(&["logs", endpoint]).to_string().contains(why));
+    }
+    lab.typed(&["secret", "set", "token", "-"]).stdin("sesame\n").run().must(0);
+    eventually(SOON, "its service is found here", || lab.dig("s1", "db.consul") == [Ipv4Addr::new(192, 0, 2, 7)]);
+    assert!(!lab.ok(&["inspect", "consul-10"]).stdout.contains("sesame"));
+    lab.refused(&["secret", "delete", "token"], 4);
+}

@@ -20,9 +20,52 @@ pub struct Endpoint {
     /// A Consul that people have already, which it exchanges services with: one of its agents, as in `http://192.0.2.7:8500`. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consul: Option<String>,
+    /// How it authenticates with that agent.
+    #[serde(default, skip_serializing_if = "ConsulAccess::is_empty")]
+    pub access: ConsulAccess,
     /// What it runs. The manager makes it when it is needed.
     #[serde(default = "program")]
     pub image: ImageRef,
+}
+
+/// The ACL token and the TLS settings for an agent of Consul.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ConsulAccess {
+    /// The secret that holds the ACL token.
+    pub token: Option<Name>,
+    /// For `https`: certificates of the authorities that are trusted, as PEM.
+    pub authority: Option<String>,
+    /// For `https`: the name in the agent's certificate. Default: the host of its URL.
+    pub server_name: Option<String>,
+    /// For `https`: the secret that holds a client certificate and its key, as PEM.
+    pub client: Option<Name>,
+}
+
+impl ConsulAccess {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    fn complaint(&self, url: Option<&str>) -> Option<&'static str> {
+        let Some(url) = url else {
+            return (!self.is_empty()).then_some("a token and TLS are for an agent of Consul: add --engine consul and --agent");
+        };
+        if !url.starts_with("https://") {
+            let has_tls = self.authority.is_some() || self.server_name.is_some() || self.client.is_some();
+            return has_tls.then_some("settings of TLS have no effect with this agent: begin its URL with https://");
+        }
+        match &self.authority {
+            None => Some("the agent's certificate cannot be verified: give the certificate of its authority with --ca-file"),
+            Some(text) if text.contains("PRIVATE KEY") => {
+                Some("the authority's file has a private key: give only its certificate")
+            }
+            Some(text) if !text.contains("-----BEGIN CERTIFICATE-----") => {
+                Some("the authority's file has no certificate in PEM form")
+            }
+            Some(_) => None,
+        }
+    }
 }
 
 fn program() -> ImageRef {
@@ -32,13 +75,13 @@ fn program() -> ImageRef {
 impl Endpoint {
     /// One that is to be made.
     pub fn new(server: Name, address: Ipv4Addr) -> Self {
-        Self { server, address, consul: None, image: program() }
+        Self { server, address, consul: None, access: ConsulAccess::default(), image: program() }
     }
 }
 
 /// Host and port of an agent of Consul.
 pub fn agent(url: &str) -> Option<&str> {
-    let at = url.strip_prefix("http://")?.trim_end_matches('/');
+    let at = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))?.trim_end_matches('/');
     let (host, port) = at.rsplit_once(':')?;
     (!host.is_empty() && !host.contains(['/', '@', ' ']) && port.parse::<u16>().is_ok_and(|port| port > 0)).then_some(at)
 }
@@ -46,7 +89,8 @@ pub fn agent(url: &str) -> Option<&str> {
 impl Noun for Endpoint {
     fn complaints(&self) -> Vec<String> {
         let wrong = self.consul.iter().filter(|url| agent(url).is_none());
-        wrong.map(|url| format!("{url:?} is no agent of Consul: write it as http://192.0.2.7:8500")).collect()
+        let wrong = wrong.map(|url| format!("{url:?} is no agent of Consul: write it as http://192.0.2.7:8500"));
+        wrong.chain(self.access.complaint(self.consul.as_deref()).map(str::to_owned)).collect()
     }
 
     fn images(&mut self) -> Vec<&mut ImageRef> {
@@ -59,10 +103,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn tls_needs_https_and_an_authority() {
+        let with = |text: &str| ConsulAccess { authority: Some(text.to_owned()), ..ConsulAccess::default() };
+        let (good, https) = (with("-----BEGIN CERTIFICATE-----"), Some("https://consul:8501"));
+        assert_eq!((good.complaint(https), https.and_then(agent)), (None, Some("consul:8501")));
+        assert!(good.complaint(None).is_some() && good.complaint(Some("http://consul:8500")).is_some());
+        for wrong in [ConsulAccess::default(), with("x"), with("-----BEGIN CERTIFICATE----- -----BEGIN EC PRIVATE KEY-----")] {
+            assert!(wrong.complaint(https).is_some(), "{wrong:?}");
+        }
+    }
+
+    #[test]
     fn an_agent_of_consul_is_a_host_and_a_port() {
         assert_eq!((agent("http://192.0.2.7:8500"), agent("http://consul:8500/")), (Some("192.0.2.7:8500"), Some("consul:8500")));
         for wrong in
-            ["192.0.2.7:8500", "https://consul:8501", "http://consul", "http://consul:0", "http://consul:8500/ui", "http://a@b:1"]
+            ["192.0.2.7:8500", "ftp://consul:8501", "http://consul", "http://consul:0", "http://consul:8500/ui", "http://a@b:1"]
         {
             assert_eq!(agent(wrong), None, "{wrong}");
         }

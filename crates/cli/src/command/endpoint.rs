@@ -7,13 +7,17 @@ use crate::{
     say,
 };
 use api::{
-    Name, Result,
-    noun::{Endpoint, Kind, RecordView, Spec},
+    Error, Name, Result,
+    noun::{Endpoint, Kind, RecordView, Spec, endpoint::ConsulAccess},
     path,
     view::ContainerView,
 };
 use clap::{Args, Subcommand, ValueEnum};
-use std::net::Ipv4Addr;
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    net::Ipv4Addr,
+};
 use wire::client::Client;
 
 #[derive(Subcommand)]
@@ -55,6 +59,18 @@ pub struct AddArgs {
     /// With --engine consul: one of its agents, as http://192.0.2.7:8500
     #[arg(long, value_name = "URL", required_if_eq("engine", "consul"))]
     pub agent: Option<String>,
+    /// The secret that holds the ACL token for that agent
+    #[arg(long, value_name = "SECRET")]
+    pub token_secret: Option<Name>,
+    /// For an https:// agent: the certificate of its authority, as PEM
+    #[arg(long, value_name = "FILE")]
+    pub ca_file: Option<String>,
+    /// For an https:// agent: the name in its certificate, if that is not the host of the URL
+    #[arg(long, value_name = "NAME")]
+    pub tls_server_name: Option<String>,
+    /// For an https:// agent that verifies clients: the secret that holds a certificate and its key, as PEM
+    #[arg(long, value_name = "SECRET")]
+    pub client_secret: Option<Name>,
     #[command(flatten)]
     pub change: TryArgs,
 }
@@ -102,13 +118,26 @@ async fn free(client: &Client, address: Ipv4Addr) -> Result<Name> {
     Name::parse("endpoint", &free.unwrap_or(first))
 }
 
+/// Reads certificates. A distribution's whole bundle has about 200 KiB.
+fn authority(file: &str) -> Result<String> {
+    const BYTES_MAX: u64 = 512 << 10;
+    let text = File::open(file).and_then(|open| io::read_to_string(open.take(BYTES_MAX + 1)));
+    match text.map_err(|error| super::unreadable(file, &error))? {
+        text if text.len() as u64 > BYTES_MAX => Err(Error::usage(format!("{file} is too large for certificates: 512K at most"))),
+        text => Ok(text),
+    }
+}
+
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let name = match args.name {
         Some(name) => name,
         None => free(client, args.address).await?,
     };
     let consul = args.agent.filter(|_| args.engine == Engine::Consul);
-    let spec = Endpoint { consul, ..Endpoint::new(args.server, args.address) };
+    let authority = args.ca_file.as_deref().map(authority).transpose()?;
+    let access =
+        ConsulAccess { token: args.token_secret, authority, server_name: args.tls_server_name, client: args.client_secret };
+    let spec = Endpoint { consul, access, ..Endpoint::new(args.server, args.address) };
     let code = noun::add(client, noun::Which { kind: Kind::Endpoint, name: &name }, &spec, &args.change).await?;
     if !args.change.dry_run {
         noun::up(client, &name).await?;

@@ -17,7 +17,7 @@ use base::supervise::Scope;
 use discovery::{Batch, Command, Outcome};
 use futures_util::{future::BoxFuture, stream::BoxStream};
 use ipnet::IpNet;
-pub use outside::Outside;
+pub use outside::{Access, Outside};
 use replica::Replica;
 use std::{
     net::{IpAddr, SocketAddr},

@@ -3,8 +3,11 @@
 //! Both ways are a comparison of what is wanted with what is there, again and again, so that it does not matter who was away meanwhile.
 //! Several endpoints may do the same: they want the same.
 
+mod access;
 mod ask;
 mod compare;
+
+pub use access::Access;
 
 use super::Endpoint;
 use ::api::path::segment;
@@ -35,6 +38,8 @@ pub struct Outside {
     pub agent: String,
     /// What tells our services from those of others: no other cluster has it.
     pub mark: String,
+    /// Its ACL token and TLS.
+    pub access: Access,
 }
 
 /// Keeps both equal until the scope ends.
@@ -74,7 +79,7 @@ async fn exchange(endpoint: &Endpoint, outside: &Outside, renew: bool) -> Result
     if state.index() == 0 {
         return Ok(());
     }
-    let agent = Agent { at: &outside.agent };
+    let agent = Agent { at: &outside.agent, token: outside.access.token()?, tls: outside.access.tls(&outside.agent)? };
     let offered = offered(&state, &outside.mark);
     tell(&agent, &offered, &outside.mark).await?;
     for id in offered.keys().filter(|_| renew) {

@@ -3,9 +3,12 @@
 use super::{Expansion, container_of, main_name};
 use api::{
     Snapshot,
-    noun::{Endpoint, Record, endpoint::agent},
+    noun::{
+        Endpoint, Record,
+        endpoint::{ConsulAccess, agent},
+    },
     path::{CONSUL_PORT, DISCOVERY_FOLDER, DISCOVERY_SOCKET},
-    spec::{ContainerSpec, ContainerTemplate, HealthCheck, ImageRef, Mount, PodTemplate, Probe, Restart},
+    spec::{ContainerSpec, ContainerTemplate, GivenFile, HealthCheck, ImageRef, Mount, PodTemplate, Probe, Restart, Source},
 };
 
 /// What it comes to: one container of its name.
@@ -21,12 +24,15 @@ pub fn expand(snapshot: &Snapshot, record: &Record, spec: &Endpoint) -> Expansio
             .into_iter()
             .flat_map(|(agent, cluster)| ["--consul".to_owned(), format!("{}-{}@{agent}", cluster.name, cluster.created.0)]),
     );
+    command.extend(spec.access.server_name.iter().flat_map(|name| ["--consul-name".to_owned(), name.clone()]));
+    command.extend(files(&spec.access).flat_map(|(flag, file)| [flag, file.path]));
     let folder =
         Mount { source: DISCOVERY_FOLDER.to_owned(), target: DISCOVERY_FOLDER.to_owned(), read_only: true, create: false };
     let main = ContainerTemplate {
         entrypoint: Some(Vec::new()),
         command: Some(command),
         mounts: vec![folder],
+        files: files(&spec.access).map(|(_, file)| file).collect(),
         health: Some(HealthCheck::new(Probe::Tcp(CONSUL_PORT))),
         restart: Restart::Always,
         ..ContainerTemplate::new(main_name(), ImageRef::clone(&spec.image))
@@ -37,4 +43,20 @@ pub fn expand(snapshot: &Snapshot, record: &Record, spec: &Endpoint) -> Expansio
         ..container_of(record, PodTemplate::new(main))
     };
     Expansion { containers: vec![container], ..Expansion::default() }
+}
+
+/// The token and the certificates are files in the container, each with the flag that names it.
+fn files(access: &ConsulAccess) -> impl Iterator<Item = (String, GivenFile)> {
+    let ConsulAccess { token, authority, client, server_name: _ } = access.clone();
+    let sources = [
+        ("token", token.map(Source::Secret)),
+        ("authority", authority.map(Source::Text)),
+        ("client", client.map(Source::Secret)),
+    ];
+    sources.into_iter().filter_map(|(what, from)| {
+        Some((
+            format!("--consul-{what}"),
+            GivenFile { path: format!("/consul/{what}"), from: from?, mode: 0o400, uid: 0, gid: 0 },
+        ))
+    })
 }

@@ -1,21 +1,34 @@
 //! Requests to an agent of Consul.
 
+use super::access::Tls;
+use http::HeaderValue;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{Request, body::Bytes, client::conn::http1::handshake};
 use hyper_util::rt::TokioIo;
 use serde::{Serialize, de::DeserializeOwned};
 use std::time::Duration;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+    time::timeout,
+};
 
 /// How long one request may take.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Most bytes of an answer.
 const ANSWER_MAX: usize = 64 << 20;
 
+/// Status and body.
+type Answer = Result<(u16, Bytes), Box<dyn std::error::Error + Send + Sync>>;
+
 /// An agent.
 pub struct Agent<'a> {
     /// Host and port.
     pub at: &'a str,
+    /// The ACL token.
+    pub token: Option<HeaderValue>,
+    /// None: plain HTTP.
+    pub tls: Option<Tls>,
 }
 
 impl Agent<'_> {
@@ -43,14 +56,22 @@ impl Agent<'_> {
         }
     }
 
-    async fn exchange(
-        &self,
-        method: &str,
-        path: &str,
-        body: Bytes,
-    ) -> Result<(u16, Bytes), Box<dyn std::error::Error + Send + Sync>> {
-        let (mut sender, connection) = handshake(TokioIo::new(TcpStream::connect(self.at).await?)).await?;
-        let request = Request::builder().method(method).uri(format!("/{path}")).header("Host", self.at).body(Full::new(body))?;
+    async fn exchange(&self, method: &str, path: &str, body: Bytes) -> Answer {
+        let mut request =
+            Request::builder().method(method).uri(format!("/{path}")).header("Host", self.at).body(Full::new(body))?;
+        if let Some(token) = &self.token {
+            request.headers_mut().insert("x-consul-token", token.clone());
+        }
+        let stream = TcpStream::connect(self.at).await?;
+        stream.set_nodelay(true)?;
+        match &self.tls {
+            Some((connector, name)) => Self::send(connector.connect(name.clone(), stream).await?, request).await,
+            None => Self::send(stream, request).await,
+        }
+    }
+
+    async fn send(stream: impl AsyncRead + AsyncWrite + Send + Unpin, request: Request<Full<Bytes>>) -> Answer {
+        let (mut sender, connection) = handshake(TokioIo::new(stream)).await?;
         let answer = async move {
             let response = sender.send_request(request).await?;
             let status = response.status().as_u16();
