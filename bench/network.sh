@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Networks between containers on two servers, each beside the same made by hand with `ip` and `bridge` in the same namespaces: what one TCP
-# connection carries, in turns. Prints medians in Gbit/s and the ratio; leaves nothing behind, also when it fails.
+# connection carries, in turns. WireGuard by hand is wireguard-go, and a virtual address is measured beside the instance's own address.
+# Prints medians in Gbit/s and the ratio; leaves nothing behind, also when it fails.
 #
 # ROOST=<path> uses that binary. ROUNDS: how often each is measured. SECONDS_EACH: how long. Needs root, the packages of packages.txt and of
 # bench/packages.txt.
@@ -44,12 +45,24 @@ begin_ours() {
 }
 
 # The address of a container in the network that it is in.
-address() { "$ROOST" inspect "$1-s2" | jq -r '[.[0].NetworkSettings.Networks[].IPAddress | select(. != "")][0]'; }
+address() { "$ROOST" inspect "$1" | jq -r '[.[0].NetworkSettings.Networks[].IPAddress | select(. != "")][0]'; }
+
+# An interface of wireguard-go on each server, with the other server as its peer.
+begin_wireguard_go() {
+    local own other keys=("" "$(wg genkey)" "$(wg genkey)")
+    for own in 1 2; do
+        other=$((3 - own))
+        inside "s$own" -- wireguard-go wgo >/dev/null 2>&1
+        inside "s$own" -- wg set wgo listen-port 51821 private-key /dev/stdin peer "$(wg pubkey <<<"${keys[other]}")" \
+            endpoint "10.200.0.$other:51821" allowed-ips "10.$1.$other.0/24" <<<"${keys[own]}"
+    done
+}
 
 # A network of the same shape by hand: on each server a bridge with one namespace on it, and what leads to the other.
 begin_by_hand() {
     local kind=$1 net=$2 own other mtu=1450
     [[ $kind != routed ]] || mtu=1500
+    [[ $kind != go ]] || { mtu=1440 && begin_wireguard_go "$net"; }
     for own in 1 2; do
         other=$((3 - own))
         inside "s$own" -- bash -euo pipefail -s "$kind" "$net" "$own" "$other" "$mtu" <<'HAND'
@@ -68,6 +81,10 @@ ip -n "$kind" route add default via "10.$net.$place.1"
 tunnel() { ip link add "x$kind" address "02:00:00:00:$net:0$own" type vxlan id "$net" local "10.200.0.$own" dstport 4790 nolearning; }
 case $kind in
 routed) ip route add "10.$net.$other.0/24" via "10.200.0.$other" ;;
+go)
+    ip link set wgo mtu "$mtu" up
+    ip route add "10.$net.$other.0/24" dev wgo
+    ;;
 tunnel)
     tunnel
     ip link set "x$kind" up
@@ -101,20 +118,39 @@ measure() {
     [[ -e $work/$hand ]] || begin_by_hand "$hand" "$number"
     : >>"$work/$hand"
     pid=$("$ROOST" inspect -f '{{.State.Pid}}' "$network-s1")
-    to=$(address "$network")
+    to=$(address "$network-s2")
     by_hand=10.$number.2.12
     [[ $hand != flat ]] || by_hand=10.$number.0.12
+    compare "$network" "--net=/proc/$pid/ns/net" "$to" "--net=/run/netns/$hand" "$by_hand"
+}
+
+# One line of the table: its name, from where and to where ours goes, and the same of the other.
+compare() {
     sleep 3
     for ((round = 0; round < ROUNDS; round++)); do
-        carried "--net=/proc/$pid/ns/net" "$to" >>"$work/$network.ours"
-        carried "--net=/run/netns/$hand" "$by_hand" >>"$work/$network.hand"
+        carried "$2" "$3" >>"$work/$1.ours"
+        carried "$4" "$5" >>"$work/$1.hand"
     done
-    paste -d' ' <(median <"$work/$network.ours") <(median <"$work/$network.hand") |
-        awk -v what="$network" '{ printf "%-10s %10s %10s %8.2f\n", what, $1, $2, $1 / $2 }'
+    paste -d' ' <(median <"$work/$1.ours") <(median <"$work/$1.hand") |
+        awk -v what="$1" '{ printf "%-10s %10s %10s %8.2f", what, $1, $2, $1 / $2 }'
+    echo "   ($(paste -sd' ' "$work/$1.ours") | $(paste -sd' ' "$work/$1.hand"))"
+}
+
+# From the first network's container on s1 to a job's instance on s2: by its virtual address, and directly.
+measure_vip() {
+    local from
+    "$ROOST" addjob tiny 1 --name far --on s2 --vip 10.0.0.9 --vip-port 5201 -- busybox sleep 86400 >/dev/null 2>&1
+    inside s2 -- nsenter "--net=/proc/$("$ROOST" inspect -f '{{.State.Pid}}' far/1)/ns/net" iperf3 --server >/dev/null 2>&1 &
+    from=--net=/proc/$("$ROOST" inspect -f '{{.State.Pid}}' default-s1)/ns/net
+    compare vip "$from" 10.0.0.9 "$from" "$(address far/1)"
 }
 
 printf '%-10s %10s %10s %8s\n' 'Gbit/s' ours 'by hand' ratio
 measure default tunnel 61
+measure_vip
 measure vxlan flat 62
 measure routed routed 63
 measure bgp routed 63
+measure wireguard go 64
+if inside s1 -- test -S /run/roost/wireguard/roost-wg.sock; then where="user space"; else where="the kernel"; fi
+echo "Our WireGuard ran in $where. Load of this machine: $(cut -d' ' -f1-3 /proc/loadavg)"
