@@ -75,6 +75,7 @@ bench: build ## Measure the planner, WireGuard in user space, service discovery,
 	@ROOST=$(RELEASE) bench/peers.sh
 	@ROOST=$(RELEASE) bench/discovery.sh
 	@ROOST=$(RELEASE) bench/network.sh
+	@ROOST=$(RELEASE) bench/starts.sh
 
 install: build ## Install binary, systemd unit, completions and man pages (PREFIX, DESTDIR)
 	install -D -m 755 $(RELEASE) $(DESTDIR)$(PREFIX)/bin/roost

@@ -15,15 +15,17 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// Everything of ours in the kernel but the pods' own links.
+/// Everything of ours in the kernel but the pods' own links. Segments are sorted by number.
 pub fn dataplane(told: &Assignment) -> Dataplane {
     let network = &told.network;
+    let mut segments: Vec<_> = told.networks.values().cloned().collect();
+    segments.sort_by_key(|segment| segment.number);
     Dataplane {
         bridge: bridge(network),
         overlay: overlay(network),
         range: network.range,
         routes: told.routes.to_vec(),
-        segments: told.networks.values().cloned().collect(),
+        segments,
         mesh: network.mesh.clone(),
         speaker: network.speaker.clone(),
     }

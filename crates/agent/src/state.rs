@@ -119,10 +119,10 @@ impl State {
         let joined = self.told(id).map(|told| &told.pod.leases[..]).unwrap_or_default();
         let made = |lease: &Lease| {
             let wanted = self.told.as_ref().and_then(|told| told.networks.get(&lease.network));
-            let applied = self.applied.iter().flat_map(|(applied, _)| &applied.segments);
+            let applied = self.applied.as_ref().map(|(applied, _)| &applied.segments[..]).unwrap_or_default();
             // What a bridge is follows from these two. Hundreds of pods ask this about hundreds of networks.
-            let same = |wanted: &Segment, made: &Segment| (made.number, made.subnet) == (wanted.number, wanted.subnet);
-            wanted.is_none_or(|wanted| applied.into_iter().any(|made| same(wanted, made)))
+            let key = |segment: &Segment| (segment.number, segment.subnet);
+            wanted.is_none_or(|wanted| applied.binary_search_by_key(&key(wanted), key).is_ok())
         };
         self.bridge() && joined.iter().all(made)
     }
@@ -208,6 +208,6 @@ impl State {
 
     /// Pods that are wanted gone and have left nothing: not part of a report.
     pub fn is_gone(&self, id: InstanceId, now: Instant) -> bool {
-        matches!(self.step(id, now), Step::Forget)
+        self.told(id).is_none_or(|told| told.pod.wanted != Wanted::Run) && matches!(self.step(id, now), Step::Forget)
     }
 }

@@ -194,20 +194,26 @@ impl KernelNetwork {
         if state.links.as_ref().is_some_and(|(applied, at)| *applied == wanted && now.duration_since(*at) < calm) {
             return Ok(0);
         }
+        // A start may wait for this change. Where there is much to look at, only the change is made, and the rest at the next look.
+        let is_hurried = |(applied, at): &&(Dataplane, Instant)| {
+            size >= MANY && *applied != wanted && now.duration_since(*at) < pause + self.options.look_again * QUIET
+        };
+        let put_off = state.links.as_ref().filter(is_hurried).map(|(_, at)| *at);
         // Unknown until it has worked.
-        (state.links, state.disturbed) = (None, false);
+        (state.links, state.disturbed) = (None, put_off.is_some());
         // None there, and none wanted, is known for as long as it stays so.
-        let fresh = |(known, at): &(Vec<Segment>, Instant)| known.is_empty() || now.duration_since(*at) < pause;
+        let fresh =
+            |(known, at): &(Vec<Segment>, Instant)| known.is_empty() || put_off.is_some() || now.duration_since(*at) < pause;
         let known = state.segments.take().filter(fresh);
         let segments = known.as_ref().map(|(segments, _)| &segments[..]);
-        let changes = links::ensure(&self.netlink, &wanted, segments)? + self.repair_pods()?;
+        let changes = links::ensure(&self.netlink, &wanted, segments)? + if put_off.is_some() { 0 } else { self.repair_pods()? };
         state.segments = Some((wanted.segments.clone(), known.map_or(now, |(_, at)| at)));
         let mtu = self.netlink.link(&wanted.bridge.name)?.map(|link| link.mtu);
         if let Some(mtu) = mtu.filter(|_| state.mtu != mtu) {
             self.pods().set_mtu(mtu)?;
         }
         state.mtu = mtu;
-        state.links = Some((wanted, now));
+        state.links = Some((wanted, put_off.unwrap_or(now)));
         Ok(changes)
     }
 

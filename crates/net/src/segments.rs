@@ -41,7 +41,7 @@ pub struct Wanted<'a> {
 /// took. Where there are hundreds, one that comes or goes costs little more than itself.
 pub fn ensure(netlink: &Netlink, wanted: &Wanted<'_>) -> Result<usize> {
     let Wanted { segments, known, underlay } = *wanted;
-    let mut count = remove_others(netlink, segments)?;
+    let mut count = remove_others(netlink, segments, known)?;
     let known: Option<BTreeMap<u32, &Segment>> = known.map(|all| all.iter().map(|one| (one.number, one)).collect());
     let seen = if known.is_none() && !segments.is_empty() { Some(Seen::of(netlink)?) } else { None };
     for segment in segments {
@@ -130,12 +130,19 @@ fn number_of(name: &str) -> Option<u32> {
     (format!("{number:x}") == digits).then_some(number)
 }
 
-fn remove_others(netlink: &Netlink, segments: &[Segment]) -> Result<usize> {
+/// Names of the bridges and tunnels of these segments.
+fn names(segments: &[Segment]) -> BTreeSet<String> {
     let tunnels = segments.iter().filter(|segment| matches!(segment.beyond, Beyond::Tunnel { .. })).map(Segment::tunnel);
-    let wanted: BTreeSet<String> = segments.iter().map(|segment| segment.bridge().name).chain(tunnels).collect();
-    let links = netlink.links()?;
-    let others = links.iter().filter(|link| number_of(&link.name).is_some() && !wanted.contains(&link.name));
-    let requests: Vec<Request> = others.map(|link| remove_link_request(&link.name)).collect();
+    segments.iter().map(|segment| segment.bridge().name).chain(tunnels).collect()
+}
+
+/// Removes the interfaces of all other networks. The kernel is asked for its list only when it is not `known` which there are.
+fn remove_others(netlink: &Netlink, segments: &[Segment], known: Option<&[Segment]>) -> Result<usize> {
+    let there = match known {
+        Some(known) => names(known),
+        None => netlink.links()?.into_iter().map(|link| link.name).filter(|name| number_of(name).is_some()).collect(),
+    };
+    let requests: Vec<Request> = there.difference(&names(segments)).map(|name| remove_link_request(name)).collect();
     let count = requests.len();
     netlink.batch(requests)?;
     Ok(count)
@@ -219,5 +226,5 @@ fn ensure_remotes(netlink: &Netlink, tunnel: &str, remotes: &BTreeMap<Ipv4Addr, 
 
 /// Removes all of them.
 pub fn clear(netlink: &Netlink) -> Result<()> {
-    remove_others(netlink, &[]).map(drop)
+    remove_others(netlink, &[], None).map(drop)
 }

@@ -6,6 +6,7 @@ mod announced;
 mod encrypted;
 mod first;
 mod further;
+mod many;
 mod nat;
 mod rotation;
 mod rules;

@@ -10,6 +10,7 @@ use api::{
     server::ServerSpec,
 };
 use std::{
+    cell::LazyCell,
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr},
 };
@@ -36,6 +37,7 @@ pub(crate) fn segments<'a>(
             segments.insert(name.clone(), segment);
         }
     }
+    add_remotes(snapshot, own, &mut segments);
     segments
 }
 
@@ -44,7 +46,7 @@ fn segment(snapshot: &Snapshot, name: &Name, network: &Network, own: &ServerSpec
     let slices = others.filter_map(|server| Some((network.part(server.number)?, server)));
     let beyond = match network.kind {
         NetworkType::Bridge => Beyond::Nowhere,
-        NetworkType::Vxlan => Beyond::Tunnel { local: own.local_address(), remotes: remotes(snapshot, name, own) },
+        NetworkType::Vxlan => Beyond::Tunnel { local: own.local_address(), remotes: BTreeMap::new() },
         NetworkType::Routed => Beyond::Routes(slices.map(|(slice, server)| (slice, server.address)).collect()),
         NetworkType::Bgp => Beyond::Announced(speaker(snapshot, network, own)?),
         // Whose key is not known yet is another version, and cannot be spoken with.
@@ -69,18 +71,30 @@ pub(super) fn speaker(snapshot: &Snapshot, network: &Network, own: &ServerSpec) 
     Some(Speaker { address: v4(own)?, number: bgp.number, servers, routers: bgp.routers.into_iter().collect() })
 }
 
-/// The server of each address that is in use elsewhere. Of two instances with one address, which is so while one takes the other's place,
-/// the younger counts.
-fn remotes(snapshot: &Snapshot, name: &Name, own: &ServerSpec) -> BTreeMap<Ipv4Addr, IpAddr> {
-    let mut found: BTreeMap<Ipv4Addr, &Placement> = BTreeMap::new();
+/// Which instance has each address of each network.
+type Holders<'a> = BTreeMap<&'a Name, BTreeMap<Ipv4Addr, &'a Placement>>;
+
+/// One pass over the plan serves all networks. Of two instances with one address, which is so while one takes the other's place, the younger
+/// counts.
+fn holders(snapshot: &Snapshot) -> Holders<'_> {
+    let mut found = Holders::new();
     for (_, placement) in snapshot.placements() {
-        for lease in placement.leases.iter().filter(|lease| lease.network == *name) {
-            let known = found.entry(lease.address).or_insert(placement);
+        for lease in &placement.leases {
+            let known = found.entry(&lease.network).or_default().entry(lease.address).or_insert(placement);
             if known.id < placement.id {
                 *known = placement;
             }
         }
     }
-    let far = found.into_iter().filter(|(_, placement)| placement.server != own.name);
-    far.filter_map(|(address, placement)| Some((address, snapshot.servers.get(&placement.server)?.address))).collect()
+    found
+}
+
+/// Tells the tunnels the server of each address that is in use elsewhere.
+fn add_remotes(snapshot: &Snapshot, own: &ServerSpec, segments: &mut BTreeMap<Name, Segment>) {
+    let holders = LazyCell::new(|| holders(snapshot));
+    for (name, segment) in segments {
+        let Beyond::Tunnel { remotes, .. } = &mut segment.beyond else { continue };
+        let far = holders.get(name).into_iter().flatten().filter(|(_, placement)| placement.server != own.name);
+        remotes.extend(far.filter_map(|(address, placement)| Some((*address, snapshot.servers.get(&placement.server)?.address))));
+    }
 }
