@@ -51,7 +51,7 @@ pub enum Action {
 /// What came of it.
 pub enum Done {
     Pulled(Vec<LocalImage>),
-    Linked(PathBuf, Vec<FurtherLink>),
+    Linked(PathBuf, std::net::Ipv4Addr, Vec<FurtherLink>),
     Status(PodStatus),
     Frozen(bool),
     Limited(Vec<Limits>),
@@ -148,7 +148,7 @@ impl Action {
         let network: &dyn Network = inner.drivers.network.as_ref();
         Ok(match self {
             Self::Pull(digests, source) => Done::Pulled(pull(inner, &digests, source.as_ref())?),
-            Self::Link(link) => Done::Linked(network.ensure_pod(&link)?, link.further),
+            Self::Link(link) => Done::Linked(network.ensure_pod(&link)?, link.address, link.further),
             Self::Run(run, runtime, record) => {
                 inner.ledger.write_record(id, &record).map_err(|error| DriverError::retryable(error.to_string()))?;
                 let (asked, delivery) = {

@@ -4,16 +4,15 @@ use crate::told::Told;
 use api::{
     assignment::{Assignment, NetworkAssignment, Peer},
     dataplane::{
-        BRIDGE, Bridge, Crossing, Dataplane, FurtherLink, Overlay, PodLink, Remote, Segment, TUNNEL, VXLAN_PORT, tunnel_mac,
+        BRIDGE, Bridge, Crossing, Dataplane, FurtherLink, LinkIpv6, LinkLan, Overlay, PodLink, Remote, TUNNEL, VXLAN_PORT,
+        tunnel_mac,
     },
-    name::{InstanceId, Name},
+    ipv6::Prefix,
+    name::InstanceId,
     spec::NetworkMode,
 };
-use ipnet::Ipv4Net;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::Ipv4Addr,
-};
+use ipnet::{Ipv4Net, Ipv6Net};
+use std::{collections::BTreeSet, net::Ipv4Addr};
 
 /// Everything of ours in the kernel but the pods' own links. Segments are sorted by number.
 pub fn dataplane(told: &Assignment) -> Dataplane {
@@ -24,6 +23,7 @@ pub fn dataplane(told: &Assignment) -> Dataplane {
         bridge: bridge(network),
         overlay: overlay(network),
         range: network.range,
+        ipv6: network.ipv6,
         routes: told.routes.to_vec(),
         segments,
         mesh: network.mesh.clone(),
@@ -46,13 +46,19 @@ pub fn pod_link(id: InstanceId, told: &Told<'_>, assignment: &Assignment) -> Pod
         gateway: gateway(network.subnet),
         bridge: BRIDGE.to_owned(),
         network: told.template.network,
-        further: further(told, &assignment.networks),
+        ipv6: network.ipv6.map(|prefix| LinkIpv6 { prefix, routes: vec![Ipv6Net::default()] }),
+        further: further(told, assignment),
     }
 }
 
-/// A pod's links to further networks. Without one to the cluster's own, the first of them leads out.
-fn further(told: &Told<'_>, networks: &BTreeMap<Name, Segment>) -> Vec<FurtherLink> {
+/// A pod's links to further networks. Without one to the cluster's own, the first of them leads out. The first with IPv6 has
+/// the IPv6 default route.
+fn further(told: &Told<'_>, assignment: &Assignment) -> Vec<FurtherLink> {
+    let networks = &assignment.networks;
+    let has_default6 = assignment.network.ipv6.is_some() && told.template.network == NetworkMode::Cluster;
     let parts = told.pod.leases.iter().filter_map(|lease| Some((lease, networks.get(&lease.network)?)));
+    let first6 = parts.clone().position(|(_, segment)| segment.ipv6.is_some() && !has_default6);
+    let to_ipv6 = |range: &Ipv4Net| Some(prefix(assignment, *range)?.subnet(*range));
     let links = parts.enumerate().map(|(at, (lease, segment))| {
         let out = at == 0 && told.template.network == NetworkMode::Attached;
         let bridge = segment.bridge();
@@ -65,16 +71,28 @@ fn further(told: &Told<'_>, networks: &BTreeMap<Name, Segment>) -> Vec<FurtherLi
         let partner = |crossing: &Crossing| if crossing.from == segment.range { crossing.to } else { crossing.from };
         let partners: BTreeSet<Ipv4Net> =
             segment.crossings.iter().filter(|one| one.allowed).map(partner).filter(|range| !is_own(range)).collect();
+        let routes6 =
+            (first6 == Some(at)).then(Ipv6Net::default).into_iter().chain(beyond.iter().chain(&partners).filter_map(to_ipv6));
         FurtherLink {
+            ipv6: segment.ipv6.map(|prefix| LinkIpv6 { prefix, routes: routes6.collect() }),
             number: lease.number,
             address: lease.address,
             prefix: segment.subnet.prefix_len(),
-            bridge: bridge.name,
-            gateway: bridge.address,
+            bridge: segment.lan().map_or(bridge.name, |lan| lan.interface.clone()),
+            gateway: segment.lan().map_or(bridge.address, |lan| lan.router(segment.subnet)),
+            lan: segment.lan().map(|_| LinkLan { mtu: segment.mtu }),
             routes: out.then(Ipv4Net::default).into_iter().chain(beyond).chain(partners).collect(),
         }
     });
     links.collect()
+}
+
+/// The IPv6 subnet of the network that has this range.
+fn prefix(assignment: &Assignment, range: Ipv4Net) -> Option<Prefix> {
+    if range == assignment.network.range {
+        return assignment.network.ipv6;
+    }
+    assignment.networks.values().find(|segment| segment.range == range)?.ipv6
 }
 
 /// First host address of a server's subnet: the bridge's, as in [`api::server::ServerSpec::gateway`].
@@ -117,7 +135,7 @@ mod tests {
     use super::*;
     use crate::testing;
     use api::{assignment::Route, spec::Protocol};
-    use std::sync::Arc;
+    use std::{collections::BTreeMap, sync::Arc};
 
     #[test]
     fn alone_there_is_a_bridge_and_no_tunnel() {

@@ -41,6 +41,8 @@ pub struct Pod {
     pub linked: bool,
     /// Its namespace, once made or verified.
     pub netns: Option<PathBuf>,
+    /// The address that its links were made with.
+    pub address: Option<std::net::Ipv4Addr>,
     /// Its links to further networks, as they were made.
     pub further: Vec<FurtherLink>,
     /// Its checks in the current run.
@@ -103,6 +105,7 @@ impl Pod {
             seen: None,
             linked: false,
             netns: None,
+            address: None,
             further: Vec::new(),
             checks: Vec::new(),
             message: None,

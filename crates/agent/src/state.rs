@@ -104,12 +104,13 @@ impl State {
         self.pods.iter().map(|(id, pod)| (*id, pod.epoch)).collect()
     }
 
-    /// How far a pod's links are. One that joins a network, or leaves it, has them looked at again.
+    /// How far a pod's links are. One that joins a network, leaves it or gets another address has them looked at again.
     fn link(&self, id: InstanceId, pod: &Pod) -> Link {
         let told = self.told(id).zip(self.told.as_ref());
         let changed = told.is_some_and(|(told, assignment)| {
             let any = !(pod.further.is_empty() && told.pod.leases.is_empty());
-            any && dataplane::pod_link(id, &told, assignment).further != pod.further
+            pod.address.is_some_and(|made| made != told.pod.address)
+                || any && dataplane::pod_link(id, &told, assignment).further != pod.further
         });
         if changed && pod.link() == Link::Ready { Link::Found } else { pod.link() }
     }
@@ -155,6 +156,9 @@ impl State {
             return Step::Rest;
         }
         let step = steps::next(self.told(id), &self.seen(id, pod, now));
+        // A stopped pod keeps its interfaces, and must not keep an address that others may get.
+        let is_stale = step == Step::Rest && self.link(id, pod) != pod.link() && self.bridges(id);
+        let step = if is_stale { Step::Link } else { step };
         match pod.retries_in(&step, now) {
             Some(left) => Step::Wait(left),
             None if step == Step::Run && pod.run == 0 => self.boot_turn(id, now).map_or(Step::Run, Step::Wait),
@@ -168,9 +172,12 @@ impl State {
         given.into_iter().any(|(id, _)| self.step(*id, now) == Step::Deliver)
     }
 
-    /// Is somebody joining a network, or leaving one, as it runs?
-    pub fn is_joining(&self) -> bool {
-        let runs = |pod: &Pod| pod.seen.as_ref().is_some_and(|status| status.state == PodState::Running);
+    /// Is somebody joining a network, or leaving one, as it runs? One that has failed and waits to try again does not count.
+    pub fn is_joining(&self, now: Instant) -> bool {
+        let runs = |pod: &Pod| {
+            pod.retries_in(&Step::Link, now).is_none()
+                && pod.seen.as_ref().is_some_and(|status| status.state == PodState::Running)
+        };
         let mut up = self.pods.iter().filter(|(_, pod)| runs(pod) && !pod.is_retrying());
         up.any(|(id, pod)| pod.link() == Link::Ready && self.link(*id, pod) != Link::Ready)
     }

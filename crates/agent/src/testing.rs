@@ -52,6 +52,7 @@ pub fn assignment(generation: u64) -> Assignment {
             underlay: "192.0.2.1".parse().unwrap(),
             subnet: "10.70.1.0/24".parse().unwrap(),
             range: "10.70.0.0/16".parse().unwrap(),
+            ipv6: None,
             vni: 7,
             kind: Default::default(),
             domain: "internal".to_owned(),

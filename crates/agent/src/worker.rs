@@ -208,7 +208,9 @@ impl State {
         pod.worked(step);
         match done {
             Done::Pulled(_) => {}
-            Done::Linked(netns, further) => (pod.netns, pod.linked, pod.further) = (Some(netns), true, further),
+            Done::Linked(netns, address, further) => {
+                (pod.netns, pod.linked, pod.address, pod.further) = (Some(netns), true, Some(address), further)
+            }
             Done::Status(status) if *step == Step::Run => {
                 let count = checks.len();
                 pod.started(checks, status, now);

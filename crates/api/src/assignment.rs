@@ -5,6 +5,7 @@ mod backend;
 pub use backend::Backend;
 
 use crate::{
+    ipv6::Prefix,
     mesh::Mesh,
     name::{InstanceId, Name},
     noun::NetworkType,
@@ -108,6 +109,9 @@ pub struct NetworkAssignment {
     pub subnet: ipnet::Ipv4Net,
     /// All containers of the cluster.
     pub range: ipnet::Ipv4Net,
+    /// Their IPv6 subnet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipv6: Option<Prefix>,
     /// VXLAN network identifier.
     pub vni: u32,
     /// How servers are connected.
@@ -166,6 +170,12 @@ pub struct NameTable {
     /// Further networks: who asks from one is answered with addresses in it, if there are any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<ipnet::Ipv4Net>,
+    /// Those of them that are physical LANs: other DNS servers know the hosts there that are no containers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lans: Vec<ipnet::Ipv4Net>,
+    /// IPv6 subnets of networks, by their IPv4 subnets.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ipv6: BTreeMap<ipnet::Ipv4Net, Prefix>,
 }
 
 /// A port of the server and the pods behind it. Connections are spread over the targets.

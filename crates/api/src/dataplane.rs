@@ -5,6 +5,7 @@ pub use crate::wireguard::{CARRIED, carried_address};
 
 use crate::{
     assignment::Route,
+    ipv6::Prefix,
     mesh::Mesh,
     name::InstanceId,
     noun::NetworkType,
@@ -24,6 +25,9 @@ pub struct Dataplane {
     pub overlay: Option<Overlay>,
     /// The cluster's whole range: what is inside is never masqueraded.
     pub range: ipnet::Ipv4Net,
+    /// Its IPv6 subnet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipv6: Option<Prefix>,
     /// Published ports.
     pub routes: Vec<Route>,
     /// Parts of further networks.
@@ -35,6 +39,14 @@ pub struct Dataplane {
     /// The BGP sessions of the first network, when it has the type `bgp`.
     #[serde(default)]
     pub speaker: Option<Speaker>,
+}
+
+impl Dataplane {
+    /// The networks here that have IPv6: the IPv4 range and the IPv6 subnet of each.
+    pub fn prefixes(&self) -> impl Iterator<Item = (ipnet::Ipv4Net, Prefix)> {
+        let further = self.segments.iter().filter_map(|segment| Some((segment.range, segment.ipv6?)));
+        self.ipv6.map(|prefix| (self.range, prefix)).into_iter().chain(further)
+    }
 }
 
 /// The VXLAN device and what is known through it: static neighbours and forwarding entries, so nothing is flooded.
@@ -105,6 +117,9 @@ pub struct PodLink {
     pub gateway: Ipv4Addr,
     /// Bridge to attach to.
     pub bridge: String,
+    /// IPv6 on its link to the cluster's network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipv6: Option<LinkIpv6>,
     /// The network it is in.
     #[serde(default)]
     pub network: NetworkMode,
@@ -128,6 +143,28 @@ pub struct FurtherLink {
     pub gateway: Ipv4Addr,
     /// What is reached through it: the network's other parts, or everything.
     pub routes: Vec<ipnet::Ipv4Net>,
+    /// Its IPv6 settings, if the network has IPv6.
+    #[serde(default)]
+    pub ipv6: Option<LinkIpv6>,
+    /// It is on a physical LAN: `bridge` is the server's interface there, and `gateway` the LAN's router.
+    #[serde(default)]
+    pub lan: Option<LinkLan>,
+}
+
+/// What a link to a physical LAN needs besides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkLan {
+    /// Its MTU, if that is to be less than the interface's.
+    pub mtu: Option<u32>,
+}
+
+/// IPv6 on a pod's link. Address and gateway follow from those of IPv4.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkIpv6 {
+    /// The network's IPv6 subnet.
+    pub prefix: Prefix,
+    /// What is reached through the gateway.
+    pub routes: Vec<ipnet::Ipv6Net>,
 }
 
 /// Link address of server `number`'s tunnel end: locally administered (IEEE 802, bit 1 of the first octet), and the same everywhere by

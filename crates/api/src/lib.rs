@@ -11,6 +11,7 @@ pub mod dataplane;
 pub mod error;
 pub mod event;
 pub mod image;
+pub mod ipv6;
 pub mod key;
 pub mod mesh;
 pub mod name;

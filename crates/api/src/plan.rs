@@ -9,7 +9,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
-/// One instance in its place. Everything but `wanted` and `leases` stays as it is for the instance's life.
+/// One instance in its place. Everything but `wanted` and `leases` stays as it is for the instance's life; a lone container can be
+/// given another `address`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
     /// Never used again.

@@ -1,6 +1,11 @@
 //! Segments: what one server has of a further network.
 
-use crate::{noun::network::Router, spec::Protocol, wireguard::PublicKey};
+use crate::{
+    ipv6::Prefix,
+    noun::network::{Lan, Router},
+    spec::Protocol,
+    wireguard::PublicKey,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -22,6 +27,9 @@ pub struct Segment {
     pub range: ipnet::Ipv4Net,
     /// Those of containers here: all, or this server's slice.
     pub subnet: ipnet::Ipv4Net,
+    /// The network's IPv6 subnet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipv6: Option<Prefix>,
     /// Longest packet in bytes; found out when absent.
     #[serde(default)]
     pub mtu: Option<u32>,
@@ -52,6 +60,8 @@ pub struct Crossing {
 pub enum Beyond {
     /// Not at all.
     Nowhere,
+    /// By a physical LAN. Such a segment has no bridge.
+    Lan(Lan),
     /// By frames in packets to the server of each.
     Tunnel {
         /// Own underlay address.
@@ -95,6 +105,11 @@ impl Segment {
     pub fn bridge(&self) -> Bridge {
         let address = Ipv4Addr::from(u32::from(self.subnet.network()).saturating_add(1));
         Bridge { name: format!("{SEGMENT_PREFIX}{:x}", self.number), address, subnet: self.subnet }
+    }
+
+    /// The physical LAN that it is on.
+    pub const fn lan(&self) -> Option<&Lan> {
+        if let Beyond::Lan(lan) = &self.beyond { Some(lan) } else { None }
     }
 
     /// Interface name of its tunnel.

@@ -289,6 +289,9 @@ pub struct ClusterSpec {
     pub domain: String,
     /// Every server's container subnet is cut out of this.
     pub range: ipnet::Ipv4Net,
+    /// The IPv6 subnet of its own network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ipv6: Option<crate::ipv6::Prefix>,
     /// Prefix length of a server's subnet.
     pub server_prefix: u8,
     /// VXLAN network identifier (RFC 7348).

@@ -177,6 +177,9 @@ pub struct ContainerView {
     /// Its addresses in the networks that it has joined.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leases: Vec<Lease>,
+    /// Its IPv6 addresses with their prefix lengths, by network.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub ipv6: std::collections::BTreeMap<Name, ipnet::Ipv6Net>,
 }
 
 /// A container or instance whole: how it stands, what it was made of, and what its image says.

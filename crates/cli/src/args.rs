@@ -1,8 +1,8 @@
 //! The command table: every command with its arguments. A command's doc comment is its manual.
 
 use crate::command::{
-    apps, build, commit, container, events, files, get, image, inspect, job, list, login, logs, noun, own, prune, ps, publish,
-    registry, run, server, service, start, stats, stream, system, token, volume, wait, webserver,
+    apps, build, commit, container, events, files, get, image, inspect, ip, job, list, login, logs, noun, own, prune, ps,
+    publish, registry, run, server, service, start, stats, stream, system, token, volume, wait, webserver,
 };
 use crate::flags::Global;
 use api::{Name, noun::NetworkType, quantity::Span};
@@ -80,6 +80,9 @@ pub enum Command {
     Registry(registry::RegistryCommand),
     #[command(flatten)]
     Noun(noun::Nouns),
+    /// Addresses of containers
+    #[command(subcommand)]
+    Ip(ip::IpCommand),
     /// Sites of web servers: a host name, and the app that it leads to
     #[command(subcommand)]
     Site(webserver::SiteCommand),
@@ -177,6 +180,9 @@ pub struct UpArgs {
     /// How the containers of several servers reach each other
     #[arg(long, value_enum, default_value = "vxlan", value_name = "TYPE")]
     pub network: FirstNetwork,
+    /// Give containers of the cluster's own network IPv6 addresses too
+    #[arg(long)]
+    pub ipv6: bool,
 }
 
 /// Types that the cluster's own network can have.
@@ -237,6 +243,9 @@ pub enum SandboxVerb {
         /// How containers of several servers reach each other
         #[arg(long, value_enum, default_value = "vxlan", value_name = "TYPE")]
         network: FirstNetwork,
+        /// Give containers of the cluster's own network IPv6 addresses too
+        #[arg(long)]
+        ipv6: bool,
         #[command(flatten)]
         which: Which,
     },

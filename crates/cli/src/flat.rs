@@ -23,6 +23,7 @@ const IRREGULAR: &[(&str, &[&str])] = &[
     ("rollback", &["job", "rollback"]),
     ("scale", &["job", "scale"]),
     ("setsubnet", &["server", "set-subnet"]),
+    ("setip", &["ip", "set"]),
     ("pub", &["publish"]),
     ("unpub", &["unpublish"]),
     ("listpubs", &["publish", "--list"]),

@@ -69,6 +69,7 @@ pub fn container(snapshot: &Snapshot, spec: &ContainerSpec) -> ContainerView {
         Some(placement) => {
             placed(snapshot, &mut view, placement);
             view.address = plan::address(snapshot, &spec.template, placement);
+            view.ipv6 = plan::ipv6_addresses(snapshot, placement, spec.template.network);
             let asked = snapshot.report_of(placement).and_then(|report| report.asked);
             if spec.power == Power::On && asked.is_some_and(|asked| asked < spec.restarts) {
                 started_anew(&mut view);
@@ -114,6 +115,7 @@ fn instance(snapshot: &Snapshot, job: &Name, spec: Option<&Arc<JobSpec>>, placem
     view.created = Some(placement.placed);
     placed(snapshot, &mut view, placement);
     view.address = template.map_or(view.address, |template| plan::address(snapshot, template, placement));
+    view.ipv6 = template.map(|template| plan::ipv6_addresses(snapshot, placement, template.network)).unwrap_or_default();
     view
 }
 
@@ -147,6 +149,7 @@ fn nothing() -> ContainerView {
         limits: Default::default(),
         limits_in_force: None,
         leases: Vec::new(),
+        ipv6: Default::default(),
     }
 }
 

@@ -53,6 +53,8 @@ pub struct Up {
     pub domain: String,
     /// How its own network connects servers: `vxlan`, `routed`, `bgp` or `wireguard`.
     pub network: NetworkType,
+    /// That network has IPv6 too.
+    pub ipv6: bool,
 }
 
 /// How to join one.
@@ -72,7 +74,7 @@ pub struct Join {
 /// What to do with a sandbox.
 pub enum SandboxRequest {
     /// Start one with so many servers.
-    Up { sandbox: String, servers: u16, network: NetworkType },
+    Up { sandbox: String, servers: u16, network: NetworkType, ipv6: bool },
     /// Remove it.
     Down { sandbox: String },
     /// List all, as a table or as JSON.

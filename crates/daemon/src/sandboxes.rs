@@ -49,7 +49,7 @@ fn meant(sandbox: &str) -> Result<Sandbox> {
 /// Runs a request.
 pub fn run(request: SandboxRequest) -> Result<u8> {
     match request {
-        SandboxRequest::Up { sandbox, servers, network } => up(&sandbox, servers, network)?,
+        SandboxRequest::Up { sandbox, servers, network, ipv6 } => up(&sandbox, servers, network, ipv6)?,
         SandboxRequest::Down { sandbox } => down(&sandbox)?,
         SandboxRequest::List { json } => list(json)?,
         SandboxRequest::Enter { sandbox, server, command } => return enter(&sandbox, &server, command),
@@ -68,10 +68,10 @@ pub fn run(request: SandboxRequest) -> Result<u8> {
 }
 
 /// Starts everything; what was begun is taken back when it fails.
-fn up(name: &str, servers: u16, network: NetworkType) -> Result<()> {
+fn up(name: &str, servers: u16, network: NetworkType, ipv6: bool) -> Result<()> {
     let started = base::env::instant();
     let sandbox = Sandbox::create(options(name), servers).map_err(failed)?;
-    match populate(&sandbox, servers, network) {
+    match populate(&sandbox, servers, network, ipv6) {
         Ok(()) => {
             let all: Vec<_> = (1..=servers).map(|n| format!("s{n}")).collect();
             let which = if name == DEFAULT { String::new() } else { format!("; always with --name {name} before the server") };
@@ -109,14 +109,15 @@ fn words(line: &str) -> Vec<OsString> {
     line.split(' ').map(OsString::from).collect()
 }
 
-fn populate(sandbox: &Sandbox, servers: u16, network: NetworkType) -> Result<()> {
+fn populate(sandbox: &Sandbox, servers: u16, network: NetworkType, ipv6: bool) -> Result<()> {
     let own =
         std::env::current_exe().map_err(|error| Error::failed(format!("this program's own path cannot be found: {error}")))?;
     let own = own.display().to_string();
     for n in 1..=servers {
         sandbox.set_boot(&format!("s{n}"), &[OsString::from(&own), OsString::from("daemon")]).map_err(failed)?;
     }
-    let found = format!("{own} up -d --name s1 --cluster sandbox --advertise 10.200.0.1 --network {network}");
+    let ipv6 = if ipv6 { " --ipv6" } else { "" };
+    let found = format!("{own} up -d --name s1 --cluster sandbox --advertise 10.200.0.1 --network {network}{ipv6}");
     let first = start(sandbox, "s1", words(&found))?;
     finish("s1", first)?;
     let client = Client::unix(sandbox.socket("s1"));

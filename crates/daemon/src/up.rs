@@ -123,6 +123,7 @@ fn specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, Ser
         name: request.cluster.clone(),
         domain: request.domain.clone(),
         range: range.trunc(),
+        ipv6: api::ipv6::Prefix::unique_local(now).next().filter(|_| request.ipv6),
         server_prefix: request.prefix,
         vni: VNI,
         network: request.network,

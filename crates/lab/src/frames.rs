@@ -46,6 +46,11 @@ impl Link {
         assert_eq!(sent, Ok(frame.len()));
     }
 
+    /// Sends a frame, and says whether the interface's own filter let it out.
+    pub fn takes(&self, frame: &[u8]) -> bool {
+        send(self.socket.as_raw_fd(), frame, MsgFlags::empty()).is_ok()
+    }
+
     /// What has come and gone since the last look.
     pub fn seen(&self) -> Vec<Vec<u8>> {
         let mut buffer = vec![0; 1 << 16];

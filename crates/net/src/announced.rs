@@ -32,6 +32,7 @@ impl KernelNetwork {
     /// Has the routes of this server told, or ends that.
     pub(crate) fn apply_announced(&self, state: &mut State, dataplane: &Dataplane) -> usize {
         let config = config(first::segment(dataplane).iter().chain(&dataplane.segments), dataplane.range);
+        let config = config.map(|ipv4| ipv4 + &crate::ipv6::bgp::config(&dataplane.segments, SESSION, METRIC));
         let ways = Ways { make: || self.bird.ensure(config.as_deref().unwrap_or_default()), end: || self.close_announced() };
         state.announced.keep("networks of the type bgp", config.is_some(), ways)
     }
@@ -40,16 +41,18 @@ impl KernelNetwork {
     pub(crate) fn close_announced(&self) -> Result<usize> {
         let changes = self.bird.end()?;
         if changes > 0 {
-            let left = self.netlink.dump("list routes", RouteNetlinkMessage::GetRoute(ask()))?;
-            self.netlink.batch(left.into_iter().filter_map(removal).collect())?;
+            for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+                let left = self.netlink.dump("list routes", RouteNetlinkMessage::GetRoute(ask(family)))?;
+                self.netlink.batch(left.into_iter().filter_map(removal).collect())?;
+            }
         }
         Ok(changes)
     }
 }
 
-fn ask() -> RouteMessage {
+fn ask(family: AddressFamily) -> RouteMessage {
     let mut ask = RouteMessage::default();
-    ask.header.address_family = AddressFamily::Inet;
+    ask.header.address_family = family;
     ask.header.protocol = RouteProtocol::Bird;
     ask
 }
@@ -159,6 +162,7 @@ mod tests {
             number,
             range: net(format!("10.{number}.0.0/16")),
             subnet: net(format!("10.{number}.1.0/24")),
+            ipv6: None,
             mtu: None,
             beyond: Beyond::Announced(speaker),
             crossings: Vec::new(),

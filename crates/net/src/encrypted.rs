@@ -66,6 +66,7 @@ impl KernelNetwork {
     fn ensure_encrypted(&self, dataplane: &Dataplane) -> Result<usize> {
         let outer = links::way_mtu(&self.netlink, dataplane.overlay.as_ref())?;
         let Some(wanted) = link(dataplane, outer) else { return Ok(0) };
+        let wanted = crate::ipv6::wanted::of_encrypted(wanted, &dataplane.segments);
         let seen = if dataplane.mesh.successors.is_empty() { None } else { self.wireguard.observe(ENCRYPTED)? };
         let changes = self.wireguard.ensure(&mesh::adapt(wanted, &dataplane.mesh, &seen.unwrap_or_default()))?;
         Ok(changes + usize::from(sysctl::ensure(&format!("net/ipv4/conf/{ENCRYPTED}/forwarding"), 1)?))
@@ -87,7 +88,7 @@ mod tests {
         let others = others.iter().map(|(slice, server)| (slice.parse().unwrap(), keeper(*server))).collect();
         let subnet = format!("10.{number}.1.0/24").parse().unwrap();
         let range = format!("10.{number}.0.0/16").parse().unwrap();
-        Segment { number, range, subnet, mtu: None, beyond: Beyond::Encrypted(others), crossings: Vec::new() }
+        Segment { number, range, subnet, ipv6: None, mtu: None, beyond: Beyond::Encrypted(others), crossings: Vec::new() }
     }
 
     fn plane(segments: &[Segment]) -> Dataplane {
@@ -100,6 +101,7 @@ mod tests {
             segments: segments.to_vec(),
             mesh: Default::default(),
             speaker: None,
+            ipv6: None,
         }
     }
 

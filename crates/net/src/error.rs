@@ -35,6 +35,9 @@ pub enum Error {
     /// The bridge is not there yet.
     #[error("bridge {0} is not there: the server's network has to be made before its pods'")]
     NoBridge(String),
+    /// The interface of a network on a LAN is missing or down.
+    #[error("this server has no interface {0} that is up: bring it up, or keep the network to other servers with --servers")]
+    NoInterface(String),
     /// No interface has the server's own address.
     #[error("no interface of this server has the address {0} that its tunnel shall use")]
     NoUnderlay(std::net::IpAddr),
@@ -75,7 +78,12 @@ impl Error {
                     Errno::EBUSY | Errno::EAGAIN | Errno::EINTR | Errno::ENOBUFS | Errno::ENOMEM | Errno::EEXIST | Errno::ENODEV
                 )
             }),
-            Self::NoBridge(_) | Self::NoUnderlay(_) | Self::Rules(_) | Self::NoBird | Self::BadRoutes(_) => true,
+            Self::NoBridge(_)
+            | Self::NoInterface(_)
+            | Self::NoUnderlay(_)
+            | Self::Rules(_)
+            | Self::NoBird
+            | Self::BadRoutes(_) => true,
             Self::NoNft { .. } | Self::NarrowUnderlay { .. } | Self::BadInterface(_) | Self::BadLink(_) | Self::NoPod(_) => false,
         }
     }

@@ -8,7 +8,7 @@
 //!
 //! *Invariant:* touches only what bears our name: the tables `inet roost` and `bridge roost`, links `roost0`, `roost-vx`, `roost-wg`, `rv…`, `rw…`, `rx…`, `rn…`, `rt…`, `rb…`, routes and
 //! policy rules with protocol number 82, files in its own directory. Settings are switched on where needed
-//! (`net.ipv4.ip_forward`), never off.
+//! (`net.ipv4.ip_forward`), never off. For IPv6 routes between servers, the server's own interface gets two addresses with our prefixes.
 //!
 //! *Namespaces:* sockets are opened by [`KernelNetwork::new`] in the calling thread's network namespace and stay there. `nft` and
 //! `/proc/sys` follow the thread that calls: call from threads of that same namespace.
@@ -20,7 +20,9 @@ mod connections;
 mod encrypted;
 mod error;
 mod events;
+mod ipv6;
 mod kernel;
+mod lan;
 mod links;
 mod listeners;
 mod mesh;
@@ -54,7 +56,7 @@ use api::{
     spec::NetworkMode,
 };
 use bird::Bird;
-use companion::Companion;
+use companion::{Companion, Ways};
 use error::Result;
 use events::Events;
 use namespace::Mother;
@@ -145,6 +147,7 @@ struct State {
     segments: Option<(Vec<Segment>, Instant)>,
     encrypted: Companion,
     announced: Companion,
+    ipv6: Companion,
 }
 
 impl KernelNetwork {
@@ -159,6 +162,7 @@ impl KernelNetwork {
             segments: None,
             encrypted: Companion::default(),
             announced: Companion::default(),
+            ipv6: Companion::default(),
         };
         Ok(Self {
             netlink: Netlink::open()?,
@@ -185,7 +189,9 @@ impl KernelNetwork {
 
     fn apply_links(&self, state: &mut State, dataplane: &Dataplane) -> Result<usize> {
         let now = base::env::instant();
-        let wanted = Dataplane { routes: Vec::new(), ..dataplane.clone() };
+        let mut wanted = Dataplane { routes: Vec::new(), ..dataplane.clone() };
+        // A LAN has no interfaces but those of its pods.
+        wanted.segments.retain(|segment| segment.lan().is_none());
         state.disturbed |= self.events.any();
         // The more there is to look at, the less often: each start of a pod is a change that somebody has made.
         let size = u32::try_from(wanted.segments.len() + self.known().len()).unwrap_or(u32::MAX);
@@ -213,6 +219,8 @@ impl KernelNetwork {
             self.pods().set_mtu(mtu)?;
         }
         state.mtu = mtu;
+        let ways = Ways { make: || ipv6::ensure(&self.netlink, &wanted), end: || ipv6::clear(&self.netlink) };
+        let changes = changes + state.ipv6.keep("IPv6", wanted.prefixes().next().is_some(), ways);
         state.links = Some((wanted, put_off.unwrap_or(now)));
         Ok(changes)
     }
@@ -222,9 +230,9 @@ impl KernelNetwork {
         let wanted = self.known().clone();
         let loose = self.pods().loose(&wanted)?;
         for link in &loose {
-            // One that was removed meanwhile stays away.
+            // One that was removed or changed meanwhile is left alone.
             let known = self.known();
-            let repaired = if known.contains_key(&link.id) { self.pods().ensure(link, None).map(drop) } else { Ok(()) };
+            let repaired = if known.get(&link.id) == Some(link) { self.pods().ensure(link, None).map(drop) } else { Ok(()) };
             if let Err(error) = repaired {
                 tracing::warn!(%error, pod = %link.id, "a link stays as somebody else has left it");
             }
@@ -245,12 +253,19 @@ impl KernelNetwork {
         let found = || problems::find(&self.options.nft, BRIDGE, api::dataplane::VXLAN_PORT);
         let found = known.unwrap_or_else(|| found().unwrap_or_else(|error| vec![error.to_string()]));
         state.problems = generation.map(|generation| (generation, found.clone()));
-        let companions = [&state.encrypted, &state.announced].into_iter().filter_map(|companion| companion.problem.clone());
+        let companions =
+            [&state.encrypted, &state.announced, &state.ipv6].into_iter().filter_map(|companion| companion.problem.clone());
         state.table.problem().into_iter().chain(companions).chain(found).collect()
     }
 
     fn pods(&self) -> Pods<'_> {
-        Pods { directory: &self.options.netns_dir, netlink: &self.netlink, mother: &self.mother }
+        Pods {
+            directory: &self.options.netns_dir,
+            netlink: &self.netlink,
+            mother: &self.mother,
+            nft: &self.options.nft,
+            control_ports: &self.options.control_ports,
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -271,6 +286,10 @@ impl driver::Network for KernelNetwork {
 
     fn ensure_pod(&self, link: &PodLink) -> driver::Result<PathBuf> {
         let former = self.known().get(&link.id).cloned();
+        if former.as_ref().is_some_and(|former| former != link) {
+            // A repair at the same time would bring the former links back.
+            self.known().remove(&link.id);
+        }
         let made = match link.network {
             NetworkMode::Cluster | NetworkMode::Attached => self.pods().ensure(link, former.as_ref()),
             NetworkMode::None => self.pods().ensure_alone(link.id),
@@ -314,7 +333,7 @@ impl driver::Network for KernelNetwork {
         self.known().clear();
         let (pods, links, rules) = (self.pods().clear(), links::clear(&self.netlink), state.table.clear());
         drop(state);
-        let companions = self.close_encrypted().and(self.close_announced()).map(drop);
+        let companions = self.close_encrypted().and(self.close_announced()).and(ipv6::clear(&self.netlink)).map(drop);
         Ok(pods.and(self.clear_ways()).and(links).and(companions).and(rules)?)
     }
 }

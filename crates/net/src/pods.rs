@@ -3,18 +3,22 @@
 use crate::{
     connections,
     error::{Error, Result},
+    ipv6::wanted,
     kernel::{
+        ipv6,
         observe::Link,
         order::{
             Change, address_request, default_route_request, link_request, new_link, path_request, policy_request,
             port_address_request, remove_link_request, switch_on,
         },
     },
+    lan,
     namespace::{self, Mother, Namespace},
     netlink::{Netlink, Request},
     ours::address_mac,
     paths::{MAIN_TABLE, Path as Way, Policy},
     repairs::{changes, without_ipv6},
+    rules, table,
     wires::{Wire, host_link, names, parse_host_link, wires},
 };
 
@@ -47,6 +51,10 @@ pub struct Pods<'a> {
     pub netlink: &'a Netlink,
     /// What new namespaces are made from.
     pub mother: &'a Mother,
+    /// The program that changes rules.
+    pub nft: &'a Path,
+    /// TCP ports of managers and agents.
+    pub control_ports: &'a [u16],
 }
 
 impl Pods<'_> {
@@ -59,25 +67,54 @@ impl Pods<'_> {
     /// `former` is what it was before, as far as that is known.
     pub fn ensure(&self, pod: &PodLink, former: Option<&PodLink>) -> Result<PathBuf> {
         let wires = wires(pod);
-        let bridge = |wire: &Wire<'_>| self.netlink.link(wire.bridge)?.ok_or_else(|| Error::NoBridge(wire.bridge.to_owned()));
-        let bridges: Vec<Link> = wires.iter().map(bridge).collect::<Result<_>>()?;
+        let bridges: Vec<Link> = wires.iter().map(|wire| self.bridge(wire)).collect::<Result<_>>()?;
         let path = self.path(pod.id);
         let namespace = namespace::ensure(&path, self.mother)?;
         if !namespace.new {
             self.remove_others(pod.id, former, &wires)?;
         }
+        let left_lan = !namespace.new && former.is_none_or(is_on_lan) && lan::remove_others(&namespace.netlink, &wires)?;
         if wires.is_empty() {
             namespace.netlink.batch(vec![switch_on_loopback()])?;
         }
-        for (wire, bridge) in wires.iter().zip(&bridges) {
-            self.join(&namespace, wire, bridge)?;
+        let (lans, bridged): (Vec<_>, Vec<_>) = wires.iter().zip(&bridges).partition(|(wire, _)| wire.lan.is_some());
+        let port = |(wire, parent)| lan::Port { netlink: self.netlink, namespace: &namespace, wire, parent };
+        let ports: Vec<lan::Port<'_>> = lans.into_iter().map(port).collect();
+        ports.iter().try_for_each(lan::Port::connect)?;
+        // Before the interfaces are up: their first packet has to pass the new rules.
+        if left_lan || is_on_lan(pod) || former.is_some_and(is_on_lan) {
+            self.filter_lan(&namespace, &wires);
         }
+        bridged.into_iter().try_for_each(|(wire, bridge)| self.join(&namespace, wire, bridge))?;
+        ports.iter().try_for_each(|port| furnish_lan(port, pod))?;
         let sources: BTreeSet<Policy> = wires.iter().filter_map(Wire::source).collect();
         if !(namespace.new && sources.is_empty()) {
             let seen = namespace.netlink.policies()?;
             namespace.netlink.batch(changes(&seen, &sources, policy_request))?;
         }
         Ok(path)
+    }
+
+    /// The bridge or physical interface that a link is on.
+    fn bridge(&self, wire: &Wire<'_>) -> Result<Link> {
+        let link = self.netlink.link(wire.bridge)?;
+        match wire.lan {
+            Some(_) => link.filter(|link| link.up).ok_or_else(|| Error::NoInterface(wire.bridge.to_owned())),
+            None => link.ok_or_else(|| Error::NoBridge(wire.bridge.to_owned())),
+        }
+    }
+
+    /// Replaces the rules in a pod's namespace. Kernels before 5.16 have no egress hook: there the pod goes without.
+    fn filter_lan(&self, namespace: &Namespace, wires: &[Wire<'_>]) {
+        let text = rules::lan::of_pod(wires, self.control_ports);
+        if let Err(error) = namespace::inside(&namespace.file, || table::apply(self.nft, &text)) {
+            tracing::warn!(%error, "a container on a LAN can send from addresses that are not its own");
+        }
+    }
+
+    /// A socket in the namespace of a pod, if it has one.
+    fn inside(&self, id: InstanceId) -> Result<Option<Netlink>> {
+        namespace::open(&self.path(id))?.map(|file| namespace::inside(&file, Netlink::open)).transpose()
     }
 
     /// Removes links that a pod is to have no more: of those that it had, or of all that there can be.
@@ -91,7 +128,9 @@ impl Pods<'_> {
     fn join(&self, namespace: &Namespace, wire: &Wire<'_>, bridge: &Link) -> Result<()> {
         let known = || -> Result<bool> {
             let inside = namespace.netlink.link(&wire.inside)?;
-            let same = |link: Link| !wire.is_further() || link.mac == address_mac(wire.address);
+            // A MAC address that is not of our making says nothing of the address, and is put right in place.
+            let mac = address_mac(wire.address);
+            let same = |link: Link| link.mac == mac || !(wire.is_further() || link.mac.starts_with(&mac[..2]));
             Ok(self.netlink.link(&wire.host)?.is_some() && inside.is_some_and(same))
         };
         if namespace.new || !known()? {
@@ -102,7 +141,8 @@ impl Pods<'_> {
         orders.push(port_address_request(port, address_mac(wire.address)));
         self.netlink.batch(orders)?;
         let index = index(&namespace.netlink, &wire.inside)?;
-        namespace.netlink.batch(furnish(wire, index, bridge.mtu))
+        namespace.netlink.batch(furnish(wire, index, bridge.mtu))?;
+        namespace.netlink.batch(furnish6(wire, index))
     }
 
     /// Makes a namespace that leads nowhere, with its own loopback.
@@ -131,6 +171,12 @@ impl Pods<'_> {
     /// Removes a pod's links and lets go of its namespace.
     pub fn remove(&self, id: InstanceId, former: Option<&PodLink>) -> Result<()> {
         self.remove_others(id, former, &[])?;
+        // The kernel removes a namespace later, and a macvlan would hold its address until then.
+        if former.is_none_or(is_on_lan)
+            && let Some(inside) = self.inside(id)?
+        {
+            lan::remove_others(&inside, &[])?;
+        }
         namespace::remove(&self.path(id))
     }
 
@@ -155,7 +201,9 @@ impl Pods<'_> {
         let links: HashMap<&str, &Link> = links.iter().map(|link| (link.name.as_str(), link)).collect();
         let is_loose = |wire: &Wire<'_>| {
             let Some(bridge) = links.get(wire.bridge) else { return false };
-            links.get(wire.host.as_str()).is_none_or(|link| !link.up || link.master != Some(bridge.index))
+            let is_on =
+                |link: &Link| if wire.lan.is_some() { lan::is_on(link, bridge) } else { link.master == Some(bridge.index) };
+            links.get(wire.host.as_str()).is_none_or(|link| !link.up || !is_on(link))
         };
         Ok(wanted.values().filter(|pod| wires(pod).iter().any(is_loose)).cloned().collect())
     }
@@ -187,7 +235,12 @@ impl Pods<'_> {
     /// Bytes received and sent by the pod: the host's ends see them the other way round.
     pub fn traffic(&self, id: InstanceId, known: Option<&PodLink>) -> Result<(u64, u64)> {
         let hosts = known.map_or_else(|| vec![host_link(id)], |pod| wires(pod).into_iter().map(|wire| wire.host).collect());
-        hosts.iter().try_fold((0, 0), |(received, sent), host| {
+        let mut on_lans = (0, 0);
+        for wire in known.filter(|pod| is_on_lan(pod)).into_iter().flat_map(wires).filter(|wire| wire.lan.is_some()) {
+            let link = self.inside(id)?.ok_or(Error::NoPod(id))?.link_with_counters(&wire.inside)?.unwrap_or_default();
+            on_lans = (on_lans.0 + link.bytes.0, on_lans.1 + link.bytes.1);
+        }
+        hosts.iter().try_fold(on_lans, |(received, sent), host| {
             let (from_pod, to_pod) = self.netlink.link_with_counters(host)?.ok_or(Error::NoPod(id))?.bytes;
             Ok((received + to_pod, sent + from_pod))
         })
@@ -201,6 +254,17 @@ impl Pods<'_> {
         }
         first
     }
+}
+
+fn is_on_lan(pod: &PodLink) -> bool {
+    pod.further.iter().any(|link| link.lan.is_some())
+}
+
+/// Switches a pod's link to a LAN on, with address and routes.
+fn furnish_lan(port: &lan::Port<'_>, pod: &PodLink) -> Result<()> {
+    let inside = &port.namespace.netlink;
+    inside.batch(furnish(port.wire, index(inside, &port.wire.inside)?, port.mtu()))?;
+    port.lead_to_server(pod.gateway)
 }
 
 fn index(netlink: &Netlink, name: &str) -> Result<u32> {
@@ -277,6 +341,14 @@ fn furnish(wire: &Wire<'_>, index: u32, mtu: u32) -> Vec<Request> {
     ];
     let back = wire.source().map(|_| Way { table: wire.table(), to: Ipv4Net::default(), via: wire.gateway });
     first.into_iter().chain(routes).chain(back.map(|way| path_request(Change::Add, index, way))).collect()
+}
+
+/// The same for IPv6.
+fn furnish6(wire: &Wire<'_>, index: u32) -> Vec<Request> {
+    let Some((items, source)) = wire.ipv6.map(|settings| wanted::of_pod(wire, settings)) else { return Vec::new() };
+    // `EACCES`: the container has disabled IPv6 for itself, as `--sysctl` allows.
+    let add = |item| Request { forgiven: &[libc::EEXIST, libc::EACCES], ..ipv6::request(Change::Add, index, item) };
+    items.into_iter().map(add).chain(ipv6::source_requests(wire.table(), source)).collect()
 }
 
 fn mtu_request(name: &str, index: u32, mtu: u32) -> Request {

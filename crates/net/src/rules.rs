@@ -6,9 +6,12 @@
 //! *The host's firewall is respected*: everything here is in tables of our own. A base chain can drop what another table
 //! accepts, but never accept what another one drops, and nothing of others is touched. See [`crate::problems`].
 
+mod admission;
 mod bridge;
 mod carried;
 mod crossings;
+mod ipv6;
+pub mod lan;
 mod segments;
 mod spread;
 
@@ -75,6 +78,7 @@ pub struct Ruleset {
     fixed: Fixed,
     /// Underlay addresses of other servers.
     peers: BTreeSet<Ipv4Addr>,
+    peers6: BTreeSet<IpAddr>,
     /// Underlay address and subnet of each other server.
     homes: BTreeSet<(Ipv4Addr, Ipv4Net)>,
     /// Mark by link address of the server that a connection came in through.
@@ -88,6 +92,8 @@ pub struct Ruleset {
     open: BTreeSet<Ipv4Net>,
     /// Who connects to whom between them.
     crossings: BTreeSet<Crossing>,
+    /// IPv6 subnets of networks, by their IPv4 ranges.
+    ipv6: BTreeMap<Ipv4Net, api::ipv6::Prefix>,
 }
 
 /// What changes only when the server's own place in the cluster does.
@@ -100,8 +106,12 @@ struct Fixed {
     subnet: Ipv4Net,
     range: Ipv4Net,
     control_ports: Vec<u16>,
-    /// There are further networks here.
+    /// There are further networks here, or IPv6, which needs their chains.
     further: bool,
+    /// A network here has IPv6.
+    ipv6: bool,
+    /// A network here is on a physical LAN.
+    lan: bool,
     /// Number of the cluster's network, where its tunnel goes by encrypted links.
     carried: Option<u32>,
 }
@@ -134,17 +144,19 @@ impl Ruleset {
             subnet: dataplane.bridge.subnet.trunc(),
             range: dataplane.range.trunc(),
             control_ports: control_ports.to_vec(),
-            further: !dataplane.segments.is_empty(),
+            further: !dataplane.segments.is_empty() || dataplane.ipv6.is_some(),
+            ipv6: dataplane.prefixes().next().is_some(),
+            lan: dataplane.segments.iter().any(|segment| segment.lan().is_some()),
             carried: overlay.filter(|overlay| overlay.kind == NetworkType::Wireguard).map(|overlay| overlay.vni),
         };
         let v4 = |address: IpAddr| match address {
             IpAddr::V4(address) => Some(address),
-            // Pods have no IPv6, so they cannot reach it.
             IpAddr::V6(_) => None,
         };
         Self {
             fixed,
             peers: remotes.iter().filter_map(|remote| v4(remote.underlay)).collect(),
+            peers6: remotes.iter().map(|remote| remote.underlay).filter(IpAddr::is_ipv6).collect(),
             homes: remotes.iter().filter_map(|remote| Some((v4(remote.underlay)?, remote.subnet.trunc()))).collect(),
             entries: remotes.iter().map(|remote| (remote.mac, mark(remote.number))).collect(),
             routes: dataplane
@@ -156,8 +168,14 @@ impl Ruleset {
                     (Published { protocol, port: route.port, vip: route.vip }, lead)
                 })
                 .collect(),
-            segments: dataplane.segments.iter().map(|segment| (segment.range.trunc(), segment.subnet.trunc())).collect(),
+            segments: dataplane
+                .segments
+                .iter()
+                .filter(|segment| segment.lan().is_none())
+                .map(|segment| (segment.range.trunc(), segment.subnet.trunc()))
+                .collect(),
             encrypted: segments::encrypted(&dataplane.segments),
+            ipv6: dataplane.prefixes().collect(),
             open: segments::open(&dataplane.segments),
             crossings: dataplane.segments.iter().flat_map(|segment| segment.crossings.iter().copied()).collect(),
         }
@@ -187,13 +205,14 @@ impl Ruleset {
     pub fn render_bridge(&self) -> String {
         let further = if self.fixed.further { segments::BRIDGE } else { "" };
         let own = bridge::render(self.fixed.subnet, self.fixed.gateway);
-        format!("{own}{further}{}", self.bridge_changes(None))
+        let ipv6 = if self.fixed.ipv6 { ipv6::BRIDGE } else { "" };
+        format!("{own}{further}{ipv6}{}", self.bridge_changes(None))
     }
 
     /// What changes in the rules of the bridge when the server's own place does not.
     pub fn bridge_changes(&self, former: Option<&Self>) -> String {
         let none = BTreeSet::new();
-        segments::pairs(former.map_or(&none, |former| &former.segments), &self.segments)
+        segments::pairs(former.map_or(&none, |former| &former.segments), &self.segments) + &ipv6::pairs(former, self)
     }
 
     /// Whether the server's own place in the cluster is another.
@@ -245,7 +264,7 @@ fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
         ("crossed", crossings::crossed(&rules.crossings)),
     ];
     let further = if rules.fixed.further {
-        [segments::elements(rules), crossings::elements(&rules.crossings)].concat()
+        [segments::elements(rules), crossings::elements(&rules.crossings), ipv6::elements(rules)].concat()
     } else {
         Vec::new()
     };
@@ -307,7 +326,9 @@ fn change_route(out: &mut String, published: Published, old: Option<&Lead>, new:
 /// The table without elements of sets and without routes.
 fn render_table(fixed: &Fixed) -> String {
     let further = if fixed.further { fixed.segments() } else { String::new() };
-    let chains = [fixed.entrance(), fixed.routing(), fixed.exit(), fixed.admission(), fixed.carried(), further].concat();
+    let chains =
+        [fixed.entrance(), fixed.routing(), fixed.exit(), fixed.admission(), fixed.carried(), fixed.ipv6(), fixed.lan(), further]
+            .concat();
     format!(
         "table inet roost {{
   map routes {{ type inet_proto . inet_service : verdict; }}
@@ -335,10 +356,11 @@ impl Fixed {
     fn entrance(&self) -> String {
         let Self { bridge, tunnel, subnet, range, .. } = self;
         let links = self.links();
+        let foreign6 = self.foreign6();
         format!(
             r#"  chain guard {{
     type filter hook prerouting priority raw; policy accept;
-    iifname "{bridge}" meta nfproto ipv6 drop
+    iifname "{bridge}" {foreign6} drop
     iifname "{bridge}" ip saddr != {subnet} drop
     iifname {links} ip saddr 127.0.0.0/8 drop
     iifname {links} ip daddr 127.0.0.0/8 drop
@@ -398,43 +420,6 @@ impl Fixed {
   }}
 "#
         )
-    }
-
-    /// `protect` and `pass` keep pods and builds from managers, agents and the tunnel itself, and everybody from builds.
-    fn admission(&self) -> String {
-        let Self { bridge, tunnel_port, range, .. } = self;
-        let links = self.links();
-        let input = [format!("iifname \"{bridge}\""), format!("iifname != \"lo\" ip saddr {range}")];
-        let input = input.map(|from| self.no_control(&from)).concat();
-        let forward = self.no_control(&format!("iifname \"{bridge}\" ip daddr @peers"));
-        let [way_input, way_forward] =
-            ["", " ip daddr @peers"].map(|to| self.no_control(&format!("iifname \"{WAY_PREFIX}*\"{to}")));
-        format!(
-            r#"  chain refuse {{
-    meta l4proto tcp reject with tcp reset
-    reject with icmpx port-unreachable
-  }}
-  chain protect {{
-    type filter hook input priority filter; policy accept;{input}
-    iifname {links} udp dport {tunnel_port} drop
-    ct state new meta l4proto . th dport @refused jump refuse{way_input}
-  }}
-  chain pass {{
-    type filter hook forward priority filter; policy accept;{forward}
-    iifname "{bridge}" ip daddr @peers udp dport {tunnel_port} drop{way_forward}
-    oifname "{WAY_PREFIX}*" ct state new drop
-    ct state new ip daddr . meta l4proto . th dport @vacant jump refuse
-  }}
-"#
-        )
-    }
-
-    /// Closes the ports of managers and agents to what comes from there.
-    fn no_control(&self, from: &str) -> String {
-        match self.control_ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ").as_str() {
-            "" => String::new(),
-            ports => format!("\n    {from} tcp dport {{ {ports} }} drop"),
-        }
     }
 }
 

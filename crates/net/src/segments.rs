@@ -124,7 +124,7 @@ fn entries(remotes: &BTreeMap<Ipv4Addr, IpAddr>) -> (BTreeSet<Neighbour>, BTreeS
 }
 
 /// The number of the network that a link of ours belongs to.
-fn number_of(name: &str) -> Option<u32> {
+pub fn number_of(name: &str) -> Option<u32> {
     let digits = name.strip_prefix(SEGMENT_PREFIX).or_else(|| name.strip_prefix(SEGMENT_TUNNEL_PREFIX))?;
     let number = u32::from_str_radix(digits, 16).ok()?;
     (format!("{number:x}") == digits).then_some(number)
@@ -154,7 +154,7 @@ fn mtu(segment: &Segment, underlay: Option<&Link>) -> u32 {
     let most = match &segment.beyond {
         Beyond::Tunnel { local, .. } => tunnel_mtu(outer, *local),
         Beyond::Encrypted(others) => encrypted_mtu(outer, others.values().map(|other| other.address)),
-        Beyond::Routes(_) | Beyond::Announced(_) | Beyond::Nowhere => outer.min(LONGEST),
+        Beyond::Routes(_) | Beyond::Announced(_) | Beyond::Lan(_) | Beyond::Nowhere => outer.min(LONGEST),
     };
     segment.mtu.map_or(most, |asked| asked.min(most))
 }

@@ -3,7 +3,7 @@
 use crate::paths::{Policy, PolicyAction};
 use api::{
     InstanceId,
-    dataplane::PodLink,
+    dataplane::{LinkIpv6, LinkLan, PodLink},
     spec::{Attachment, NetworkMode},
 };
 use ipnet::Ipv4Net;
@@ -37,6 +37,10 @@ pub struct Wire<'a> {
     pub routes: Vec<Ipv4Net>,
     /// Tells it from the pod's others.
     pub number: u8,
+    /// Its IPv6 settings.
+    pub ipv6: Option<&'a LinkIpv6>,
+    /// It is on a physical LAN, and `bridge` is the server's interface there.
+    pub lan: Option<LinkLan>,
 }
 
 impl Wire<'_> {
@@ -71,6 +75,8 @@ pub fn wires(pod: &PodLink) -> Vec<Wire<'_>> {
         gateway: pod.gateway,
         routes: vec![Ipv4Net::default()],
         number: 0,
+        ipv6: pod.ipv6.as_ref(),
+        lan: None,
     });
     let further = pod.further.iter().map(|link| Wire {
         host: further_link(pod.id, link.number),
@@ -81,6 +87,8 @@ pub fn wires(pod: &PodLink) -> Vec<Wire<'_>> {
         gateway: link.gateway,
         routes: link.routes.clone(),
         number: link.number,
+        ipv6: link.ipv6.as_ref(),
+        lan: link.lan,
     });
     first.into_iter().chain(further).collect()
 }

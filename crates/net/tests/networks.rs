@@ -51,7 +51,15 @@ fn segment(number: u32, server: u16, remotes: &[Ipv4Addr]) -> Segment {
         2 => Beyond::Routes(BTreeMap::from([(slice(other), underlay(other))])),
         _ => Beyond::Nowhere,
     };
-    Segment { number, range, subnet: if number == 2 { slice(server) } else { range }, mtu: None, beyond, crossings: Vec::new() }
+    Segment {
+        number,
+        range,
+        subnet: if number == 2 { slice(server) } else { range },
+        ipv6: None,
+        mtu: None,
+        beyond,
+        crossings: Vec::new(),
+    }
 }
 
 fn link(number: u8, network: u32, server: u16, host: u16, first: bool) -> FurtherLink {
@@ -59,6 +67,8 @@ fn link(number: u8, network: u32, server: u16, host: u16, first: bool) -> Furthe
     let bridge = segment.bridge();
     let beyond = (segment.range != segment.subnet).then_some(segment.range);
     FurtherLink {
+        lan: None,
+        ipv6: None,
         number,
         address: address(network, server, host),
         prefix: segment.subnet.prefix_len(),

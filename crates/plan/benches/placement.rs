@@ -151,6 +151,7 @@ fn cluster(servers: usize) -> Snapshot {
         name: name("bench".to_owned()),
         domain: "internal".to_owned(),
         range: ipnet::Ipv4Net::new(Ipv4Addr::new(10, 0, 0, 0), 8).unwrap_or_default(),
+        ipv6: None,
         server_prefix: 24,
         vni: 7,
         network: Default::default(),

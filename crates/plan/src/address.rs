@@ -36,6 +36,14 @@ impl Pool {
         Self { first: u32::from(subnet.network()).saturating_add(2), size, left: size, taken: Vec::new() }
     }
 
+    /// The host addresses of a subnet that are in a range.
+    pub fn within(subnet: Ipv4Net, range: Ipv4Net) -> Self {
+        let first = u32::from(range.network()).max(u32::from(subnet.network()).saturating_add(1));
+        let end = u32::from(range.broadcast()).saturating_add(1).min(subnet.broadcast().into());
+        let size = end.saturating_sub(first);
+        Self { first, size, left: size, taken: Vec::new() }
+    }
+
     /// Whether this is one that instances may have.
     pub fn has(&self, address: Ipv4Addr) -> bool {
         self.bit(address).is_some()

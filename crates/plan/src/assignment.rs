@@ -182,6 +182,7 @@ fn network(look: &Look<'_>, cluster: &ClusterSpec, own: &ServerSpec) -> NetworkA
         underlay: own.local_address(),
         subnet: own.subnet,
         range: cluster.range,
+        ipv6: cluster.ipv6,
         vni: cluster.vni,
         kind: cluster.network,
         domain: cluster.domain.clone(),

@@ -4,6 +4,7 @@
 use crate::{
     address::Pool,
     fleet::Servers,
+    lan,
     look::Look,
     noun::network,
     proposal::{Proposal, apply},
@@ -48,7 +49,8 @@ pub(crate) fn settle(snapshot: &Snapshot, proposal: &mut Proposal) {
     }
 }
 
-fn put<P>(plans: &mut Vec<(Name, Option<P>)>, name: &Name, plan: P) {
+/// Sets the plan of a name in a proposal.
+pub(crate) fn put<P>(plans: &mut Vec<(Name, Option<P>)>, name: &Name, plan: P) {
     match plans.iter_mut().find(|(known, _)| known == name) {
         Some((_, known)) => *known = Some(plan),
         None => plans.push((name.clone(), Some(plan))),
@@ -75,14 +77,28 @@ impl<'a> Book<'a> {
     fn pool(&mut self, name: &Name, part: Ipv4Net) -> &mut Pool {
         let taken = self.taken.get(name).map(Vec::as_slice).unwrap_or_default();
         self.pools.entry(part).or_insert_with(|| {
-            let mut pool = Pool::of(part);
+            let lan = network::of(self.snapshot, name).and_then(|network| network.lan.as_ref());
+            let mut pool = lan.map_or_else(|| Pool::of(part), |lan| lan::pool(self.snapshot, lan, part));
             taken.iter().for_each(|address| pool.take(*address));
             pool
         })
     }
 
+    /// Takes the address that is asked for, or any. On a LAN the former may be outside the pool.
+    fn take(&mut self, attachment: &'a Attachment, part: Ipv4Net, placement: &Placement) -> Option<Ipv4Addr> {
+        let name = &attachment.network;
+        let address = match attachment.address {
+            Some(asked) if self.taken.get(name).is_some_and(|taken| taken.contains(&asked)) => return None,
+            Some(asked) => asked,
+            None => self.pool(name, part).choose(placement.id)?,
+        };
+        self.pool(name, part).take(address);
+        self.taken.entry(name).or_default().push(address);
+        Some(address)
+    }
+
     /// The leases an instance is to have, when those are others than it has.
-    fn renewed(&mut self, template: &PodTemplate, placement: &Placement) -> Option<Vec<Lease>> {
+    fn renewed(&mut self, template: &'a PodTemplate, placement: &Placement) -> Option<Vec<Lease>> {
         let idle = template.attachments.is_empty() && placement.leases.is_empty();
         if idle || placement.wanted != Wanted::Run {
             return None;
@@ -100,12 +116,11 @@ impl<'a> Book<'a> {
                 continue;
             }
             let Some(part) = part(attachment) else { continue };
-            let pool = self.pool(&attachment.network, part);
-            let asked = attachment.address.filter(|address| !pool.is_taken(*address));
-            let open = attachment.address.is_none();
-            let Some(address) = asked.or_else(|| pool.choose(placement.id).filter(|_| open)) else { continue };
-            pool.take(address);
-            let number = free_number(template.network, &leases);
+            let Some(address) = self.take(attachment, part, placement) else { continue };
+            // An interface keeps its name when its address changes.
+            let former = placement.leases.iter().find(|lease| lease.network == attachment.network).map(|lease| lease.number);
+            let former = former.filter(|number| leases.iter().all(|lease| lease.number != *number));
+            let number = former.unwrap_or_else(|| free_number(template.network, &leases));
             leases.push(Lease { network: attachment.network.clone(), number, address });
         }
         leases.sort_by_key(|lease| lease.number);
@@ -166,6 +181,14 @@ pub fn attachable(snapshot: &Snapshot, who: Owner<'_>, template: &PodTemplate) -
         let network = network::of(snapshot, name).ok_or_else(|| unknown(snapshot, name))?;
         if let Some(address) = attachment.address {
             free_address(snapshot, who, &Wish { name, network, address })?;
+        } else if let Some((lan, subnet)) = network.lan.as_ref().zip(network.subnet) {
+            // Ranges on a LAN are small, and fill up.
+            let mut pool = lan::pool(snapshot, lan, subnet);
+            let others = snapshot.placements().filter(|(owner, _)| *owner != who);
+            others.flat_map(|(_, placement)| &placement.leases).for_each(|lease| pool.take(lease.address));
+            if pool.left() == 0 {
+                return Err(Error::conflict(format!("network {name} has no free address in its range: choose one with --ip")));
+            }
         }
     }
     Ok(())
@@ -198,7 +221,9 @@ fn free_address(snapshot: &Snapshot, who: Owner<'_>, &Wish { name, network, addr
             Error::usage(format!("address {address} is nobody's: containers of network {name} have those of {part}"))
         }));
     };
-    if !Pool::of(part).has(address) {
+    if let Some(lan) = &network.lan {
+        lan::check(snapshot, lan, part, address)?;
+    } else if !Pool::of(part).has(address) {
         return Err(Error::usage(format!("address {address} is network {name}'s own: use another of {part}")));
     }
     let has = |placement: &Placement| placement.leases.iter().any(|lease| lease.network == *name && lease.address == address);

@@ -93,7 +93,14 @@ pub fn names(snapshot: &Snapshot) -> NameTable {
         names.insert(name, vip.map_or(addresses, |vip| vec![vip]));
     }
     aliases.enter(snapshot, &mut names);
-    NameTable { names, hosts: hosts(&look), domains: domains(&look), networks: network::subnets(snapshot) }
+    NameTable {
+        names,
+        hosts: hosts(&look),
+        domains: domains(&look),
+        networks: network::subnets(snapshot),
+        lans: network::lans(snapshot),
+        ipv6: network::prefixes(snapshot),
+    }
 }
 
 /// The domain of services, once there are endpoints.

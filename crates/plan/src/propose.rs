@@ -35,6 +35,7 @@ pub fn propose(snapshot: &Snapshot, now: Timestamp, seed: u64) -> Proposal {
         }
     }
     let mut proposal = drafts.finish(&look, next_instance);
+    crate::readdress::settle(snapshot, &mut proposal);
     lease::settle(snapshot, &mut proposal);
     proposal
 }

@@ -115,7 +115,9 @@ impl<'a> End<'a> {
             return Some(Way { known: Some(known), ..way });
         };
         let network = noun::network::around(snapshot, address);
-        if network.is_some_and(|network| network.kind == NetworkType::Bridge) && self.server.name != to.server.name {
+        if network.is_some_and(|network| network.kind == NetworkType::Bridge && network.lan.is_none())
+            && self.server.name != to.server.name
+        {
             let message = format!("their network is a bridge on each server, and leads from {} to no other", self.server.name);
             let hint = "join them in a network of another type: roost network add <network>".to_owned();
             let known = way.view(Some((Hop::Route, message, hint)));

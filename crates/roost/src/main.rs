@@ -46,6 +46,7 @@ fn request(command: HostCommand) -> Request {
             range: up.range,
             prefix: up.prefix,
             network: up.network.kind(),
+            ipv6: up.ipv6,
             domain: up.domain,
         }),
         HostCommand::Join(join) => Request::Join(Join {
@@ -64,8 +65,8 @@ fn request(command: HostCommand) -> Request {
 
 fn sandbox(verb: SandboxVerb) -> SandboxRequest {
     match verb {
-        SandboxVerb::Up { servers, network, which } => {
-            SandboxRequest::Up { sandbox: which.sandbox, servers, network: network.kind() }
+        SandboxVerb::Up { servers, network, ipv6, which } => {
+            SandboxRequest::Up { sandbox: which.sandbox, servers, network: network.kind(), ipv6 }
         }
         SandboxVerb::Down(which) => SandboxRequest::Down { sandbox: which.sandbox },
         SandboxVerb::List { output } => SandboxRequest::List { json: output == "json" },

@@ -1,11 +1,16 @@
 //! Networks that people make beside the cluster's own: who is in one reaches the others in it, and nobody else does.
 
 mod bgp;
+mod lan;
 
 pub use bgp::{Bgp, Router, USUAL_AS};
+pub use lan::Lan;
 
 use super::Noun;
-use crate::name::Name;
+use crate::{
+    ipv6::{LEAST_MTU, Prefix},
+    name::Name,
+};
 use ipnet::Ipv4Net;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -33,6 +38,12 @@ pub struct Network {
     /// Addresses of its containers; the next free ones when absent. They never change.
     #[serde(default)]
     pub subnet: Option<Ipv4Net>,
+    /// Its containers have IPv6 addresses too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ipv6: bool,
+    /// Its IPv6 subnet; with `ipv6`, a free unique local one when absent. It never changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subnet6: Option<Prefix>,
     /// Servers that it is on. Default: all.
     #[serde(default)]
     pub servers: Vec<Name>,
@@ -42,6 +53,9 @@ pub struct Network {
     /// For the type `bgp`: who is told of its routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bgp: Option<Bgp>,
+    /// For the type `bridge`: the physical LAN that its containers are on. It never changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lan: Option<Lan>,
     /// Its number in the cluster, which the manager chooses: names its links, and its packets between servers.
     #[serde(default)]
     pub number: u32,
@@ -107,6 +121,11 @@ impl fmt::Display for NetworkType {
 }
 
 impl Network {
+    /// Whether IPv6 is asked for.
+    pub const fn has_ipv6(&self) -> bool {
+        self.ipv6 || self.subnet6.is_some()
+    }
+
     /// Whether it is on a server.
     pub fn is_on(&self, server: &Name) -> bool {
         self.servers.is_empty() || self.servers.contains(server)
@@ -117,6 +136,9 @@ impl Network {
     /// Half of the bits that a subnet leaves free count the slices, the other half the containers in one.
     pub fn part(&self, server: u16) -> Option<Ipv4Net> {
         let subnet = self.subnet?;
+        if self.lan.is_some() {
+            return Some(subnet);
+        }
         if !self.kind.is_sliced() {
             return Ipv4Net::new(subnet.network(), subnet.prefix_len().max(LISTED)).ok();
         }
@@ -139,6 +161,17 @@ impl Noun for Network {
         }
         if let Some(mtu) = self.mtu.filter(|mtu| !MTU.contains(mtu)) {
             out.push(format!("packets of {mtu} bytes cannot be: use {} to {}", MTU.start(), MTU.end()));
+        }
+        out.extend(self.subnet6.and_then(Prefix::complaint));
+        if let Some(mtu) = self.mtu.filter(|mtu| self.has_ipv6() && *mtu < LEAST_MTU) {
+            out.push(format!("an MTU of {mtu} is too small for IPv6: use {LEAST_MTU} or more"));
+        }
+        match &self.lan {
+            Some(_) if self.kind != NetworkType::Bridge => {
+                out.push(format!("a {} network cannot be on an interface: use the type bridge", self.kind))
+            }
+            Some(_) if self.has_ipv6() => out.push("a network on an interface has IPv4 only: leave out IPv6".to_owned()),
+            lan => out.extend(lan.iter().flat_map(|lan| lan.complaints(self.subnet))),
         }
         match &self.bgp {
             Some(_) if self.kind != NetworkType::Bgp => {
@@ -174,6 +207,11 @@ mod tests {
             (r#"{"type": "bgp", "bgp": {"routers": [{"address": "10.0.0.1", "as": 65001}]}}"#, 0),
             (r#"{"type": "bgp", "bgp": {"as": 0}}"#, 1),
             (r#"{"type": "routed", "bgp": {}}"#, 1),
+            (r#"{"type": "bridge", "subnet": "10.9.0.0/24", "lan": {"interface": "eth1.20", "gateway": "10.9.0.254"}}"#, 0),
+            (r#"{"type": "bridge", "subnet": "10.9.0.0/24", "lan": {"interface": "eth1", "gateway": "10.9.0.255"}}"#, 1),
+            (r#"{"type": "bridge", "subnet": "10.9.0.0/24", "lan": {"interface": "eth1", "ip_range": "10.9.0.0/23"}}"#, 1),
+            (r#"{"type": "bridge", "lan": {"interface": "roost0"}}"#, 2),
+            (r#"{"subnet": "10.9.0.0/24", "lan": {"interface": "eth1"}}"#, 1),
         ] {
             assert_eq!(network(text).complaints().len(), wrong, "{text}: {:?}", network(text).complaints());
         }

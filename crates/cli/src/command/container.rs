@@ -172,7 +172,8 @@ async fn tell(client: &Client, target: &str, order: &str) -> Result<Option<Conta
     Ok(Some(before).filter(|_| !changed.unchanged))
 }
 
-fn waiting(word: &str) -> Standing {
+/// Not true yet, for this reason.
+pub(super) fn waiting(word: &str) -> Standing {
     Standing::Under { done: 0, of: 1, word: word.to_owned() }
 }
 

@@ -12,6 +12,7 @@ pub mod foreground;
 pub mod get;
 pub mod image;
 pub mod inspect;
+pub mod ip;
 pub mod job;
 pub mod list;
 pub mod login;
@@ -90,6 +91,7 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Token(args) => token::run(client, args).await,
         Command::Volume(args) => volume::run(client, args).await,
         Command::Noun(noun) => noun::run(client, noun).await,
+        Command::Ip(args) => ip::run(client, args).await,
         Command::Site(args) => webserver::site(client, args).await,
         Command::Service(args) => service::run(client, args).await,
         Command::Check(args) => service::check(client, args).await,

@@ -1,5 +1,6 @@
 //! Networks beside the cluster's own, and who is in them.
 
+mod addresses;
 mod keys;
 
 use super::noun::{self, DeleteArgs, ShowArgs, Which};
@@ -61,16 +62,20 @@ pub struct AddArgs {
     /// Its name
     pub name: Name,
     /// How its servers are connected
-    #[arg(long = "type", value_enum, default_value = "vxlan")]
+    #[arg(
+        long = "type",
+        value_enum,
+        default_value = "vxlan",
+        default_value_if("interface", clap::builder::ArgPredicate::IsPresent, "bridge")
+    )]
     pub kind: TypeArg,
     /// The same in docker's words, in which bridge and overlay connect all containers
     #[arg(short, long, value_name = "DRIVER", hide = true, conflicts_with = "kind")]
     pub driver: Option<String>,
     #[command(flatten)]
     pub unneeded: Unneeded<OfNetwork>,
-    /// Addresses of its containers; the next free ones when absent
-    #[arg(long, value_name = "CIDR")]
-    pub subnet: Option<String>,
+    #[command(flatten)]
+    pub addresses: addresses::AddressArgs,
     /// Only on these servers
     #[arg(long, value_name = "SERVER,…", value_delimiter = ',')]
     pub servers: Vec<Name>,
@@ -87,6 +92,7 @@ pub struct AddArgs {
 fn driver(name: &str) -> Result<TypeArg> {
     match name {
         "bridge" | "overlay" => Ok(TypeArg::Vxlan),
+        "macvlan" => Ok(TypeArg::Bridge),
         _ => TypeArg::from_str(name, true)
             .map_err(|_| Error::usage(format!("there is no driver {name}")).hint("see: roost network add --help")),
     }
@@ -146,7 +152,7 @@ pub struct SetArgs {
 /// Types of networks.
 #[derive(Clone, Copy, ValueEnum)]
 pub enum TypeArg {
-    /// Not at all: each container reaches those on its own server
+    /// Not at all: each container reaches those on its own server; or, with --interface, by their LAN
     Bridge,
     /// Layer 2: one subnet across all servers
     #[value(alias = "overlay")]
@@ -235,7 +241,7 @@ fn spec(view: &RecordView) -> Option<&Network> {
 }
 
 fn encrypted(view: &RecordView) -> &'static str {
-    match spec(view).and_then(|network| network.kind.is_encrypted()) {
+    match spec(view).and_then(|network| network.kind.is_encrypted().or(network.lan.as_ref().map(|_| false))) {
         None => "-",
         Some(true) => "yes",
         Some(false) => "no",
@@ -256,6 +262,8 @@ const COLUMNS: &[Column<RecordView>] = &[
     }),
     column("ENCRYPTED", |view| encrypted(view).to_owned()),
     column("USED-BY", |view| words(&view.used_by)),
+    wide("IPV6", |view| or_dash(spec(view).and_then(|network| network.subnet6))),
+    wide("INTERFACE", |view| or_dash(spec(view).and_then(|network| Some(&network.lan.as_ref()?.interface)))),
     wide("MTU", |view| or_dash(spec(view).and_then(|network| network.mtu))),
 ];
 
@@ -297,10 +305,18 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         TypeArg::Bgp => NetworkType::Bgp,
         TypeArg::Wireguard => NetworkType::Wireguard,
     };
-    let parse = |text: String| text.parse().map_err(|_| Error::usage(format!("{text:?} is no subnet: write it as 10.9.0.0/24")));
-    let subnet = args.subnet.map(parse).transpose()?;
-    let spec = Network { kind, subnet, servers: args.servers, mtu: args.mtu, bgp: args.bgp.over(None), number: 0 };
-    noun::add(client, Which { kind: Kind::Network, name: &args.name }, &spec, &args.change).await
+    let spec = Network {
+        kind,
+        servers: args.servers,
+        mtu: args.mtu,
+        bgp: args.bgp.over(None),
+        ..args.addresses.network(args.driver.as_deref() == Some("macvlan"))?
+    };
+    let code = noun::add(client, Which { kind: Kind::Network, name: &args.name }, &spec, &args.change).await?;
+    if spec.lan.is_some_and(|lan| lan.ip_range.is_none()) {
+        crate::say::note("containers may get addresses that other hosts of the LAN have: --ip-range keeps them apart");
+    }
+    Ok(code)
 }
 
 async fn attach(client: &Client, container: &str, body: &serde_json::Value, change: &TryArgs) -> Result<u8> {

@@ -275,7 +275,7 @@ fn outside(args: PublishCheckArgs) -> Result<PublishRequest> {
     let (place, check) = match args.kind {
         CheckKind::Command => return Err(Error::usage("a command needs a container to run in: use roost addcheck")),
         CheckKind::Http if args.target.starts_with("https://") => {
-            return Err(Error::usage("endpoints check by plain HTTP: use tcp, or roost addcheck for a container"));
+            return Err(Error::usage("endpoints check by plain HTTP: use tcp; checks of containers can use https"));
         }
         CheckKind::Tcp => (args.target.as_str(), OutsideCheck::Tcp),
         CheckKind::Http => (place, OutsideCheck::Http(if path.is_empty() { "/".to_owned() } else { path.to_owned() })),

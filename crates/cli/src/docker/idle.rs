@@ -44,7 +44,7 @@ impl Idles for OfRun {
         idle("kernel-memory", true, "the kernel counts its own memory with the rest"),
         idle("link-local-ip", true, "a container has one address, which everybody in the cluster reaches"),
         idle("mac-address", true, "a container's link address follows from its address"),
-        refused("ip6", true, "the cluster's network has IPv4 addresses only"),
+        refused("ip6", true, "a container's IPv6 address follows from its IPv4 address, which --ip sets"),
         refused("use-api-socket", false, "there is no docker here to speak to: mount /run/roost/api.sock with --volume"),
     ];
 }
@@ -79,14 +79,8 @@ impl Idles for OfBuild {
 pub struct OfNetwork;
 
 impl Idles for OfNetwork {
-    const ALL: &'static [Idle] = &[
-        idle("attachable", false, "every container can join it"),
-        idle("gateway", true, "the gateway is the first address of the subnet"),
-        idle("ip-range", true, "containers have any address of the subnet"),
-        idle("label", true, "networks have no labels"),
-        idle("opt", true, "drivers have no settings"),
-        refused("ipv6", false, "networks have IPv4 addresses only"),
-    ];
+    const ALL: &'static [Idle] =
+        &[idle("attachable", false, "every container can join it"), idle("label", true, "networks have no labels")];
 }
 
 /// `pull` and `push`.
@@ -114,11 +108,7 @@ impl<F: Idles> Unneeded<F> {
 
 /// The letter that one of them has as well.
 fn short(flag: &Idle) -> Option<char> {
-    match flag.name {
-        "link" => Some('l'),
-        "opt" => Some('o'),
-        _ => None,
-    }
+    (flag.name == "link").then_some('l')
 }
 
 impl<F: Idles> Args for Unneeded<F> {

@@ -167,7 +167,7 @@ fn hosts(snapshot: &Snapshot, spec: &ContainerSpec) -> Result<()> {
 }
 
 /// An address asked for lies in a server's subnet, in the asked server's if one was asked for, and is free.
-fn address(snapshot: &Snapshot, spec: &ContainerSpec) -> Result<()> {
+pub(super) fn address(snapshot: &Snapshot, spec: &ContainerSpec) -> Result<()> {
     let Some(address) = spec.address else { return Ok(()) };
     if spec.template.network != NetworkMode::Cluster {
         return Err(Error::usage(format!(

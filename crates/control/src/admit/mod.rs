@@ -1,5 +1,6 @@
 //! Admission: defaults, validation, and a trial placement. Pure functions of a snapshot and a request; all complaints at once.
 
+pub mod address;
 pub mod attach;
 pub mod container;
 pub mod image;

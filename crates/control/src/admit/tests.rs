@@ -28,6 +28,7 @@ fn cluster() -> Snapshot {
         name: name("home"),
         domain: "internal".into(),
         range: "10.0.0.0/16".parse().unwrap(),
+        ipv6: None,
         server_prefix: 24,
         vni: 1,
         network: Default::default(),

@@ -7,9 +7,12 @@ use super::{
 };
 use crate::{
     Control,
-    admit::attach::{self, Wish},
+    admit::{
+        address,
+        attach::{self, Wish},
+    },
 };
-use api::{Target, key, path, spec::Attachment, view::Changed};
+use api::{Name, Target, key, path, spec::Attachment, view::Changed};
 use axum::{
     Json, Router,
     extract::{Path, Query, State},
@@ -17,6 +20,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
+use std::net::Ipv4Addr;
 use wire::server::Body;
 
 /// Join a network, or leave it.
@@ -29,8 +33,20 @@ pub struct Attaching {
     leave: bool,
 }
 
+/// Give a container a static address.
+#[derive(Deserialize, JsonSchema)]
+pub struct Addressing {
+    /// The address. The interface gets it at once, `/etc/hosts` at the container's next start.
+    address: Ipv4Addr,
+    /// In this network. Default: the one that has the address.
+    #[serde(default)]
+    network: Option<Name>,
+}
+
 pub fn routes() -> Router<Control> {
-    Router::new().route(&format!("{}/{{target}}/networks", path::CONTAINERS), post(handle))
+    Router::new()
+        .route(&format!("{}/{{target}}/networks", path::CONTAINERS), post(handle))
+        .route(&format!("{}/{{target}}/address", path::CONTAINERS), post(set_address))
 }
 
 async fn handle(
@@ -56,6 +72,24 @@ async fn handle(
         let spec = containers::lone(world, &target)?;
         let fresh = attach::container(&world.snapshot, &spec, &wish)?;
         if fresh == *spec { same() } else { Decision::saying(&said).put(world, key::of(key::CONTAINERS, &spec.name), &fresh) }
+    });
+    Ok(Json(changed.await?))
+}
+
+async fn set_address(
+    State(control): State<Control>,
+    Path(target): Path<String>,
+    Query(trying): Query<Trying>,
+    Body(Addressing { address, network }): Body<Addressing>,
+) -> Answer<Changed> {
+    let target: Target = target.parse()?;
+    let changed = change(&control, trying.dry_run, |world| {
+        let spec = containers::lone(world, &target)?;
+        let fresh = address::set(&world.snapshot, &spec, address, network.as_ref())?;
+        if fresh == *spec {
+            return Ok(Decision::unchanged(format!("{target} needs no change")));
+        }
+        Decision::saying(format!("{target}: set address {address}")).put(world, key::of(key::CONTAINERS, &spec.name), &fresh)
     });
     Ok(Json(changed.await?))
 }

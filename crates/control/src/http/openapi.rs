@@ -9,7 +9,7 @@ pub(super) mod tests;
 use super::{
     agent::Whereabouts,
     apps::Forgetting,
-    attach::Attaching,
+    attach::{Addressing, Attaching},
     containers::{Renaming, Stopping},
     discovery::Seen,
     events::Following,
@@ -100,6 +100,10 @@ const OPERATIONS: &[Operation] = &[
     post("/v1/containers/{target}/networks", "join_network", "Join a network with it or a job while it runs, or leave one")
         .query::<Trying>()
         .takes::<Attaching>()
+        .answers::<Changed>(),
+    post("/v1/containers/{target}/address", "set_address", "Give it a static address")
+        .query::<Trying>()
+        .takes::<Addressing>()
         .answers::<Changed>(),
     post("/v1/containers/{target}/limits", "limit_container", "Change what it may use, without a restart")
         .query::<Trying>()

@@ -71,9 +71,11 @@ fn the_network_passes_the_suite() {
         segments: Vec::new(),
         mesh: Default::default(),
         speaker: None,
+        ipv6: None,
     };
     let address = Ipv4Addr::new(10, 70, 1, 2);
     let link = PodLink {
+        ipv6: None,
         id: InstanceId(7),
         address,
         prefix: 24,

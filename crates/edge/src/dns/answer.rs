@@ -39,11 +39,18 @@ fn respond(zone: &Zone, question: &Question<'_>, how: Transport, content: Option
     let wanted = question.kind;
     match content {
         None => reply.code(UNKNOWN),
-        Some(Content::Addresses(addresses, turn)) if wants(wanted, kind::A) => {
+        Some(Content::Addresses(addresses, turn)) if wants(wanted, kind::A) || wanted == kind::AAAA => {
             let (before, after) = addresses.split_at((*turn).min(addresses.len()));
             let is_told = zone.told(addresses);
             for address in after.iter().chain(before).filter(|address| is_told(address)) {
-                reply.add_address(Section::Answer, Owner::Asked, (*address).into());
+                if wants(wanted, kind::A) {
+                    reply.add_address(Section::Answer, Owner::Asked, (*address).into());
+                }
+                if wants(wanted, kind::AAAA)
+                    && let Some(address) = zone.ipv6(*address)
+                {
+                    reply.add_address(Section::Answer, Owner::Asked, address.into());
+                }
             }
         }
         Some(Content::Pointer(to)) if wants(wanted, kind::PTR) => {
@@ -121,6 +128,20 @@ mod tests {
         {
             assert_eq!(judge(&zone, &question(name, kind, None), Transport::Udp), Verdict::Forward, "{name} {kind}");
         }
+    }
+
+    #[test]
+    fn addresses_of_networks_with_ipv6_have_aaaa_and_ptr_records() {
+        let names = [("web".to_owned(), vec![[10, 9, 0, 5].into(), [10, 9, 1, 5].into()])].into();
+        let ipv6 = [("10.9.0.0/24".parse().unwrap(), api::ipv6::Prefix("fd00::/64".parse().unwrap()))].into();
+        let zone = zone(0).with(Arc::new(NameTable { names, ipv6, ..NameTable::default() }));
+        let ask = |name: &str, kind| reply(&zone, &question(name, kind, None), Transport::Udp).0;
+        let data = |message: Message| message.answers.iter().map(|record| record.data.to_string()).collect::<Vec<_>>();
+        let arpa = |address: &str| Name::from(address.parse::<std::net::Ipv6Addr>().unwrap()).to_ascii();
+        assert_eq!(data(ask("web.internal.", RecordType::AAAA)), ["fd00::a09:5"]);
+        assert_eq!(data(ask(&arpa("fd00::a09:5"), RecordType::PTR)), ["web.internal."]);
+        assert_eq!(ask(&arpa("fd00::a09:6"), RecordType::PTR).metadata.response_code, ResponseCode::NXDomain);
+        assert_eq!(judge(&zone, &question(&arpa("fd01::a09:5"), RecordType::PTR, None), Transport::Udp), Verdict::Forward);
     }
 
     #[test]

@@ -2,11 +2,11 @@
 
 use super::question::Question;
 use api::assignment::NameTable;
-use ipnet::{IpNet, Ipv4Net};
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use std::{
     collections::HashMap,
     hash::{DefaultHasher, Hash, Hasher},
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU32, Ordering},
@@ -122,7 +122,14 @@ impl Zone {
             _ => {}
         }
         match question.reverse() {
+            Some(IpNet::V4(net)) if self.names.iter().flat_map(|table| &table.lans).any(|lan| lan.contains(&net.addr())) => {
+                match self.find_net(net) {
+                    container @ Place::Known(Content::Pointer(_)) => container,
+                    _ => Place::Elsewhere,
+                }
+            }
             Some(IpNet::V4(net)) if self.range.contains(&net) || self.network_of(net.addr()).is_some() => self.find_net(net),
+            Some(IpNet::V6(net)) => self.find_net6(net),
             _ => self.find_host(name),
         }
     }
@@ -138,6 +145,22 @@ impl Zone {
     /// An address's name; a part of the range is there, with nothing under it.
     fn find_net(&self, net: Ipv4Net) -> Place<'_> {
         if net.prefix_len() == 32 { self.find_address(net.addr()) } else { Place::Known(Content::Addresses(&[], 0)) }
+    }
+
+    /// The same for IPv6. Only the part of a subnet that containers use is ours.
+    fn find_net6(&self, net: Ipv6Net) -> Place<'_> {
+        let mut networks = self.names.iter().flat_map(|table| &table.ipv6);
+        let Some((_, prefix)) = networks.find(|(range, prefix)| prefix.subnet(**range).contains(&net)) else {
+            return Place::Elsewhere;
+        };
+        let address = prefix.ipv4(net.addr()).filter(|_| net.prefix_len() == 128);
+        address.map_or(Place::Known(Content::Addresses(&[], 0)), |address| self.find_address(address))
+    }
+
+    /// The IPv6 address that goes with an address, if its network has IPv6.
+    pub fn ipv6(&self, address: Ipv4Addr) -> Option<Ipv6Addr> {
+        let (range, prefix) = self.names.as_ref()?.ipv6.range(..=Ipv4Net::from(address)).next_back()?;
+        range.contains(&address).then(|| prefix.address(address))
     }
 
     /// A host name that leads to servers is ours although its domain is not. So is `wordpress.app`, as Flockport calls a container; all

@@ -12,7 +12,7 @@ pub fn run(lab: &Lab, at: &str, more: &[&str]) {
 }
 
 /// Whether packets of a container come to another and back, by its name or address.
-fn reaches(lab: &Lab, from: &str, to: &str) -> bool {
+pub fn reaches(lab: &Lab, from: &str, to: &str) -> bool {
     lab.roost(&["exec", from, "ping", "-c", "1", "-W", "2", to]).code == 0
 }
 

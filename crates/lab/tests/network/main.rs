@@ -2,10 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
 
+mod address;
 mod announced;
 mod encrypted;
 mod first;
 mod further;
+mod ipv6;
+mod lan;
 mod many;
 mod nat;
 mod rotation;

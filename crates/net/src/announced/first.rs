@@ -10,7 +10,15 @@ use ipnet::Ipv4Net;
 /// The first network in the form that further networks have, if it has the type `bgp`.
 pub fn segment(dataplane: &Dataplane) -> Option<Segment> {
     let beyond = Beyond::Announced(dataplane.speaker.clone()?);
-    Some(Segment { number: 0, range: dataplane.range, subnet: dataplane.bridge.subnet, mtu: None, beyond, crossings: Vec::new() })
+    Some(Segment {
+        number: 0,
+        range: dataplane.range,
+        subnet: dataplane.bridge.subnet,
+        mtu: None,
+        ipv6: None,
+        beyond,
+        crossings: Vec::new(),
+    })
 }
 
 /// BIRD's filters for the main table, and the protocols that put routes of the first network's `range` into their own table.

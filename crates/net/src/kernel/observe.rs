@@ -165,6 +165,13 @@ impl Netlink {
         Ok(all)
     }
 
+    /// Permanent IPv6 neighbours of all links, as `(link number, address, MAC address)`.
+    pub fn neighbours6(&self) -> Result<Vec<(u32, IpAddr, [u8; 6])>> {
+        let mut ask = NeighbourMessage::default();
+        ask.header.family = AddressFamily::Inet6;
+        Ok(self.permanent(ask)?.into_iter().filter_map(|Entry { link, mac, to }| Some((link, to?, mac))).collect())
+    }
+
     fn read_neighbours(&self, index: u32, ask: NeighbourMessage) -> Result<Vec<([u8; 6], Option<IpAddr>)>> {
         let own = self.permanent(ask)?.into_iter().filter(|entry| entry.link == index);
         Ok(own.map(|entry| (entry.mac, entry.to)).collect())

@@ -52,7 +52,7 @@ impl Change {
         }
     }
 
-    fn request(self, what: &str, message: RouteNetlinkMessage) -> Request {
+    pub(super) fn request(self, what: &str, message: RouteNetlinkMessage) -> Request {
         Request { what: format!("{} {what}", self.verb()), message, flags: self.flags(), forgiven: self.forgiven() }
     }
 }
@@ -88,7 +88,7 @@ pub fn port_address_request(port: u32, mac: [u8; 6]) -> Request {
     Change::Add.request("link address of a bridge's port", RouteNetlinkMessage::NewNeighbour(message))
 }
 
-fn neighbour_message(index: u32, mac: [u8; 6]) -> NeighbourMessage {
+pub(super) fn neighbour_message(index: u32, mac: [u8; 6]) -> NeighbourMessage {
     let mut message = NeighbourMessage::default();
     message.header.ifindex = index;
     message.header.state = NeighbourState::Permanent;
@@ -96,7 +96,7 @@ fn neighbour_message(index: u32, mac: [u8; 6]) -> NeighbourMessage {
     message
 }
 
-fn neighbour_order(change: Change, message: NeighbourMessage) -> RouteNetlinkMessage {
+pub(super) fn neighbour_order(change: Change, message: NeighbourMessage) -> RouteNetlinkMessage {
     match change {
         Change::Add => RouteNetlinkMessage::NewNeighbour(message),
         Change::Remove => RouteNetlinkMessage::DelNeighbour(message),

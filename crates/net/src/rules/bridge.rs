@@ -14,7 +14,7 @@ pub const CLEAR: &str = "add table bridge roost\ndelete table bridge roost\n";
 /// The transaction that puts the table in place of whatever was there.
 ///
 /// Whatever is no IPv4 with the sender's own address, nor a word of ARP about it, is dropped: so nobody poses as the gateway or as a
-/// neighbour. IPv6, with its neighbour discovery and router advertisements, is none of pods' matters.
+/// neighbour. Networks with IPv6 add rules of their own.
 pub fn render(subnet: Ipv4Net, gateway: Ipv4Addr) -> String {
     let mut pods = String::new();
     for address in subnet.hosts().filter(|address| *address != gateway) {

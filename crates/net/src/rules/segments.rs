@@ -57,6 +57,9 @@ impl Fixed {
         let (sets, crossings) = (crossings::SETS, crossings::CHAIN);
         let relayed = super::carried::relayed();
         let here = format!("iifname \"{SEGMENT_PREFIX}*\"");
+        let fence6 =
+            if self.ipv6 { "meta nfproto ipv6 goto fence6".to_owned() } else { format!("{here} meta nfproto ipv6 drop") };
+        let apart6 = if self.ipv6 { "\n    meta nfproto ipv6 goto apart6" } else { "" };
         // From containers on other servers too, who see the bridge's address as a neighbour's.
         let (input, forward) = (self.no_control("ip saddr @networks"), self.no_control(&format!("{here} ip daddr @peers")));
         format!(
@@ -66,7 +69,7 @@ impl Fixed {
   set open {{ type ipv4_addr; flags interval; }}
 {sets}  chain fence {{
     type filter hook prerouting priority raw; policy accept;
-    {here} meta nfproto ipv6 drop
+    {fence6}
     {here} ip saddr != @networks ip saddr . ip daddr != @crossed drop
     {here} ip daddr 127.0.0.0/8 drop
     iifname != "lo" iifname != "{SEGMENT_PREFIX}*" iifname != "{ENCRYPTED}" ip saddr . ip daddr @encrypted drop
@@ -76,7 +79,7 @@ impl Fixed {
     {here} udp dport {port} drop
   }}
   chain apart {{
-    type filter hook forward priority filter; policy accept;{forward}
+    type filter hook forward priority filter; policy accept;{apart6}{forward}
     {here} ip daddr @peers udp dport {port} drop
     oifname != "{SEGMENT_PREFIX}*" oifname != "{ENCRYPTED}" ip saddr . ip daddr @encrypted drop
     ct state established,related accept

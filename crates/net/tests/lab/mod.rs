@@ -205,6 +205,7 @@ pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
         remotes: (1..=servers).filter(|n| *n != number).map(remote).collect(),
     };
     Dataplane {
+        ipv6: None,
         bridge: Bridge { name: BRIDGE.into(), address: [10, 88, number as u8, 1].into(), subnet: subnet(number) },
         overlay: Some(overlay),
         range: "10.88.0.0/16".parse().unwrap(),
@@ -218,6 +219,7 @@ pub fn dataplane(number: u16, servers: u16, routes: Vec<Route>) -> Dataplane {
 /// The pod of a server that has this address in its subnet.
 pub fn pod(server: u16, host: u16) -> PodLink {
     PodLink {
+        ipv6: None,
         id: InstanceId(0xabc_0000_0000 + u64::from(server) * 1000 + u64::from(host)),
         address: [10, 88, server as u8, host as u8].into(),
         prefix: 24,

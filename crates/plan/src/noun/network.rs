@@ -2,13 +2,17 @@
 
 use api::{
     Error, Name, Result, Snapshot,
+    ipv6::Prefix,
     noun::{
         Kind, Network, NetworkType, Record, Spec,
         network::{DEFAULT, USUAL_AS},
     },
 };
 use ipnet::Ipv4Net;
-use std::net::{IpAddr, Ipv4Addr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr},
+};
 
 /// Subnets that nobody has asked for are taken from here, where few machines have addresses.
 const POOL: &str = "10.128.0.0/9";
@@ -47,6 +51,18 @@ pub(crate) fn subnets(snapshot: &Snapshot) -> Vec<Ipv4Net> {
     all(snapshot).filter_map(|(_, network)| network.subnet).collect()
 }
 
+/// Subnets of those on physical LANs.
+pub(crate) fn lans(snapshot: &Snapshot) -> Vec<Ipv4Net> {
+    all(snapshot).filter_map(|(_, network)| network.lan.as_ref().and(network.subnet)).collect()
+}
+
+/// IPv6 subnets of all networks that have one, by their IPv4 subnets. Of the cluster's own only the servers' subnets are listed:
+/// virtual addresses have no IPv6.
+pub(crate) fn prefixes(snapshot: &Snapshot) -> BTreeMap<Ipv4Net, Prefix> {
+    let first = snapshot.servers.values().filter_map(|server| Some((server.subnet, snapshot.cluster.as_ref()?.ipv6?)));
+    all(snapshot).filter_map(|(_, network)| network.subnet.zip(network.subnet6)).chain(first).collect()
+}
+
 /// The network that comes with the cluster.
 pub(super) fn first(snapshot: &Snapshot) -> Option<Record> {
     let cluster = snapshot.cluster.as_ref()?;
@@ -55,6 +71,8 @@ pub(super) fn first(snapshot: &Snapshot) -> Option<Record> {
         subnet: Some(cluster.range),
         number: cluster.vni,
         bgp: cluster.bgp.clone(),
+        ipv6: cluster.ipv6.is_some(),
+        subnet6: cluster.ipv6,
         ..Network::default()
     };
     let name = Name::parse("network", DEFAULT).ok()?;
@@ -72,12 +90,15 @@ pub(super) fn settle(snapshot: &Snapshot, name: &Name, mut spec: Network, before
         return keep(snapshot, name, spec, before);
     }
     spec.subnet = Some(match spec.subnet {
-        Some(subnet) => match overlap(snapshot, subnet) {
+        Some(subnet) => match overlap(snapshot, subnet, spec.lan.is_some()) {
             Some(other) => return Err(Error::conflict(format!("subnet {subnet} of network {name} overlaps {other}"))),
             None => subnet,
         },
         None => free(snapshot, spec.kind.usual_prefix())?,
     });
+    if spec.has_ipv6() {
+        (spec.ipv6, spec.subnet6) = (true, Some(prefix(snapshot, name, spec.subnet6)?));
+    }
     spec.number = number(snapshot)?;
     Ok(spec)
 }
@@ -123,6 +144,15 @@ fn keep(snapshot: &Snapshot, name: &Name, spec: Network, before: &Network) -> Re
     if fresh.kind != before.kind || fresh.subnet != before.subnet {
         return Err(Error::usage(format!("network {name} keeps its type and its subnet")).hint("make another, and join that"));
     }
+    if fresh.lan != before.lan {
+        return Err(
+            Error::usage(format!("network {name} keeps its interface, gateway and range")).hint("make another, and join that")
+        );
+    }
+    if fresh.has_ipv6() && !before.has_ipv6() || fresh.subnet6.is_some_and(|asked| Some(asked) != before.subnet6) {
+        return Err(Error::usage(format!("the IPv6 subnet of network {name} cannot change")).hint("make another, and join that"));
+    }
+    let fresh = Network { ipv6: before.ipv6, subnet6: before.subnet6, ..fresh };
     let mut there = snapshot.placements().filter(|(_, placement)| placement.leases.iter().any(|lease| lease.network == *name));
     match there.find(|(_, placement)| !fresh.is_on(&placement.server)) {
         Some((owner, placement)) => {
@@ -132,8 +162,8 @@ fn keep(snapshot: &Snapshot, name: &Name, spec: Network, before: &Network) -> Re
     }
 }
 
-/// What has addresses of this subnet, in words.
-fn overlap(snapshot: &Snapshot, subnet: Ipv4Net) -> Option<String> {
+/// What has addresses of this subnet, in words. Servers may have addresses of a LAN.
+fn overlap(snapshot: &Snapshot, subnet: Ipv4Net, is_lan: bool) -> Option<String> {
     let meets = |other: Ipv4Net| subnet.contains(&other) || other.contains(&subnet);
     let range = snapshot.cluster.as_ref().map(|cluster| cluster.range).filter(|range| meets(*range));
     if let Some(range) = range {
@@ -144,15 +174,40 @@ fn overlap(snapshot: &Snapshot, subnet: Ipv4Net) -> Option<String> {
         return Some(format!("{other} of network {name}"));
     }
     let mut servers = snapshot.servers.values();
-    let server = servers.find(|server| matches!(server.address, IpAddr::V4(address) if subnet.contains(&address)))?;
+    let server = servers.find(|server| matches!(server.address, IpAddr::V4(address) if !is_lan && subnet.contains(&address)))?;
     Some(format!("the address {} of server {}", server.address, server.name))
 }
 
 fn free(snapshot: &Snapshot, prefix: u8) -> Result<Ipv4Net> {
     let pool: Option<Ipv4Net> = POOL.parse().ok();
     let mut subnets = pool.and_then(|pool| pool.subnets(prefix).ok()).into_iter().flatten();
-    let free = subnets.find(|subnet| overlap(snapshot, *subnet).is_none());
+    let free = subnets.find(|subnet| overlap(snapshot, *subnet, false).is_none());
     free.ok_or_else(|| Error::conflict(format!("no /{prefix} is left in {POOL}: say --subnet")))
+}
+
+/// The IPv6 subnet that was asked for, or the next free /64 of the cluster's unique local range.
+fn prefix(snapshot: &Snapshot, name: &Name, asked: Option<Prefix>) -> Result<Prefix> {
+    if let Some(prefix) = asked {
+        let refusal = |other| Err(Error::conflict(format!("subnet {prefix} of network {name} overlaps {other}")));
+        return overlap6(snapshot, prefix).map_or(Ok(prefix), refusal);
+    }
+    let mut all = snapshot.cluster.iter().flat_map(|cluster| Prefix::unique_local(cluster.created));
+    let free = all.find(|prefix| overlap6(snapshot, *prefix).is_none());
+    free.ok_or_else(|| Error::conflict("no IPv6 subnet is left in the cluster's range: say --subnet"))
+}
+
+/// What has addresses of this IPv6 subnet, in words.
+fn overlap6(snapshot: &Snapshot, prefix: Prefix) -> Option<String> {
+    if let Some(first) = snapshot.cluster.as_ref().and_then(|cluster| cluster.ipv6).filter(|first| first.overlaps(prefix)) {
+        return Some(format!("{first} of network {DEFAULT}"));
+    }
+    let mut others = all(snapshot).filter_map(|(name, network)| Some((name, network.subnet6?)));
+    if let Some((name, other)) = others.find(|(_, other)| other.overlaps(prefix)) {
+        return Some(format!("{other} of network {name}"));
+    }
+    let mut servers = snapshot.servers.values();
+    let server = servers.find(|server| matches!(server.address, IpAddr::V6(address) if prefix.0.contains(&address)))?;
+    Some(format!("the address {} of server {}", server.address, server.name))
 }
 
 fn number(snapshot: &Snapshot) -> Result<u32> {

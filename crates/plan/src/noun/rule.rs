@@ -23,6 +23,10 @@ pub(super) fn settle(snapshot: &Snapshot, rule: Rule) -> Result<Rule> {
         }
         let network: &Network = network::of(snapshot, name)
             .ok_or_else(|| Error::not_found(format!("no network {name}")).hint("see: roost network list"))?;
+        if network.lan.is_some() {
+            return Err(Error::usage(format!("network {name} is on a physical LAN, where rules have no effect"))
+                .hint("let the containers join a common network"));
+        }
         Ok(network.kind == NetworkType::Wireguard)
     };
     match (of(&rule.from)?, of(&rule.to)?) {

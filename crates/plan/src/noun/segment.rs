@@ -45,8 +45,8 @@ fn segment(snapshot: &Snapshot, name: &Name, network: &Network, own: &ServerSpec
     let others = snapshot.servers.values().filter(|server| server.name != own.name && network.is_on(&server.name));
     let slices = others.filter_map(|server| Some((network.part(server.number)?, server)));
     let beyond = match network.kind {
-        NetworkType::Bridge => Beyond::Nowhere,
         NetworkType::Vxlan => Beyond::Tunnel { local: own.local_address(), remotes: BTreeMap::new() },
+        NetworkType::Bridge => network.lan.clone().map_or(Beyond::Nowhere, Beyond::Lan),
         NetworkType::Routed => Beyond::Routes(slices.map(|(slice, server)| (slice, server.address)).collect()),
         NetworkType::Bgp => Beyond::Announced(speaker(snapshot, network, own)?),
         // Whose key is not known yet is another version, and cannot be spoken with.
@@ -57,7 +57,7 @@ fn segment(snapshot: &Snapshot, name: &Name, network: &Network, own: &ServerSpec
     };
     let (range, subnet) = (network.subnet?, network.part(own.number)?);
     let crossings = rule::crossings(snapshot, name);
-    Some(Segment { number: network.number, range, subnet, mtu: network.mtu, beyond, crossings })
+    Some(Segment { number: network.number, range, subnet, ipv6: network.subnet6, mtu: network.mtu, beyond, crossings })
 }
 
 /// With whom a server speaks of routes: with all others, or as reflector or by them. None: BGP is spoken over IPv4 here.

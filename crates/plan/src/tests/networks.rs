@@ -26,6 +26,19 @@ fn leases(world: &World) -> String {
 }
 
 #[test]
+fn of_two_containers_that_ask_for_one_address_one_gets_it_and_both_stay() {
+    let mut world = three("container a server=s1\ncontainer b server=s1\nsettle");
+    let placed = |world: &World| world.snapshot.placements().map(|(_, one)| (one.id, one.address)).collect::<Vec<_>>();
+    let (before, address) = (placed(&world), world.snapshot.servers["s1"].subnet.hosts().nth(50).unwrap());
+    for which in ["a", "b"] {
+        let spec = api::spec::ContainerSpec { address: Some(address), ..world.snapshot.containers[which].as_ref().clone() };
+        world.snapshot.containers.insert(name(which), Arc::new(spec));
+    }
+    world.run("settle");
+    assert_eq!(placed(&world), [(before[0].0, address), before[1]]);
+}
+
+#[test]
 fn each_has_an_address_in_each_of_its_networks_for_as_long_as_it_is_there() {
     let mut world = three(
         "network blue subnet=10.9.0.0/24\nnetwork red type=routed subnet=10.8.0.0/20\n\

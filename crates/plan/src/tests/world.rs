@@ -62,6 +62,7 @@ pub fn world(commands: &str) -> World {
         name: name("home"),
         domain: "internal".to_owned(),
         range: "10.0.0.0/16".parse().unwrap(),
+        ipv6: None,
         server_prefix: 24,
         vni: 7,
         network: Default::default(),

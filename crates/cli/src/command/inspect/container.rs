@@ -235,13 +235,25 @@ fn network(detail: &ContainerDetail, server: Option<&ServerSpec>) -> Value {
     let address = view.address.filter(|_| view.pid.is_some()).map(|address| address.to_string()).unwrap_or_default();
     let gateway = server.map(|server| server.gateway().to_string()).unwrap_or_default();
     let prefix = server.map_or(0, |server| server.subnet.prefix_len());
+    let ipv6 = |network: &str| view.ipv6.get(network).map(|own| (own.addr().to_string(), own.prefix_len())).unwrap_or_default();
+    let (address6, prefix6) = ipv6(api::noun::network::DEFAULT);
     let own = json!({
         "IPAddress": address,
+        "GlobalIPv6Address": address6,
+        "GlobalIPv6PrefixLen": prefix6,
         "IPPrefixLen": prefix,
         "Gateway": gateway,
         "Aliases": detail.template.naming.aliases,
     });
-    let further = view.leases.iter().map(|lease| (lease.network.to_string(), json!({ "IPAddress": lease.address })));
+    let further = view.leases.iter().map(|lease| {
+        let (address6, prefix6) = ipv6(lease.network.as_str());
+        let settings = json!({
+            "IPAddress": lease.address,
+            "GlobalIPv6Address": address6,
+            "GlobalIPv6PrefixLen": prefix6,
+        });
+        (lease.network.to_string(), settings)
+    });
     let mut networks: Map<String, Value> = further.collect();
     if detail.template.network != NetworkMode::Attached {
         networks.insert(network_mode(&detail.template).to_owned(), own);
@@ -250,6 +262,8 @@ fn network(detail: &ContainerDetail, server: Option<&ServerSpec>) -> Value {
         "IPAddress": address,
         "IPPrefixLen": prefix,
         "Gateway": gateway,
+        "GlobalIPv6Address": address6,
+        "GlobalIPv6PrefixLen": prefix6,
         "Ports": bindings(&detail.template.publish),
         "Networks": networks,
     })

@@ -47,7 +47,10 @@ fn schemas_have_their_types_names_and_descriptions() {
     let document = describe();
     for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
         // A number is what the library appends to the name of a second type of the same name.
-        assert!(name.chars().all(|c| c.is_ascii_alphabetic()) || name == "Ipv4Net", "two types are named alike: {name}");
+        assert!(
+            name.chars().all(|c| c.is_ascii_alphabetic()) || name == "Ipv4Net" || name == "Ipv6Net",
+            "two types are named alike: {name}"
+        );
         let mut described = |at: &str, value: &Value| {
             let fields: Vec<_> = value.get("properties").and_then(Value::as_object).into_iter().flatten().collect();
             // A variant of an enum says itself what its only field is about, beside the field that tells it.

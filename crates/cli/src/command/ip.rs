@@ -1,0 +1,63 @@
+//! Addresses of containers.
+
+use super::container::{self, PowerArgs, Verb};
+use crate::{
+    flags::ChangeArgs,
+    progress::{self, Awaited, Standing},
+    say,
+};
+use api::{Name, Result, path, report::Phase, view::ContainerView};
+use clap::{Args, Subcommand};
+use serde_json::json;
+use std::net::Ipv4Addr;
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum IpCommand {
+    Set(SetArgs),
+}
+
+/// Give a container a static address. It keeps its files and its server
+///
+/// A running container is restarted when its first address changes, because its programs and its /etc/hosts know the old one.
+///
+/// Example: roost ip set web 10.0.1.50
+#[derive(Args)]
+pub struct SetArgs {
+    /// [server:]name
+    pub container: String,
+    /// The IPv4 address; in a network with IPv6, the IPv6 address follows from it
+    pub address: Ipv4Addr,
+    /// In this network; the one that has the address when absent
+    #[arg(long)]
+    pub network: Option<Name>,
+    #[command(flatten)]
+    pub change: ChangeArgs,
+}
+
+/// Runs a command about addresses.
+pub async fn run(client: &Client, IpCommand::Set(args): IpCommand) -> Result<u8> {
+    let one = format!("{}/{}", path::CONTAINERS, path::segment(&args.container));
+    // What is wrong with the name is said by the change.
+    let before = client.get::<ContainerView>(&one).await;
+    let body = json!({ "address": args.address, "network": args.network });
+    let code = super::change(client, super::To::post(&format!("{one}/address")), &body, args.change.dry_run).await?;
+    if args.change.dry_run {
+        return Ok(code);
+    }
+    let awaited = Awaited { name: &args.container, path: &format!("{one}?watch=true"), timeout: args.change.timeout.duration() };
+    let (after, _) = progress::follow(client, awaited, |view: &ContainerView| assigned(view, args.address)).await?;
+    let former = before?.address;
+    let Some(after) = after.filter(|after| after.address != former && after.phase == Some(Phase::Running)) else {
+        progress::settled(client).await;
+        return Ok(code);
+    };
+    say::note(&format!("restarting {} with address {}", after.name, args.address));
+    container::power(client, PowerArgs { targets: vec![args.container], change: args.change }, Verb::Restart).await
+}
+
+/// Whether the planner has assigned the address. A container without a place gets it when it is placed.
+fn assigned(view: &ContainerView, address: Ipv4Addr) -> Standing {
+    let has = view.address == Some(address) || view.leases.iter().any(|lease| lease.address == address);
+    if has || view.id.is_none() { Standing::True } else { container::waiting("assigning the address") }
+}

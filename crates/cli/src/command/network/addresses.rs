@@ -1,0 +1,89 @@
+//! The flags of `network add` that say which addresses containers get.
+
+use crate::say;
+use api::{
+    Error, Result,
+    ipv6::Prefix,
+    noun::{Network, network::Lan},
+};
+use clap::Args;
+use std::str::FromStr;
+
+/// Addresses of a new network.
+#[derive(Args)]
+pub struct AddressArgs {
+    /// Addresses of its containers, once for IPv4 and once for IPv6; the next free ones when absent
+    #[arg(long, value_name = "CIDR")]
+    pub subnet: Vec<String>,
+    /// Give containers IPv6 addresses too
+    #[arg(long)]
+    pub ipv6: bool,
+    /// For the type bridge: put containers on the LAN of this interface of the servers
+    #[arg(long, value_name = "NAME")]
+    pub interface: Option<String>,
+    /// With --interface: the LAN's router; the first address of the subnet when absent
+    #[arg(long, value_name = "ADDRESS")]
+    pub gateway: Vec<String>,
+    /// With --interface: the part of the subnet that containers get their addresses from
+    #[arg(long, value_name = "CIDR")]
+    pub ip_range: Vec<String>,
+    /// Docker's driver options: parent=eth1 is --interface eth1
+    #[arg(short, long, hide = true)]
+    pub opt: Vec<String>,
+}
+
+impl AddressArgs {
+    /// A network with these addresses, and defaults for everything else.
+    pub fn network(&self, is_macvlan: bool) -> Result<Network> {
+        let (six, four): (Vec<_>, Vec<_>) = self.subnet.iter().cloned().partition(|text| text.contains(':'));
+        let subnet = single(&four, "subnet", "10.9.0.0/24")?;
+        let subnet6 = single(&six, "IPv6 subnet", "fd00:9::/64")?.map(Prefix);
+        Ok(Network { subnet, ipv6: self.ipv6, subnet6, lan: self.lan(is_macvlan)?, ..Network::default() })
+    }
+
+    fn lan(&self, is_macvlan: bool) -> Result<Option<Lan>> {
+        let mut interface = self.interface.as_deref();
+        for option in &self.opt {
+            match option.split_once('=').filter(|_| is_macvlan) {
+                Some(("parent", parent)) => interface = Some(parent),
+                Some(("macvlan_mode", "bridge")) => {}
+                Some(("macvlan_mode", mode)) => {
+                    return Err(Error::usage(format!("macvlan mode {mode} is not possible: use bridge")));
+                }
+                _ => say::note(&format!("--opt has no effect: this driver has no setting {option}")),
+            }
+        }
+        match interface {
+            Some(interface) => self.on(interface).map(Some),
+            None if is_macvlan => Err(Error::usage("the driver macvlan needs an interface: add it, as in -o parent=eth1")),
+            None => {
+                self.note_unused();
+                Ok(None)
+            }
+        }
+    }
+
+    fn on(&self, interface: &str) -> Result<Lan> {
+        let gateway = single(&self.gateway, "gateway", "192.168.1.1")?;
+        let ip_range = single(&self.ip_range, "range", "192.168.1.192/27")?;
+        Ok(Lan { interface: interface.to_owned(), gateway, ip_range })
+    }
+
+    fn note_unused(&self) {
+        if !self.gateway.is_empty() {
+            say::note("--gateway has no effect: the gateway is the first address of the subnet");
+        }
+        if !self.ip_range.is_empty() {
+            say::note("--ip-range has no effect: containers have any address of the subnet");
+        }
+    }
+}
+
+/// Parses a value that may be given once.
+fn single<T: FromStr>(texts: &[String], what: &str, example: &str) -> Result<Option<T>> {
+    match texts {
+        [] => Ok(None),
+        [text] => text.parse().map(Some).map_err(|_| Error::usage(format!("{text:?} is no {what}: write it as {example}"))),
+        [first, second, ..] => Err(Error::usage(format!("a network has one {what}: choose {first} or {second}"))),
+    }
+}

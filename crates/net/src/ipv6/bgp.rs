@@ -1,0 +1,42 @@
+//! BIRD's configuration for IPv6. Pure.
+//!
+//! IPv6 has sessions of its own, between the servers' transit addresses: a further channel would restart the sessions of IPv4.
+
+use api::{
+    dataplane::{Beyond, Segment},
+    ipv6::TRANSIT,
+};
+use std::{collections::BTreeMap, fmt::Write as _, net::Ipv4Addr};
+
+/// What follows the configuration for IPv4; empty if no network needs it. `session` and `metric` are as for IPv4.
+pub fn config(segments: &[Segment], session: &str, metric: u32) -> String {
+    let (mut own, mut ranges, mut servers) = (None, Vec::new(), BTreeMap::<Ipv4Addr, bool>::new());
+    for segment in segments {
+        let (Beyond::Announced(speaker), Some(prefix)) = (&segment.beyond, segment.ipv6) else { continue };
+        own = Some((TRANSIT.address(speaker.address), speaker.number));
+        ranges.push(format!("{}+", prefix.subnet(segment.range)));
+        speaker.servers.iter().for_each(|(other, is_client)| *servers.entry(*other).or_default() |= is_client);
+    }
+    let Some((address, number)) = own else { return String::new() };
+    let ranges = ranges.join(", ");
+    let mut out = format!(
+        "protocol direct direct_ipv6 {{ ipv6; }}
+protocol kernel kernel_ipv6 {{
+  scan time 5;
+  metric {metric};
+  graceful restart on;
+  ipv6 {{ export where source = RTS_BGP; }};
+}}
+template bgp servers_ipv6 {{
+  local {address} as {number};
+{session}  ipv6 {{ import where net ~ [ {ranges} ]; export where net ~ [ {ranges} ]; }};
+}}
+"
+    );
+    for (other, is_client) in servers {
+        let (name, other) = (other.to_string().replace('.', "_"), TRANSIT.address(other));
+        let client = if is_client { " rr client;" } else { "" };
+        let _ = writeln!(out, "protocol bgp server_{name}_ipv6 from servers_ipv6 {{ neighbor {other} as {number};{client} }}");
+    }
+    out
+}

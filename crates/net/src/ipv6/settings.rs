@@ -1,0 +1,47 @@
+//! The kernel's IPv6 settings, changed so that the server's own IPv6 works as before.
+
+use crate::{error::Result, kernel::observe::Link, sysctl};
+
+/// Values of `accept_ra`: accept router advertisements only while forwarding is off, or always.
+const UNLESS_FORWARDING: u8 = 1;
+const ALWAYS: u8 = 2;
+/// The value of `addr_gen_mode` with which the kernel generates no link-local address.
+const NO_ADDRESS: u8 = 1;
+
+fn name(interface: &str, setting: &str) -> String {
+    format!("net/ipv6/conf/{interface}/{setting}")
+}
+
+/// False also for an interface that has gone, or has no IPv6.
+fn is(interface: &str, setting: &str, value: u8) -> bool {
+    sysctl::read(&name(interface, setting)).is_ok_and(|seen| seen == value)
+}
+
+/// Whether the kernel has IPv6.
+pub fn is_supported() -> bool {
+    sysctl::read(&name("all", "forwarding")).is_ok()
+}
+
+/// Enables IPv6 on an interface. One that is ours, or had it disabled, gets no addresses and routes but ours.
+pub fn enable(interface: &str, is_ours: bool) -> Result<()> {
+    if is_ours || is(interface, "disable_ipv6", 1) {
+        for (setting, value) in [("accept_ra", 0), ("addr_gen_mode", NO_ADDRESS), ("disable_ipv6", 0)] {
+            sysctl::ensure(&name(interface, setting), value)?;
+        }
+    }
+    Ok(())
+}
+
+/// Turns forwarding on. The kernel then deletes default routes from router advertisements and ignores new ones, so interfaces that accept
+/// them now, and future ones, are first told to go on accepting them.
+pub fn forward(links: &[Link]) -> Result<usize> {
+    if is("all", "forwarding", 1) {
+        return Ok(0);
+    }
+    for interface in links.iter().map(|link| link.name.as_str()).chain(["default"]) {
+        if is(interface, "accept_ra", UNLESS_FORWARDING) && is(interface, "forwarding", 0) {
+            sysctl::ensure(&name(interface, "accept_ra"), ALWAYS)?;
+        }
+    }
+    sysctl::ensure(&name("all", "forwarding"), 1).map(usize::from)
+}

@@ -1,0 +1,186 @@
+//! A pod's link to a physical LAN: a macvlan on the server's interface, which itself is not changed, so the server cannot be cut off.
+//!
+//! A macvlan does not reach the interface that it is on. A veth pair beside it leads to the server, for DNS, health checks and published ports.
+
+use crate::{
+    error::{Error, Result},
+    kernel::{
+        observe::Link,
+        order::{Change, address_request, link_request, neighbour_request, new_link, remove_link_request, subnet_request},
+    },
+    namespace::{self, Namespace},
+    netlink::{Netlink, Request},
+    ours::address_mac,
+    paths::MAIN_TABLE,
+    repairs::{ensure_settings, link_repairs},
+    sysctl,
+    wires::Wire,
+};
+use ipnet::Ipv4Net;
+use rtnetlink::{
+    packet_core::{NLM_F_CREATE, NLM_F_EXCL},
+    packet_route::{
+        RouteNetlinkMessage,
+        link::{InfoData, InfoKind, InfoMacVlan, InfoVeth, LinkAttribute, LinkMessage, MacVlanMode},
+        route::RouteAttribute,
+    },
+};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    os::fd::AsRawFd as _,
+};
+
+const MACVLAN: &str = "macvlan";
+
+/// One pod's place on a LAN.
+pub struct Port<'a> {
+    /// In the server's namespace.
+    pub netlink: &'a Netlink,
+    /// The pod's.
+    pub namespace: &'a Namespace,
+    /// What is wanted.
+    pub wire: &'a Wire<'a>,
+    /// The server's interface.
+    pub parent: &'a Link,
+}
+
+impl Port<'_> {
+    /// The interface's MTU, or less if that was asked for.
+    pub fn mtu(&self) -> u32 {
+        self.wire.lan.and_then(|lan| lan.mtu).map_or(self.parent.mtu, |asked| asked.min(self.parent.mtu))
+    }
+
+    /// The server's addresses on the LAN.
+    fn server_addresses(&self) -> Result<Vec<Ipv4Addr>> {
+        let own = self.netlink.addresses()?.into_iter().filter_map(|(_, own, _)| match own {
+            IpAddr::V4(own) if self.subnet().contains(&own) => Some(own),
+            _ => None,
+        });
+        Ok(own.collect())
+    }
+
+    /// Fails if the pod cannot be there.
+    fn check(&self) -> Result<()> {
+        let (name, address) = (&self.parent.name, self.wire.address);
+        if self.server_addresses()?.contains(&address) {
+            return Err(Error::BadLink(format!("address {address} is this server's own: give the container another with --ip")));
+        }
+        if self.parent.master.is_some() {
+            return Err(Error::BadLink(format!("interface {name} is a port of a bridge or bond: make the network on that one")));
+        }
+        Ok(())
+    }
+
+    /// Makes the macvlan and the veth pair, unless they are there.
+    pub fn connect(&self) -> Result<()> {
+        let Self { netlink, namespace, wire, parent } = *self;
+        let is_right = |link: Link| link.kind == MACVLAN && link.mac == address_mac(wire.address);
+        let has_pair = netlink.link(&wire.host)?.is_some_and(|host| is_on(&host, parent));
+        if has_pair && namespace.netlink.link(&wire.inside)?.is_some_and(is_right) {
+            return Ok(());
+        }
+        self.check()?;
+        namespace.netlink.batch(vec![remove_link_request(&wire.inside)])?;
+        netlink.batch(vec![remove_link_request(&wire.host), self.macvlan(), self.pair()])?;
+        // Older kernels look for the name of a new interface in the namespace of who asks, where `eth0` is taken.
+        let mut rename = LinkMessage::default();
+        rename.header.index = existing(&namespace.netlink, &wire.host)?.index;
+        rename.attributes.push(LinkAttribute::IfName(wire.inside.clone()));
+        let address = address_request(Change::Add, rename.header.index, wire.address, wire.prefix);
+        namespace.netlink.batch(vec![link_request(format!("name link {}", wire.inside), rename, 0), address])?;
+        namespace::inside(&namespace.file, || {
+            // Its rules pass no IPv6, so the LAN's router must not give it a route. A kernel without IPv6 has no such setting.
+            let _ = sysctl::ensure(&format!("net/ipv6/conf/{}/disable_ipv6", wire.inside), 1);
+            // A gratuitous ARP tells switches and neighbours where the address is now.
+            sysctl::ensure(&format!("net/ipv4/conf/{}/arp_notify", wire.inside), 1).map(drop)
+        })
+    }
+
+    /// Routes between the pod and its server: to `gateway`, where DNS answers, and to the server's addresses on the LAN.
+    pub fn lead_to_server(&self, gateway: Ipv4Addr) -> Result<()> {
+        let Self { netlink, namespace, wire, parent } = *self;
+        let (host, peer) = (existing(netlink, &wire.host)?, existing(&namespace.netlink, &self.peer())?);
+        let (mut outside, _) = link_repairs(&host, host_mac(parent), self.mtu());
+        outside.push(neighbour_request(Change::Add, host.index, (wire.address, address_mac(wire.address))));
+        outside.push(route(host.index, wire.address.into(), MAIN_TABLE));
+        netlink.batch(outside)?;
+        ensure_settings(&wire.host)?;
+        let (mut inside, _) = link_repairs(&peer, address_mac(wire.address), self.mtu());
+        inside.push(address_request(Change::Add, peer.index, wire.address, 32));
+        for server in self.server_addresses()?.iter().chain([&gateway]) {
+            inside.push(neighbour_request(Change::Add, peer.index, (*server, host_mac(parent))));
+            inside.push(route(peer.index, (*server).into(), wire.table()));
+            // Where another interface has the default route, that one leads to DNS.
+            if *server != gateway || wire.source().is_none() {
+                inside.push(route(peer.index, (*server).into(), MAIN_TABLE));
+            }
+        }
+        inside.push(route(existing(&namespace.netlink, &wire.inside)?.index, self.subnet(), wire.table()));
+        namespace.netlink.batch(inside)
+    }
+
+    fn subnet(&self) -> Ipv4Net {
+        Ipv4Net::new_assert(self.wire.address, self.wire.prefix).trunc()
+    }
+
+    /// The pod's end of the veth pair.
+    fn peer(&self) -> String {
+        format!("host{}", self.wire.number)
+    }
+
+    fn in_pod(&self) -> [LinkAttribute; 2] {
+        [LinkAttribute::Address(address_mac(self.wire.address).to_vec()), LinkAttribute::NetNsFd(self.namespace.file.as_raw_fd())]
+    }
+
+    fn macvlan(&self) -> Request {
+        let mode = InfoData::MacVlan(vec![InfoMacVlan::Mode(MacVlanMode::Bridge)]);
+        let mut message = new_link(&self.wire.host, InfoKind::MacVlan, Some(mode));
+        message.attributes.push(LinkAttribute::Link(self.parent.index));
+        message.attributes.extend(self.in_pod());
+        link_request(format!("add a macvlan to interface {}", self.parent.name), message, NLM_F_CREATE | NLM_F_EXCL)
+    }
+
+    fn pair(&self) -> Request {
+        let mut peer = LinkMessage::default();
+        peer.attributes.push(LinkAttribute::IfName(self.peer()));
+        peer.attributes.extend(self.in_pod());
+        let mut message = new_link(&self.wire.host, InfoKind::Veth, Some(InfoData::Veth(InfoVeth::Peer(peer))));
+        message.attributes.push(LinkAttribute::Address(host_mac(self.parent).to_vec()));
+        link_request(format!("add link {}", self.wire.host), message, NLM_F_CREATE | NLM_F_EXCL)
+    }
+}
+
+/// The MAC address of the server's end holds the number of the interface. An interface that is made anew has another number and has lost its
+/// macvlans, which the server then sees without entering any pod.
+fn host_mac(parent: &Link) -> [u8; 6] {
+    let [a, b, c, d] = parent.index.to_be_bytes();
+    [0x06, 0x52, a, b, c, d]
+}
+
+/// Whether the server's end of a veth pair was made with a macvlan on this interface.
+pub fn is_on(host: &Link, parent: &Link) -> bool {
+    host.mac == host_mac(parent)
+}
+
+/// Removes our macvlans that a pod is to have no more, and says whether there were any. `inside` is in the pod's namespace.
+pub fn remove_others(inside: &Netlink, kept: &[Wire<'_>]) -> Result<bool> {
+    let is_ours = |link: &Link| link.kind == MACVLAN && link.mac.starts_with(&address_mac(Ipv4Addr::UNSPECIFIED)[..2]);
+    let is_kept = |link: &Link| kept.iter().any(|wire| wire.lan.is_some() && wire.inside == link.name);
+    let others = inside.links()?.into_iter().filter(|link| is_ours(link) && !is_kept(link));
+    let requests: Vec<Request> = others.map(|link| remove_link_request(&link.name)).collect();
+    let any = !requests.is_empty();
+    inside.batch(requests).map(|()| any)
+}
+
+fn existing(netlink: &Netlink, name: &str) -> Result<Link> {
+    netlink.link(name)?.ok_or_else(|| Error::kernel(format!("look for link {name}"), nix::errno::Errno::ENODEV))
+}
+
+/// A route to what is on the link itself.
+fn route(index: u32, to: Ipv4Net, table: u32) -> Request {
+    let mut request = subnet_request(Change::Add, index, to.into());
+    if let RouteNetlinkMessage::NewRoute(message) = &mut request.message {
+        message.attributes.push(RouteAttribute::Table(table));
+    }
+    request
+}

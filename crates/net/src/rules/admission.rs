@@ -1,0 +1,43 @@
+//! Rules that close the ports of managers, agents and tunnels to containers. Pure.
+
+use super::Fixed;
+use crate::ours::WAY_PREFIX;
+
+impl Fixed {
+    /// `protect` and `pass` keep pods and builds from managers, agents and the tunnel itself, and everybody from builds.
+    pub(super) fn admission(&self) -> String {
+        let Self { bridge, tunnel_port, range, .. } = self;
+        let links = self.links();
+        let input = [format!("iifname \"{bridge}\""), format!("iifname != \"lo\" ip saddr {range}")];
+        let input = input.map(|from| self.no_control(&from)).concat();
+        let forward = self.no_control(&format!("iifname \"{bridge}\" ip daddr @peers"));
+        let [way_input, way_forward] =
+            ["", " ip daddr @peers"].map(|to| self.no_control(&format!("iifname \"{WAY_PREFIX}*\"{to}")));
+        format!(
+            r#"  chain refuse {{
+    meta l4proto tcp reject with tcp reset
+    reject with icmpx port-unreachable
+  }}
+  chain protect {{
+    type filter hook input priority filter; policy accept;{input}
+    iifname {links} udp dport {tunnel_port} drop
+    ct state new meta l4proto . th dport @refused jump refuse{way_input}
+  }}
+  chain pass {{
+    type filter hook forward priority filter; policy accept;{forward}
+    iifname "{bridge}" ip daddr @peers udp dport {tunnel_port} drop{way_forward}
+    oifname "{WAY_PREFIX}*" ct state new drop
+    ct state new ip daddr . meta l4proto . th dport @vacant jump refuse
+  }}
+"#
+        )
+    }
+
+    /// Closes the ports of managers and agents to what comes from there.
+    pub(super) fn no_control(&self, from: &str) -> String {
+        match self.control_ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ").as_str() {
+            "" => String::new(),
+            ports => format!("\n    {from} tcp dport {{ {ports} }} drop"),
+        }
+    }
+}

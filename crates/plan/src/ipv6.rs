@@ -1,0 +1,26 @@
+//! IPv6 addresses of instances. They are computed from the IPv4 addresses, and stored nowhere.
+
+use crate::noun::network;
+use api::{
+    Name, Snapshot,
+    noun::network::DEFAULT,
+    plan::{Lease, Placement},
+    spec::NetworkMode,
+};
+use ipnet::{Ipv4Net, Ipv6Net};
+use std::collections::BTreeMap;
+
+/// The IPv6 addresses of an instance with their prefix lengths, by network.
+pub fn ipv6_addresses(snapshot: &Snapshot, placement: &Placement, mode: NetworkMode) -> BTreeMap<Name, Ipv6Net> {
+    let of = |lease: &Lease| {
+        let network = network::of(snapshot, &lease.network)?;
+        let (prefix, part) = (network.subnet6?, network.part(0)?);
+        Some((lease.network.clone(), prefix.subnet(Ipv4Net::new(lease.address, part.prefix_len()).ok()?)))
+    };
+    let first = || {
+        let prefix = snapshot.cluster.as_ref()?.ipv6.filter(|_| mode == NetworkMode::Cluster)?;
+        let own = Ipv4Net::new(placement.address, snapshot.servers.get(&placement.server)?.subnet.prefix_len()).ok()?;
+        Some((Name::parse("network", DEFAULT).ok()?, prefix.subnet(own)))
+    };
+    placement.leases.iter().filter_map(of).chain(first()).collect()
+}
