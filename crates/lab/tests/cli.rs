@@ -60,7 +60,7 @@ fn every_list_is_json_with_the_fields_of_the_contract() {
         ("image list", "config created digest name size".to_owned()),
         (
             "server list",
-            "address draining facts instances joined key_fingerprint labels liveness manager name number problems reserved_cpu reserved_memory subnet usage"
+            "address draining facts instances joined key_fingerprint labels liveness manager mesh name number problems reserved_cpu reserved_memory subnet usage"
                 .to_owned(),
         ),
         ("token list", "expires id uses_left".to_owned()),
