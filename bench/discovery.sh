@@ -69,9 +69,12 @@ begin() {
             --data '{"ID":"many'"$n"'","Name":"many","Address":"10.79.0.'"$n"'","Port":80}'
     done
     # Every name is there before anything is measured.
-    for ((n = 0; n < NAMES; n += NAMES / 20)); do
-        FROM=$n SECONDS_EACH=1 requests --script "$HERE/discovery/register.lua" "http://$ENDPOINT:8500" >/dev/null
-    done
+    for ((n = 0; n < NAMES; n++)); do
+        ((n == 0)) || echo next
+        printf 'url = http://%s:8500/v1/agent/service/register\nrequest = PUT\nfail\n' "$ENDPOINT"
+        printf 'data = {"ID":"s%d","Name":"s%d","Address":"10.77.%d.%d"}\n' "$n" "$n" $((n / 250)) $((n % 250 + 1))
+    done >"$work/all"
+    inside curl --no-progress-meter --parallel --fail-early --config "$work/all"
 }
 
 # Both know the same names.
@@ -130,6 +133,6 @@ inside sh -c "kill $pid"
 for ((round = 0; round < ROUNDS; round++)); do
     API=catalog requests --script "$HERE/discovery/register.lua" "http://$ENDPOINT:8500" >>"$work/catalog"
 done
-inside curl --silent --fail "http://$ENDPOINT:8500/v1/catalog/service/c0" | grep -q '"n0"' || die "the catalog API was not used"
+inside curl --silent --fail "http://$ENDPOINT:8500/v1/catalog/service/c1" | grep -q '"n1"' || die "the catalog API was not used"
 figure "registrations, catalog API" catalog
 echo "Load of this machine: $(cut -d' ' -f1-3 /proc/loadavg)"

@@ -1,6 +1,6 @@
--- Registers s0 to s9999 over and over, each time with another port, so that each request changes something that must be written. FROM: which
--- is the first. API=catalog: by the catalog API, as c0 to c9999 on 100 nodes, instead of the agent API.
-local number = tonumber(os.getenv("FROM") or 0) - 1
+-- Registers s0 to s9999 over and over, each time with another port, so that each request changes something that must be written.
+-- API=catalog: by the catalog API, as c0 to c9999 on 100 nodes, instead of the agent API.
+local number = -1
 -- Each run has ports of its own: to register what the run before did would change nothing.
 local first_port = os.time() * 20
 local catalog = os.getenv("API") == "catalog"
