@@ -68,13 +68,14 @@ demo: packages ## Show the main job on a sandbox of three servers, and remove ev
 	cargo build $(LOCKED) --workspace --bins
 	@ROOST=$(DEBUG) demo/run.sh
 
-bench: build ## Measure the planner, WireGuard in user space, service discovery, networks, and Roost beside its peers
+bench: build ## Measure the planner, WireGuard in user space, service discovery, networks, load balancers, and Roost beside its peers
 	@.ci/packages bench/packages.txt
 	cargo bench $(LOCKED) --package roost-plan
 	cargo bench $(LOCKED) --package roost-net --bench wireguard
 	@ROOST=$(RELEASE) bench/peers.sh
 	@ROOST=$(RELEASE) bench/discovery.sh
 	@ROOST=$(RELEASE) bench/network.sh
+	@ROOST=$(RELEASE) bench/managed.sh
 	@ROOST=$(RELEASE) bench/starts.sh
 
 install: build ## Install binary, systemd unit, completions and man pages (PREFIX, DESTDIR)

@@ -11,7 +11,6 @@ use crate::{
     resolve::{self, Place},
     state::State,
     steps::Step,
-    surroundings,
     told::is_job,
     volumes,
 };
@@ -87,12 +86,7 @@ impl Action {
                 let containers = told()?.0.template.containers.iter();
                 Self::Limit(runtime(pod.record.kind)?, containers.map(|c| (c.name.clone(), c.limits.clone())).collect())
             }
-            Step::Deliver => {
-                let (told, assignment) = told()?;
-                let address = surroundings::address(told.template, told.pod.address, &assignment.network);
-                let had = pod.record.given.as_ref().map(|had| (had, address));
-                Self::Deliver(Delivery::of(told, had, &inner.given.join(id.to_string())))
-            }
+            Step::Deliver => Self::Deliver(Delivery::of(told()?.0, pod.record.given.as_ref(), &inner.given.join(id.to_string()))),
             Step::Fail(why) => Self::Fail(told()?.0.template.containers.first().map(|c| c.name.clone()), why.clone()),
             Step::Look => Self::Look(told()?.0.template.network),
             // What cannot run here has left nothing here.

@@ -12,7 +12,10 @@ use api::{
     spec::NetworkMode,
 };
 use ipnet::{Ipv4Net, Ipv6Net};
-use std::{collections::BTreeSet, net::Ipv4Addr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+};
 
 /// Everything of ours in the kernel but the pods' own links. Segments are sorted by number.
 pub fn dataplane(told: &Assignment) -> Dataplane {
@@ -28,7 +31,14 @@ pub fn dataplane(told: &Assignment) -> Dataplane {
         segments,
         mesh: network.mesh.clone(),
         speaker: network.speaker.clone(),
+        fences: fences(told),
     }
+}
+
+/// Pods that accept connections only from some addresses. The kernel takes no ranges that overlap.
+fn fences(told: &Assignment) -> BTreeMap<Ipv4Addr, Vec<Ipv4Net>> {
+    let pods = told.pods.values().filter_map(|pod| Some((pod.address, &told.templates.get(&pod.template)?.allow)));
+    pods.filter(|(_, allow)| !allow.is_empty()).map(|(address, allow)| (address, Ipv4Net::aggregate(allow))).collect()
 }
 
 /// The bridge of the server's pods.

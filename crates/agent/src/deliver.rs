@@ -5,14 +5,13 @@ use crate::{
     exec,
     given::{Versions, mounts, place, to_tell, versions},
     inner::Inner,
-    probe::{self, Target},
     told::Told,
 };
 use api::{
     Name,
     assignment::GivenText,
     name::InstanceId,
-    spec::{ContainerTemplate, GivenFile, HealthCheck, OnChange, Source},
+    spec::{ContainerTemplate, GivenFile, OnChange, Source},
     stream::ExecRequest,
 };
 use base::supervise::Scope;
@@ -23,7 +22,6 @@ use std::{
     collections::BTreeSet,
     fs::{self, DirBuilder, File},
     io::{self, Write as _},
-    net::Ipv4Addr,
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown},
     path::{Path, PathBuf},
     sync::Arc,
@@ -39,9 +37,6 @@ pub const KEY: &str = "secrets.key";
 const SIZE: &str = "mode=700,size=256m";
 /// How long the command after a change may take.
 const TELLING: Duration = Duration::from_secs(30);
-/// Answers in a row, and the pause between them, after which a change counts as taken in.
-const IN_A_ROW: u32 = 5;
-const ASK_AGAIN: Duration = Duration::from_millis(30);
 
 /// A file to be written.
 struct Writing {
@@ -62,26 +57,15 @@ pub struct Delivery {
 struct Telling {
     container: Name,
     what: OnChange,
-    taken_in: Option<Target>,
 }
 
 impl Delivery {
-    /// What is to be delivered to a pod at this address that has these versions; None: it does not run yet.
-    pub fn of(told: Told<'_>, had: Option<(&Versions, Ipv4Addr)>, directory: &Path) -> Self {
+    /// What is to be delivered to a pod that has these versions; None: it does not run yet.
+    pub fn of(told: Told<'_>, had: Option<&Versions>, directory: &Path) -> Self {
         let versions = versions(told.template, told.given);
-        let telling = |(had, address): (&Versions, Ipv4Addr)| -> Vec<Telling> {
-            let one = |container: &ContainerTemplate| Telling {
-                container: container.name.clone(),
-                what: container.on_change.clone(),
-                taken_in: container.taken_in.clone().map(|probe| Target {
-                    address,
-                    container: container.name.clone(),
-                    check: HealthCheck::new(probe),
-                }),
-            };
-            to_tell(told.template, had, &versions).into_iter().map(one).collect()
-        };
-        let tell = had.map(telling).unwrap_or_default();
+        let one =
+            |container: &ContainerTemplate| Telling { container: container.name.clone(), what: container.on_change.clone() };
+        let tell = had.into_iter().flat_map(|had| to_tell(told.template, had, &versions)).map(one).collect();
         let text = |source: &Source| match source {
             Source::Text(text) => Some(GivenText::Plain(text.as_str().into())),
             other => told.given.get(&other.key()?).map(|given| given.text.clone()),
@@ -150,34 +134,12 @@ pub async fn deliver(inner: &Arc<Inner>, id: InstanceId, delivery: Delivery) -> 
     let own = Arc::clone(inner);
     let delivery = Scope::blocking(move || delivery.write(own.secrets().as_ref()).map(|()| delivery));
     let Delivery { tell, versions, .. } = delivery.await.map_err(DriverError::retryable)??;
-    for Telling { container, what, taken_in } in tell {
-        let told = async {
-            tell_one(inner, id, &container, &what).await?;
-            match taken_in {
-                Some(target) => wait_until_taken_in(inner, id, &target).await,
-                None => Ok(()),
-            }
-        };
-        told.await.map_err(|why| {
+    for Telling { container, what } in tell {
+        tell_one(inner, id, &container, &what).await.map_err(|why| {
             DriverError::retryable(format!("container {container} has new files, and could not be told: {why}"))
         })?;
     }
     Ok(versions)
-}
-
-/// Waits until a probe has passed several times in a row: a program that reads its files anew may answer in the old way beside the new one
-/// for a moment (Nginx's old processes stop to accept connections 100 ms after the new ones have begun).
-async fn wait_until_taken_in(inner: &Arc<Inner>, id: InstanceId, target: &Target) -> Result<(), String> {
-    let (begun, mut row) = (base::env::timer(), 0);
-    while row < IN_A_ROW {
-        match probe::attempt(inner, id, target).await {
-            Ok(()) => row += 1,
-            Err(why) if begun.elapsed() > TELLING => return Err(why),
-            Err(_) => row = 0,
-        }
-        tokio::time::sleep(ASK_AGAIN).await;
-    }
-    Ok(())
 }
 
 async fn tell_one(inner: &Arc<Inner>, id: InstanceId, container: &Name, what: &OnChange) -> Result<(), String> {

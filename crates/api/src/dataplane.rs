@@ -39,6 +39,9 @@ pub struct Dataplane {
     /// The BGP sessions of the first network, when it has the type `bgp`.
     #[serde(default)]
     pub speaker: Option<Speaker>,
+    /// Pods that accept TCP connections only from some addresses, each with those.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub fences: std::collections::BTreeMap<Ipv4Addr, Vec<ipnet::Ipv4Net>>,
 }
 
 impl Dataplane {

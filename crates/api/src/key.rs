@@ -30,6 +30,10 @@ pub const IMAGES: &str = "image/";
 pub const APPS: &str = "app/";
 /// [`crate::noun::Record`] by kind and name: `noun/config/nginx`.
 pub const NOUNS: &str = "noun/";
+/// [`crate::noun::https::Issued`] by host name.
+pub const ISSUED: &str = "acme/issued/";
+/// Sealed credentials of ACME accounts, by a digest of directory and e-mail address.
+pub const ACME_ACCOUNTS: &str = "acme/account/";
 /// Join tokens by the SHA-256 of their secret.
 pub const TOKENS: &str = "token/";
 /// [`crate::registry::ManifestRecord`] by `repository@digest`.

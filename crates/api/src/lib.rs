@@ -7,6 +7,7 @@
 pub mod app;
 pub mod assignment;
 pub mod build;
+pub mod chain;
 pub mod dataplane;
 pub mod error;
 pub mod event;

@@ -3,31 +3,41 @@
 //! From the list in [`nouns!`](crate::nouns) follow their keys in the store, their place in the snapshot, the paths of the API and its
 //! description, events, and what their commands have in common.
 
+pub mod backend;
 mod config;
+pub mod db;
 pub mod endpoint;
+pub mod https;
 mod kind;
+pub mod lb;
 pub mod network;
 pub mod rule;
 mod secret;
-mod webserver;
+mod vip;
+pub mod webserver;
 
+pub use backend::Backend;
 pub use config::Config;
+pub use db::Db;
 pub use endpoint::{Endpoint, PROGRAM};
+pub use https::{Acme, Tls};
 pub use kind::Kind;
+pub use lb::Lb;
 pub use network::{Network, NetworkType};
 pub use rule::Rule;
 pub use secret::Secret;
-pub use webserver::{Site, Tls, Webserver};
+pub use vip::Vip;
+pub use webserver::{Site, Webserver};
 
 use crate::{
     name::Name,
     quantity::{Bytes, Timestamp},
-    spec::ImageRef,
+    spec::{ImageRef, PublishedPort},
 };
 use imbl::OrdMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{net::Ipv4Addr, sync::Arc};
+use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
 /// The list of nouns: calls a macro with the word for each, which is also what its module is called, its spec in this module, the word for
 /// several, and what it is.
@@ -36,10 +46,13 @@ macro_rules! nouns {
     ($then:ident) => {
         $then! {
             config: Config, "configs", "a text that containers see as a file";
+            db: Db, "dbs", "a MariaDB or PostgreSQL with its users and databases";
             endpoint: Endpoint, "endpoints", "where services are found, by DNS and as a Consul is asked";
+            lb: Lb, "lbs", "a load balancer: HAProxy, Nginx or the kernel";
             network: Network, "networks", "containers in it reach each other, and nobody else does";
             rule: Rule, "rules", "who reaches whom from one network to another";
             secret: Secret, "secrets", "a value that only chosen containers can read";
+            vip: Vip, "vips", "a floating IP, which moves to another server when its holder fails";
             webserver: Webserver, "webservers", "an Nginx that serves many sites at one address";
         }
     };
@@ -55,22 +68,40 @@ pub trait Noun: Clone {
         Vec::new()
     }
 
-    /// As it is stored: what is secret in it encrypted.
+    /// Its secrets, each under a key that stays the same from version to version.
+    fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
+        Vec::new()
+    }
+
+    /// As it is stored: its secrets encrypted.
     #[must_use]
-    fn sealed(self, _seal: Seal<'_>) -> Self {
+    fn sealed(mut self, seal: Seal<'_>) -> Self {
+        self.secrets().into_iter().for_each(|(_, secret)| *secret = secret.clone().sealed(seal));
         self
     }
 
-    /// As people may see it: without what is secret.
+    /// As people may see it: without its secrets.
     #[must_use]
     fn shown(&self) -> Self {
-        self.clone()
+        let mut shown = self.clone();
+        shown.secrets().into_iter().for_each(|(_, secret)| *secret = Secret::default());
+        shown
     }
 
-    /// In the place of another: what is secret in that, and left out here, stays.
+    /// In the place of an earlier version: secrets that are left out here stay as they were.
     #[must_use]
-    fn after(self, _before: &Self) -> Self {
+    fn after(mut self, before: &Self) -> Self {
+        let mut before = before.clone();
+        let known: BTreeMap<_, _> = before.secrets().into_iter().collect();
+        for (key, secret) in self.secrets().into_iter().filter(|(_, secret)| secret.sealed.is_none()) {
+            secret.sealed = known.get(&key).and_then(|known| known.sealed.clone());
+        }
         self
+    }
+
+    /// Its published ports, if `roost publish` can change them.
+    fn ports(&mut self) -> Option<&mut Vec<PublishedPort>> {
+        None
     }
 
     /// Images that it is made from. The manager fills in their digests.
@@ -89,6 +120,7 @@ macro_rules! define {
         /// A noun as somebody asked for it, with its kind.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
         #[serde(tag = "kind", content = "spec", rename_all = "snake_case")]
+        #[allow(clippy::large_enum_variant, reason = "records are few, and shared")]
         pub enum Spec {
             $(#[doc = concat!("A ", stringify!($word), ".")] $noun($noun),)*
         }
@@ -125,6 +157,16 @@ macro_rules! define {
                 }
             }
 
+            /// Its secrets, each with what it is.
+            pub fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
+                match self { $(Self::$noun(spec) => spec.secrets()),* }
+            }
+
+            /// Its published ports, if `roost publish` can change them.
+            pub fn ports(&mut self) -> Option<&mut Vec<PublishedPort>> {
+                match self { $(Self::$noun(spec) => spec.ports()),* }
+            }
+
             /// Images that it is made from.
             pub fn images(&mut self) -> Vec<&mut ImageRef> {
                 match self { $(Self::$noun(spec) => spec.images()),* }
@@ -144,6 +186,26 @@ macro_rules! define {
     };
 }
 nouns!(define);
+
+impl Spec {
+    /// The host names that it serves.
+    pub fn fronts(&self) -> Vec<https::Front<'_>> {
+        match self {
+            Self::Lb(lb) => vec![lb.front()],
+            Self::Webserver(webserver) => webserver.sites.iter().map(|(host, site)| site.front(host)).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// The floating IP that it is, or has.
+    pub const fn floating(&self) -> Option<&Vip> {
+        match self {
+            Self::Vip(vip) => Some(vip),
+            Self::Lb(lb) => lb.vip.as_ref(),
+            _ => None,
+        }
+    }
+}
 
 /// A noun as it is kept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -188,6 +250,9 @@ pub struct Runs {
     pub address: Option<Ipv4Addr>,
     /// How it is, in one word, as in lists of containers.
     pub state: crate::view::InstanceState,
+    /// It runs, and its checks pass.
+    #[serde(default)]
+    pub serves: bool,
     /// What is wrong with it.
     #[serde(default)]
     pub message: Option<String>,
@@ -203,6 +268,11 @@ impl Records {
         self.0.get(&kind).into_iter().flat_map(OrdMap::values)
     }
 
+    /// All of them, by kind and name.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Record>> {
+        self.0.values().flat_map(OrdMap::values)
+    }
+
     /// Whether nothing was changed since the other was taken from this, or this from it.
     pub fn is_same(&self, other: &Self) -> bool {
         self.0.ptr_eq(&other.0)
@@ -211,6 +281,11 @@ impl Records {
     /// One of them.
     pub fn get(&self, kind: Kind, name: &Name) -> Option<&Arc<Record>> {
         self.0.get(&kind)?.get(name)
+    }
+
+    /// The managed service of this name, whatever its kind.
+    pub fn managed(&self, name: &Name) -> Option<&Arc<Record>> {
+        Kind::MANAGED.iter().find_map(|kind| self.get(*kind, name))
     }
 
     /// Puts one in, in the place of the one of its kind and name.

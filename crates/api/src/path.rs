@@ -133,6 +133,10 @@ pub const CHECK: &str = "/v1/networks:check";
 pub const REACH: &str = "/v1/reach";
 /// Explanations.
 pub const WHY: &str = "/v1/why";
+/// Chains of load balancers, web servers, databases and floating IPs, by name.
+pub const CHAINS: &str = "/v1/chains";
+/// Certificates of sites and load balancers.
+pub const CERTIFICATES: &str = "/v1/certificates";
 /// Waits until what is known now has arrived everywhere.
 pub const SETTLED: &str = "/v1/settled";
 /// Who has an image, for an agent that needs it.

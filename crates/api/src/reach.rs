@@ -29,6 +29,10 @@ pub enum Trial {
         /// As long as the way takes.
         whole: bool,
     },
+    /// A port accepts a TCP connection.
+    Connect(std::net::SocketAddrV4),
+    /// A machine on one of the server's links has an address (ARP). Refused: the address is in none of the server's subnets.
+    Neighbour(Ipv4Addr),
     /// A DNS server knows a name.
     Resolve {
         /// Its address.

@@ -2,17 +2,17 @@
 
 use crate::{
     app::AppRecord,
-    assignment::Given,
+    assignment::{Given, Route},
     image::ImageRecord,
     name::{InstanceId, Name},
-    noun::{Kind, Records},
+    noun::{Kind, Records, https::Issued},
     plan::{ContainerPlan, JobPlan, Owner, Placement},
     report::{InstanceReport, Report},
     server::{Liveness, ServerSpec},
     spec::{ClusterSpec, ContainerSpec, JobSpec},
 };
 use imbl::{OrdMap, OrdSet};
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, net::SocketAddrV4, sync::Arc};
 
 /// So many departed instances are remembered: more than are made before the oldest of them are not asked about any more.
 pub const DEPARTED_MAX: usize = 4_096;
@@ -42,10 +42,16 @@ pub struct Snapshot {
     pub apps: OrdMap<Name, Arc<AppRecord>>,
     /// Everything that is in the list of [`crate::noun`].
     pub records: Records,
-    /// Containers that records come to: they are in `containers` as well, stored nowhere, and change with whose they are.
+    /// Containers and jobs that records come to: they are in `containers` and `jobs` as well, stored nowhere, and change with whose they are.
     pub owners: OrdMap<Name, (Kind, Name)>,
     /// Texts that records come to, for [`crate::spec::Source::Rendered`].
     pub rendered: OrdMap<String, Given>,
+    /// Ports that records come to, which the kernel forwards without a container.
+    pub forwards: OrdMap<Name, Forward>,
+    /// Certificates that were ordered from a CA, by host name.
+    pub issued: OrdMap<String, Arc<Issued>>,
+    /// Soft state: healthy instances that were registered with service discovery, of the services that backends name.
+    pub registered: OrdMap<Name, Vec<SocketAddrV4>>,
     /// Soft state: the latest report of each server.
     pub reports: OrdMap<Name, Arc<Report>>,
     /// Soft state: whether each server is there.
@@ -54,6 +60,22 @@ pub struct Snapshot {
     pub strays: OrdSet<Name>,
     /// Soft state: instances that their server has named and names no longer; the youngest [`DEPARTED_MAX`].
     pub departed: OrdSet<InstanceId>,
+}
+
+/// A port of some servers, and where their kernels forward it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Forward {
+    /// The servers. Empty: all.
+    pub servers: Vec<Name>,
+    /// The port and its backends.
+    pub route: Route,
+}
+
+impl Forward {
+    /// Whether a server has this port.
+    pub fn is_on(&self, server: &Name) -> bool {
+        self.servers.is_empty() || self.servers.contains(server)
+    }
 }
 
 impl Snapshot {

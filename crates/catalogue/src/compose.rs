@@ -47,6 +47,10 @@ pub struct Reach {
     pub publish: Vec<PublishedPort>,
     /// Host names that lead to its server.
     pub hosts: Vec<String>,
+    /// A web server has these host names as sites.
+    pub site: bool,
+    /// It serves them by HTTPS.
+    pub https: bool,
 }
 
 impl<'a> Order<'a> {
@@ -95,14 +99,26 @@ impl<'a> Order<'a> {
 
     /// How the app itself is reached.
     pub fn reach(&self) -> Result<Reach> {
-        let mut reach = Reach { publish: self.request.publish.clone(), hosts: Vec::new() };
+        let mut reach = Reach { publish: self.request.publish.clone(), ..Reach::default() };
         let Some(url) = self.url() else { return Ok(reach) };
         let app = self.app()?;
-        let (host, port) = served(app, url, self.domain)?;
+        reach.https = url.starts_with("https://");
+        let is_known = self.record.is_some_and(|record| record.url.as_deref() == Some(url));
+        if reach.https && !(self.request.https || self.request.acme.is_some() || is_known) {
+            return Err(Error::usage(format!(
+                "{url} is not served: apps answer HTTP only; add --acme EMAIL or --https for a certificate"
+            )));
+        }
+        let (host, port) = served(url, self.domain)?;
+        reach.site = host.is_some() && port.is_none();
+        if reach.https && !reach.site {
+            return Err(Error::usage(format!("{url} is not served: HTTPS needs a host name without a port")));
+        }
         let web = app.web.or_else(|| app.packaged().and_then(|packaged| packaged.web));
         let web =
             web.ok_or_else(|| Error::usage(format!("{} answers no HTTP: leave -u out", app.id)).hint("publish a port with -p"))?;
-        reach.publish.push(PublishedPort { host: port, container: web, protocol: Protocol::Tcp, address: None });
+        let bare = PublishedPort { host: port.unwrap_or(HTTP), container: web, protocol: Protocol::Tcp, address: None };
+        reach.publish.extend((!reach.site).then_some(bare));
         reach.hosts.extend(host);
         Ok(reach)
     }
@@ -122,18 +138,14 @@ fn engine(word: &str) -> Result<Engine> {
 }
 
 /// The host name of an address, if it is a name, and its port.
-fn served(app: &App, url: &str, domain: &str) -> Result<(Option<String>, u16)> {
+fn served(url: &str, domain: &str) -> Result<(Option<String>, Option<u16>)> {
     let address = Address::parse(url).ok_or_else(|| Error::from(Problem::BadUrl { url: url.to_owned() }))?;
-    if address.part(UrlPart::Scheme) != "http" {
-        return Err(Error::usage(format!("{url} is not served: apps answer HTTP only; write http:// or no scheme"))
-            .hint(format!("for HTTPS put a proxy in front of {}", app.id)));
-    }
     let host = address.part(UrlPart::Host);
     let is_number = host.parse::<Ipv4Addr>().is_ok();
     if !is_number {
         api::validate::check(api::validate::hosts(std::slice::from_ref(&host), domain))?;
     }
-    Ok((Some(host).filter(|_| !is_number), address.port().unwrap_or(HTTP)))
+    Ok((Some(host).filter(|_| !is_number), address.port()))
 }
 
 #[cfg(test)]
@@ -142,16 +154,11 @@ mod tests {
 
     #[test]
     fn addresses() {
-        let catalogue = Catalogue::compiled().unwrap();
-        let app = catalogue.get("wordpress").unwrap();
-        let of = |url: &str| served(app, url, "internal").map_err(|error| error.message);
-        assert_eq!(of("blog.example"), Ok((Some("blog.example".into()), 80)));
-        assert_eq!(of("http://Blog.example:8080/"), Ok((Some("blog.example".into()), 8080)));
-        assert_eq!(of("10.0.0.5"), Ok((None, 80)));
-        assert_eq!(
-            of("https://blog.example"),
-            Err("https://blog.example is not served: apps answer HTTP only; write http:// or no scheme".into())
-        );
+        let of = |url: &str| served(url, "internal").map_err(|error| error.message);
+        assert_eq!(of("blog.example"), Ok((Some("blog.example".into()), None)));
+        assert_eq!(of("http://Blog.example:8080/"), Ok((Some("blog.example".into()), Some(8080))));
+        assert_eq!(of("10.0.0.5"), Ok((None, None)));
+        assert_eq!(of("https://blog.example"), Ok((Some("blog.example".into()), None)));
         assert!(of("ftp://blog.example").is_err_and(|why| why.contains("is not an address")));
         assert!(of("blog").is_err_and(|why| why.contains("\"blog\" is not a host name")));
     }

@@ -1,8 +1,8 @@
 //! The command table: every command with its arguments. A command's doc comment is its manual.
 
 use crate::command::{
-    apps, build, commit, container, events, files, get, image, inspect, ip, job, list, login, logs, noun, own, prune, ps,
-    publish, registry, run, server, service, start, stats, stream, system, token, volume, wait, webserver,
+    apps, build, commit, container, events, files, get, hosts, https, image, inspect, ip, job, list, login, logs, noun, own,
+    prune, ps, publish, registry, run, server, service, site, start, stats, stream, system, token, volume, wait,
 };
 use crate::flags::Global;
 use api::{Name, noun::NetworkType, quantity::Span};
@@ -85,7 +85,11 @@ pub enum Command {
     Ip(ip::IpCommand),
     /// Sites of web servers: a host name, and the app that it leads to
     #[command(subcommand)]
-    Site(webserver::SiteCommand),
+    Site(site::Command),
+    Certificates(https::CertificatesArgs),
+    /// Entries of this machine's hosts file, to try sites without DNS
+    #[command(subcommand)]
+    Hosts(hosts::Command),
     /// Services that containers offer: others find them by name
     #[command(subcommand)]
     Service(service::ServiceCommand),

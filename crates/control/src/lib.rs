@@ -15,6 +15,7 @@ pub mod found;
 mod http;
 mod leader;
 mod liveness;
+mod managed;
 mod metrics;
 mod mirror;
 mod ports;

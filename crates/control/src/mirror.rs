@@ -46,6 +46,7 @@ fn take(world: &mut World, event: Event) -> Result<(), ControlError> {
             fresh.snapshot.reports = std::mem::take(&mut world.snapshot.reports);
             fresh.snapshot.liveness = std::mem::take(&mut world.snapshot.liveness);
             fresh.snapshot.strays = std::mem::take(&mut world.snapshot.strays);
+            fresh.snapshot.registered = std::mem::take(&mut world.snapshot.registered);
             fresh.sequence = world.sequence;
             *world = fresh;
         }

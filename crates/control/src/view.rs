@@ -2,6 +2,7 @@
 
 use api::{
     Name, Snapshot,
+    noun::{Record, Runs},
     plan::{JobPlan, Owner, Placement, Wanted},
     quantity::Bytes,
     report::{Health, InstanceReport, Phase},
@@ -100,6 +101,42 @@ fn instances(snapshot: &Snapshot, job: &Name, plan: &JobPlan) -> Vec<ContainerVi
     let mut views: Vec<_> = plan.placements.iter().map(|placement| instance(snapshot, job, spec, placement)).collect();
     views.sort_by_key(|view| (view.slot, view.id));
     views
+}
+
+/// The containers that a record comes to. A job of it stands for its one instance.
+pub fn runs(snapshot: &Snapshot, record: &Record) -> Vec<Runs> {
+    let own = snapshot.owners.iter().filter(|(_, (kind, of))| (*kind, of) == (record.spec.kind(), &record.name));
+    let one = |name: &Name| {
+        let serves = |seen: &ContainerView| seen.state == InstanceState::Running && seen.health == Some(Health::Healthy);
+        let seen = match snapshot.containers.get(name) {
+            Some(spec) if is_outdated(snapshot, spec) => {
+                ContainerView { state: InstanceState::Pending, message: None, ..container(snapshot, spec) }
+            }
+            Some(spec) => container(snapshot, spec),
+            None => job(snapshot, name)?
+                .instances
+                .into_iter()
+                .max_by_key(serves)
+                .or(Some(blank(name.to_string(), &snapshot.jobs.get(name)?.template)))?,
+        };
+        Some(Runs {
+            name: name.clone(),
+            serves: serves(&seen),
+            server: seen.server,
+            address: seen.address,
+            state: seen.state,
+            message: seen.message,
+        })
+    };
+    own.filter_map(|(name, _)| one(name)).collect()
+}
+
+/// What is known of a container is about its predecessor, or about the run before a restart.
+fn is_outdated(snapshot: &Snapshot, spec: &ContainerSpec) -> bool {
+    let Some(placement) = snapshot.container_plans.get(&spec.name).and_then(|plan| plan.placement.as_ref()) else { return false };
+    let asked = snapshot.report_of(placement).and_then(|report| report.asked);
+    let restarts = spec.power == Power::On && snapshot.liveness(&placement.server) != Liveness::Lost;
+    placement.placed < spec.created || restarts && asked.is_some_and(|asked| asked < spec.restarts)
 }
 
 fn instance(snapshot: &Snapshot, job: &Name, spec: Option<&Arc<JobSpec>>, placement: &Placement) -> ContainerView {

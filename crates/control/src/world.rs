@@ -5,7 +5,7 @@ use api::{
     Name, Snapshot,
     assignment::NameTable,
     key,
-    noun::{Kind, Records},
+    noun::{Kind, Records, https::Issued},
     registry::{ManifestRecord, RegistrySettings},
     report::{HeldPort, Report},
     server::{Liveness, ServerSpec},
@@ -43,8 +43,34 @@ pub struct World {
     /// What everybody may do at the registry.
     pub registry: RegistrySettings,
     names: Arc<OnceLock<Arc<NameTable>>>,
-    /// What the records came to when they, and the servers, were these.
-    expanded: (Records, OrdMap<Name, Arc<ServerSpec>>),
+    expanded: Expanded,
+}
+
+/// What the records were last expanded from.
+#[derive(Clone, Default)]
+struct Expanded {
+    records: Records,
+    servers: OrdMap<Name, Arc<ServerSpec>>,
+    issued: OrdMap<String, Arc<Issued>>,
+    followed: Arc<plan::Followed>,
+}
+
+impl Expanded {
+    fn of(snapshot: &Snapshot) -> Self {
+        let Snapshot { records, servers, issued, .. } = snapshot;
+        Self {
+            records: records.clone(),
+            servers: servers.clone(),
+            issued: issued.clone(),
+            followed: plan::followed(snapshot).into(),
+        }
+    }
+
+    fn is_same(&self, other: &Self) -> bool {
+        let is_stored_same =
+            self.records.is_same(&other.records) && self.servers.ptr_eq(&other.servers) && self.issued.ptr_eq(&other.issued);
+        is_stored_same && self.followed == other.followed
+    }
 }
 
 impl World {
@@ -54,10 +80,10 @@ impl World {
     }
 
     fn changed(&mut self) {
-        let (records, servers) = &self.expanded;
-        if !records.is_same(&self.snapshot.records) || !servers.ptr_eq(&self.snapshot.servers) {
+        let now = Expanded::of(&self.snapshot);
+        if !now.is_same(&self.expanded) {
             plan::expand(&mut self.snapshot);
-            self.expanded = (self.snapshot.records.clone(), self.snapshot.servers.clone());
+            self.expanded = now;
         }
         self.names = Arc::default();
         self.sequence += 1;
@@ -92,6 +118,8 @@ impl World {
             return entry(&mut s.apps, key, name, value);
         } else if let Some(place) = key.strip_prefix(key::NOUNS) {
             noun(&mut s.records, key, place, value)?;
+        } else if let Some(host) = key.strip_prefix(key::ISSUED) {
+            set(&mut s.issued, key, host, value)?;
         } else if key.starts_with(key::TOKENS) {
             match value {
                 Some(bytes) => self.tokens.insert(key.to_owned(), bytes.into()),

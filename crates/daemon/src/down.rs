@@ -11,6 +11,8 @@ use wire::{client::Client, identity::Identity};
 
 /// How long the daemon may take to end before it is killed.
 const END: Duration = Duration::from_secs(15);
+/// Time that a container in the server's own network has to stop.
+const GRACE: api::Span = api::Span::seconds(3);
 /// Time between two looks whether it has.
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -80,6 +82,10 @@ fn clear() -> Result<()> {
         Ok(runtimes) => {
             for runtime in runtimes {
                 for pod in runtime.observe().unwrap_or_default() {
+                    // Such a program may have changed the server's network: keepalived gives up its floating IP when it is asked to stop.
+                    if pod.pid.is_some_and(is_in_our_network) {
+                        let _ = runtime.stop(pod.id, GRACE);
+                    }
                     note(&format!("container {}", pod.id), runtime.remove(pod.id).map_err(|error| error.message));
                 }
             }
@@ -101,6 +107,10 @@ fn clear() -> Result<()> {
                 .hint("repeat: roost down"))
         }
     }
+}
+
+fn is_in_our_network(pid: u32) -> bool {
+    fs::read_link(format!("/proc/{pid}/ns/net")).ok() == fs::read_link("/proc/self/ns/net").ok()
 }
 
 fn remove(dir: &Path) -> std::result::Result<(), String> {

@@ -13,19 +13,24 @@ const SCRIPT: &str = r#"#!/bin/sh
 set -eu
 kept=@KEPT@
 key=$(printf '%s\n' "$@" | grep -v '^/' | sha256sum | cut -c 1-16)
+# Tests that ask for the same at once wait for the first.
+exec 9> "$kept/$key.lock"
+flock 9
 if [ -z "$(find "$kept/$key.tar.zst" -mtime -14 2>/dev/null)" ]; then
     new=$(mktemp "$kept/$key.XXXXXX")
     trap 'rm -f "$new"' EXIT
     /usr/bin/mmdebstrap "$@" > "$new"
     zstd --quiet --fast --force "$new" -o "$new.zst"
     mv "$new.zst" "$kept/$key.tar.zst"
+    rm "$new"
 fi
+flock -u 9
 echo "I: from $kept/$key.tar.zst" >&2
 exec zstd --quiet --decompress --stdout "$kept/$key.tar.zst"
 "#;
 
 /// Where archives are kept: `lab-images` beside the directory of the binaries under test.
-fn kept() -> Option<PathBuf> {
+pub fn kept() -> Option<PathBuf> {
     Some(std::env::current_exe().ok()?.ancestors().nth(3)?.join("lab-images"))
 }
 

@@ -184,6 +184,11 @@ fn volumes(lab: &Lab, server: &str) -> BTreeSet<String> {
     found.map(|entry| entry.file_name().into_string().unwrap()).collect()
 }
 
+/// All containers but the web server that apps share.
+fn of_apps(lab: &Lab) -> Vec<api::view::ContainerView> {
+    lab.containers().into_iter().filter(|one| one.name != "nginx1").collect()
+}
+
 /// The server of a container.
 fn home(lab: &Lab, name: &str) -> String {
     lab.container(name).server.unwrap().to_string()
@@ -201,6 +206,7 @@ fn page(lab: &Lab, resolver: &str, (host, path): (&str, &str)) -> Output {
 fn an_app_comes_with_its_database_and_is_had_again_with_its_data() {
     let store = Store::up(2);
     let lab = &store.lab;
+    lab.with_packaged("nginx");
     let dry = store.typed(&["get", "notes", "-u", "notes.example", "--dry-run"]).run().must(2);
     assert_eq!(dry.stdout, "make container notes-db (redis)\nmake container notes (notes)\n");
     assert!(lab.containers().is_empty());
@@ -255,7 +261,7 @@ fn while_it_is_there(store: &Store) {
         4,
         "host name notes.example leads to container notes already",
     );
-    assert_eq!(lab.containers().len(), 2);
+    assert_eq!(of_apps(lab).len(), 2);
     let got: Vec<AppRecord> = lab.get(&["apps", "got"]);
     assert!(got.len() == 1 && got[0].parts.iter().all(|part| part.secrets.is_empty()), "{got:?}");
     let shown = lab.ok(&["apps", "got", "notes"]);
@@ -265,6 +271,13 @@ fn while_it_is_there(store: &Store) {
     assert!(lab.dig("s1", "other.example").is_empty());
     let inside = lab.ok(&["run", "--rm", "test/tiny:1", "--", "/bin/wget", "-q", "-O", "-", "http://notes.example/"]);
     assert_eq!(inside.text(), "hello from notes");
+    // A second app shares the address, and takes its site along when it goes.
+    store.typed(&["get", "notes", "safe", "-u", "safe.example", "--https", "-s", "GREETING=safe"]).run().must(0);
+    let to = format!("::{}:", lab.dig("s1", "notes.example")[0]);
+    assert_eq!(lab.inside(OUTSIDE, &["curl", "-sSk", "--connect-to", &to, "https://safe.example"]).run().must(0).text(), "safe");
+    lab.ok(&["rm", "-f", "safe", "safe-db"]);
+    lab.ok(&["apps", "delete", "safe"]);
+    assert_eq!(lab.ok(&["listapps", "nginx1", "-q"]).text(), "http://notes.example");
 }
 
 /// Nowhere but in the store, the container and its volumes.
@@ -366,7 +379,7 @@ fn two_at_once_get_one_app() {
 
 /// Whether the app is there as a whole: its containers serve, and it answers.
 fn is_whole(lab: &Lab) -> bool {
-    let all = lab.containers();
+    let all = of_apps(lab);
     all.len() == 2
         && all.iter().all(|one| one.health == Some(Health::Healthy))
         && page(lab, "s1", ("notes.example", "/")).code == 0
@@ -376,6 +389,7 @@ fn is_whole(lab: &Lab) -> bool {
 fn whoever_dies_during_a_get_leaves_the_app_whole_or_gone() {
     let store = Store::up(1);
     let lab = &store.lab;
+    lab.with_packaged("nginx");
     let (managers, people) = if is_long() { (20, 10) } else { (4, 3) };
     let mut dice = Dice(12);
     for round in 0..managers + people {
@@ -389,7 +403,7 @@ fn whoever_dies_during_a_get_leaves_the_app_whole_or_gone() {
         let out = getting.wait(SOON);
         let (mut gone, got) = (false, || lab.get::<Vec<AppRecord>>(&["apps", "got"]).len());
         eventually(SOON, "the app is whole or gone", || {
-            gone = lab.roost(&["apps", "got", "-q"]).code == 0 && got() == 0 && lab.containers().is_empty();
+            gone = lab.roost(&["apps", "got", "-q"]).code == 0 && got() == 0 && of_apps(lab).is_empty();
             gone || is_whole(lab)
         });
         assert!(round >= managers || gone == (out.code != 0), "{out}");
@@ -399,6 +413,7 @@ fn whoever_dies_during_a_get_leaves_the_app_whole_or_gone() {
             lab.ok(&["apps", "delete", "notes"]);
         }
         assert_eq!(store.volumes("s1"), BTreeSet::new(), "round {round}");
+        assert_eq!(lab.roost(&["listapps", "nginx1", "-q"]).stdout, "", "round {round}");
     }
     store.typed(&["get", "notes"]).run().must(0);
 }
@@ -434,14 +449,16 @@ fn wordpress_keeps_its_data(lab: &Lab) {
         assert!(shown.stdout.contains("Birds of the town"), "{shown}");
     }
     let homes = [home(lab, "blog"), home(lab, "blog-db")];
-    lab.ok(&["rm", "-f", "blog", "blog-db"]);
+    lab.ok(&["rm", "-f", "blog"]);
+    lab.ok(&["deldb", "blog-db"]);
     lab.typed(&words[..3]).limit(MADE).run().must(0);
     assert_eq!([home(lab, "blog"), home(lab, "blog-db")], homes);
     let shown = page(lab, "s2", ("blog.example", "/")).must(0);
     assert!(shown.stdout.contains("Birds of the town") && shown.stdout.contains("Hello world!"), "{shown}");
     let refused = lab.refused(&["get", "wordpress", "blog"], 4);
     assert!(refused.stderr.starts_with("error: app blog is there already\n"), "{refused}");
-    lab.ok(&["rm", "-f", "blog", "blog-db"]);
+    lab.ok(&["rm", "-f", "blog"]);
+    lab.ok(&["deldb", "blog-db"]);
     lab.ok(&["apps", "delete", "blog"]);
 }
 

@@ -94,6 +94,7 @@ mod tests {
     fn plane(segments: &[Segment]) -> Dataplane {
         let bridge = Bridge { name: "roost0".into(), address: [10, 88, 1, 1].into(), subnet: "10.88.1.0/24".parse().unwrap() };
         Dataplane {
+            fences: Default::default(),
             bridge,
             overlay: None,
             range: "10.88.0.0/16".parse().unwrap(),

@@ -1,5 +1,7 @@
 //! Tries whether packets arrive, from the server or from a pod.
 
+mod neighbour;
+
 use crate::{
     KernelNetwork,
     error::{Error, Result},
@@ -9,7 +11,7 @@ use api::reach::{Attempt, Outcome, Trial};
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, getsockopt, socket, sockopt};
 use std::{
     io::{self, ErrorKind},
-    net::{Ipv4Addr, UdpSocket},
+    net::{Ipv4Addr, SocketAddrV4, TcpStream, UdpSocket},
     time::Duration,
 };
 
@@ -40,6 +42,8 @@ impl driver::Reach for KernelNetwork {
 fn carry_out(trial: &Trial) -> Result<Outcome> {
     let done = match trial {
         Trial::Ping { to, whole } => ping(*to, *whole),
+        Trial::Connect(to) => connect(*to),
+        Trial::Neighbour(address) => neighbour::ask(*address),
         Trial::Resolve { at, name } => resolve(*at, name),
     };
     match done {
@@ -48,6 +52,15 @@ fn carry_out(trial: &Trial) -> Result<Outcome> {
         // Somebody on the way said so.
         Err(error) if error.raw_os_error() == Some(libc::EHOSTUNREACH) => Ok(Outcome::Silent),
         Err(error) => Err(Error::kernel("try it", error)),
+    }
+}
+
+fn connect(to: SocketAddrV4) -> io::Result<Outcome> {
+    match TcpStream::connect_timeout(&to.into(), PATIENCE) {
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
+            Ok(Outcome::Refused(format!("nothing listens on port {}", to.port())))
+        }
+        other => other.map(|_| Outcome::Fine),
     }
 }
 

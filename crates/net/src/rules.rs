@@ -10,6 +10,7 @@ mod admission;
 mod bridge;
 mod carried;
 mod crossings;
+mod fences;
 mod ipv6;
 pub mod lan;
 mod segments;
@@ -94,6 +95,7 @@ pub struct Ruleset {
     crossings: BTreeSet<Crossing>,
     /// IPv6 subnets of networks, by their IPv4 ranges.
     ipv6: BTreeMap<Ipv4Net, api::ipv6::Prefix>,
+    fences: fences::Fences,
 }
 
 /// What changes only when the server's own place in the cluster does.
@@ -176,6 +178,7 @@ impl Ruleset {
                 .collect(),
             encrypted: segments::encrypted(&dataplane.segments),
             ipv6: dataplane.prefixes().collect(),
+            fences: dataplane.fences.clone(),
             open: segments::open(&dataplane.segments),
             crossings: dataplane.segments.iter().flat_map(|segment| segment.crossings.iter().copied()).collect(),
         }
@@ -212,7 +215,9 @@ impl Ruleset {
     /// What changes in the rules of the bridge when the server's own place does not.
     pub fn bridge_changes(&self, former: Option<&Self>) -> String {
         let none = BTreeSet::new();
-        segments::pairs(former.map_or(&none, |former| &former.segments), &self.segments) + &ipv6::pairs(former, self)
+        segments::pairs(former.map_or(&none, |former| &former.segments), &self.segments)
+            + &ipv6::pairs(former, self)
+            + &fences::changes(former.map_or(&BTreeMap::new(), |former| &former.fences), &self.fences)
     }
 
     /// Whether the server's own place in the cluster is another.

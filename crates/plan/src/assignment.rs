@@ -67,21 +67,23 @@ pub fn informed(snapshot: &Snapshot) -> bool {
     })
 }
 
-/// Routes of the servers that have lone containers: all others share the jobs'.
+/// Routes of the servers that have lone containers or forwarded ports: all others share the jobs'.
 fn all_routes<'a>(look: &Look<'a>) -> HashMap<&'a Name, Arc<Vec<Route>>> {
-    let mut lone: HashMap<&Name, Vec<(&Name, &Placement)>> = HashMap::new();
+    let forwarding = look.snapshot.servers.keys().filter(|server| look.snapshot.forwards.values().any(|own| own.is_on(server)));
+    let mut lone: HashMap<&Name, Vec<(&Name, &Placement)>> = forwarding.map(|server| (server, Vec::new())).collect();
     for (name, placement) in routes::lone(look.snapshot) {
         lone.entry(&placement.server).or_default().push((name, placement));
     }
     let jobs = routes::of_jobs(look);
-    let with_lone = |containers: Vec<(&'a Name, &'a Placement)>| {
+    let with_lone = |server, containers: Vec<(&'a Name, &'a Placement)>| {
         let mut table = jobs.clone();
         for (name, placement) in containers {
             routes::add_lone(look, &mut table, name, placement);
         }
+        routes::add_forwards(look.snapshot, &mut table, server);
         Arc::new(routes::finish(table))
     };
-    lone.into_iter().map(|(server, containers)| (server, with_lone(containers))).collect()
+    lone.into_iter().map(|(server, containers)| (server, with_lone(server, containers))).collect()
 }
 
 /// A placed pod with what the agent has to know of it.

@@ -9,6 +9,8 @@
 
 mod address;
 mod assignment;
+mod certificates;
+mod chain;
 mod check;
 mod container;
 mod copies;
@@ -43,6 +45,8 @@ mod workload;
 mod tests;
 
 pub use assignment::{assignment, assignments, informed};
+pub use certificates::{order_due, ordered};
+pub use chain::{Findings, Picture};
 pub use check::check;
 pub use copies::{COPIES, ImageCopy, copied, holders_for, next_copy};
 pub use given::{missing, users};
@@ -50,9 +54,11 @@ pub use ipv6::ipv6_addresses;
 pub use lease::attachable;
 pub use mesh::{Origin, nat};
 pub use names::{address, names};
-pub use noun::{Expansion, expand, expansion, first::set_first_network, inborn, settle};
+pub use noun::{
+    Expansion, Followed, backends::followed_services, expand, expansion, first::set_first_network, followed, inborn, settle,
+};
 pub use order::{circle, followers, is_stuck};
-pub use ports::{choose_ports, port_conflicts, ports_in_use};
+pub use ports::{choose_ports, port_conflicts, ports_in_use, ports_taken};
 pub use proposal::{Note, Proposal, apply};
 pub use propose::propose;
 pub use routes::routes;

@@ -1,43 +1,87 @@
-//! What nouns come to: containers, and texts of files. Computed from the snapshot whenever it says something else, and stored nowhere.
+//! What nouns come to: containers, jobs, forwarded ports and texts of files. Computed from the snapshot whenever it says something else, and stored nowhere.
 
+pub(crate) mod backends;
+pub(crate) mod db;
 mod endpoint;
 pub(crate) mod first;
+pub(crate) mod folder;
+mod haproxy;
+mod lb;
 pub(crate) mod network;
+mod nginx;
 pub(crate) mod rule;
 pub(crate) mod segment;
+mod vip;
 mod webserver;
 
 use api::{
     Name, Result, Snapshot,
     assignment::{Given, GivenText},
     noun::{Kind, Record, Spec},
-    spec::{ContainerSpec, Offers, PodTemplate, Power},
+    snapshot::Forward,
+    spec::{ContainerSpec, JobSpec, Offers, PodTemplate, Power},
 };
+use backends::{Member, Resolver};
 use imbl::OrdMap;
-use std::sync::Arc;
+use std::{net::Ipv4Addr, sync::Arc};
 
 /// What one record comes to.
 #[derive(Default)]
 pub struct Expansion {
     /// Containers, each with a name that is nobody else's. They keep their places and their files as all do, as long as they are here.
     pub containers: Vec<ContainerSpec>,
+    /// Jobs, for what may move between servers.
+    pub jobs: Vec<JobSpec>,
+    /// A port that the kernel forwards.
+    pub forward: Option<Forward>,
+    /// Files, by name, that a running container of the record can check before they replace its own.
+    pub checked: Vec<(String, GivenText)>,
     /// Texts by what files call them: see [`api::spec::Source::Rendered`].
     texts: Vec<(String, GivenText)>,
 }
 
 /// What a record comes to now.
 pub fn expansion(snapshot: &Snapshot, record: &Record) -> Expansion {
+    expansion_by(&Resolver::new(snapshot), record)
+}
+
+fn expansion_by(resolver: &Resolver<'_>, record: &Record) -> Expansion {
+    let snapshot = resolver.snapshot();
     match &record.spec {
+        Spec::Db(spec) => db::expand(snapshot, record, spec),
         Spec::Endpoint(spec) => endpoint::expand(snapshot, record, spec),
-        Spec::Webserver(spec) => webserver::expand(snapshot, record, spec),
+        Spec::Lb(spec) => lb::expand(resolver, record, spec),
+        Spec::Vip(spec) => vip::expand(snapshot, record, spec),
+        Spec::Webserver(spec) => webserver::expand(resolver, record, spec),
         Spec::Config(_) | Spec::Secret(_) | Spec::Network(_) | Spec::Rule(_) => Expansion::default(),
+    }
+}
+
+/// All that expansions take from plans and reports. While it, the records, the servers and the certificates stay, so do expansions.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Followed {
+    members: Vec<Vec<Member>>,
+    replicas: Vec<Option<Ipv4Addr>>,
+}
+
+/// What expansions take from plans and reports now.
+pub fn followed(snapshot: &Snapshot) -> Followed {
+    let resolver = Resolver::new(snapshot);
+    Followed {
+        members: backends::all(snapshot).map(|backend| resolver.members(&backend)).collect(),
+        replicas: snapshot.records.of(Kind::Db).map(|record| db::replica_address(snapshot, &record.name)).collect(),
     }
 }
 
 /// A record with all that nobody has asked for, in the place of another; refused when what is there stands against it.
 pub fn settle(snapshot: &Snapshot, record: Record, before: Option<&Record>) -> Result<Record> {
     let before = before.map(|before| &before.spec);
-    let spec = match (record.spec, before) {
+    let spec = match (record.spec.clone(), before) {
+        (Spec::Db(spec), Some(Spec::Db(before))) => db::settle(snapshot, &record, spec, Some(before))?.into(),
+        (Spec::Db(spec), _) => db::settle(snapshot, &record, spec, None)?.into(),
+        (Spec::Lb(spec), Some(Spec::Lb(before))) => lb::settle(snapshot, &record.name, spec, Some(before))?.into(),
+        (Spec::Lb(spec), _) => lb::settle(snapshot, &record.name, spec, None)?.into(),
+        (Spec::Vip(spec), _) => vip::settle(snapshot, &record.name, spec, before.and_then(Spec::floating))?.into(),
         (Spec::Network(spec), Some(Spec::Network(before))) => network::settle(snapshot, &record.name, spec, Some(before))?.into(),
         (Spec::Network(spec), _) => network::settle(snapshot, &record.name, spec, None)?.into(),
         (Spec::Rule(spec), _) => rule::settle(snapshot, spec)?.into(),
@@ -53,21 +97,35 @@ pub fn inborn(snapshot: &Snapshot, kind: Kind) -> Option<Record> {
 
 /// Puts into a snapshot what its records come to, in the place of what they came to before.
 pub fn expand(snapshot: &mut Snapshot) {
-    let records: Vec<Arc<Record>> = Kind::ALL.iter().flat_map(|kind| snapshot.records.of(*kind)).cloned().collect();
-    let (mut owners, mut rendered) = (OrdMap::new(), OrdMap::new());
-    for record in records {
-        let Expansion { containers, texts } = expansion(snapshot, &record);
-        for spec in containers {
-            owners.insert(spec.name.clone(), (record.spec.kind(), record.name.clone()));
-            if snapshot.containers.get(&spec.name).is_none_or(|known| **known != spec) {
-                snapshot.containers.insert(spec.name.clone(), Arc::new(spec));
-            }
-        }
-        rendered.extend(texts.into_iter().map(|(key, text)| (key, Given { version: version(&text), text })));
+    let seen = snapshot.clone();
+    let resolver = Resolver::new(&seen);
+    (snapshot.owners, snapshot.rendered, snapshot.forwards) = Default::default();
+    for record in seen.records.all() {
+        let Expansion { containers, jobs, forward, texts, .. } = expansion_by(&resolver, record);
+        let names = containers.iter().map(|spec| &spec.name).chain(jobs.iter().map(|spec| &spec.name));
+        snapshot.owners.extend(names.map(|name| (name.clone(), (record.spec.kind(), record.name.clone()))));
+        containers.into_iter().for_each(|spec| put(&mut snapshot.containers, spec.name.clone(), spec));
+        jobs.into_iter().for_each(|spec| put(&mut snapshot.jobs, spec.name.clone(), spec));
+        snapshot.forwards.extend(forward.map(|forward| (record.name.clone(), forward)));
+        snapshot.rendered.extend(texts.into_iter().map(|(key, text)| (key, Given { version: version(&text), text })));
     }
-    let gone: Vec<Name> = snapshot.owners.keys().filter(|name| !owners.contains_key(*name)).cloned().collect();
-    gone.iter().for_each(|name| drop(snapshot.containers.remove(name)));
-    (snapshot.owners, snapshot.rendered) = (owners, rendered);
+    for gone in seen.owners.keys().filter(|name| !snapshot.owners.contains_key(*name)) {
+        snapshot.containers.remove(gone);
+        snapshot.jobs.remove(gone);
+    }
+}
+
+/// An equal spec stays the same one in memory.
+fn put<T: PartialEq>(all: &mut OrdMap<Name, Arc<T>>, name: Name, spec: T) {
+    if all.get(&name).is_none_or(|known| **known != spec) {
+        all.insert(name, Arc::new(spec));
+    }
+}
+
+/// The name of one of a record's several containers.
+fn part_name(name: &Name, part: impl std::fmt::Display) -> Result<Name> {
+    let long = |_| api::Error::usage(format!("{name}-{part} is too long for a container: choose a shorter name than {name}"));
+    Name::parse("container", &format!("{name}-{part}")).map_err(long)
 }
 
 /// The container of a record's own name, which is there as long as the record is.

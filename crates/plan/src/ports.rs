@@ -14,8 +14,18 @@ use api::{
 /// A job needs its ports on every server. A lone container needs them on its own; while that is not chosen yet, only the jobs' stand
 /// against it, for the planner will find it a server where they are free.
 pub fn port_conflicts(snapshot: &Snapshot, template: &PodTemplate, who: &Name, reach: Reach<'_>) -> Vec<String> {
+    ports_taken(snapshot, &template.publish, who, reach)
+}
+
+/// The same for ports without a template.
+pub fn ports_taken(snapshot: &Snapshot, ports: &[PublishedPort], who: &Name, reach: Reach<'_>) -> Vec<String> {
     let mut out = Vec::new();
-    for port in &template.publish {
+    for port in ports {
+        let forwards = snapshot.forwards.iter().filter(|(name, own)| {
+            let meets = if let Reach::On(Some(server)) = reach { own.is_on(server) } else { true };
+            *name != who && meets && (own.route.port, own.route.protocol) == (port.host, port.protocol)
+        });
+        out.extend(forwards.map(|(name, _)| format!("port {} is taken by load balancer {name}: choose another", show(port))));
         let others = expand(snapshot).filter(|other| other.name != who && publishes(other.template(), port));
         out.extend(others.filter_map(|other| {
             let whose = match other.reach() {

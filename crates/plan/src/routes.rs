@@ -40,7 +40,16 @@ pub fn routes(snapshot: &Snapshot, server: &Name) -> Vec<Route> {
     for (name, placement) in lone(snapshot).filter(|(_, placement)| placement.server == *server) {
         add_lone(&look, &mut table, name, placement);
     }
+    add_forwards(snapshot, &mut table, server);
     finish(table)
+}
+
+/// Adds the ports of a server that its kernel balances.
+pub(crate) fn add_forwards<'a>(snapshot: &'a Snapshot, table: &mut Table<'a>, server: &Name) {
+    for (owner, forward) in snapshot.forwards.iter().filter(|(_, forward)| forward.is_on(server)) {
+        let Route { port, protocol, address, vip, spread, targets } = forward.route.clone();
+        table.entry((vip, port, protocol)).or_insert(Claim { owner, address, spread, targets });
+    }
 }
 
 /// Lone containers that shall be somewhere.

@@ -4,7 +4,9 @@
 //! *Invariant:* nothing here knows what a request means. Every queue, wait and message has a named limit, and every error
 //! is an [`api::Error`] that a person can read.
 
+pub mod acme;
 pub mod client;
+pub mod exec;
 pub mod frames;
 pub mod heartbeat;
 pub mod identity;

@@ -1,7 +1,7 @@
 //! Certificates of sites: made for tests and closed networks, or brought along by people.
 
 use crate::authority::{Period, params};
-use api::{Error, Result};
+use api::{Error, Result, Timestamp};
 use rcgen::{KeyPair, SanType};
 use rustls::{crypto::ring::sign::any_supported_type, sign::CertifiedKey};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
@@ -18,6 +18,20 @@ pub fn self_signed(host: &str) -> Result<(String, String)> {
     params.subject_alt_names = vec![SanType::DnsName(host.try_into().map_err(failed)?)];
     let certificate = params.self_signed(&key).map_err(failed)?;
     Ok((certificate.pem(), key.serialize_pem()))
+}
+
+/// When the first certificate of a chain in PEM expires. None: it is no certificate.
+pub fn expiry(chain: &str) -> Option<Timestamp> {
+    let first = CertificateDer::from_pem_slice(chain.as_bytes()).ok()?;
+    let (_, certificate) = x509_parser::parse_x509_certificate(&first).ok()?;
+    Some(Timestamp(u64::try_from(certificate.validity().not_after.timestamp()).ok()? * 1_000))
+}
+
+/// Only the certificates of a text in PEM. People keep the key in the same file, and certificates are shown to everybody.
+pub fn certificates(text: &str) -> String {
+    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+    const END: &str = "-----END CERTIFICATE-----";
+    text.split(BEGIN).skip(1).filter_map(|rest| Some(format!("{BEGIN}{}{END}\n", rest.split_once(END)?.0))).collect()
 }
 
 /// Refuses a certificate and a key, both PEM, that cannot be read or do not belong together, and says which it is.
@@ -47,6 +61,8 @@ mod tests {
         let (other, _) = self_signed("blog.example").unwrap();
         check_pair(&certificate, &key).unwrap();
         check_pair(&format!("{certificate}{other}"), &key).unwrap();
+        assert_eq!(certificates(&format!("{key}{certificate}{key}{other}")), format!("{certificate}{other}"));
+        assert!(expiry(&certificate).is_some() && expiry(&key).is_none());
         let why = |certificate: &str, key: &str| check_pair(certificate, key).unwrap_err().message;
         assert_eq!(why(&other, &key), "the key belongs to another certificate");
         assert_eq!(why("x", &key), "the certificate is not in PEM form");

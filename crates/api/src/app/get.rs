@@ -25,6 +25,10 @@ pub struct GetRequest {
     pub files: BTreeMap<String, String>,
     /// Address people reach it at: a host name, or a URL.
     pub url: Option<String>,
+    /// Serve it by HTTPS, with a self-signed certificate unless `acme` is given or the site has one.
+    pub https: bool,
+    /// Serve it by HTTPS with a certificate of this CA.
+    pub acme: Option<crate::noun::Acme>,
     /// Settings of the app.
     pub settings: BTreeMap<String, String>,
     /// Further ports of its server that lead to it.

@@ -33,9 +33,12 @@ macro_rules! define {
 crate::nouns!(define);
 
 impl Kind {
+    /// Managed services. They share one set of names with containers and jobs.
+    pub const MANAGED: [Self; 4] = [Self::Db, Self::Lb, Self::Vip, Self::Webserver];
+
     /// One, with its article: `a config`, `an endpoint`.
     pub fn one(self) -> String {
-        let article = if self.word().starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
+        let article = if self == Self::Lb || self.word().starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
         format!("{article} {}", self.word())
     }
 

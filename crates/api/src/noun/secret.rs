@@ -9,7 +9,7 @@ use std::{fmt, sync::Arc};
 const VALUE_MAX: usize = 1 << 20;
 
 /// A value that only the containers see that are given it. It is encrypted wherever it is stored, and never given back.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Secret {
     /// The value, in Base64: at most 1 MiB of it. Answers leave it out.

@@ -1,15 +1,18 @@
 //! Web servers: many sites at one address, each led to where it is served.
 
-use super::{Noun, Seal, Secret};
+use super::{Acme, Backend, Noun, Secret, Tls, https::Front};
 use crate::{
-    name::Name,
+    Bytes, Error, Name, Result,
     spec::{ImageRef, PublishedPort},
-    validate,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
+use std::{collections::BTreeMap, str::FromStr};
 
+/// What a redirect begins with, in the place of a backend.
+pub const REDIRECT: &str = "redirect:";
+/// Longest path or URL, in bytes.
+const PATH_MAX: usize = 1_024;
 /// Most sites of one.
 const SITES_MAX: usize = 5_000;
 
@@ -27,65 +30,87 @@ pub struct Webserver {
     /// Its sites by host name.
     #[serde(default)]
     pub sites: BTreeMap<String, Site>,
+    /// Write no log line for each request.
+    #[serde(default)]
+    pub quiet: bool,
 }
 
 /// A site.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
 pub struct Site {
-    /// Where it is served: an address or a name, and a port: `10.0.5.20:9000`, `wordpress.app:80`.
+    /// Where it is served: `10.0.5.20:9000`, `wordpress.app:80`, `service:web`, `job:web:80`, or `redirect:` and a URL. Empty: only
+    /// `paths` are served.
     pub backend: String,
-    /// For HTTPS. Requests by HTTP are sent there.
-    #[serde(default)]
+    /// Paths that are served elsewhere, with all below them: `/api`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub paths: BTreeMap<String, String>,
+    /// For HTTPS. Requests by HTTP are redirected there.
     pub tls: Option<Tls>,
+    /// For HTTPS with a certificate that a CA issues.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acme: Option<Acme>,
+    /// Largest body of a request. Default: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_body: Option<Bytes>,
+    /// Requests a second from one client address; further ones get status 429. Default: no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate: Option<std::num::NonZeroU16>,
+    /// Users for basic authentication, as an htpasswd file. Default: no authentication.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub users: Option<Secret>,
 }
 
-/// What a site proves with that it is itself.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Tls {
-    /// Its certificate and those between it and the root, PEM.
-    pub certificate: Arc<str>,
-    /// Its key, PEM. Left out in a change, it stays as it was.
-    pub key: Secret,
+/// What answers the requests for a path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Destination {
+    /// A backend.
+    Backend(Backend),
+    /// A permanent redirect. A URL without a path keeps the path of the request.
+    Redirect(String),
+}
+
+impl FromStr for Destination {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let Some(url) = text.strip_prefix(REDIRECT) else { return text.parse().map(Self::Backend) };
+        match url.strip_prefix("https://").or(url.strip_prefix("http://")) {
+            Some(rest) if is_plain(rest, ":?=&%+") => Ok(Self::Redirect(url.to_owned())),
+            _ => Err(Error::usage(format!("{url:?} is not a URL to redirect to: write it as https://example.org"))),
+        }
+    }
+}
+
+/// Whether a part of a URL has only characters that mean nothing in a configuration file.
+pub(super) fn is_plain(text: &str, more: &str) -> bool {
+    let is_fine = |c: char| c.is_ascii_alphanumeric() || "/-._~".contains(c) || more.contains(c);
+    (1..=PATH_MAX).contains(&text.len()) && text.chars().all(is_fine)
 }
 
 impl Noun for Webserver {
     fn complaints(&self) -> Vec<String> {
-        let hosts: Vec<String> = self.sites.keys().cloned().collect();
-        let mut out = validate::hosts(&hosts, "");
-        if hosts.len() > SITES_MAX {
-            out.push(format!("a web server has at most {SITES_MAX} sites, not {}", hosts.len()));
+        let mut out = Vec::new();
+        if self.sites.len() > SITES_MAX {
+            out.push(format!("a web server has at most {SITES_MAX} sites, not {}", self.sites.len()));
         }
-        out.extend(
-            self.sites.iter().flat_map(|(host, site)| site.complaints().into_iter().map(move |why| format!("{host}: {why}"))),
-        );
+        for (host, site) in &self.sites {
+            out.extend(site.front(host).complaints());
+            out.extend(site.complaints().map(|why| format!("{host}: {why}")));
+        }
         out
     }
 
-    fn sealed(mut self, seal: Seal<'_>) -> Self {
-        for tls in self.sites.values_mut().filter_map(|site| site.tls.as_mut()) {
-            tls.key = tls.key.clone().sealed(seal);
-        }
-        self
+    fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
+        let all = self.sites.iter_mut().flat_map(|(host, site)| {
+            let key = site.tls.as_mut().map(|tls| (format!("the key of {host}"), &mut tls.key));
+            key.into_iter().chain(site.users.as_mut().map(|users| (format!("the user file of {host}"), users)))
+        });
+        all.collect()
     }
 
-    fn shown(&self) -> Self {
-        let mut shown = self.clone();
-        shown.sites.values_mut().filter_map(|site| site.tls.as_mut()).for_each(|tls| tls.key = tls.key.shown());
-        shown
-    }
-
-    fn after(mut self, before: &Self) -> Self {
-        for (host, site) in &mut self.sites {
-            let known = before.sites.get(host).and_then(|site| site.tls.as_ref());
-            if let (Some(tls), Some(known)) = (&mut site.tls, known)
-                && tls.key.sealed.is_none()
-            {
-                tls.key.clone_from(&known.key);
-            }
-        }
-        self
+    fn ports(&mut self) -> Option<&mut Vec<PublishedPort>> {
+        Some(&mut self.publish)
     }
 
     fn images(&mut self) -> Vec<&mut ImageRef> {
@@ -94,28 +119,31 @@ impl Noun for Webserver {
 }
 
 impl Site {
-    fn complaints(&self) -> Vec<String> {
-        let backend = &self.backend;
-        let mut out = Vec::new();
-        if !is_backend(backend) {
-            out.push(format!(
-                "{backend:?} does not say where it is served: use an address or name, and a port, as in wordpress.app:80"
-            ));
-        }
-        if self.tls.as_ref().is_some_and(|tls| !tls.certificate.contains("-----BEGIN CERTIFICATE-----")) {
-            out.push("its certificate is not in PEM form".to_owned());
-        }
-        out
+    /// Its host name with its certificate.
+    pub fn front<'a>(&'a self, host: &'a str) -> Front<'a> {
+        Front { host: Some(host), tls: self.tls.as_ref(), acme: self.acme.as_ref() }
     }
-}
 
-/// Whether this is an address or name, and a port.
-fn is_backend(text: &str) -> bool {
-    let Some((host, port)) = text.rsplit_once(':') else { return false };
-    let named = host.split('.').all(|label| Name::parse("backend", label).is_ok());
-    let numbers = host.split('.').all(|label| label.bytes().all(|b| b.is_ascii_digit()));
-    let placed = if numbers { host.parse::<Ipv4Addr>().is_ok() } else { named };
-    placed && port.parse::<u16>().is_ok_and(|port| port > 0) && !port.starts_with('+')
+    /// Each path with its destination as it was typed. The path of the whole site is empty.
+    pub fn routes(&self) -> impl Iterator<Item = (&str, &str)> {
+        let whole = (!self.backend.is_empty() || self.paths.is_empty()).then_some(("", self.backend.as_str()));
+        whole.into_iter().chain(self.paths.iter().map(|(path, to)| (path.as_str(), to.as_str())))
+    }
+
+    /// The same, parsed.
+    pub fn destinations(&self) -> impl Iterator<Item = (&str, Destination)> {
+        self.routes().filter_map(|(path, to)| Some((path, to.parse().ok()?)))
+    }
+
+    fn complaints(&self) -> impl Iterator<Item = String> {
+        let is_path = |path: &str| {
+            is_plain(path, "")
+                && path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(|part| !matches!(part, "" | "." | "..")))
+        };
+        let paths = self.paths.keys().filter(move |path| !is_path(path));
+        let paths = paths.map(|path| format!("{path:?} is not a path: use letters, digits and -._~, as in /api/v1"));
+        paths.chain(self.routes().filter_map(|(_, to)| Some(to.parse::<Destination>().err()?.message)))
+    }
 }
 
 #[cfg(test)]
@@ -123,11 +151,12 @@ mod tests {
     use super::*;
 
     fn webserver(host: &str, backend: &str) -> Webserver {
-        let site = Site { backend: backend.to_owned(), tls: None };
+        let site = Site { backend: backend.to_owned(), ..Site::default() };
         Webserver {
             server: Name::parse("server", "s1").unwrap(),
             image: ImageRef { name: "nginx".to_owned(), digest: None },
             publish: Vec::new(),
+            quiet: false,
             sites: [(host.to_owned(), site)].into(),
         }
     }

@@ -42,6 +42,9 @@ pub struct PodTemplate {
     /// Further networks that it is in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attachments: Vec<Attachment>,
+    /// Addresses that may open TCP connections to its IPv4 address in the cluster's own network. Default: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<ipnet::Ipv4Net>,
     /// Its names, and how it finds out about others'.
     #[serde(default, skip_serializing_if = "unsaid")]
     pub naming: Naming,
@@ -76,6 +79,7 @@ impl PodTemplate {
             after: Vec::new(),
             network: NetworkMode::default(),
             attachments: Vec::new(),
+            allow: Vec::new(),
             naming: Naming::default(),
             shared: Shared::default(),
         }
@@ -156,9 +160,6 @@ pub struct ContainerTemplate {
     /// What it is told when one of them has changed.
     #[serde(default, skip_serializing_if = "unsaid")]
     pub on_change: OnChange,
-    /// What shows that it has taken a change in. Default: nothing does, and a change counts as taken in when it was told.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub taken_in: Option<Probe>,
     /// What the container may use, and what it reserves for placement.
     #[serde(default)]
     pub limits: Limits,
@@ -254,7 +255,6 @@ impl ContainerTemplate {
             files: Vec::new(),
             folders: Vec::new(),
             on_change: OnChange::default(),
-            taken_in: None,
             limits: Limits::default(),
             health: None,
             image_health: None,

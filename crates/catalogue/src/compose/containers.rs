@@ -24,7 +24,7 @@ impl Order<'_> {
     fn container(&self, one: &Furnished, several: bool) -> Result<ContainerSpec> {
         let name = one.part.container.clone();
         let main = name == *self.name;
-        let Reach { publish, hosts } = if main { self.reach()? } else { Reach::default() };
+        let Reach { publish, hosts, .. } = if main { self.reach()? } else { Reach::default() };
         let server = self.home(&name, self.request.server.as_ref().filter(|_| main))?;
         let needed = one.part.database.iter().chain(one.part.needs.values());
         let after = needed.map(|name| After { name: name.clone(), is: Condition::Healthy }).collect();

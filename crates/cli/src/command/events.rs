@@ -1,5 +1,6 @@
 //! `events` and `why`.
 
+use super::chain;
 use crate::{
     filter,
     moment::MomentArg,
@@ -41,6 +42,10 @@ pub struct EventsArgs {
 }
 
 /// Explain the state of a container, instance, job or server, and say how to change it
+///
+/// For a URL or a managed service, each hop from the name to the backends is probed, and the exit code is 1 if one is broken.
+///
+/// Example: roost why https://blog.example.org
 ///
 /// Example: roost why web/7
 #[derive(Args)]
@@ -121,8 +126,24 @@ pub async fn events(client: &Client, args: EventsArgs) -> Result<()> {
 }
 
 /// `roost why`.
-pub async fn why(client: &Client, args: WhyArgs) -> Result<()> {
-    let why: Why = client.get(&format!("{}/{}", path::WHY, path::segment(&args.what))).await?;
+pub async fn why(client: &Client, args: WhyArgs) -> Result<u8> {
+    let chain = if args.what.contains('.') {
+        Some(chain::of_url(client, &args.what).await?)
+    } else {
+        chain::find(client, &args.what).await?
+    };
+    let explained = || async { client.get::<Why>(&format!("{}/{}", path::WHY, path::segment(&args.what))).await };
+    let Some(chain) = chain else { return explain(explained().await?, &args).map(|()| 0) };
+    chain::print(&chain, args.output)?;
+    // The container of its name knows more about itself.
+    let is_down = chain.of(api::chain::Part::Container).any(|link| link.name == args.what && link.fault.is_some());
+    if is_down && args.output == Format::Table {
+        explain(explained().await?, &args)?;
+    }
+    Ok(chain.links.iter().any(|link| link.fault.is_some()).into())
+}
+
+fn explain(why: Why, args: &WhyArgs) -> Result<()> {
     if args.output != Format::Table {
         return output::one(why, &[], args.output);
     }

@@ -34,6 +34,8 @@ pub struct LsArgs {
 
 /// Show everything about a container, instance, job, server or image, or an app of the store
 ///
+/// A load balancer, web server, database or floating IP is drawn as the chain from its address to its backends.
+///
 /// Only values of environments are left out, since passwords are among them: roost inspect has those of containers.
 ///
 /// Example: roost show web/3
@@ -41,9 +43,9 @@ pub struct LsArgs {
 pub struct ShowArgs {
     /// Its name
     pub name: String,
-    /// json or yaml
-    #[arg(short, long, value_parser = output::only(output::WHOLE), default_value = "yaml")]
-    pub output: Format,
+    /// json or yaml. Default: yaml, or a picture of a managed service
+    #[arg(short, long, value_parser = output::only(output::WHOLE))]
+    pub output: Option<Format>,
 }
 
 /// A single thing with a format.
@@ -213,11 +215,15 @@ const HIDDEN: &str = "(see roost inspect)";
 
 /// `roost show`.
 pub async fn show(client: &Client, args: ShowArgs) -> Result<()> {
+    if let Some(chain) = super::chain::find(client, &args.name).await? {
+        return super::chain::print(&chain, args.output.unwrap_or_default());
+    }
+    let format = args.output.unwrap_or(Format::Yaml);
     let segment = path::segment(&args.name);
     let error = match client.get::<ContainerDetail>(&format!("{}/{segment}/detail", path::CONTAINERS)).await {
         Ok(mut container) => {
             hide(&mut container.template);
-            return output::one(container, &[], args.output);
+            return output::one(container, &[], format);
         }
         Err(error) => error,
     };
@@ -226,16 +232,16 @@ pub async fn show(client: &Client, args: ShowArgs) -> Result<()> {
     }
     if let Ok(mut job) = client.get::<JobView>(&format!("{}/{segment}", path::JOBS)).await {
         hide(&mut job.spec.template);
-        return output::one(job, &[], args.output);
+        return output::one(job, &[], format);
     }
     if let Ok(server) = client.get::<ServerView>(&format!("{}/{segment}", path::SERVERS)).await {
-        return output::one(server, &[], args.output);
+        return output::one(server, &[], format);
     }
     if let Ok(image) = client.get::<api::image::ImageRecord>(&format!("{}/{segment}", path::IMAGES)).await {
-        return output::one(image, &[], args.output);
+        return output::one(image, &[], format);
     }
     if let Some(app) = super::apps::known(&args.name) {
-        return output::one(app, &[], args.output);
+        return output::one(app, &[], format);
     }
     Err(if error.kind == Kind::NotFound {
         Error { message: format!("nothing here is named {}", args.name), ..error }

@@ -77,7 +77,7 @@ async fn who(args: &LoginArgs, registry: &str) -> Result<Login> {
 }
 
 /// A line that is typed, perhaps without being shown.
-async fn typed(question: &str, hidden: bool) -> Result<String> {
+pub async fn typed(question: &str, hidden: bool) -> Result<String> {
     let mut interrupt = Interrupt::listen()?;
     let unseen = hidden.then(terminal::Raw::unseen).flatten();
     say::ask(question);

@@ -2,22 +2,29 @@
 
 pub mod apps;
 pub mod build;
+pub mod chain;
 pub mod commit;
 pub mod config;
 pub mod container;
+pub mod db;
 pub mod endpoint;
 pub mod events;
 pub mod files;
 pub mod foreground;
 pub mod get;
+pub mod getting;
+pub mod hosts;
+pub mod https;
 pub mod image;
 pub mod inspect;
 pub mod ip;
 pub mod job;
+pub mod lb;
 pub mod list;
 pub mod login;
 pub mod logs;
 pub mod making;
+pub mod managed;
 pub mod network;
 pub mod noun;
 pub mod own;
@@ -30,6 +37,7 @@ pub mod run;
 pub mod secret;
 pub mod server;
 pub mod service;
+pub mod site;
 pub mod start;
 pub mod stats;
 pub mod stream;
@@ -37,6 +45,7 @@ pub mod subject;
 pub mod system;
 pub mod template;
 pub mod token;
+pub mod vip;
 pub mod volume;
 pub mod wait;
 pub mod webserver;
@@ -51,11 +60,12 @@ const WOULD_CHANGE: u8 = 2;
 
 /// Runs a command; its exit code.
 pub async fn run(command: Command, global: &Global) -> Result<u8> {
-    // The store's catalogue, and logins, are there without a cluster.
+    // The store's catalogue, logins and the hosts file are there without a cluster.
     let command = match command {
         Command::Apps(args) => return apps::run(global, args).await,
         Command::Search(args) => return apps::search(&args),
         Command::Logout(args) => return login::logout(&args).map(|()| 0),
+        Command::Hosts(command) => return hosts::run(command),
         other => other,
     };
     let client = &connect::client(global)?;
@@ -92,7 +102,8 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Volume(args) => volume::run(client, args).await,
         Command::Noun(noun) => noun::run(client, noun).await,
         Command::Ip(args) => ip::run(client, args).await,
-        Command::Site(args) => webserver::site(client, args).await,
+        Command::Site(args) => site::run(client, args).await,
+        Command::Why(args) => events::why(client, args).await,
         Command::Service(args) => service::run(client, args).await,
         Command::Check(args) => service::check(client, args).await,
         shows => show(client, shows).await.map(|()| 0),
@@ -113,7 +124,7 @@ async fn show(client: &Client, command: Command) -> Result<()> {
         Command::Top(args) => stats::top(client, args).await,
         Command::Login(args) => login::login(client, args).await,
         Command::Events(args) => events::events(client, args).await,
-        Command::Why(args) => events::why(client, args).await,
+        Command::Certificates(args) => https::list(client, &args).await,
         Command::Metrics => list::metrics(client).await,
         Command::Version(args) => list::version(client, args).await,
         // Those of `run`, and host commands, which `parse` hands to the caller.

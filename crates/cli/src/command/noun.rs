@@ -72,8 +72,18 @@ const COLUMNS: &[Column<RecordView>] = &[
     wide("CREATED", |view| view.record.created.to_string()),
 ];
 
-fn one(kind: Kind, name: &Name) -> String {
+/// Its path in the API.
+pub fn one(kind: Kind, name: &Name) -> String {
     format!("{}/{name}", path::nouns(kind))
+}
+
+/// All records of some kinds.
+pub async fn all(client: &Client, kinds: &[Kind]) -> Result<Vec<RecordView>> {
+    let mut all = Vec::new();
+    for kind in kinds {
+        all.extend(client.get::<Vec<RecordView>>(&path::nouns(*kind)).await?);
+    }
+    Ok(all)
 }
 
 /// Lists those of a kind.
@@ -158,7 +168,7 @@ pub async fn get<S: DeserializeOwned>(client: &Client, kind: Kind, name: &Name) 
 }
 
 /// Times a change is thought over again because somebody else was quicker.
-const TRIES: u32 = 20;
+const TRIES: u32 = 100;
 
 /// Changes something about one, whatever others change at the same time.
 pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
@@ -175,8 +185,12 @@ pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
         tries += 1;
         match super::change(client, super::To::put(&path), &spec, change.dry_run).await {
             Err(error) if error.kind == api::Kind::Conflict && tries < TRIES => {
+                // Other conflicts, such as a port that is taken, stay however often they are tried.
+                if get::<serde::de::IgnoredAny>(client, kind, name).await?.0 == version {
+                    return Err(error);
+                }
                 let [pause] = base::env::random_bytes::<1>();
-                tokio::time::sleep(Duration::from_millis(u64::from(pause)) * tries / 8).await;
+                tokio::time::sleep(Duration::from_millis(u64::from(pause)) * tries.min(32) / 4).await;
             }
             other => return other,
         }

@@ -110,6 +110,21 @@ pub async fn exec(client: &Client, args: ExecArgs) -> Result<u8> {
     })
 }
 
+/// Runs a command with this standard input, and with this terminal if there is one.
+pub async fn interact(client: &Client, container: &Name, command: Vec<String>) -> Result<u8> {
+    let manner = Manner { input: true, closes: true, terminal: terminal::is_there(), ..Manner::default() };
+    let terminal = manner.terminal.then(terminal::size);
+    let request = ExecRequest { container: None, stdin: true, terminal, ..ExecRequest::of(container.clone(), command) };
+    let stream = client.upgrade(&one(container.as_str(), "exec"), &request).await?;
+    Ok(conversation::code(&Conversation::new(stream).run(manner).await?, container.as_str()))
+}
+
+/// Starts a command whose input and output a program takes care of.
+pub async fn open(client: &Client, container: &Name, command: Vec<String>) -> Result<wire::Upgraded> {
+    let request = ExecRequest { container: None, stdin: true, ..ExecRequest::of(container.clone(), command) };
+    client.upgrade(&one(container.as_str(), "exec"), &request).await
+}
+
 /// `roost attach`.
 pub async fn attach(client: &Client, args: AttachArgs) -> Result<u8> {
     let stream = client.upgrade(&one(&args.target, "attach"), &AttachRequest::default()).await?;

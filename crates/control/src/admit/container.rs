@@ -103,6 +103,10 @@ pub fn free(snapshot: &Snapshot, name: &Name) -> Result<()> {
     if snapshot.jobs.contains_key(name) {
         return Err(Error::conflict(format!("there is a job {name} already")).hint(format!("see: roost job show {name}")));
     }
+    if let Some(record) = snapshot.records.managed(name) {
+        return Err(Error::conflict(format!("there is {} {name} already", record.spec.kind().one()))
+            .hint(format!("see: roost show {name}")));
+    }
     if snapshot.container_plans.contains_key(name) || snapshot.job_plans.contains_key(name) {
         return Err(Error::conflict(format!("{name} is still being removed")).hint("try again in a moment"));
     }

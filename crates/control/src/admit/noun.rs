@@ -2,10 +2,13 @@
 
 use super::{container, place};
 use api::{
-    Bytes, Error, Result, Snapshot, Timestamp,
+    Bytes, Error, Name, Result, Snapshot, Timestamp,
     noun::{Kind, Record},
-    spec::ContainerSpec,
+    snapshot::Forward,
+    spec::{ContainerSpec, JobSpec, PublishedPort},
+    validate,
 };
+use plan::Reach;
 use std::sync::Arc;
 
 /// Largest size of all records together, as JSON, in bytes: a server is told all of them in one message if its containers have them all.
@@ -31,29 +34,68 @@ pub fn has_room(snapshot: &Snapshot, record: &Record) -> Result<()> {
 /// Smaller ones are not counted: ten thousand of them are a few megabytes.
 const SMALL: u64 = 1 << 10;
 
-/// Refuses a record whose containers could not be made as it says. Those that are there already are looked at as if they were made anew.
+/// Refuses a record whose containers could not be made as it says.
 pub fn check(snapshot: &Snapshot, record: &Record, now: Timestamp) -> Result<()> {
-    let own = (record.spec.kind(), record.name.clone());
-    for spec in plan::expansion(snapshot, record).containers {
-        match snapshot.owners.get(&spec.name) {
-            Some(owner) if *owner == own => changed(snapshot, spec, now)?,
-            _ => drop(container::create(snapshot, spec, now)?),
+    let (own, before) = ((record.spec.kind(), record.name.clone()), snapshot.records.get(record.spec.kind(), &record.name));
+    let expansion = plan::expansion(snapshot, record);
+    let floating = record.spec.floating().into_iter().flat_map(|vip| &vip.servers);
+    if before.is_none() && Kind::MANAGED.contains(&own.0) {
+        container::free(snapshot, &record.name)?;
+        floating
+            .chain(expansion.forward.iter().flat_map(|own| &own.servers))
+            .try_for_each(|server| container::present(snapshot, server))?;
+    }
+    for spec in expansion.containers {
+        match snapshot.containers.get(&spec.name).filter(|_| snapshot.owners.get(&spec.name) == Some(&own)) {
+            Some(known) => changed(snapshot, known, &spec)?,
+            None => drop(container::create(snapshot, spec, now)?),
         }
     }
-    Ok(())
+    expansion.jobs.into_iter().try_for_each(|spec| job(snapshot, spec, now))?;
+    expansion.forward.iter().try_for_each(|wanted| forward(snapshot, &record.name, wanted))
 }
 
-fn changed(snapshot: &Snapshot, spec: ContainerSpec, now: Timestamp) -> Result<()> {
-    let reach = plan::Reach::On(spec.server.as_ref());
-    let known = snapshot.containers.get(&spec.name);
-    if known.is_some_and(|known| known.server != spec.server) {
+fn changed(snapshot: &Snapshot, known: &ContainerSpec, spec: &ContainerSpec) -> Result<()> {
+    let moves = known.server != spec.server;
+    // One that is made anew says so by its time.
+    if moves && known.created == spec.created {
         return Err(Error::usage(format!("{} cannot move to another server", spec.name)).hint("delete it, and make it there"));
     }
-    if let Some(first) = plan::port_conflicts(snapshot, &spec.template, &spec.name, reach).into_iter().next() {
-        return Err(Error::conflict(first));
+    spec.server.iter().filter(|_| moves).try_for_each(|server| container::present(snapshot, server))?;
+    validate::check(validate::pod(&spec.template))?;
+    let new = spec.template.publish.iter().filter(|port| moves || !known.template.publish.contains(port));
+    are_free(snapshot, &new.copied().collect::<Vec<_>>(), &spec.name, Reach::On(spec.server.as_ref()))
+}
+
+fn job(snapshot: &Snapshot, spec: JobSpec, now: Timestamp) -> Result<()> {
+    validate::check(validate::job(&spec))?;
+    let (name, known) = (spec.name.clone(), snapshot.jobs.get(&spec.name));
+    let new = spec.template.publish.iter().filter(|port| known.is_none_or(|known| !known.template.publish.contains(port)));
+    are_free(snapshot, &new.copied().collect::<Vec<_>>(), &name, Reach::Everywhere)?;
+    if known.is_some() {
+        return Ok(());
     }
-    let name = spec.name.clone();
     let mut trial = snapshot.clone();
-    trial.containers.insert(name.clone(), Arc::new(spec));
+    trial.jobs.insert(name.clone(), Arc::new(spec));
     place(&trial, &name, now).map(drop)
+}
+
+fn forward(snapshot: &Snapshot, name: &Name, wanted: &Forward) -> Result<()> {
+    let port = |own: &Forward| PublishedPort {
+        host: own.route.port,
+        container: own.route.port,
+        protocol: own.route.protocol,
+        address: None,
+    };
+    if snapshot.forwards.get(name).map(port) == Some(port(wanted)) {
+        return Ok(());
+    }
+    let mut reaches =
+        wanted.servers.iter().map(|server| Reach::On(Some(server))).chain(wanted.servers.is_empty().then_some(Reach::Everywhere));
+    reaches.try_for_each(|reach| are_free(snapshot, &[port(wanted)], name, reach))
+}
+
+fn are_free(snapshot: &Snapshot, ports: &[PublishedPort], who: &Name, reach: Reach<'_>) -> Result<()> {
+    let mut taken = plan::ports_in_use(snapshot, ports, reach).into_iter().chain(plan::ports_taken(snapshot, ports, who, reach));
+    taken.next().map_or(Ok(()), |first| Err(Error::conflict(first)))
 }

@@ -18,14 +18,19 @@ pub struct Wish {
 }
 
 impl Wish {
-    fn applied(self, template: &PodTemplate) -> PodTemplate {
+    /// Adds the port to these, or takes it out.
+    pub fn apply(self, ports: &mut Vec<PublishedPort>) {
         let Self { port, remove } = self;
-        let mut fresh = template.clone();
         if remove {
-            fresh.publish.retain(|other| (other.host, other.protocol) != (port.host, port.protocol));
-        } else if !fresh.publish.contains(&port) {
-            fresh.publish.push(port);
+            ports.retain(|other| (other.host, other.protocol) != (port.host, port.protocol));
+        } else if !ports.contains(&port) {
+            ports.push(port);
         }
+    }
+
+    fn applied(self, template: &PodTemplate) -> PodTemplate {
+        let mut fresh = template.clone();
+        self.apply(&mut fresh.publish);
         fresh
     }
 

@@ -49,6 +49,13 @@ pub fn check(snapshot: &Snapshot, template: &PodTemplate) -> Result<()> {
     }
 }
 
+/// Refuses a change of a container or job that a record comes to.
+pub fn unowned(snapshot: &Snapshot, name: &str) -> Result<()> {
+    let Some((kind, owner)) = snapshot.owners.get(name) else { return Ok(()) };
+    let error = Error::usage(format!("{name} belongs to {} {owner}, and changes with it", kind.word()));
+    Err(error.hint(format!("see: {}", kind.command("show", owner))))
+}
+
 /// The error for a noun that is not there, with the ones that are.
 pub fn absent(snapshot: &Snapshot, kind: Kind, name: &Name) -> Error {
     let word = kind.word();

@@ -53,6 +53,11 @@ impl Feed {
         self.moved.send_replace(index);
     }
 
+    /// To be told when the state changes.
+    pub fn listen(&self) -> watch::Receiver<u64> {
+        self.moved.subscribe()
+    }
+
     /// The state as it is.
     pub fn now(&self) -> State {
         self.lock().state.clone()

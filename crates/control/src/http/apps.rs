@@ -5,6 +5,7 @@
 //! containers are there.
 
 mod get;
+mod managed;
 pub mod through;
 
 use super::{
@@ -62,12 +63,19 @@ fn find<'a>(snapshot: &'a Snapshot, name: &Name) -> api::Result<&'a Arc<AppRecor
     })
 }
 
-/// Remembers an app, and makes its containers, in one step. Gives them as they are made.
+/// All that is written for an app.
+#[derive(Clone, Copy)]
+struct Whole<'a> {
+    record: &'a AppRecord,
+    asked: &'a [ContainerSpec],
+    managed: &'a managed::Managed,
+}
+
+/// Remembers an app, and makes its containers and services, in one step. Gives the containers as they are made.
 async fn commit(
     control: &Control,
     here: Option<&Name>,
-    record: &AppRecord,
-    asked: &[ContainerSpec],
+    Whole { record, asked, managed }: Whole<'_>,
 ) -> api::Result<Vec<ContainerSpec>> {
     for spec in asked {
         ports::look(control, &spec.template.publish, spec.server.as_ref()).await;
@@ -79,8 +87,9 @@ async fn commit(
         let containers = containers(&world.snapshot, asked, here, clock::now())?;
         let decision = Decision::saying(format!("make app {}", record.name));
         let decision = decision.put(world, key::of(key::APPS, &record.name), &record)?;
-        let put = |decision: Decision, spec: &ContainerSpec| decision.put(world, key::of(key::CONTAINERS, &spec.name), spec);
-        let decision = containers.iter().try_fold(decision, put);
+        let parts = containers.iter().map(|spec| managed.part(control, world, spec));
+        let mut all = parts.chain(managed.site.iter().map(|site| site.publish(control, world, here)));
+        let decision = all.try_fold(decision, |decision, next| next.map(|next| decision.and(next)));
         *made.lock().unwrap_or_else(PoisonError::into_inner) = containers;
         decision
     });
@@ -164,7 +173,9 @@ async fn forget(State(control): State<Control>, Path(name): Path<Name>, Query(qu
         if now.generation != record.generation {
             return Err(Error::conflict(format!("app {name} is being got by somebody else")));
         }
-        Ok(Decision::saying(format!("forget app {name}")).delete(world, key::of(key::APPS, &name)))
+        Ok(Decision::saying(format!("forget app {name}"))
+            .delete(world, key::of(key::APPS, &name))
+            .and(managed::unpublish(&control, world, &now)?))
     });
     Ok(Json(changed.await?))
 }
@@ -177,6 +188,10 @@ fn unused(world: &World, name: &Name) -> api::Result<Arc<AppRecord>> {
         snapshot.containers.contains_key(&part.container) || snapshot.container_plans.contains_key(&part.container)
     };
     match record.parts.iter().find(there) {
+        Some(part) if snapshot.owners.contains_key(&part.container) => {
+            Err(Error::conflict(format!("app {name} has a db {}", part.container))
+                .hint(format!("remove it first: roost db delete {}", part.container)))
+        }
         Some(part) => Err(Error::conflict(format!("app {name} has a container {}", part.container))
             .hint(format!("remove it first: roost rm -f {}", part.container))),
         None => Ok(Arc::clone(record)),

@@ -116,10 +116,7 @@ pub fn home_of(snapshot: &Snapshot, who: &Who) -> Option<Name> {
 /// The container a target means, which must be a lone one to be changed by itself.
 pub fn lone(world: &World, target: &Target) -> api::Result<Arc<ContainerSpec>> {
     let snapshot = &world.snapshot;
-    if let Some((kind, owner)) = snapshot.owners.get(&target.name).filter(|_| target.slot.is_none()) {
-        let error = Error::usage(format!("{} belongs to {} {owner}, and changes with it", target.name, kind.word()));
-        return Err(error.hint(format!("see: {}", kind.command("show", owner))));
-    }
+    admit::references::unowned(snapshot, target.name.as_str())?;
     let Some(spec) = snapshot.containers.get(&target.name).filter(|_| target.slot.is_none()) else {
         if snapshot.jobs.contains_key(&target.name) {
             let name = &target.name;

@@ -11,6 +11,7 @@ mod images;
 mod jobs;
 mod keys;
 mod list;
+mod managed;
 mod nouns;
 mod openapi;
 mod publish;
@@ -84,6 +85,7 @@ fn router(control: Control) -> Router {
         .merge(images::routes())
         .merge(apps::routes())
         .merge(nouns::routes())
+        .merge(managed::routes())
         .merge(registry::routes())
         .merge(events::routes())
         .merge(volumes::routes())

@@ -6,20 +6,19 @@ use super::{
     list::{Listing, answer},
     openapi::operation::{Operation, Place, delete, get, put},
     watch::{Watching, watch},
-    write::{Decision, Trying, change},
+    write::{Decision, Trying, change, settled, vacated},
 };
 use crate::{
     Control,
     admit::{self, references::absent},
-    clock,
-    view::container,
+    clock, managed,
     world::World,
 };
 use api::{
     Error, Name, Snapshot, Timestamp,
     event::Noun,
     key,
-    noun::{Kind, PROGRAM, Record, RecordView, Runs, Spec},
+    noun::{Kind, PROGRAM, Record, RecordView, Spec},
     path, validate,
     view::Changed,
 };
@@ -83,15 +82,10 @@ pub fn routes() -> Router<Control> {
 
 fn view(snapshot: &Snapshot, record: &Record) -> RecordView {
     let (kind, name) = (record.spec.kind(), &record.name);
-    let own = snapshot.owners.iter().filter(|(_, (owner, of))| (*owner, of) == (kind, name));
-    let runs = own.filter_map(|(container, _)| snapshot.containers.get(container)).map(|spec| {
-        let seen = container(snapshot, spec);
-        Runs { name: spec.name.clone(), server: seen.server, address: seen.address, state: seen.state, message: seen.message }
-    });
     RecordView {
         record: Record { spec: record.spec.shown(), ..record.clone() },
         used_by: plan::users(snapshot, kind, name),
-        runs: runs.collect(),
+        runs: crate::view::runs(snapshot, record),
     }
 }
 
@@ -139,6 +133,16 @@ async fn replace(
     if of_ours && !query.dry_run {
         program::make(&control).await?;
     }
+    let admitted = |snapshot: &Snapshot| {
+        let snapshot = &program::assumed(snapshot, of_ours && query.dry_run);
+        let before = snapshot.records.get(kind, name).map(AsRef::as_ref);
+        admitted(&control, snapshot, succeed(before, name, with_digests(snapshot, spec.clone(), before)?, query.generation)?)
+    };
+    if Kind::MANAGED.contains(&kind) {
+        vacated(&control, name).await;
+        let snapshot = settled(&control).await;
+        managed::try_out(&control, &snapshot, &admitted(&snapshot)?).await?;
+    }
     let changed = change(&control, query.dry_run, |world| {
         let snapshot = &world.snapshot;
         if let Spec::Network(network) = &spec
@@ -148,22 +152,48 @@ async fn replace(
             let cluster = plan::set_first_network(snapshot, network)?;
             return Decision::saying(format!("change {word} {name}")).put(world, key::CLUSTER.to_owned(), &cluster);
         }
-        let mut spec = spec.clone();
-        let made = snapshot.images.contains_key(PROGRAM);
-        for image in spec.images().into_iter().filter(|image| made || image.name != PROGRAM) {
-            image.digest = Some(admit::image::find(snapshot, &image.name)?.digest.clone());
+        let fresh = admitted(snapshot)?;
+        if Kind::MANAGED.contains(&kind) && snapshot.records.get(kind, name).is_some_and(|before| before.spec == fresh.spec) {
+            return Ok(Decision::unchanged(format!("{word} {name} needs no change")));
         }
-        let before = snapshot.records.get(kind, name).map(AsRef::as_ref);
-        let fresh = plan::settle(snapshot, succeed(before, name, spec, query.generation)?, before)?;
-        admit::noun::has_room(snapshot, &fresh)?;
-        admit::site::check(&fresh, before, &control.secrets)?;
-        admit::noun::check(snapshot, &fresh, clock::now())?;
         let verb = if fresh.generation == 1 { "make" } else { "change" };
         Decision::saying(format!("{verb} {word} {name}")).put(world, key::noun(kind, name), &fresh)
     });
     let changed = changed.await?;
     tell(&control, &which, &changed, "made or changed");
     Ok(Json(changed))
+}
+
+/// Fills in the digests of images. One that the record had stays, whatever its tag means by now: only an upgrade changes an image.
+fn with_digests(snapshot: &Snapshot, mut spec: Spec, before: Option<&Record>) -> api::Result<Spec> {
+    let mut before = before.map(|before| before.spec.clone());
+    let known: Vec<_> = before.iter_mut().flat_map(Spec::images).collect();
+    for image in spec.images().into_iter().filter(|image| !known.contains(image)) {
+        // An upgrade that is taken back names its old image by the digest.
+        if !image.digest.as_ref().is_some_and(|digest| snapshot.reports.values().any(|report| report.images.contains(digest))) {
+            image.digest = Some(admit::image::find(snapshot, &image.name)?.digest.clone());
+        }
+    }
+    Ok(spec)
+}
+
+/// The record as it is stored, unless the cluster stands against it.
+fn admitted(control: &Control, snapshot: &Snapshot, record: Record) -> api::Result<Record> {
+    let before = snapshot.records.get(record.spec.kind(), &record.name).map(AsRef::as_ref);
+    let fresh = admit::site::check(plan::settle(snapshot, record, before)?, before, &control.secrets)?;
+    admit::noun::has_room(snapshot, &fresh)?;
+    admit::noun::check(snapshot, &fresh, clock::now())?;
+    Ok(fresh)
+}
+
+/// The decision that the record of this name has this spec, whether there is one yet or not.
+pub fn revise(control: &Control, world: &World, name: &Name, spec: Spec) -> api::Result<Decision> {
+    let kind = spec.kind();
+    validate::check(spec.complaints())?;
+    let before = world.snapshot.records.get(kind, name).map(AsRef::as_ref);
+    let spec = with_digests(&world.snapshot, spec.sealed(&|value| control.secrets.seal(value)), before)?;
+    let next = succeed(before, name, spec, None)?;
+    Decision::default().put(world, key::noun(kind, name), &admitted(control, &world.snapshot, next)?)
 }
 
 /// The record that comes after the one there is, if it may.

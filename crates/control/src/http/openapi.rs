@@ -29,9 +29,11 @@ use api::{
     Name, Target,
     app::{AppImageRequest, AppRecord, GetProgress, GetRequest},
     assignment::Assignment,
+    chain::{Chain, ChainQuery},
     event::Event,
     image::{HistoryEntry, ImageProgress, ImageRecord},
     mesh::RotateRequest,
+    noun::https::CertificateView,
     path,
     reach::{Ends, WayView},
     registry::RegistryView,
@@ -208,6 +210,13 @@ const OPERATIONS: &[Operation] = &[
         .query::<Trying>()
         .takes::<RotateRequest>()
         .answers::<Changed>(),
+    get("/v1/chains/{name}", "show_chain", "Probe a managed service, from its address to its backends")
+        .query::<ChainQuery>()
+        .answers::<Chain>(),
+    get("/v1/certificates", "list_certificates", "List the certificates of sites and load balancers")
+        .answers::<Vec<CertificateView>>(),
+    post("/v1/dbs/{name}/passwords", "take_passwords", "Show generated passwords, each once")
+        .answers::<std::collections::BTreeMap<String, String>>(),
     get("/v1/settled", "settled", "Wait until names and routes of now are everywhere").answers::<Settled>(),
     post("/v1/agent/hello", "agent_hello", "An agent says what its server has, and where it is")
         .query::<Whereabouts>()
@@ -229,6 +238,7 @@ const PLACES: &[Place] = &[
     Place::new::<Name>("/v1/servers/{name}", "The server."),
     Place::new::<Target>("/v1/containers/{target}", "The container or instance. Its `/` and `:` are written `%2F` and `%3A`."),
     Place::new::<String>("/v1/containers/{target}/snapshots/{name}", "The snapshot."),
+    Place::new::<Name>("/v1/chains/{name}", "The load balancer, web server, database or floating IP."),
     Place::new::<Name>("/v1/jobs/{name}", "The job."),
     Place::new::<String>("/v1/volumes/{volume}", "The volume."),
     Place::new::<Name>("/v1/services/{name}", "The service or check."),

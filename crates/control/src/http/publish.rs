@@ -1,7 +1,7 @@
 //! Ports of containers and jobs, changed while they run.
 
 use super::{
-    Answer, containers,
+    Answer, containers, nouns,
     write::{Decision, Trying, change},
 };
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
     ports,
     world::World,
 };
-use api::{Target, key, path, spec::JobSpec, view::Changed};
+use api::{Error, Target, key, noun::Record, path, spec::JobSpec, view::Changed};
 use axum::{
     Json, Router,
     extract::{Path, Query, State},
@@ -46,20 +46,48 @@ async fn handle(
     }
     let target: Target = target.parse()?;
     let wish = Wish { port, remove };
-    let changed = change(&control, trying.dry_run, |world| match whole_job(world, &target) {
-        Some(spec) => {
-            let fresh = publish::job(&world.snapshot, spec, wish)?;
-            let decision = decision(wish, &format!("job {target}"), fresh == **spec);
-            if fresh == **spec { Ok(decision) } else { decision.put(world, key::of(key::JOBS, &spec.name), &fresh) }
-        }
-        None => {
-            let spec = containers::lone(world, &target)?;
-            let fresh = publish::container(&world.snapshot, &spec, wish)?;
-            let decision = decision(wish, &format!("container {target}"), fresh == *spec);
-            if fresh == *spec { Ok(decision) } else { decision.put(world, key::of(key::CONTAINERS, &spec.name), &fresh) }
+    let changed = change(&control, trying.dry_run, |world| {
+        match (world.snapshot.records.managed(&target.name), whole_job(world, &target)) {
+            (Some(record), _) => {
+                let fresh = managed(world, record, &target, wish)?;
+                let decision = decision(wish, &format!("{} {target}", record.spec.kind().word()), fresh == **record);
+                if decision.unchanged {
+                    Ok(decision)
+                } else {
+                    Ok(decision.and(nouns::revise(&control, world, &fresh.name, fresh.spec)?))
+                }
+            }
+            (None, Some(spec)) => {
+                let fresh = publish::job(&world.snapshot, spec, wish)?;
+                let decision = decision(wish, &format!("job {target}"), fresh == **spec);
+                if fresh == **spec { Ok(decision) } else { decision.put(world, key::of(key::JOBS, &spec.name), &fresh) }
+            }
+            (None, None) => {
+                let spec = containers::lone(world, &target)?;
+                let fresh = publish::container(&world.snapshot, &spec, wish)?;
+                let decision = decision(wish, &format!("container {target}"), fresh == *spec);
+                if fresh == *spec { Ok(decision) } else { decision.put(world, key::of(key::CONTAINERS, &spec.name), &fresh) }
+            }
         }
     });
     Ok(Json(changed.await?))
+}
+
+/// A managed service with the port, or without it.
+fn managed(world: &World, record: &Record, target: &Target, wish: Wish) -> api::Result<Record> {
+    if target.server.is_some() || target.slot.is_some() {
+        crate::proxy::resolve(&world.snapshot, target)?;
+    }
+    let mut fresh = record.clone();
+    let ports = fresh
+        .spec
+        .ports()
+        .ok_or_else(|| Error::usage(format!("{target} has no ports of its own: all ports of its holder answer at it")))?;
+    wish.apply(ports);
+    if wish.remove && fresh == *record {
+        return Err(Error::not_found(format!("port {} does not lead to {target}", wish.port.host)));
+    }
+    Ok(fresh)
 }
 
 /// The job that is meant, unless it is one of its instances, or a container with the same name.

@@ -158,11 +158,12 @@ async fn kill(
 }
 
 /// Who kills a container that would be started again means it to stay down, as in docker; and one that is held still would end only once it
-/// is let go. An instance of a job is replaced all the same.
+/// is let go. An instance of a job is replaced all the same, and a container of a managed service is started again.
 async fn stays_down(control: &Control, target: &str) -> api::Result<bool> {
     let target: Target = target.parse()?;
     let is_revived = |spec: &ContainerSpec| spec.template.containers.iter().any(|container| container.restart != Restart::No);
     let changed = change(control, false, |world| match world.snapshot.containers.get(&target.name) {
+        _ if world.snapshot.owners.contains_key(&target.name) => Ok(Decision::unchanged(format!("{target} is started again"))),
         Some(spec) if target.slot.is_none() && (spec.power == Power::Frozen || spec.power == Power::On && is_revived(spec)) => {
             let fresh = ContainerSpec { power: Power::Off, grace: Some(Span(0)), ..spec.as_ref().clone() };
             Decision::saying(format!("kill container {target}")).put(world, key::of(key::CONTAINERS, &spec.name), &fresh)

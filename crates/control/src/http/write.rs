@@ -71,6 +71,13 @@ impl Decision {
         Ok(self)
     }
 
+    /// Both decisions in one commit.
+    pub fn and(mut self, other: Self) -> Self {
+        self.guards.extend(other.guards);
+        self.writes.extend(other.writes);
+        self
+    }
+
     /// Deletes a key, on condition that it is as in `world`.
     pub fn delete(mut self, world: &World, key: String) -> Self {
         self.guards.push(world.unchanged(&key));
@@ -126,6 +133,13 @@ pub async fn given_up(control: &Control, name: &Name, slot: u32, at: Timestamp) 
     let _ = timeout(PLANNED, control.world.listen().wait_for(known)).await;
 }
 
+/// What a record comes to is stored nowhere: a spec that was written under its name would outlive the record.
+fn unowned(snapshot: &Snapshot, write: &Write) -> Result<()> {
+    let (Write::Put { key, .. } | Write::Delete { key }) = write;
+    let name = key.strip_prefix(api::key::CONTAINERS).or(key.strip_prefix(api::key::JOBS));
+    name.map_or(Ok(()), |name| crate::admit::references::unowned(snapshot, name))
+}
+
 /// Decides on the world as it is, and commits; again from the start when somebody was quicker. The answer comes when the change is
 /// durable and visible in the world.
 pub async fn change(control: &Control, dry_run: bool, decide: impl Fn(&World) -> Result<Decision>) -> Result<Changed> {
@@ -133,6 +147,7 @@ pub async fn change(control: &Control, dry_run: bool, decide: impl Fn(&World) ->
     for _ in 0..TRIES {
         let world = control.world.now();
         let decision = decide(&world)?;
+        decision.writes.iter().try_for_each(|write| unowned(&world.snapshot, write))?;
         let summary = decision.summary;
         if dry_run || decision.unchanged {
             return Ok(Changed { revision: 0, unchanged: decision.unchanged, summary });

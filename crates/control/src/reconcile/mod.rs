@@ -1,10 +1,12 @@
 //! Reconcilers. Each takes no input: it looks at the world and makes one thing true.
 
 mod apps;
+mod certificates;
 mod commits;
 mod copies;
 mod keys;
 mod placements;
+mod registered;
 mod services;
 
 use crate::Control;
@@ -17,4 +19,6 @@ pub fn start(control: &Control) {
     copies::start(control);
     keys::start(control);
     services::start(control);
+    registered::start(control);
+    certificates::start(control);
 }

@@ -33,6 +33,7 @@ fn remote(number: u16) -> Remote {
 fn dataplane(remotes: Vec<Remote>, routes: Vec<Route>) -> Dataplane {
     Dataplane {
         ipv6: None,
+        fences: Default::default(),
         bridge: Bridge { name: "roost0".into(), address: [10, 88, 1, 1].into(), subnet: "10.88.1.0/24".parse().unwrap() },
         overlay: Some(Overlay {
             name: "roost-vx".into(),

@@ -4,7 +4,11 @@
 
 pub mod images;
 
-use super::{commit, through::Outcome};
+use super::{
+    Whole, commit,
+    managed::{self, Managed},
+    through::Outcome,
+};
 use crate::{
     Control, admit,
     http::{containers::home_of, images::telling},
@@ -31,6 +35,8 @@ use wire::{
     server::{ApiError, Body},
 };
 
+/// Longest wait for a new web server, whose image may have to be copied.
+const WEB_SERVER: Duration = Duration::from_secs(60);
 /// From an app's end in the record to the word of how it ended.
 const MOMENT: Duration = Duration::from_secs(1);
 
@@ -114,6 +120,7 @@ impl Getting {
         let made = record.making.as_ref().map(|making| making.containers.clone()).unwrap_or_default();
         let _ = tell.send(GetProgress::Made(made)).await;
         self.wait(&mut outcome).await?;
+        self.served().await;
         Ok(self.got())
     }
 
@@ -129,16 +136,63 @@ impl Getting {
         let parts = order.parts()?;
         let standing = order.standing(&parts, |name| seen.snapshot.containers.contains_key(name))?;
         let store = images::Store { control: &self.control, logins: &self.request.logins, tell };
-        let furnished = order.furnish(store.obtained(&order, parts, &standing).await?, &mut random)?;
+        let mut furnished = order.furnish(store.obtained(&order, parts, &standing).await?, &mut random)?;
+        let mut managed = Managed { site: self.site(&store, &order, furnished.last()).await?, ..Managed::default() };
+        for one in &mut furnished {
+            managed
+                .databases
+                .extend(managed::database(&seen.snapshot, one, order.record).map(|db| (one.part.container.clone(), db)));
+        }
         let containers = order.containers(&furnished, &standing, several(&seen.snapshot))?;
         let record = order.record(&furnished, &containers);
         let secrets = furnished.last().map(catalogue::Furnished::fresh_secrets).unwrap_or_default();
         let _ = tell.send(GetProgress::Begun { generation: record.generation, secrets }).await;
-        let made = commit(&self.control, self.here.as_ref(), &record, &containers).await?;
+        let made =
+            commit(&self.control, self.here.as_ref(), Whole { record: &record, asked: &containers, managed: &managed }).await?;
         for message in neighbours(&containers, &made) {
             let _ = tell.send(GetProgress::Note(message)).await;
         }
         Ok(Arc::new(record))
+    }
+
+    /// Its site, if it has one. The image of a web server is in the cluster then, if one has to be made.
+    async fn site(
+        &self,
+        store: &images::Store<'_>,
+        order: &Order<'_>,
+        main: Option<&catalogue::Furnished>,
+    ) -> Result<Option<managed::Site>> {
+        let mut reach = order.reach()?;
+        let (Some(host), Some(main), true) = (reach.hosts.pop(), main, reach.site) else { return Ok(None) };
+        let packaged = main.part.app.packaged().and_then(|app| app.web);
+        let port = packaged.filter(|_| main.part.packages).or(main.part.app.web).or(packaged).unwrap_or(80);
+        let mut image = None;
+        if managed::webserver(&self.look().snapshot, &host).is_none() {
+            let _ =
+                store.tell.send(GetProgress::Note(format!("{host} gets a new web server, which further apps will share"))).await;
+            image = Some(store.image(self.catalogue.find("nginx")?, Some(api::app::Origin::Packages)).await?);
+        }
+        Ok(Some(managed::Site {
+            host,
+            backend: format!("{}.app:{port}", self.name),
+            https: reach.https,
+            acme: self.request.acme.clone(),
+            image,
+        }))
+    }
+
+    /// Waits until its web server leads to it.
+    async fn served(&self) {
+        let Some(host) = self.order(&self.look()).reach().ok().filter(|reach| reach.site).and_then(|mut reach| reach.hosts.pop())
+        else {
+            return;
+        };
+        let serves = |world: &crate::world::World| {
+            let record = managed::webserver(&world.snapshot, &host).and_then(|(name, _)| world.snapshot.records.managed(name));
+            record.is_none_or(|record| crate::view::runs(&world.snapshot, record).iter().all(|runs| runs.serves))
+        };
+        let _ = timeout(WEB_SERVER, self.control.world.listen().wait_for(serves)).await;
+        crate::settled::settled(&self.control).await;
     }
 
     /// Waits until it is seen through.

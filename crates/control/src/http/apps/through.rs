@@ -188,6 +188,9 @@ async fn undo(control: &Control, record: &AppRecord, making: &Making, mut error:
 }
 
 async fn remove(control: &Control, name: &Name) -> Result<()> {
+    if control.world.now().snapshot.records.get(api::noun::Kind::Db, name).is_some() {
+        change(control, false, |world| Ok(Decision::default().delete(world, key::noun(api::noun::Kind::Db, name)))).await?;
+    }
     let query = Removal { force: true, dry_run: false };
     let removed = containers::remove(State(control.clone()), Path(name.to_string()), Query(query)).await;
     removed.map(drop).or_else(absent_is_fine)?;

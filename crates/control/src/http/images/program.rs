@@ -47,6 +47,17 @@ fn libraries(maps: &str) -> BTreeSet<String> {
     files.filter(|file| file.starts_with('/') && file.contains(".so")).map(str::to_owned).collect()
 }
 
+/// The cluster as a dry run sees it, if `assume`: with this image, which a real run would have made first.
+pub fn assumed(snapshot: &api::Snapshot, assume: bool) -> api::Snapshot {
+    let mut seen = snapshot.clone();
+    if assume && !seen.images.contains_key(PROGRAM) {
+        let (name, (digest, size, config, created)) = (PROGRAM.to_owned(), Default::default());
+        let image = api::image::ImageRecord { name, digest, size, config, created, index: None, unusable: None };
+        seen.images.insert(PROGRAM.to_owned(), image.into());
+    }
+    seen
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -30,8 +30,7 @@ pub async fn get(State(control): State<Control>, Body(request): Body<AppImageReq
     let logins = request.login.into_iter().map(|login| (app.image.clone(), login)).collect();
     Ok(telling(&control.clone(), GetProgress::Failed, |tell| async move {
         let store = Store { control: &control, logins: &logins, tell: &tell };
-        let packages = store.obtain(&app, request.from).await?;
-        let name = app.packages.as_ref().filter(|_| packages).map_or(app.image.clone(), |packages| packages.image(&app.id));
+        let name = store.image(&app, request.from).await?;
         let image = admit::image::find(&control.world.now().snapshot, &name)?.clone();
         Ok(GetProgress::Image { name, progress: ImageProgress::Done { image: Box::new(image) } })
     }))
@@ -64,6 +63,12 @@ impl Store<'_> {
             out.push(Part { packages, ..part });
         }
         Ok(out)
+    }
+
+    /// The name of an app's image, which is in the cluster then.
+    pub async fn image(&self, app: &App, from: Option<Origin>) -> Result<String> {
+        let packages = self.obtain(app, from).await?;
+        Ok(app.packages.as_ref().filter(|_| packages).map_or(app.image.clone(), |packages| packages.image(&app.id)))
     }
 
     /// Whether it is made of packages, once what it is made from is in the cluster; `asked` when that is settled already.

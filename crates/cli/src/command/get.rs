@@ -2,8 +2,7 @@
 //!
 //! The manager makes it. Here is what is asked for, and what is shown meanwhile.
 
-mod show;
-
+use super::getting;
 use crate::{
     credentials,
     output::{self, Format},
@@ -12,7 +11,7 @@ use crate::{
 };
 use api::{
     Error, Name, Result, Span,
-    app::{AppImageRequest, GetRequest, Origin},
+    app::{GetRequest, Origin},
     path,
     view::Login,
 };
@@ -48,9 +47,17 @@ pub struct GetArgs {
     pub app: String,
     /// What it is to be called; the app's own name when absent
     pub name: Option<Name>,
-    /// Address people reach it at: a host name, or a URL with http://; every server's DNS then knows the name
+    /// Host name that people reach it at, through a web server, which is made when there is none. With a port, that port is published instead
     #[arg(short, long)]
     pub url: Option<String>,
+    /// Serve it by HTTPS, with a self-signed certificate unless --acme is given
+    #[arg(long, requires = "url")]
+    pub https: bool,
+    /// Serve it by HTTPS with a certificate by ACME, with this e-mail address. You agree to the terms of the CA
+    #[arg(long, value_name = "EMAIL", requires = "url")]
+    pub acme: Option<String>,
+    #[command(flatten)]
+    pub ca: super::https::AcmeArgs,
     /// Set a setting of the app: see roost apps show
     #[arg(short, long = "set", value_name = "KEY=VALUE")]
     pub setting: Vec<PairArg>,
@@ -88,10 +95,14 @@ pub async fn get(client: &Client, args: GetArgs) -> Result<u8> {
         Some(name) => name.clone(),
         None => Name::parse("container", &app.id)?,
     };
+    let https = args.https || args.acme.is_some();
+    let secured = |url: &str| format!("https://{}", url.split_once("://").map_or(url, |(_, rest)| rest));
     let request = GetRequest {
         app: app.id.clone(),
         files,
-        url: args.url.clone(),
+        url: if https { args.url.as_deref().map(secured) } else { args.url.clone() },
+        https,
+        acme: args.ca.of(args.acme.as_deref())?,
         settings: settings(&args).await?,
         publish: args.publish.iter().map(|PortArg(port)| *port).collect(),
         server: args.server.clone(),
@@ -104,18 +115,16 @@ pub async fn get(client: &Client, args: GetArgs) -> Result<u8> {
     };
     let request = GetRequest { logins: logins(&catalogue, &name, &request), ..request };
     let path = format!("{}/{name}/get", path::APPS);
-    match show::follow(client, &path, request).await? {
-        show::End::Got(got) => output::one(*got, &[], args.output).map(|()| 0),
-        show::End::Would(summary) => super::would(&summary.join("\n")),
+    match getting::follow(client, &path, request).await? {
+        getting::End::Got(got) => {
+            output::one(*got, &[], args.output)?;
+            match args.acme.and(args.url) {
+                Some(url) => super::https::issued(client, &super::site::split(&url).0).await.map(|()| 0),
+                None => Ok(0),
+            }
+        }
+        getting::End::Would(summary) => super::would(&summary.join("\n")),
     }
-}
-
-/// Has the image of an app in the cluster, and gives its name there.
-pub async fn image(client: &Client, app: &str) -> Result<String> {
-    let store::Own { catalogue, files } = store::own()?;
-    let login = credentials::of_image(&catalogue.find(app)?.image);
-    let request = AppImageRequest { app: app.to_owned(), files, from: None, login };
-    show::image(client, &request).await
 }
 
 /// Who pulls the images of its parts, where somebody is logged in.

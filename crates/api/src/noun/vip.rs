@@ -1,0 +1,47 @@
+//! Floating IPs: an address in the servers' subnet that one of several servers holds.
+
+use super::{Noun, Secret};
+use crate::{Name, spec::ImageRef};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeSet, net::Ipv4Addr};
+
+/// Most servers that share an address.
+const SERVERS_MAX: usize = 8;
+
+/// An address that keepalived moves to another server when its holder fails. It needs no manager for that.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "FloatingIp")]
+pub struct Vip {
+    /// 2 to 8 servers on one link, the preferred holder first.
+    pub servers: Vec<Name>,
+    /// A free address in their subnet.
+    pub address: Ipv4Addr,
+    /// TCP ports that must accept connections on a server for it to hold the address.
+    #[serde(default)]
+    pub checks: Vec<std::num::NonZeroU16>,
+    /// What VRRP advertisements are authenticated with.
+    pub password: Secret,
+    /// An image with keepalived, bash and iproute2.
+    pub image: ImageRef,
+    /// Its virtual router id, which the manager chooses.
+    #[serde(default)]
+    pub router: u8,
+}
+
+impl Noun for Vip {
+    fn complaints(&self) -> Vec<String> {
+        let different = self.servers.iter().collect::<BTreeSet<_>>().len();
+        let fits = different == self.servers.len() && (2..=SERVERS_MAX).contains(&different);
+        (!fits).then(|| format!("a floating IP needs 2 to {SERVERS_MAX} different servers")).into_iter().collect()
+    }
+
+    fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
+        vec![("the VRRP password".to_owned(), &mut self.password)]
+    }
+
+    fn images(&mut self) -> Vec<&mut ImageRef> {
+        vec![&mut self.image]
+    }
+}

@@ -1,0 +1,130 @@
+//! The picture of a managed service or a URL: each hop from the name to the backends, with the first broken one marked.
+
+use super::noun;
+use crate::output::{self, Format};
+use api::{
+    Error, Kind as ErrorKind, Name, Result,
+    chain::{Chain, Link, Part},
+    error::printable,
+    noun::{Kind, RecordView},
+    path,
+    view::ServerView,
+};
+use http::Uri;
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+use wire::{client::Client, web::Get};
+
+/// Longest wait for the answer to a URL.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The chain of the managed service of this name, if there is one.
+pub async fn find(client: &Client, name: &str) -> Result<Option<Chain>> {
+    let Ok(name) = name.parse::<Name>() else { return Ok(None) };
+    match client.get(&format!("{}/{name}", path::CHAINS)).await {
+        Err(error) if error.kind == ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// The chain of a URL as this machine sees it: DNS, the service that has the site, and a real request.
+pub async fn of_url(client: &Client, text: &str) -> Result<Chain> {
+    let url = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
+    let uri = url.parse::<Uri>().map_err(|_| Error::usage(format!("{text:?} is not a URL")))?;
+    let host = uri.host().unwrap_or_default().to_ascii_lowercase();
+    let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
+    let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
+    let mut views = noun::all(client, &[Kind::Webserver, Kind::Lb]).await?;
+    views.retain(|view| view.record.spec.fronts().iter().any(|front| front.serves(&host)));
+    let first = views.first().ok_or_else(|| Error::not_found(format!("no web server or load balancer has the site {host}")))?;
+    let found = tokio::net::lookup_host((host.as_str(), port)).await.ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
+    let meant = views.iter().find(|view| found.is_some_and(|at| addresses(view, &servers).contains(&at.ip())));
+    let view = meant.unwrap_or(first);
+    let own = addresses(view, &servers).first().map(|address| SocketAddr::new(*address, port));
+    let mut chain: Chain = client.get(&format!("{}/{}?host={}", path::CHAINS, view.record.name, path::segment(&host))).await?;
+    let answer = match found.or(own) {
+        Some(at) => Some(ask(&url, at).await),
+        None => None,
+    };
+    // A router or a CDN may have the address. It is suspect only if the request fails too.
+    let is_astray = meant.is_none() && answer.as_ref().is_some_and(|answer| answer.fault.is_some());
+    let fix = own.map(|at| format!(": point it to {}", at.ip())).unwrap_or_default();
+    let name = match found {
+        None => Link::new(Part::Name, &host, "").unless(Some(format!("this machine cannot resolve it{fix}"))),
+        Some(at) => Link::new(Part::Name, &host, format!("is {}", at.ip()))
+            .unless(is_astray.then(|| format!("that is not {}{fix}", view.record.name))),
+    };
+    chain.links = std::iter::once(name).chain(chain.links).chain(answer).collect();
+    Ok(chain)
+}
+
+/// Addresses at which a service answers, the best first.
+fn addresses(view: &RecordView, servers: &[ServerView]) -> Vec<IpAddr> {
+    let is_published = view.record.spec.clone().ports().is_some_and(|ports| !ports.is_empty());
+    let homes = servers
+        .iter()
+        .filter(|server| is_published && view.runs.iter().any(|runs| runs.server.as_ref() == Some(&server.spec.name)));
+    let floating = view.record.spec.floating().map(|vip| vip.address.into());
+    floating
+        .into_iter()
+        .chain(homes.map(|server| server.spec.address))
+        .chain(view.runs.iter().filter_map(|runs| Some(runs.address?.into())))
+        .collect()
+}
+
+async fn ask(url: &str, at: SocketAddr) -> Link {
+    let get = Get { url, at, headers: &Default::default(), verify: true, body: false };
+    let link = |detail| Link::new(Part::Answer, format!("from {at}"), detail);
+    match tokio::time::timeout(PATIENCE, get.send())
+        .await
+        .unwrap_or_else(|_| Err(format!("none within {} s", PATIENCE.as_secs())))
+    {
+        Ok(answer) => {
+            link(format!("status {}", answer.status)).unless((answer.status >= 500).then(|| "the request fails".to_owned()))
+        }
+        Err(why) => link(String::new()).unless(Some(why)),
+    }
+}
+
+/// Prints a chain: as a picture, or for programs.
+pub fn print(chain: &Chain, format: Format) -> Result<()> {
+    if format == Format::Table { output::print(&draw(chain)) } else { output::one(chain, &[], format) }
+}
+
+/// Each kind of hop stands one step to the right of the kind before it.
+fn draw(chain: &Chain) -> String {
+    let parts: std::collections::BTreeSet<Part> = chain.links.iter().map(|link| link.part).collect();
+    let first = chain.links.iter().position(|link| link.fault.is_some());
+    let line = |(at, link): (usize, &Link)| {
+        let depth = if link.part == Part::Answer { 0 } else { parts.range(..link.part).count() };
+        let arrow = depth.checked_sub(1).map(|depth| "  ".repeat(depth) + "→ ").unwrap_or_default();
+        let said = format!("{arrow}{} {}  {}", format!("{:?}", link.part).to_lowercase(), link.name, link.detail);
+        match &link.fault {
+            None => format!("✓ {}\n", said.trim_end()),
+            Some(why) => format!(
+                "✗ {}: {}{}\n",
+                said.trim_end(),
+                printable(why),
+                if first == Some(at) { "  ← first broken hop" } else { "" }
+            ),
+        }
+    };
+    chain.links.iter().enumerate().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_broken_hop_is_marked() {
+        let down = |name| Link::new(Part::Backend, name, "").unless(Some("down".to_owned()));
+        let links =
+            vec![Link::new(Part::Container, "ha1", "on s1"), Link::new(Part::Site, "http://*", ""), down("a:1"), down("b:1")];
+        let expected =
+            "✓ container ha1  on s1\n✓ → site http://*\n✗   → backend a:1: down  ← first broken hop\n✗   → backend b:1: down\n";
+        assert_eq!(draw(&Chain { links, ..Chain::default() }), expected);
+    }
+}

@@ -1,0 +1,232 @@
+//! Databases.
+
+mod data;
+mod life;
+mod users;
+
+use super::{
+    managed::{self, Row, Table, cell},
+    noun::{self, DeleteArgs, Which},
+    stream,
+};
+use crate::{
+    flags::TryArgs,
+    output::{self, Format, ListArgs, column, or_dash, wide},
+    say,
+};
+use api::{
+    Name, Result,
+    chain::control,
+    noun::{
+        Db, Kind, Spec,
+        db::{Engine, volume},
+    },
+    path,
+    view::VolumeView,
+};
+use clap::{Args, Subcommand, ValueEnum};
+use http::Method;
+use std::collections::BTreeMap;
+use users::{PasswordArgs, RangeArg};
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum Command {
+    Add(AddArgs),
+    /// List database instances
+    ///
+    /// Example: roost listdbs
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
+    /// Show the settings of an instance, or its generated passwords
+    ///
+    /// Example: roost db show mysql1 --password
+    Show {
+        #[command(flatten)]
+        show: noun::ShowArgs,
+        /// Print generated passwords instead. Each is shown once; a single one is printed bare
+        #[arg(long)]
+        password: bool,
+    },
+    /// Delete instances. Their data stays in its volume, where an instance of the same name finds it again
+    ///
+    /// Example: roost deldb mysql1
+    #[command(visible_alias = "rm")]
+    Delete(DeleteArgs),
+    /// Run the engine's own client as the administrator, at a terminal or with SQL on standard input
+    ///
+    /// Example: roost db shell mysql1 wordpress
+    Shell {
+        /// The instance
+        name: Name,
+        /// The database to begin in
+        database: Option<String>,
+    },
+    #[command(flatten)]
+    Users(users::Command),
+    #[command(flatten)]
+    Data(data::Command),
+    #[command(flatten)]
+    Life(life::Command),
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub enum EngineArg {
+    /// MariaDB
+    #[value(alias = "mariadb")]
+    Mysql,
+    /// PostgreSQL
+    #[value(alias = "postgres")]
+    Postgresql,
+}
+
+/// Make a database instance with one user and one database
+///
+/// Example: roost adddb mysql s1 wordpress wordpress
+///
+/// Example: roost adddb postgresql s1 shop shop -a 10.0.0.0/16 --replica s2
+#[derive(Args)]
+pub struct AddArgs {
+    /// The engine
+    pub engine: EngineArg,
+    /// The server that keeps its data
+    pub server: Name,
+    /// The user
+    pub user: String,
+    /// The user's database
+    pub database: String,
+    /// The name of the instance. Default: mysql1, postgresql1, …
+    #[arg(short, long)]
+    pub name: Option<Name>,
+    /// Addresses that may connect. Default: the container subnets of its servers
+    #[arg(short, long, value_name = "RANGE", value_delimiter = ',')]
+    pub allow: Vec<RangeArg>,
+    #[command(flatten)]
+    pub password: PasswordArgs,
+    /// Keep a read-only replica on this server
+    #[arg(long, value_name = "SERVER")]
+    pub replica: Option<Name>,
+    /// An image of the engine, based on Debian or Ubuntu. Default: made of Debian's packages
+    #[arg(long)]
+    pub image: Option<String>,
+    #[command(flatten)]
+    pub change: TryArgs,
+}
+
+fn spec(row: &Row) -> Option<&Db> {
+    if let Spec::Db(spec) = &row.view.record.spec { Some(spec) } else { None }
+}
+
+const TABLE: Table = Table {
+    kinds: &[Kind::Db],
+    has: |_| true,
+    columns: &[
+        column("NAME", |row| row.view.record.name.to_string()),
+        column("ENGINE", |row| or_dash(spec(row).map(|spec| spec.engine.word()))),
+        column("SERVER", |row| or_dash(spec(row).map(|spec| &spec.server))),
+        column("ADDRESS", |row| {
+            or_dash(spec(row).and_then(|spec| Some(format!("{}:{}", row.view.runs.first()?.address?, spec.engine.port()))))
+        }),
+        column("DATABASES", |row| cell(spec(row).iter().flat_map(|spec| &spec.databases))),
+        column("USERS", |row| cell(spec(row).iter().flat_map(|spec| spec.users.keys()))),
+        column("ALLOWED", |row| cell(spec(row).iter().flat_map(|spec| &spec.allow))),
+        column("REPLICA", |row| or_dash(spec(row).and_then(|spec| spec.replica.as_ref()))),
+        column("STATE", state),
+        wide("LAG", |row| or_dash(row.chain.lag)),
+        wide("CONNECTIONS", |row| or_dash(row.chain.connections)),
+    ],
+};
+
+/// The state of the primary; degraded if that serves and the replica does not follow it.
+fn state(row: &Row) -> String {
+    let serves = row.view.runs.first().is_some_and(|primary| primary.serves);
+    if serves && row.chain.links.iter().any(|link| link.fault.is_some()) { "degraded".to_owned() } else { row.state() }
+}
+
+const fn which(name: &Name) -> Which<'_> {
+    Which { kind: Kind::Db, name }
+}
+
+/// Runs a command about databases.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Add(args) => add(client, args).await,
+        Command::List(args) => managed::list(client, &TABLE, &args).await,
+        Command::Show { show, password: false } => noun::show(client, Kind::Db, &show).await,
+        Command::Show { show, password: true } => passwords(client, &show).await.map(|()| 0),
+        Command::Delete(args) => delete(client, &args).await,
+        Command::Shell { name, database } => {
+            noun::get::<Db>(client, Kind::Db, &name).await?;
+            stream::interact(client, &name, control(&["shell"]).into_iter().chain(database).collect()).await
+        }
+        Command::Users(command) => users::run(client, command).await,
+        Command::Data(command) => data::run(client, command).await,
+        Command::Life(command) => life::run(client, command).await,
+    }
+}
+
+async fn add(client: &Client, args: AddArgs) -> Result<u8> {
+    let (engine, app) = match args.engine {
+        EngineArg::Mysql => (Engine::Mysql, "mariadb"),
+        EngineArg::Postgresql => (Engine::Postgresql, "postgresql"),
+    };
+    let mut account = args.password.account(&args.user).await?;
+    account.databases.insert(args.database.clone());
+    let servers: Vec<Name> = std::iter::once(args.server.clone()).chain(args.replica.clone()).collect();
+    let mut spec = Db {
+        engine,
+        server: args.server,
+        replica: args.replica,
+        image: managed::image(args.image, app),
+        allow: args.allow.iter().map(|range| range.0).collect(),
+        databases: [args.database].into(),
+        users: [(args.user, account)].into(),
+        replication: managed::generated(),
+        publish: Vec::new(),
+        stopped: false,
+        history: Default::default(),
+    };
+    managed::prepare(client, &mut spec, &servers, &args.change).await?;
+    let name = &managed::name(client, args.name, Kind::Db, engine.word()).await?;
+    finds_its_data(client, name, &spec.server).await?;
+    let code = noun::add(client, which(name), &spec, &args.change).await?;
+    if !args.change.dry_run {
+        life::serving(client, name).await?;
+        users::mention_passwords(client, name).await?;
+    }
+    Ok(code)
+}
+
+/// Refuses to begin empty under a name whose data is on another server.
+async fn finds_its_data(client: &Client, name: &Name, server: &Name) -> Result<()> {
+    let all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
+    let homes: Vec<Name> =
+        all.into_iter().filter(|one| one.name == volume(name) && one.used_by.is_empty()).map(|one| one.server).collect();
+    if homes.contains(server) {
+        say::note(&format!("  {name} takes over the data in volume {}", volume(name)));
+    } else if !homes.is_empty() {
+        let error = api::Error::conflict(format!(
+            "the data of an earlier {name} is on {}: use that server, or another name",
+            cell(homes)
+        ));
+        return Err(error.hint(format!("to delete the data: roost volume delete {}", volume(name))));
+    }
+    Ok(())
+}
+
+async fn passwords(client: &Client, args: &noun::ShowArgs) -> Result<()> {
+    let all: BTreeMap<String, String> =
+        client.send(Method::POST, &format!("{}/passwords", noun::one(Kind::Db, &args.name)), &()).await?;
+    match all.first_key_value() {
+        Some((_, only)) if all.len() == 1 && args.output != Format::Json => output::print(&format!("{only}\n")),
+        _ => output::one(all, &[], args.output),
+    }
+}
+
+async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
+    let code = managed::delete(client, Kind::Db, args).await?;
+    for name in args.names.iter().filter(|_| code == 0) {
+        say::note(&format!("the data of {name} is kept; to delete it: roost volume delete {}", volume(name)));
+    }
+    Ok(code)
+}

@@ -1,0 +1,210 @@
+//! The data of a database: backups, restores, and its end.
+
+use super::which;
+use crate::{
+    command::{self, login, managed, noun, stream},
+    flags::TryArgs,
+    interrupt::Interrupt,
+    say, terminal,
+};
+use api::{
+    Bytes, Error, Name, Result,
+    chain::control,
+    noun::{Db, Kind, db::Engine},
+};
+use clap::{Args, Subcommand};
+use std::{
+    io::IsTerminal as _,
+    path::{Path, PathBuf},
+};
+use tokio::{
+    fs::File,
+    io::{self, AsyncRead, AsyncWrite},
+};
+use wire::{client::Client, exec};
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Write a consistent backup of a database to this machine, and check it by restoring it into a scratch database
+    ///
+    /// Example: roost db backup mysql1 wordpress -f wordpress.sql
+    Backup {
+        /// The instance
+        name: Name,
+        /// The database. Default: its only one
+        database: Option<String>,
+        /// The file; - for standard output, unchecked. Default: a new file in this directory
+        #[arg(short, long)]
+        file: Option<PathBuf>,
+        /// Leave out the check, which needs as much room on the server as the database
+        #[arg(long)]
+        no_check: bool,
+    },
+    /// Replace the content of a database with a backup. A backup that cannot be loaded changes nothing
+    ///
+    /// Example: roost db restore mysql1 wordpress -f wordpress.sql
+    Restore {
+        /// The instance
+        name: Name,
+        /// The database. Default: its only one
+        database: Option<String>,
+        /// The backup; - for standard input
+        #[arg(short, long)]
+        file: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Delete one database of an instance, with its data
+    ///
+    /// Example: roost db drop mysql1 shop
+    Drop {
+        /// The instance
+        name: Name,
+        /// The database
+        database: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(Args)]
+pub struct Consent {
+    /// Answer yes to the question
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+impl Consent {
+    /// Does something that destroys data, if the person agrees.
+    async fn to(&self, what: &str, work: impl Future<Output = Result<()>>) -> Result<u8> {
+        if self.change.dry_run {
+            return command::would(what);
+        }
+        if !self.yes && !terminal::is_there() {
+            return Err(Error::usage(format!("this would {what}: add -y to agree")));
+        }
+        if !self.yes && !matches!(login::typed(&format!("{what}? [y/N] "), false).await?.trim(), "y" | "yes") {
+            return Err(Error::failed("nothing was changed"));
+        }
+        interruptible(work).await.map(|()| 0)
+    }
+}
+
+/// Ends work on Ctrl-C in such a way that it cleans up.
+async fn interruptible<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    let mut interrupt = Interrupt::listen()?;
+    tokio::select! {
+        done = work => done,
+        () = interrupt.wait() => Err(Error::new(api::Kind::Interrupted, "interrupted")),
+    }
+}
+
+/// One database of an instance.
+pub struct Database<'a> {
+    pub client: &'a Client,
+    pub instance: &'a Name,
+    pub engine: Engine,
+    pub name: String,
+}
+
+/// Runs a command about data.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Backup { name, database, file, no_check } => {
+            let database = Database::find(client, &name, database).await?;
+            match file {
+                Some(file) if file == Path::new("-") && std::io::stdout().is_terminal() => {
+                    Err(Error::usage("a backup is nothing for a terminal: name a file"))
+                }
+                Some(file) if file == Path::new("-") => database.dump(io::stdout()).await,
+                file => database.back_up(file, !no_check).await,
+            }
+            .map(|()| 0)
+        }
+        Command::Restore { name, database, file, consent } => {
+            let database = Database::find(client, &name, database).await?;
+            let input: Box<dyn AsyncRead + Unpin> = match file.as_str() {
+                "-" => Box::new(io::stdin()),
+                _ => Box::new(File::open(&file).await.map_err(|error| command::unreadable(&file, &error))?),
+            };
+            consent.to(&format!("replace all data in {} of {name}", database.name), database.restore(input)).await
+        }
+        Command::Drop { name, database, consent } => {
+            let database = Database::find(client, &name, Some(database)).await?;
+            consent.to(&format!("delete all data in {} of {name}", database.name), database.delete()).await
+        }
+    }
+}
+
+impl<'a> Database<'a> {
+    async fn find(client: &'a Client, instance: &'a Name, asked: Option<String>) -> Result<Self> {
+        let (_, spec): (_, Db) = noun::get(client, Kind::Db, instance).await?;
+        if spec.stopped {
+            return Err(Error::conflict(format!("{instance} is stopped")).hint(format!("start it: roost db start {instance}")));
+        }
+        let known = managed::cell(&spec.databases);
+        match asked.or(spec.databases.first().filter(|_| spec.databases.len() == 1).cloned()) {
+            Some(name) if spec.databases.contains(&name) => Ok(Self { client, instance, engine: spec.engine, name }),
+            Some(name) => Err(Error::not_found(format!("{instance} has no database {name}: it has {known}"))),
+            None => Err(Error::usage(format!("say which database of {instance}: {known}"))),
+        }
+    }
+
+    async fn run(&self, verb: &str, input: impl AsyncRead + Unpin, output: impl AsyncWrite + Unpin) -> Result<exec::Ended> {
+        exec::run(stream::open(self.client, self.instance, control(&[verb, &self.name])).await?, input, output).await
+    }
+
+    async fn dump(&self, to: impl AsyncWrite + Unpin) -> Result<()> {
+        self.run("dump", io::empty(), to).await?.or(Error::failed(format!("the backup of {} failed", self.name)))
+    }
+
+    /// Writes a backup. The file gets its name when it is whole, on the disk, and checked.
+    pub async fn back_up(&self, file: Option<PathBuf>, check: bool) -> Result<()> {
+        let file = file.unwrap_or_else(|| self.usual_file());
+        if file.metadata().is_ok_and(|there| !there.is_file()) {
+            return Err(Error::usage(format!("{} is not a regular file: name one, or - for standard output", file.display())));
+        }
+        let failed = |error: std::io::Error| Error::failed(format!("cannot write {}: {}", file.display(), error.kind()));
+        let partial = tempfile::NamedTempFile::new_in(file.parent().unwrap_or(Path::new("."))).map_err(failed)?;
+        let open = || partial.reopen().map(File::from_std).map_err(failed);
+        say::note(&format!("  reading {} of {}", self.name, self.instance));
+        interruptible(self.dump(open()?)).await?;
+        let size = Bytes(partial.as_file().sync_all().and_then(|()| partial.as_file().metadata()).map_err(failed)?.len());
+        if check {
+            say::note(&format!("  restoring {size} into a scratch database"));
+            let unusable =
+                Error::failed("the backup could not be restored, and was not kept").hint("--no-check keeps it all the same");
+            interruptible(self.run("verify", open()?, io::sink())).await?.or(unusable)?;
+        }
+        partial.persist(&file).map_err(|refused| failed(refused.error))?;
+        say::done(&format!("{} · {size}{}", file.display(), if check { " · checked by restoring it" } else { "" }));
+        Ok(())
+    }
+
+    fn usual_file(&self) -> PathBuf {
+        let time: String =
+            api::Timestamp(base::env::now_millis()).to_string().chars().filter(char::is_ascii_digit).take(14).collect();
+        format!("{}-{}-{time}.{}", self.instance, self.name, if self.engine == Engine::Mysql { "sql" } else { "dump" }).into()
+    }
+
+    async fn restore(&self, input: impl AsyncRead + Unpin) -> Result<()> {
+        say::note("  loading the backup into a scratch database first");
+        self.run("restore", input, io::sink()).await?.or(Error::failed("the backup cannot be restored"))?;
+        say::done(&format!("{} of {} is restored", self.name, self.instance));
+        Ok(())
+    }
+
+    /// The data goes first: should this be cut off, the database is still listed, and the command can be repeated.
+    async fn delete(&self) -> Result<()> {
+        self.run("drop", io::empty(), io::sink()).await?.or(Error::failed(format!("{} cannot be dropped", self.name)))?;
+        let forget = |spec: &mut Db| {
+            for databases in spec.users.values_mut().map(|own| &mut own.databases).chain([&mut spec.databases]) {
+                databases.remove(&self.name);
+            }
+            Ok(())
+        };
+        managed::edit(self.client, which(self.instance), forget, &TryArgs { dry_run: false }).await.map(drop)
+    }
+}

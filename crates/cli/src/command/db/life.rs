@@ -1,0 +1,166 @@
+//! The life of a database instance: stop and start, its replica, promotion, upgrades.
+
+use super::{data::Database, which};
+use crate::{
+    command::{
+        self, chain,
+        managed::{self, cell},
+        noun, stream,
+    },
+    flags::TryArgs,
+    progress::{self, Awaited},
+    say,
+};
+use api::{
+    Error, Name, Result,
+    chain::{Part, control},
+    noun::{Db, Kind},
+    path,
+    spec::ImageRef,
+    view::Changed,
+};
+use clap::{Args, Subcommand};
+use std::time::Duration;
+use tokio::io;
+use wire::{client::Client, exec};
+
+/// Longer than the two minutes after which a database that does not stop is killed.
+const STOPPED: Duration = Duration::from_secs(150);
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Shut the primary down cleanly
+    ///
+    /// Example: roost db stop mysql1
+    Stop(One),
+    /// Start a primary that was stopped
+    ///
+    /// Example: roost db start mysql1
+    Start(One),
+    /// Keep a read-only replica on another server, or none. It begins with a fresh copy
+    ///
+    /// Example: roost db replica mysql1 s2
+    Replica {
+        #[command(flatten)]
+        one: One,
+        /// The server, or none
+        server: Name,
+    },
+    /// Make the replica the primary, when the primary is stopped or its server is lost
+    ///
+    /// The name of the instance leads to the new primary. Make sure that a lost server is really off: one that is only cut off still
+    /// takes writes from its own containers.
+    ///
+    /// Example: roost db promote mysql1
+    Promote(One),
+    /// Go to another minor version: back up every database into this directory, then restart with the image
+    ///
+    /// An image that does not start is taken back, with exit code 7.
+    ///
+    /// Example: roost db upgrade mysql1 --image mariadb:10.11
+    Upgrade {
+        #[command(flatten)]
+        one: One,
+        /// The new image
+        #[arg(long)]
+        image: String,
+    },
+}
+
+#[derive(Args)]
+pub struct One {
+    /// The instance
+    name: Name,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+/// Runs a command about the life of an instance.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Stop(one) => one.set(client, |spec| spec.stopped = true).await,
+        Command::Start(one) => one.set(client, |spec| spec.stopped = false).await,
+        Command::Replica { one, server } => {
+            one.set(client, |spec| spec.replica = Some(server.clone()).filter(|server| server.as_str() != "none")).await
+        }
+        Command::Promote(one) => one.promote(client).await,
+        Command::Upgrade { one, image } => one.upgrade(client, ImageRef { name: image, digest: None }).await,
+    }
+}
+
+/// Waits until an instance serves, and says where.
+pub async fn serving(client: &Client, name: &Name) -> Result<()> {
+    managed::up(client, which(name)).await?;
+    let (_, spec): (_, Db) = noun::get(client, Kind::Db, name).await?;
+    let chain = chain::find(client, name.as_str()).await?.unwrap_or_default();
+    let replica = spec.replica.map(|server| format!(", replica on {server}")).unwrap_or_default();
+    let at = cell(chain.of(Part::Name).map(|link| &link.name));
+    say::done(&format!("{name} running on {}{replica} · {at} · for clients in {}", spec.server, cell(spec.allow)));
+    Ok(())
+}
+
+impl One {
+    /// Changes the instance, and waits until it serves or has stopped.
+    async fn set(&self, client: &Client, change: impl Fn(&mut Db)) -> Result<u8> {
+        let name = &self.name;
+        let edit = |spec: &mut Db| {
+            change(spec);
+            Ok(())
+        };
+        let code = noun::edit(client, which(name), edit, &self.change).await?;
+        if self.change.dry_run {
+            return Ok(code);
+        }
+        if !noun::get::<Db>(client, Kind::Db, name).await?.1.stopped {
+            return serving(client, name).await.map(|()| 0);
+        }
+        let watch = format!("{}/{name}?watch=true", path::CONTAINERS);
+        progress::follow(client, Awaited { name: name.as_str(), path: &watch, timeout: STOPPED }, progress::stopped)
+            .await
+            .map(|_| 0)
+    }
+
+    async fn promote(&self, client: &Client) -> Result<u8> {
+        let name = &self.name;
+        let (_, mut spec): (_, Db) = noun::get(client, Kind::Db, name).await?;
+        let (from, to) = (
+            spec.server.clone(),
+            spec.replica.clone().ok_or_else(|| Error::conflict(format!("{name} has no replica to promote")))?,
+        );
+        let promote = |spec: &mut Db| (spec.server, spec.replica, spec.stopped) = (to.clone(), None, false);
+        promote(&mut spec);
+        client.send::<_, Changed>(http::Method::PUT, &format!("{}?dry_run=true", noun::one(Kind::Db, name)), &spec).await?;
+        let lag = chain::find(client, name.as_str())
+            .await?
+            .and_then(|chain| chain.lag)
+            .map_or("unknown".to_owned(), |lag| lag.to_string());
+        say::note(&format!("  replica on {to}: lag {lag} behind what it has received. What {from} never sent is not there"));
+        if self.change.dry_run {
+            return command::would(&format!("promote the replica of {name} on {to}"));
+        }
+        let stream = stream::open(client, &format!("{name}-replica").parse()?, control(&["catch_up"])).await?;
+        exec::run(stream, io::empty(), io::sink()).await?.or(Error::failed("the replica cannot apply what it has received"))?;
+        self.set(client, promote).await?;
+        say::note(&format!("  {name} has no replica now; for a new one: roost db replica {name} {from}"));
+        Ok(0)
+    }
+
+    async fn upgrade(&self, client: &Client, mut image: ImageRef) -> Result<u8> {
+        let instance = &self.name;
+        let (_, before): (_, Db) = noun::get(client, Kind::Db, instance).await?;
+        if self.change.dry_run {
+            return command::would(&format!("back up {instance}, and restart it with {}", image.name));
+        }
+        managed::obtain(client, &mut image).await?;
+        for name in before.databases {
+            Database { client, instance, engine: before.engine, name }.back_up(None, true).await?;
+        }
+        match self.set(client, |spec| spec.image = image.clone()).await {
+            Err(error) if error.kind == api::Kind::NotPlaced => {
+                self.set(client, |spec| spec.image = before.image.clone()).await?;
+                Err(Error { kind: api::Kind::RolledBack, ..error }.detail(format!("{instance} runs {} again", before.image.name)))
+            }
+            other => other,
+        }
+    }
+}

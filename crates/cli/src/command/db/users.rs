@@ -1,0 +1,170 @@
+//! Who may use a database instance: users, their passwords, and the addresses they connect from.
+
+use super::which;
+use crate::{
+    command::{image, managed, noun},
+    flags::TryArgs,
+    say,
+};
+use api::{
+    Error, Name, Result,
+    noun::{Db, Kind, db::Account},
+};
+use clap::{Args, Subcommand};
+use ipnet::Ipv4Net;
+use std::{net::Ipv4Addr, str::FromStr};
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Give a user all rights in a database. The user and the database are made if they are new
+    ///
+    /// Example: roost db grant mysql1 shop shop
+    Grant {
+        #[command(flatten)]
+        who: UserArgs,
+        /// The database
+        database: String,
+        #[command(flatten)]
+        password: PasswordArgs,
+    },
+    /// Take a user's rights in one database, or remove the user. The data stays
+    ///
+    /// Example: roost db revoke mysql1 shop
+    Revoke {
+        #[command(flatten)]
+        who: UserArgs,
+        /// The database. Default: remove the user
+        database: Option<String>,
+    },
+    /// Give a user a new password
+    ///
+    /// Example: roost db password mysql1 shop
+    Password {
+        #[command(flatten)]
+        who: UserArgs,
+        #[command(flatten)]
+        password: PasswordArgs,
+    },
+    /// Replace the addresses that may connect. Open connections go on
+    ///
+    /// Example: roost db allow mysql1 10.0.0.0/16
+    Allow {
+        /// The instance
+        name: Name,
+        /// Ranges or single addresses
+        #[arg(required = true, value_delimiter = ',')]
+        ranges: Vec<RangeArg>,
+        #[command(flatten)]
+        change: TryArgs,
+    },
+}
+
+#[derive(Args)]
+pub struct UserArgs {
+    /// The instance
+    name: Name,
+    /// The user
+    user: String,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+#[derive(Args)]
+pub struct PasswordArgs {
+    /// The user's password; - reads it from standard input, where other users of this machine cannot see it. Default: a generated one
+    #[arg(short, long, allow_hyphen_values = true)]
+    password: Option<String>,
+}
+
+impl PasswordArgs {
+    /// An account with this password, and no rights.
+    pub async fn account(&self, user: &str) -> Result<Account> {
+        let password = match self.password.as_deref() {
+            Some("-") => managed::secret(image::password(user).await?),
+            Some(password) => managed::secret(password),
+            None => managed::generated(),
+        };
+        Ok(Account { password, unseen: self.password.is_none(), ..Account::default() })
+    }
+}
+
+/// `10.0.4.0/24`, or one address.
+#[derive(Clone, Copy)]
+pub struct RangeArg(pub Ipv4Net);
+
+impl FromStr for RangeArg {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let range = text.parse().ok().or_else(|| Some(text.parse::<Ipv4Addr>().ok()?.into()));
+        range.map(Self).ok_or_else(|| Error::usage(format!("{text:?} is not a range: write it as in 10.0.4.0/24")))
+    }
+}
+
+/// Runs a command about users.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Grant { who, database, password } => {
+            let new = password.account(&who.user).await?;
+            who.edit(client, |spec| who.grant(spec, &database, &new)).await
+        }
+        Command::Revoke { who, database } => who.edit(client, |spec| who.revoke(spec, database.as_deref())).await,
+        Command::Password { who, password } => {
+            let new = password.account(&who.user).await?;
+            who.edit(client, |spec| who.account(spec).map(|own| (own.password, own.unseen) = (new.password.clone(), new.unseen)))
+                .await
+        }
+        Command::Allow { name, ranges, change } => {
+            let allow = |spec: &mut Db| {
+                spec.allow = ranges.iter().map(|range| range.0).collect();
+                Ok(())
+            };
+            managed::edit(client, which(&name), allow, &change).await
+        }
+    }
+}
+
+impl UserArgs {
+    async fn edit(&self, client: &Client, edit: impl Fn(&mut Db) -> Result<()>) -> Result<u8> {
+        let code = managed::edit(client, which(&self.name), edit, &self.change).await?;
+        mention_passwords(client, &self.name).await.map(|()| code)
+    }
+
+    fn account<'a>(&self, spec: &'a mut Db) -> Result<&'a mut Account> {
+        spec.users.get_mut(&self.user).ok_or_else(|| Error::not_found(format!("{} has no user {}", self.name, self.user)))
+    }
+
+    /// A user who is there keeps the password, unless one is given.
+    fn grant(&self, spec: &mut Db, database: &str, new: &Account) -> Result<()> {
+        let own = spec.users.entry(self.user.clone()).or_insert_with(|| new.clone());
+        if !new.unseen {
+            (own.password, own.unseen) = (new.password.clone(), false);
+        }
+        own.databases.insert(database.to_owned());
+        spec.databases.insert(database.to_owned());
+        Ok(())
+    }
+
+    fn revoke(&self, spec: &mut Db, database: Option<&str>) -> Result<()> {
+        let own = self.account(spec)?;
+        match database {
+            Some(database) if !own.databases.remove(database) => {
+                return Err(Error::not_found(format!("{} has no rights in {database}", self.user)));
+            }
+            Some(_) => {}
+            None => drop(spec.users.remove(&self.user)),
+        }
+        Ok(())
+    }
+}
+
+/// Says how generated passwords are shown, if any waits for that.
+pub async fn mention_passwords(client: &Client, name: &Name) -> Result<()> {
+    let (_, spec): (_, Db) = noun::get(client, Kind::Db, name).await?;
+    let unseen: Vec<&str> = spec.users.iter().filter(|(_, own)| own.unseen).map(|(user, _)| user.as_str()).collect();
+    if !unseen.is_empty() {
+        say::note(&format!("  the password of {} is shown once by: roost db show {name} --password", unseen.join(", ")));
+    }
+    Ok(())
+}

@@ -1,0 +1,155 @@
+//! Flags that give a site or a load balancer a certificate, and the list of certificates.
+
+use super::{
+    managed::{self, LOOK},
+    noun,
+};
+use crate::{
+    output::{self, Column, ListArgs, column, or_dash},
+    progress, say,
+};
+use api::{
+    Error, Result,
+    noun::{
+        Acme, Tls,
+        https::{CertificateView, LETS_ENCRYPT},
+    },
+    path,
+};
+use clap::Args;
+use std::time::Duration;
+use wire::{client::Client, site};
+
+/// Longest wait for a CA.
+const ISSUED: Duration = Duration::from_secs(180);
+
+#[derive(Args, Clone)]
+pub struct HttpsArgs {
+    /// File with the certificate and its intermediates, PEM
+    #[arg(short, long, value_name = "FILE", requires = "key")]
+    pub certificate: Option<String>,
+    /// File with the certificate's key, PEM
+    #[arg(short, long, value_name = "FILE", requires = "certificate")]
+    pub key: Option<String>,
+    /// Make a self-signed certificate, which browsers warn of
+    #[arg(short, long, conflicts_with = "certificate")]
+    pub self_signed: bool,
+    /// Get and renew a certificate by ACME, with this e-mail address. You agree to the terms of the CA
+    #[arg(long, value_name = "EMAIL")]
+    pub acme: Option<String>,
+    #[command(flatten)]
+    pub ca: AcmeArgs,
+}
+
+#[derive(Args, Clone, Default, PartialEq, Eq)]
+pub struct AcmeArgs {
+    /// The ACME directory. Default: Let's Encrypt
+    #[arg(long, value_name = "URL")]
+    pub acme_url: Option<String>,
+    /// File with the root that the directory's own HTTPS is verified with, for a private CA
+    #[arg(long, value_name = "FILE")]
+    pub acme_ca: Option<String>,
+    /// Prove the name by DNS: delegate _acme-challenge.HOST to the manager's server with an NS record
+    #[arg(long)]
+    pub acme_dns: bool,
+}
+
+impl AcmeArgs {
+    /// How a certificate is ordered for this e-mail address; None without one.
+    pub fn of(&self, email: Option<&str>) -> Result<Option<Acme>> {
+        let Some(email) = email else {
+            return if *self == Self::default() {
+                Ok(None)
+            } else {
+                Err(Error::usage("ACME needs an e-mail address: add --acme you@example.org"))
+            };
+        };
+        Ok(Some(Acme {
+            email: email.to_owned(),
+            url: self.acme_url.clone().unwrap_or_else(|| LETS_ENCRYPT.to_owned()),
+            ca: self.acme_ca.as_deref().map(certificates).transpose()?.map(Into::into),
+            dns: self.acme_dns,
+            attempt: base::env::now_millis(),
+        }))
+    }
+}
+
+impl HttpsArgs {
+    /// The certificate that is brought along or made here.
+    pub fn tls(&self, host: &str) -> Result<Option<Tls>> {
+        let (chain, secret) = match (&self.certificate, &self.key) {
+            (Some(certificate), Some(key)) => {
+                let (chain, secret) = (certificates(certificate)?, text(key)?);
+                site::check_pair(&chain, &secret)
+                    .map_err(|why| Error::usage(format!("{certificate} and {key}: {}", why.message)))?;
+                (chain, secret)
+            }
+            _ if self.self_signed => site::self_signed(host)?,
+            _ => return Ok(None),
+        };
+        Ok(Some(Tls { certificate: chain.into(), key: managed::secret(secret) }))
+    }
+
+    /// The CA that is to issue one.
+    pub fn acme(&self) -> Result<Option<Acme>> {
+        self.ca.of(self.acme.as_deref())
+    }
+}
+
+/// The text of a file.
+pub fn text(file: &str) -> Result<String> {
+    String::from_utf8(noun::content(Some(file))?)
+        .map_err(|_| Error::usage(format!("{file} is not text: certificates and keys are in PEM form")))
+}
+
+/// The certificates in a file, without a key that may be there too.
+pub fn certificates(file: &str) -> Result<String> {
+    let chain = site::certificates(&text(file)?);
+    let expires = site::expiry(&chain).ok_or_else(|| Error::usage(format!("{file} has no certificate in PEM form")))?;
+    if expires.0 < base::env::now_millis() {
+        say::note(&format!("the certificate in {file} expired at {expires}: clients will refuse it"));
+    }
+    Ok(chain)
+}
+
+/// Waits until the CA has issued the certificate of a host name, or has refused to.
+pub async fn issued(client: &Client, host: &str) -> Result<()> {
+    say::note(&format!("  waiting for the certificate of {host}"));
+    let begun = base::env::timer();
+    let why = loop {
+        let all: Vec<CertificateView> = client.get(path::CERTIFICATES).await?;
+        match all.into_iter().find(|one| one.host == host && one.renews.is_some()) {
+            Some(CertificateView { error: Some(why), .. }) => break why,
+            Some(_) => {
+                progress::settled(client).await;
+                return Ok(());
+            }
+            None if begun.elapsed() > ISSUED => break "the CA has not answered yet".to_owned(),
+            None => tokio::time::sleep(LOOK).await,
+        }
+    };
+    let error = Error::not_placed(format!("{host} has no certificate yet: {why}"));
+    Err(error.detail("the site is kept, and the order is repeated later").hint("see: roost certificates"))
+}
+
+/// List the certificates of sites and load balancers: when they expire, and when they are renewed
+///
+/// Example: roost certificates
+#[derive(Args)]
+pub struct CertificatesArgs {
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+const COLUMNS: &[Column<CertificateView>] = &[
+    column("HOST", |row| row.host.clone()),
+    column("SERVED-BY", |row| row.served_by.to_string()),
+    column("EXPIRES", |row| or_dash(row.expires)),
+    column("RENEWS", |row| or_dash(row.renews)),
+    column("MESSAGE", |row| or_dash(row.error.as_ref())),
+];
+
+/// `roost certificates`.
+pub async fn list(client: &Client, args: &CertificatesArgs) -> Result<()> {
+    output::list(client.get::<Vec<CertificateView>>(path::CERTIFICATES).await?, COLUMNS, &args.list)
+}

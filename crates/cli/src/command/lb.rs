@@ -1,0 +1,247 @@
+//! Load balancers.
+
+mod change;
+
+use super::{
+    https::{self, HttpsArgs},
+    managed::{self, Row, Table, cell},
+    noun::{self, DeleteArgs, ShowArgs, Which},
+    vip,
+};
+use crate::{
+    flags::TryArgs,
+    output::{ListArgs, column, or_dash, wide},
+    ports::{NumberArg, PortArg},
+    say,
+};
+use api::{
+    Error, Name, Result,
+    chain::Part,
+    noun::{
+        Backend, Kind, Lb, Runs, Spec,
+        lb::{Engine, Traffic},
+    },
+};
+use clap::{Args, Subcommand, ValueEnum};
+use std::net::Ipv4Addr;
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum Command {
+    Add(Box<AddArgs>),
+    /// List load balancers with their healthy backends and open connections
+    ///
+    /// Example: roost listlbs
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
+    /// Show the settings of a load balancer
+    ///
+    /// Example: roost lb show ha1
+    Show(ShowArgs),
+    Set(change::SetArgs),
+    /// Add and remove backends, while requests go on
+    #[command(subcommand)]
+    Backends(change::Backends),
+    /// Delete load balancers
+    ///
+    /// Example: roost dellb ha1
+    #[command(visible_alias = "rm")]
+    Delete(DeleteArgs),
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub enum EngineArg {
+    /// HTTP or TCP, with health checks
+    Haproxy,
+    /// HTTP
+    Nginx,
+    /// TCP or UDP in the kernel: the fastest, and backends see the client's address
+    L4,
+}
+
+/// Make a load balancer
+///
+/// On one server it answers at its own address until you publish a port. On several servers, or with none named, its ports are published
+/// at once.
+///
+/// Example: roost addlb haproxy s1 -n ha1 -b job:web:80 -p 80
+///
+/// Example: roost addlb haproxy s1,s2 --vip 192.168.122.100 -b service:wordpress
+#[derive(Args)]
+pub struct AddArgs {
+    /// The program that balances
+    pub engine: EngineArg,
+    /// Its servers, as in s1,s2. Default: every server has its ports, and it moves when its own is lost
+    #[arg(value_delimiter = ',')]
+    pub servers: Vec<Name>,
+    /// Its name. Default: haproxy1, nginxlb1, l4lb1, …
+    #[arg(short, long)]
+    pub name: Option<Name>,
+    /// The host name it is for
+    #[arg(short, long)]
+    pub url: Option<String>,
+    /// Backends: [NAME:]HOST:PORT, service:NAME[:PORT] or job:NAME[:PORT], each with an optional =WEIGHT
+    #[arg(short, long, num_args = 1.., value_delimiter = ',')]
+    pub backend: Vec<Backend>,
+    /// haproxy: roundrobin, leastconn, source. nginx: default, ip_hash, least_conn. l4: roundrobin, source
+    #[arg(short, long)]
+    pub mode: Option<String>,
+    /// The port it listens on
+    #[arg(long, default_value = "80")]
+    pub port: NumberArg,
+    /// Balance TCP connections instead of HTTP requests
+    #[arg(long)]
+    pub tcp: bool,
+    /// For l4: balance UDP
+    #[arg(long, conflicts_with = "tcp")]
+    pub udp: bool,
+    /// Publish a port on its servers: 80, 8080:80
+    #[arg(short, long, value_name = "[HOST:]PORT")]
+    pub publish: Vec<PortArg>,
+    /// A floating IP in front of its servers
+    #[arg(long, value_name = "IP")]
+    pub vip: Option<Ipv4Addr>,
+    /// For haproxy: a path that backends must answer. Default: they must accept a connection
+    #[arg(long, value_name = "PATH")]
+    pub check: Option<String>,
+    /// For haproxy: send the PROXY protocol to backends
+    #[arg(long)]
+    pub proxy_protocol: bool,
+    #[command(flatten)]
+    pub https: HttpsArgs,
+    /// An image of the engine. Default: made of Debian's packages
+    #[arg(long)]
+    pub image: Option<String>,
+    #[command(flatten)]
+    pub change: TryArgs,
+}
+
+fn spec(row: &Row) -> Option<&Lb> {
+    if let Spec::Lb(spec) = &row.view.record.spec { Some(spec) } else { None }
+}
+
+/// Its containers but those of keepalived.
+fn programs(row: &Row) -> impl Iterator<Item = &Runs> {
+    row.view.runs.iter().filter(|runs| row.chain.of(Part::Container).any(|link| link.name == runs.name.as_str()))
+}
+
+fn servers(row: &Row) -> String {
+    match spec(row) {
+        Some(spec) if !spec.servers.is_empty() => cell(&spec.servers),
+        Some(spec) if spec.engine == Engine::L4 => "all".to_owned(),
+        _ => cell(programs(row).flat_map(|runs| &runs.server)),
+    }
+}
+
+fn ports(spec: &Lb) -> String {
+    let own =
+        (spec.engine == Engine::L4).then(|| format!("{}{}", spec.port, if spec.protocol == Traffic::Udp { "/udp" } else { "" }));
+    cell(spec.publish.iter().map(|port| format!("{}:{}", port.host, port.container)).chain(own))
+}
+
+const TABLE: Table = Table {
+    kinds: &[Kind::Lb],
+    has: |_| true,
+    columns: &[
+        column("NAME", |row| row.view.record.name.to_string()),
+        column("ENGINE", |row| or_dash(spec(row).map(|spec| spec.engine.word()))),
+        column("SERVER", servers),
+        column("ADDRESS", |row| match row.view.record.spec.floating() {
+            Some(vip) => vip.address.to_string(),
+            None => cell(programs(row).flat_map(|runs| runs.address)),
+        }),
+        column("PORTS", |row| or_dash(spec(row).map(ports))),
+        column("MODE", |row| or_dash(spec(row).map(Lb::mode))),
+        column("BACKENDS", |row| {
+            let all = || row.chain.of(Part::Backend);
+            format!("{}/{}", all().filter(|link| link.fault.is_none()).count(), all().count())
+        }),
+        column("CONNECTIONS", |row| or_dash(row.chain.connections)),
+        column("STATE", Row::state),
+        wide("URL", |row| or_dash(spec(row).and_then(|spec| spec.url.as_ref()))),
+    ],
+};
+
+/// Runs a command about load balancers.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Add(args) => add(client, *args).await,
+        Command::List(args) => managed::list(client, &TABLE, &args).await,
+        Command::Show(args) => noun::show(client, Kind::Lb, &args).await,
+        Command::Set(args) => change::set(client, &args).await,
+        Command::Backends(command) => change::backends(client, command).await,
+        Command::Delete(args) => managed::delete(client, Kind::Lb, &args).await,
+    }
+}
+
+impl AddArgs {
+    fn spec(&self) -> Result<Lb> {
+        let engine = match self.engine {
+            EngineArg::Haproxy => Engine::Haproxy,
+            EngineArg::Nginx => Engine::Nginx,
+            EngineArg::L4 => Engine::L4,
+        };
+        if engine == Engine::Nginx && self.backend.is_empty() {
+            return Err(Error::usage("an nginx balancer needs a backend: add -b 10.0.4.10:80"));
+        }
+        let (url, is_l4) = (self.url.as_deref().map(change::host).transpose()?, engine == Engine::L4);
+        let mut spec = Lb {
+            engine,
+            servers: self.servers.clone(),
+            image: (!is_l4 || self.image.is_some()).then(|| managed::image(self.image.clone(), engine.word())),
+            protocol: if self.udp {
+                Traffic::Udp
+            } else if self.tcp || is_l4 {
+                Traffic::Tcp
+            } else {
+                Traffic::Http
+            },
+            port: self.port.0,
+            mode: self.mode.clone(),
+            backends: self.backend.clone(),
+            check: self.check.clone(),
+            proxy_protocol: self.proxy_protocol,
+            tls: self.https.tls(url.as_deref().unwrap_or("localhost"))?,
+            acme: self.https.acme()?,
+            url,
+            publish: self.publish.iter().map(|PortArg(port)| *port).collect(),
+            vip: self.vip.map(|address| vip::new(self.servers.clone(), address, None)),
+            ..Lb::default()
+        };
+        // A CA has to reach it, too.
+        if !is_l4 && spec.publish.is_empty() && (spec.servers.len() != 1 || spec.acme.is_some()) {
+            spec.publish.push(managed::same_port(spec.port));
+            change::publish_https(&mut spec);
+        }
+        Ok(spec)
+    }
+}
+
+async fn add(client: &Client, args: AddArgs) -> Result<u8> {
+    let mut spec = args.spec()?;
+    managed::prepare(client, &mut spec, &args.servers, &args.change).await?;
+    let stem = format!("{}{}", spec.engine.word(), if spec.engine == Engine::Haproxy { "" } else { "lb" });
+    let name = &managed::name(client, args.name, Kind::Lb, &stem).await?;
+    let code = noun::add(client, Which { kind: Kind::Lb, name }, &spec, &args.change).await?;
+    if args.change.dry_run {
+        return Ok(code);
+    }
+    let runs = managed::up(client, Which { kind: Kind::Lb, name }).await?;
+    if let Some(floating) = &spec.vip {
+        vip::held(client, name, floating).await?;
+    }
+    if let Some(host) = spec.url.as_ref().filter(|_| spec.acme.is_some()) {
+        https::issued(client, host).await?;
+    }
+    announce(name, &spec, &runs);
+    Ok(0)
+}
+
+fn announce(name: &Name, spec: &Lb, runs: &[Runs]) {
+    let servers = if spec.servers.is_empty() { "every server".to_owned() } else { cell(&spec.servers) };
+    if spec.engine == Engine::L4 || !spec.publish.is_empty() {
+        return say::done(&format!("{name} answers on {servers} · ports {}", ports(spec)));
+    }
+    say::done(&format!("{name} running on {servers} at {}", cell(runs.iter().flat_map(|runs| runs.address))));
+    say::note(&format!("  to reach it from outside: roost pub {name} {}", spec.port));
+}

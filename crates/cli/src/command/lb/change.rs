@@ -1,0 +1,185 @@
+//! Changes of a load balancer that runs: its backends and its settings.
+
+use crate::{
+    command::{
+        https::{self, AcmeArgs},
+        managed,
+        noun::{self, Which},
+        site,
+    },
+    flags::TryArgs,
+    say,
+};
+use api::{
+    Error, Name, Result,
+    noun::{Backend, Kind, Lb, lb::Traffic},
+};
+use clap::{Args, Subcommand, ValueEnum};
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum Backends {
+    /// Add backends to a load balancer, or change their weights
+    ///
+    /// Example: roost addbackends ha1 web1:10.0.4.20:9000 service:wordpress
+    Add {
+        /// The load balancer
+        lb: Name,
+        /// [NAME:]HOST:PORT, service:NAME[:PORT] or job:NAME[:PORT], each with an optional =WEIGHT
+        #[arg(required = true)]
+        backends: Vec<Backend>,
+        #[command(flatten)]
+        change: TryArgs,
+    },
+    /// Remove backends from a load balancer. Their open connections go on
+    ///
+    /// Example: roost delbackends ha1 10.0.4.20:9000
+    #[command(visible_alias = "rm")]
+    Delete {
+        /// The load balancer
+        lb: Name,
+        /// Their names or addresses
+        #[arg(required = true)]
+        backends: Vec<String>,
+        #[command(flatten)]
+        change: TryArgs,
+    },
+}
+
+/// Change a setting of a load balancer, while requests go on
+///
+/// Example: roost setlb ha1 mode leastconn
+#[derive(Args)]
+pub struct SetArgs {
+    /// The load balancer
+    pub lb: Name,
+    /// What to change
+    pub setting: Setting,
+    /// The new value; none for the default
+    pub value: String,
+    #[command(flatten)]
+    pub ca: AcmeArgs,
+    #[command(flatten)]
+    pub change: TryArgs,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Setting {
+    /// How a backend is chosen
+    Mode,
+    /// The host name
+    Url,
+    /// File with the certificate. It is used once its key is there too
+    Cert,
+    /// File with the certificate's key
+    Key,
+    /// The e-mail address for a certificate by ACME
+    Acme,
+    /// Worker processes or threads, 1 to 64
+    Workers,
+    /// DNS servers for backends outside the cluster, as in 192.0.2.1,192.0.2.2
+    Resolvers,
+    /// A path that backends must answer
+    Check,
+    /// on or off: send the PROXY protocol to backends
+    ProxyProtocol,
+    /// on or off: write a log line for each request
+    Log,
+}
+
+/// `roost lb backends`.
+pub async fn backends(client: &Client, command: Backends) -> Result<u8> {
+    let (Backends::Add { lb: name, change, .. } | Backends::Delete { lb: name, change, .. }) = &command;
+    let edit = |spec: &mut Lb| match &command {
+        Backends::Add { backends, .. } => {
+            backends.iter().for_each(|backend| add(spec, backend.clone()));
+            Ok(())
+        }
+        Backends::Delete { backends, .. } => {
+            if let Some(text) = backends.iter().find(|text| !spec.backends.iter().any(|known| known.is_meant_by(text))) {
+                return Err(Error::not_found(format!("{name} has no backend {text}")).hint(format!("see: roost show {name}")));
+            }
+            spec.backends.retain(|known| !backends.iter().any(|text| known.is_meant_by(text)));
+            Ok(())
+        }
+    };
+    managed::edit(client, Which { kind: Kind::Lb, name }, edit, change).await
+}
+
+fn add(spec: &mut Lb, backend: Backend) {
+    match spec.backends.iter_mut().find(|known| known.place == backend.place) {
+        Some(known) => *known = Backend { label: backend.label.or(known.label.take()), ..backend },
+        None => spec.backends.push(backend),
+    }
+}
+
+/// `roost lb set`.
+pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
+    let name = &args.lb;
+    let code = managed::edit(client, Which { kind: Kind::Lb, name }, |spec| args.apply(spec), &args.change).await?;
+    let (_, spec): (_, Lb) = noun::get(client, Kind::Lb, name).await?;
+    match (args.setting, &spec.url) {
+        _ if args.change.dry_run => {}
+        (Setting::Cert, _) if spec.next_certificate.is_some() => {
+            say::note(&format!("the certificate waits for its key: roost setlb {name} key <file>"))
+        }
+        (Setting::Key, _) if spec.next_key.is_some() => {
+            say::note(&format!("the key waits for its certificate: roost setlb {name} cert <file>"))
+        }
+        (Setting::Acme | Setting::Url, Some(host)) if spec.acme.is_some() => https::issued(client, host).await?,
+        _ => {}
+    }
+    Ok(code)
+}
+
+impl SetArgs {
+    fn apply(&self, spec: &mut Lb) -> Result<()> {
+        let (value, was_secure) = (Some(self.value.as_str()).filter(|value| *value != "none"), spec.is_secure());
+        let wrong = |right: &str| Error::usage(format!("{:?} is not a value for this setting: use {right}", self.value));
+        let switch = || match value {
+            Some("on") => Ok(true),
+            Some("off") | None => Ok(false),
+            Some(_) => Err(wrong("on or off")),
+        };
+        match self.setting {
+            Setting::Mode => spec.mode = value.map(str::to_owned),
+            Setting::Url => spec.url = value.map(host).transpose()?,
+            Setting::Cert | Setting::Key if value.is_none() => {
+                (spec.tls, spec.next_certificate, spec.next_key) = (None, None, None)
+            }
+            Setting::Cert => spec.next_certificate = Some(https::certificates(&self.value)?.into()),
+            Setting::Key => spec.next_key = Some(managed::secret(https::text(&self.value)?)),
+            Setting::Acme => spec.acme = self.ca.of(value)?,
+            Setting::Workers => {
+                spec.workers = value.filter(|value| *value != "auto").map(str::parse).transpose().map_err(|_| wrong("1 to 64"))?
+            }
+            Setting::Resolvers => {
+                let all = value.iter().flat_map(|value| value.split([',', ' '])).map(str::parse);
+                spec.resolvers = all.collect::<Result<_, _>>().map_err(|_| wrong("IPv4 addresses, as in 192.0.2.1,192.0.2.2"))?;
+            }
+            Setting::Check => spec.check = value.map(str::to_owned),
+            Setting::ProxyProtocol => spec.proxy_protocol = switch()?,
+            Setting::Log => spec.log = switch()?,
+        }
+        if !was_secure {
+            publish_https(spec);
+        }
+        Ok(())
+    }
+}
+
+/// Publishes port 443 beside the plain one, since requests are redirected there.
+pub fn publish_https(spec: &mut Lb) {
+    let has = |port| spec.publish.iter().any(|own| own.container == port);
+    if spec.is_secure() && spec.protocol == Traffic::Http && has(spec.port) && !has(443) {
+        spec.publish.push(managed::same_port(443));
+    }
+}
+
+/// The host name of a URL that has no path.
+pub fn host(url: &str) -> Result<String> {
+    match site::split(url) {
+        (host, "") => Ok(host),
+        (_, path) => Err(Error::usage(format!("a balancer serves a whole host name: leave out {path}, or use a web server"))),
+    }
+}

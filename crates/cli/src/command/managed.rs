@@ -1,0 +1,205 @@
+//! What the commands of load balancers, web servers, databases and floating IPs have in common.
+
+use super::{
+    chain, getting, image,
+    noun::{self, DeleteArgs, Which, all},
+};
+use crate::{
+    flags::TryArgs,
+    output::{self, Column, ListArgs},
+    progress::{self, Awaited, Standing},
+};
+use api::{
+    Error, Kind as ErrorKind, Name, Result,
+    app::{AppImageRequest, Origin},
+    chain::Chain,
+    image::ImageRecord,
+    noun::{Kind, RecordView, Runs, Secret, Spec, db::volume},
+    path,
+    spec::{ImageRef, Protocol, PublishedPort},
+    validate,
+    view::{ContainerView, InstanceState, ServerView, VolumeView},
+};
+use base64::Engine as _;
+use serde::Serialize;
+use std::{collections::BTreeSet, time::Duration};
+use wire::client::Client;
+
+/// Longest wait for the containers of a service: their images may have to be copied, and a replica's data.
+const UP: Duration = Duration::from_secs(600);
+/// Time between two looks at what no watch tells.
+pub const LOOK: Duration = Duration::from_millis(200);
+/// Stands for the image of an app of the store until that is made.
+const OF_STORE: &str = "store ";
+
+/// The image that was asked for, else that of this app.
+pub fn image(asked: Option<String>, app: &str) -> ImageRef {
+    ImageRef { name: asked.unwrap_or_else(|| format!("{OF_STORE}{app}")), digest: None }
+}
+
+/// Makes or pulls an image, unless the cluster has it.
+pub async fn obtain(client: &Client, image: &mut ImageRef) -> Result<()> {
+    if let Some(app) = image.name.strip_prefix(OF_STORE) {
+        let request =
+            AppImageRequest { app: app.to_owned(), files: crate::store::own()?.files, from: Some(Origin::Packages), login: None };
+        image.name = getting::image(client, &request).await?;
+        return Ok(());
+    }
+    match client.get::<ImageRecord>(&format!("{}/{}", path::IMAGES, path::segment(&image.name))).await {
+        Err(missing) if missing.kind == ErrorKind::NotFound => image::obtain(client, &image.name, None, missing).await,
+        other => other.map(drop),
+    }
+}
+
+/// Refuses what is plainly wrong, and then gets the images, which may take minutes. A dry run gets none.
+pub async fn prepare(client: &Client, spec: &mut impl api::noun::Noun, servers: &[Name], change: &TryArgs) -> Result<()> {
+    validate::check(spec.complaints())?;
+    for server in servers {
+        client.get::<ServerView>(&format!("{}/{server}", path::SERVERS)).await?;
+    }
+    for image in spec.images() {
+        if change.dry_run {
+            // The manager tries a record with this image whether it has been made or not.
+            image.name = api::noun::PROGRAM.to_owned();
+        } else {
+            obtain(client, image).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The name that was asked for, else the first of `<stem>1`, `<stem>2`, … that has no service, no container and no data left.
+pub async fn name(client: &Client, asked: Option<Name>, kind: Kind, stem: &str) -> Result<Name> {
+    if let Some(name) = asked {
+        return Ok(name);
+    }
+    let mut taken: BTreeSet<String> = all(client, &[kind]).await?.iter().map(|view| view.record.name.to_string()).collect();
+    taken.extend(
+        client
+            .get::<Vec<ContainerView>>(path::CONTAINERS)
+            .await?
+            .into_iter()
+            .map(|view| view.job.map_or(view.name, |job| job.to_string())),
+    );
+    taken.extend(client.get::<Vec<VolumeView>>(path::VOLUMES).await?.into_iter().map(|view| view.name));
+    let mut names = (1..=taken.len() + 1).filter_map(|number| format!("{stem}{number}").parse::<Name>().ok());
+    names
+        .find(|name| !taken.contains(name.as_str()) && !taken.contains(&volume(name)))
+        .ok_or_else(|| Error::usage("choose a name with -n"))
+}
+
+/// A value for the manager to encrypt.
+pub fn secret(value: impl AsRef<[u8]>) -> Secret {
+    Secret { value: Some(base64::engine::general_purpose::STANDARD.encode(value)), sealed: None }
+}
+
+/// A password of 24 letters and digits, which needs no quoting anywhere.
+pub fn generated() -> Secret {
+    let random = std::iter::repeat_with(base::env::random_bytes::<64>).flatten();
+    secret(random.filter(u8::is_ascii_alphanumeric).take(24).collect::<Vec<_>>())
+}
+
+/// A TCP port that is published under its own number.
+pub const fn same_port(port: u16) -> PublishedPort {
+    PublishedPort { host: port, container: port, protocol: Protocol::Tcp, address: None }
+}
+
+/// Waits until all containers of a service serve.
+pub async fn up(client: &Client, Which { kind, name }: Which<'_>) -> Result<Vec<Runs>> {
+    let watch = format!("{}?watch=true", noun::one(kind, name));
+    let (view, _) = progress::follow(client, Awaited { name: name.as_str(), path: &watch, timeout: UP }, standing).await?;
+    progress::settled(client).await;
+    Ok(view.map(|view| view.runs).unwrap_or_default())
+}
+
+fn standing(view: &RecordView) -> Standing {
+    let Some(Runs { name, state, message, .. }) = view.runs.iter().find(|runs| !runs.serves) else { return Standing::True };
+    match state {
+        InstanceState::Failed | InstanceState::BackOff | InstanceState::Unhealthy => {
+            let why = message.clone().unwrap_or_else(|| state.to_string());
+            Standing::Never(Error::not_placed(format!("{name} does not start: {why}")).hint(format!("see: roost logs {name}")))
+        }
+        InstanceState::Unknown => Standing::Unheard(Error::unreachable(format!("the server of {name} does not answer"))),
+        _ => Standing::Under { done: 0, of: 1, word: format!("{name} is starting") },
+    }
+}
+
+/// Changes a service, and refuses to call that done when none of its containers has taken it in.
+pub async fn edit<S>(client: &Client, which: Which<'_>, edit: impl Fn(&mut S) -> Result<()>, change: &TryArgs) -> Result<u8>
+where
+    S: Serialize + serde::de::DeserializeOwned + Sync,
+{
+    let code = noun::edit(client, which, edit, change).await?;
+    let view: RecordView = client.get(&noun::one(which.kind, which.name)).await?;
+    let is_fine = |runs: &Runs| runs.serves && runs.message.is_none();
+    let Some(first) = view.runs.first().filter(|_| !change.dry_run && !view.runs.iter().any(is_fine)) else { return Ok(code) };
+    let (name, kept) = (&first.name, "the change is kept, and takes effect as soon as it can");
+    match (first.state, &first.message) {
+        (InstanceState::Unknown, _) => Err(Error::unreachable(format!("the server of {name} does not answer: {kept}"))),
+        (InstanceState::Stopped, _) | (_, None) => Ok(code),
+        (_, Some(why)) => Err(Error::failed(format!("{name}: {why}")).detail(kept).hint(format!("see: roost why {name}"))),
+    }
+}
+
+/// Deletes services, and waits until their containers are gone, and with them their addresses.
+pub async fn delete(client: &Client, kind: Kind, args: &DeleteArgs) -> Result<u8> {
+    let meant = all(client, &[kind]).await?.into_iter().filter(|view| args.names.contains(&view.record.name));
+    let own: BTreeSet<String> = meant.flat_map(|view| view.runs).map(|runs| runs.name.to_string()).collect();
+    let (code, begun) = (noun::delete(client, kind, args).await?, base::env::timer());
+    let is_going = |view: &ContainerView| {
+        (view.state == InstanceState::Removing || view.wanted != Some(api::plan::Wanted::Run))
+            && !view.is_unheard()
+            && view.name.split('/').next().is_some_and(|name| own.contains(name))
+    };
+    while code == 0 && begun.elapsed() < UP && client.get::<Vec<ContainerView>>(path::CONTAINERS).await?.iter().any(is_going) {
+        tokio::time::sleep(LOOK).await;
+    }
+    Ok(code)
+}
+
+/// A service in a list, with what was probed just now.
+#[derive(Serialize, PartialEq, Clone)]
+pub struct Row {
+    #[serde(flatten)]
+    pub view: RecordView,
+    pub chain: Chain,
+}
+
+impl Row {
+    /// The state of its containers: of the first that does not serve, if there is one.
+    pub fn state(&self) -> String {
+        self.view.runs.iter().find(|runs| !runs.serves).map_or(InstanceState::Running, |runs| runs.state).to_string()
+    }
+}
+
+/// Which records a list has, and what it shows of them.
+pub struct Table {
+    pub kinds: &'static [Kind],
+    pub has: fn(&Spec) -> bool,
+    pub columns: &'static [Column<Row>],
+}
+
+/// Prints a list: once or, when it is watched, whenever the probes of a second find something else.
+pub async fn list(client: &Client, table: &Table, args: &ListArgs) -> Result<u8> {
+    let mut shown = None;
+    loop {
+        let views = all(client, table.kinds).await?.into_iter().filter(|view| (table.has)(&view.record.spec));
+        let row = |view: RecordView| async {
+            chain::find(client, view.record.name.as_str()).await.map(|chain| Row { chain: chain.unwrap_or_default(), view })
+        };
+        let rows = futures_util::future::try_join_all(views.map(row)).await?;
+        if shown.replace(rows.clone()).is_none_or(|before| before != rows) {
+            output::list(rows, table.columns, args)?;
+        }
+        if !args.watch {
+            return Ok(0);
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// A cell with several values.
+pub fn cell<T: ToString>(all: impl IntoIterator<Item = T>) -> String {
+    let all: Vec<String> = all.into_iter().map(|one| one.to_string()).collect();
+    if all.is_empty() { "-".to_owned() } else { all.join(",") }
+}

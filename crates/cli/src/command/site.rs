@@ -1,0 +1,236 @@
+//! Sites of web servers.
+
+use super::{
+    https::{self, HttpsArgs},
+    managed,
+    noun::{self, Which},
+};
+use crate::{
+    flags::TryArgs,
+    output::{self, Column, ListArgs, column},
+    say,
+};
+use api::{
+    Bytes, Error, Name, Result,
+    noun::{Kind, Secret, Site, Webserver, webserver::REDIRECT},
+    path, validate,
+    view::ServiceView,
+};
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use std::num::NonZeroU16;
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum Command {
+    Add(Box<SiteArgs>),
+    /// List the sites of a web server
+    ///
+    /// Example: roost listapps nginx1
+    #[command(visible_alias = "ls")]
+    List {
+        /// The web server
+        webserver: Name,
+        #[command(flatten)]
+        list: ListArgs,
+    },
+    /// Remove sites from a web server
+    ///
+    /// Example: roost delapp nginx1 blog.example.org
+    #[command(visible_alias = "rm")]
+    Delete {
+        /// The web server
+        webserver: Name,
+        /// Their host names. With a path, only that path is removed
+        #[arg(required = true)]
+        urls: Vec<String>,
+        #[command(flatten)]
+        change: TryArgs,
+    },
+}
+
+/// Publish an app at a host name, or at a path of it, on a web server
+///
+/// With a certificate it is served by HTTPS at port 443, and port 80 redirects there. Certificates, limits and users hold for the whole
+/// host name, and stay when a later command leaves them out. Web sockets need no flag.
+///
+/// Example: roost pubapp nginx1 blog.example.org wordpress.app:80 --acme me@example.org
+///
+/// Example: roost pubapp nginx1 blog.example.org/api job:api:8080
+#[derive(Args)]
+pub struct SiteArgs {
+    /// The web server
+    pub webserver: Name,
+    /// The host name, perhaps with a path, which the backend gets unchanged
+    pub url: String,
+    /// Where the app is: 10.0.5.20:9000, wordpress.app:80, minio.consul:9000, service:NAME or job:NAME:PORT
+    #[arg(value_name = "HOST:PORT", required_unless_present = "redirect")]
+    pub backend: Option<String>,
+    /// Answer with a permanent redirect instead. A URL without a path keeps the path of the request
+    #[arg(long, value_name = "URL", conflicts_with = "backend")]
+    pub redirect: Option<String>,
+    /// Replace the backend of a site that is there
+    #[arg(long)]
+    pub replace: bool,
+    #[command(flatten)]
+    pub https: HttpsArgs,
+    /// Largest body of a request, as in 10M. Default, or 0: no limit
+    #[arg(long, value_name = "SIZE")]
+    pub max_body: Option<Bytes>,
+    /// Requests a second from one client address; further ones get status 429. Default, or 0: no limit
+    #[arg(long, value_name = "COUNT")]
+    pub rate: Option<u16>,
+    /// Ask for a password: a file with lines USER:HASH, as htpasswd or `openssl passwd -6` make them; none to ask no longer
+    #[arg(long, value_name = "FILE")]
+    pub auth: Option<String>,
+    #[command(flatten)]
+    pub change: TryArgs,
+}
+
+/// A site, or one of its paths, in a list.
+#[derive(Serialize)]
+struct Row {
+    url: String,
+    backend: String,
+    https: bool,
+}
+
+const COLUMNS: &[Column<Row>] = &[
+    column("URL", |row| format!("{}://{}", if row.https { "https" } else { "http" }, row.url)),
+    column("BACKEND", |row| row.backend.clone()),
+];
+
+/// Runs a command about sites.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Add(args) => publish(client, &args).await,
+        Command::List { webserver, list } => {
+            let (_, spec): (_, Webserver) = noun::get(client, Kind::Webserver, &webserver).await?;
+            let rows = spec.sites.iter().flat_map(|(host, site)| {
+                site.routes().map(move |(path, to)| Row {
+                    url: format!("{host}{path}"),
+                    backend: to.to_owned(),
+                    https: is_secure(site),
+                })
+            });
+            output::list(rows.collect(), COLUMNS, &list).map(|()| 0)
+        }
+        Command::Delete { webserver, urls, change } => {
+            let absent = |url| Error::not_found(format!("{webserver} has no site {url}"));
+            let all = |spec: &mut Webserver| urls.iter().try_for_each(|url| remove(spec, url).ok_or_else(|| absent(url)));
+            noun::edit(client, Which { kind: Kind::Webserver, name: &webserver }, all, &change).await
+        }
+    }
+}
+
+const fn is_secure(site: &Site) -> bool {
+    site.tls.is_some() || site.acme.is_some()
+}
+
+/// The host name and the path of a URL. The path has no slash at its end.
+pub fn split(url: &str) -> (String, &str) {
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    (host.to_ascii_lowercase(), path.trim_end_matches('/'))
+}
+
+fn remove(spec: &mut Webserver, url: &str) -> Option<()> {
+    let (host, path) = split(url);
+    let site = spec.sites.get_mut(&host)?;
+    if !path.is_empty() {
+        site.paths.remove(path)?;
+    }
+    if path.is_empty() || site.backend.is_empty() && site.paths.is_empty() {
+        spec.sites.remove(&host);
+    }
+    Some(())
+}
+
+async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
+    let ((host, path), name) = (split(&args.url), &args.webserver);
+    let asked = args.site(&host)?;
+    let aliases = other_names(client, &asked.backend).await?;
+    let secure = std::cell::Cell::new(false);
+    let add = |spec: &mut Webserver| {
+        let site = spec.sites.entry(host.clone()).or_default();
+        // Who gives a site its first certificate publishes it anew, at another port.
+        let is_anew = args.replace || is_secure(&asked) && !is_secure(site);
+        let place = if path.is_empty() { &mut site.backend } else { site.paths.entry(path.to_owned()).or_default() };
+        let before = std::mem::replace(place, asked.backend.clone());
+        if !(is_anew || before.is_empty() || before == asked.backend || aliases.contains(&before)) {
+            return Err(
+                Error::conflict(format!("{name} has {host}{path} already, at {before}")).hint("add --replace to change it")
+            );
+        }
+        args.merge(&asked, site);
+        secure.set(is_secure(site));
+        Ok(())
+    };
+    let code = managed::edit(client, Which { kind: Kind::Webserver, name }, add, &args.change).await?;
+    if !args.change.dry_run {
+        if asked.acme.is_some() {
+            https::issued(client, &host).await?;
+        }
+        say::done(&format!("{host}{path} is at {name} · {}://{host}{path}", if secure.get() { "https" } else { "http" }));
+    }
+    Ok(code)
+}
+
+/// The addresses of the service that a backend names. To go from one of them to the name changes nothing for the site.
+async fn other_names(client: &Client, backend: &str) -> Result<Vec<String>> {
+    let Some((service, _)) = backend.split_once(".consul:") else { return Ok(Vec::new()) };
+    let all: Vec<ServiceView> = client.get(path::SERVICES).await?;
+    Ok(all.into_iter().filter(|one| one.name == service).filter_map(|one| one.address).collect())
+}
+
+impl SiteArgs {
+    /// What the flags ask for.
+    fn site(&self, host: &str) -> Result<Site> {
+        validate::check(Site::default().front(host).complaints())?;
+        Ok(Site {
+            backend: self.redirect.as_ref().map(|url| format!("{REDIRECT}{url}")).or(self.backend.clone()).unwrap_or_default(),
+            paths: Default::default(),
+            tls: self.https.tls(host)?,
+            acme: self.https.acme()?,
+            max_body: self.max_body,
+            rate: self.rate.and_then(NonZeroU16::new),
+            users: self.auth.as_deref().filter(|file| *file != "none").map(users).transpose()?,
+        })
+    }
+
+    /// Puts the settings that were given into a site.
+    fn merge(&self, asked: &Site, site: &mut Site) {
+        if is_secure(asked) {
+            // The old certificate is served until the CA has issued one.
+            (site.tls, site.acme) = (asked.tls.clone().or(site.tls.take()), asked.acme.clone());
+        }
+        site.max_body = asked.max_body.or(site.max_body);
+        if self.rate.is_some() {
+            site.rate = asked.rate;
+        }
+        if self.auth.is_some() {
+            site.users.clone_from(&asked.users);
+        }
+    }
+}
+
+fn users(file: &str) -> Result<Secret> {
+    let text = String::from_utf8_lossy(&noun::content(Some(file))?).into_owned();
+    let lines: Vec<&str> = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+    if lines.is_empty() || !lines.iter().all(|line| line.split_once(':').is_some_and(|(_, hash)| hash.starts_with(['$', '{']))) {
+        return Err(Error::usage(format!("{file} needs lines USER:HASH: make a hash with openssl passwd -6")));
+    }
+    Ok(managed::secret(lines.join("\n") + "\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_known_by_its_host() {
+        for (url, path) in [("myminio.org", ""), ("http://MyMinio.org/", ""), ("https://myminio.org/a/B/", "/a/B")] {
+            assert_eq!(split(url), ("myminio.org".to_owned(), path));
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Floating IPs.
+
+use super::{
+    chain,
+    managed::{self, LOOK, Row, Table, cell},
+    noun::{self, DeleteArgs, ShowArgs, Which},
+};
+use crate::{
+    flags::TryArgs,
+    output::{ListArgs, column, or_dash},
+    say,
+};
+use api::{
+    Error, Name, Result,
+    chain::Part,
+    noun::{Kind, Vip},
+};
+use clap::{Args, Subcommand};
+use std::{net::Ipv4Addr, num::NonZeroU16, time::Duration};
+use wire::client::Client;
+
+/// Longest wait for the preferred holder. An election takes three seconds.
+const ELECTION: Duration = Duration::from_secs(15);
+
+#[derive(Subcommand)]
+pub enum Command {
+    Add(AddArgs),
+    /// List floating IPs with their holders, also those of load balancers
+    ///
+    /// Example: roost listvips
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
+    /// Show the settings of a floating IP
+    ///
+    /// Example: roost vip show vip1
+    Show(ShowArgs),
+    /// Delete floating IPs
+    ///
+    /// Example: roost delvip vip1
+    #[command(visible_alias = "rm")]
+    Delete(DeleteArgs),
+}
+
+/// Give two servers an address that moves to the second when the first fails
+///
+/// The servers must be on one link, and the address must be a free one of its subnet.
+///
+/// Example: roost addvip s1 s2 192.168.122.100
+#[derive(Args)]
+pub struct AddArgs {
+    /// The preferred holder
+    pub first: Name,
+    /// The server that takes over
+    pub second: Name,
+    /// The address
+    pub ip: Ipv4Addr,
+    /// Its name. Default: vip1, vip2, …
+    #[arg(short, long)]
+    pub name: Option<Name>,
+    /// A server holds the address only while this TCP port of it accepts connections
+    #[arg(long, value_name = "PORT")]
+    pub check: Vec<NonZeroU16>,
+    /// An image with keepalived, bash and iproute2. Default: made of Debian's packages
+    #[arg(long)]
+    pub image: Option<String>,
+    #[command(flatten)]
+    pub change: TryArgs,
+}
+
+const TABLE: Table = Table {
+    kinds: &[Kind::Vip, Kind::Lb],
+    has: |spec| spec.floating().is_some(),
+    columns: &[
+        column("NAME", |row| row.view.record.name.to_string()),
+        column("ADDRESS", |row| or_dash(row.view.record.spec.floating().map(|vip| vip.address))),
+        column("SERVERS", |row| cell(row.view.record.spec.floating().iter().flat_map(|vip| &vip.servers))),
+        column("HOLDER", |row| cell(&row.chain.holders)),
+        column("STATE", |row| state(row).to_owned()),
+        column("SINCE", |row| or_dash(row.chain.since)),
+    ],
+};
+
+fn state(row: &Row) -> &'static str {
+    match row.chain.holders.len() {
+        0 => "down",
+        1 if row.chain.of(Part::Server).all(|link| link.fault.is_none()) => "up",
+        1 => "degraded",
+        _ => "split",
+    }
+}
+
+/// Runs a command about floating IPs.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Add(args) => add(client, args).await,
+        Command::List(args) => managed::list(client, &TABLE, &args).await,
+        Command::Show(args) => noun::show(client, Kind::Vip, &args).await,
+        Command::Delete(args) => managed::delete(client, Kind::Vip, &args).await,
+    }
+}
+
+/// A new floating IP.
+pub fn new(servers: Vec<Name>, address: Ipv4Addr, image: Option<String>) -> Vip {
+    let password = managed::secret(base::env::random_bytes::<6>());
+    Vip { servers, address, checks: Vec::new(), password, image: managed::image(image, "keepalived"), router: 0 }
+}
+
+async fn add(client: &Client, args: AddArgs) -> Result<u8> {
+    let servers = [args.first, args.second];
+    let mut spec = Vip { checks: args.check, ..new(servers.to_vec(), args.ip, args.image) };
+    managed::prepare(client, &mut spec, &servers, &args.change).await?;
+    let which = Which { kind: Kind::Vip, name: &managed::name(client, args.name, Kind::Vip, "vip").await? };
+    let code = noun::add(client, which, &spec, &args.change).await?;
+    if !args.change.dry_run {
+        managed::up(client, which).await?;
+        held(client, which.name, &spec).await?;
+    }
+    Ok(code)
+}
+
+/// Waits until one server holds the address, the preferred one if it can, and says which.
+pub async fn held(client: &Client, name: &Name, spec: &Vip) -> Result<()> {
+    let begun = base::env::timer();
+    loop {
+        let (chain, is_late) = (chain::find(client, name.as_str()).await?.unwrap_or_default(), begun.elapsed() > ELECTION);
+        if let [holder] = &chain.holders[..]
+            && (is_late || spec.servers.first() == Some(holder))
+        {
+            say::done(&format!("{name}: {holder} holds {}", spec.address));
+            return Ok(());
+        }
+        if is_late {
+            let why = chain.links.into_iter().find_map(|link| link.fault).unwrap_or_default();
+            return Err(Error::not_placed(format!("{name} was made, but {why}")).hint(format!("see: roost show {name}")));
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}

@@ -1,0 +1,95 @@
+//! What managed services have beyond their records: chains, certificates, and passwords that are shown once.
+
+use super::{
+    Answer, nouns,
+    write::{change, heard},
+};
+use crate::{
+    Control,
+    admit::{references::absent, site::opened},
+    managed,
+};
+use api::{
+    Error, Name,
+    chain::{Chain, ChainQuery},
+    noun::{
+        Kind, Record, Spec,
+        https::{CertificateView, Front},
+    },
+    path,
+};
+use axum::{
+    Json, Router,
+    extract::{Path, Query, State},
+    routing::{get, post},
+};
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+};
+
+pub fn routes() -> Router<Control> {
+    Router::new()
+        .route(&format!("{}/{{name}}", path::CHAINS), get(chain))
+        .route(path::CERTIFICATES, get(certificates))
+        .route(&format!("{}/{{name}}/passwords", path::nouns(Kind::Db)), post(passwords))
+}
+
+async fn chain(State(control): State<Control>, Path(name): Path<Name>, Query(query): Query<ChainQuery>) -> Answer<Chain> {
+    let absent = || Error::not_found(format!("no load balancer, web server, database or floating IP {name}"));
+    let record = control.world.now().snapshot.records.managed(&name).cloned().ok_or_else(absent)?;
+    heard(&control).await;
+    Ok(Json(managed::chain(&control, &control.world.now().snapshot, &record, query.host.as_deref()).await))
+}
+
+async fn certificates(State(control): State<Control>) -> Json<Vec<CertificateView>> {
+    let snapshot = control.world.now().snapshot;
+    let ordered = plan::ordered(&snapshot);
+    let view = |record: &Record, front: Front<'_>| {
+        let host = front.host.unwrap_or("*");
+        let issued = front.acme.and(snapshot.issued.get(host)).map(AsRef::as_ref);
+        let renews = ordered.get(host).and_then(|acme| plan::order_due(acme, issued));
+        CertificateView {
+            host: host.to_owned(),
+            served_by: record.name.clone(),
+            expires: issued.and_then(|issued| issued.expires).or_else(|| wire::site::expiry(&front.tls?.certificate)),
+            renews,
+            error: renews.and(issued).and_then(|issued| issued.error.clone()),
+        }
+    };
+    let fronts = snapshot.records.all().flat_map(|record| record.spec.fronts().into_iter().map(move |front| (record, front)));
+    Json(
+        fronts
+            .filter(|(_, front)| front.tls.is_some() || front.acme.is_some())
+            .map(|(record, front)| view(record, front))
+            .collect(),
+    )
+}
+
+/// Generated passwords that nobody has seen, by user. Of two who ask at once, one gets them.
+async fn passwords(State(control): State<Control>, Path(name): Path<Name>) -> Answer<BTreeMap<String, String>> {
+    let shown = Mutex::default();
+    let changed = change(&control, false, |world| {
+        let found = world.snapshot.records.get(Kind::Db, &name);
+        let mut record = Record::clone(found.ok_or_else(|| absent(&world.snapshot, Kind::Db, &name))?);
+        *shown.lock().unwrap_or_else(PoisonError::into_inner) = take_unseen(&control, &mut record)?;
+        nouns::revise(&control, world, &name, record.spec)
+    });
+    changed.await?;
+    Ok(Json(shown.into_inner().unwrap_or_else(PoisonError::into_inner)))
+}
+
+fn take_unseen(control: &Control, record: &mut Record) -> api::Result<BTreeMap<String, String>> {
+    let (name, mut all) = (&record.name, BTreeMap::new());
+    if let Spec::Db(db) = &mut record.spec {
+        for (user, account) in db.users.iter_mut().filter(|(_, account)| account.unseen) {
+            account.unseen = false;
+            all.insert(user.clone(), opened(&account.password, &control.secrets)?);
+        }
+    }
+    if all.is_empty() {
+        let error = Error::not_found(format!("{name} has no generated password that was not shown yet"));
+        return Err(error.hint(format!("make a new one: roost db password {name} <user>")));
+    }
+    Ok(all)
+}

@@ -1,0 +1,140 @@
+//! What the manager asks of managed services as they run: their state, and whether a change would work.
+
+use crate::{Control, admit, ports, proxy, view};
+use api::{
+    Error, Name, Result, Snapshot, Target,
+    assignment::GivenText,
+    chain::{self, Chain, Status},
+    noun::{Record, Spec, Vip},
+    path,
+    plan::Placement,
+    reach::{ATTEMPTS_MAX, Attempt, Outcome, Trial},
+    server::Liveness,
+    spec::{Protocol, PublishedPort},
+    stream::ExecRequest,
+};
+use futures_util::future::{join_all, try_join_all};
+use http::Method;
+use plan::{Findings, Picture};
+use std::{collections::BTreeMap, net::SocketAddrV4, path::Path, time::Duration};
+use tarball::pack::{Options, Packer};
+use tokio::time::timeout;
+use wire::exec::Ended;
+
+/// Longest wait for a container's state.
+const STATUS: Duration = Duration::from_secs(5);
+/// Longest wait for a check of a configuration, and for probes.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// The exit code by which a script refuses a configuration (`EX_CONFIG` of sysexits.h).
+const REFUSED: i32 = 78;
+
+fn placement<'a>(snapshot: &'a Snapshot, name: &Name) -> Result<&'a Placement> {
+    Ok(proxy::resolve(snapshot, &Target { server: None, name: name.clone(), slot: None })?.1)
+}
+
+/// Runs a verb of a container's script, and gives its output.
+async fn run(control: &Control, container: &Name, verb: &str, input: &[u8]) -> Result<(Ended, Vec<u8>)> {
+    let snapshot = control.world.now().snapshot;
+    let at = placement(&snapshot, container)?;
+    let request = ExecRequest { container: None, stdin: true, ..ExecRequest::of(container.clone(), chain::control(&[verb])) };
+    let agent = proxy::agent(control, &snapshot, &at.server)?;
+    let stream = agent.upgrade(&format!("{}/{}/exec", path::INSTANCES, at.id), &request).await?;
+    let mut output = Vec::new();
+    Ok((wire::exec::run(stream, input, &mut output).await?, output))
+}
+
+async fn attempt(control: &Control, server: &Name, attempts: Vec<Attempt>) -> Result<Vec<Outcome>> {
+    proxy::agent(control, &control.world.now().snapshot, server)?
+        .within(PATIENCE)
+        .send(Method::POST, path::REACH, &attempts)
+        .await
+}
+
+/// The chain of a record, probed now.
+pub async fn chain(control: &Control, snapshot: &Snapshot, record: &Record, host: Option<&str>) -> Chain {
+    let runs = view::runs(snapshot, record);
+    let picture = Picture { snapshot, record, runs: &runs, host };
+    let statuses = join_all(runs.iter().filter(|runs| runs.serves).map(|runs| status(control, &runs.name)));
+    let (statuses, probes) = tokio::join!(statuses, probes(control, &picture));
+    picture.chain(&Findings { statuses: statuses.into_iter().flatten().collect(), probes: probes.unwrap_or_default() })
+}
+
+async fn status(control: &Control, container: &Name) -> Option<(Name, Status)> {
+    let (_, output) = timeout(STATUS, run(control, container, "status", &[])).await.ok()?.ok()?;
+    Some((container.clone(), serde_json::from_slice(&output).ok()?))
+}
+
+/// Connects to the backends from where the balancer does: from its container, or from its server.
+async fn probes(control: &Control, picture: &Picture<'_>) -> Option<BTreeMap<SocketAddrV4, Outcome>> {
+    let (snapshot, targets) = (picture.snapshot, Some(picture.to_probe()).filter(|targets| !targets.is_empty())?);
+    let (server, from) = match snapshot.forwards.get(&picture.record.name) {
+        Some(own) => {
+            (snapshot.servers.keys().find(|server| own.is_on(server) && snapshot.liveness(server) == Liveness::Alive)?, None)
+        }
+        None => {
+            placement(snapshot, &picture.programs().find(|runs| runs.serves)?.name).ok().map(|at| (&at.server, Some(at.id)))?
+        }
+    };
+    let attempts = targets.iter().take(ATTEMPTS_MAX).map(|to| Attempt { from, what: Trial::Connect(*to) }).collect();
+    Some(targets.into_iter().zip(attempt(control, server, attempts).await.ok()?).collect())
+}
+
+/// Refuses a record that its servers or its program would refuse, before anything is written.
+pub async fn try_out(control: &Control, snapshot: &Snapshot, record: &Record) -> Result<()> {
+    let before = snapshot.records.get(record.spec.kind(), &record.name);
+    let known = before.map(|before| wanted_ports(&before.spec)).unwrap_or_default();
+    let new: Vec<_> = wanted_ports(&record.spec).into_iter().filter(|port| !known.contains(port)).collect();
+    ports::look(control, &new, None).await;
+    if let Some(vip) = record.spec.floating().filter(|_| before.is_none_or(|before| before.spec.floating().is_none())) {
+        try_join_all(vip.servers.iter().map(|server| is_vacant(control, vip, server))).await?;
+    }
+    is_valid(control, snapshot, record).await
+}
+
+fn wanted_ports(spec: &Spec) -> Vec<PublishedPort> {
+    match spec {
+        Spec::Lb(lb) if lb.image.is_none() => {
+            vec![PublishedPort { host: lb.port, container: lb.port, protocol: Protocol::Tcp, address: None }]
+        }
+        other => other.clone().ports().cloned().unwrap_or_default(),
+    }
+}
+
+async fn is_vacant(control: &Control, vip: &Vip, server: &Name) -> Result<()> {
+    let address = vip.address;
+    match attempt(control, server, vec![Attempt { from: None, what: Trial::Neighbour(address) }]).await?.pop() {
+        Some(Outcome::Fine) => Err(Error::conflict(format!("a machine has {address} already: choose a free address"))),
+        Some(Outcome::Refused(why)) => Err(Error::usage(format!("{address} is outside the subnets of {server}: {why}"))),
+        Some(Outcome::Silent) | None => Ok(()),
+    }
+}
+
+/// Has the running program check its next configuration. Where none runs, no working configuration can be replaced.
+async fn is_valid(control: &Control, snapshot: &Snapshot, record: &Record) -> Result<()> {
+    let (runs, files, name) = (view::runs(snapshot, record), plan::expansion(snapshot, record).checked, &record.name);
+    let picture = Picture { snapshot, record, runs: &runs, host: None };
+    let Some(running) = picture.programs().find(|runs| runs.serves && !files.is_empty()) else { return Ok(()) };
+    let unchecked = || Error::failed(format!("{name} cannot check its new configuration, so nothing was changed"));
+    let checked = timeout(PATIENCE, run(control, &running.name, "check", &archive(control, files)?)).await;
+    match checked.map_err(|_| unchecked())?.map_err(|error| unchecked().detail(error.message))?.0 {
+        ended if ended.code == REFUSED => {
+            ended.or(Error::usage(format!("{name} refuses this configuration, so nothing was changed")))
+        }
+        ended => ended.or(unchecked()),
+    }
+}
+
+fn archive(control: &Control, files: Vec<(String, GivenText)>) -> Result<Vec<u8>> {
+    let failed = |error| Error::failed(format!("cannot pack a configuration: {error}"));
+    let mut bytes = Vec::new();
+    let mut out = Packer::new(&mut bytes, Options::default());
+    for (name, text) in files {
+        let text = match text {
+            GivenText::Plain(text) => text,
+            GivenText::Sealed(sealed) => admit::site::plain(&sealed, &control.secrets)?.into(),
+        };
+        out.bytes(Path::new(&name), text.as_bytes()).map_err(failed)?;
+    }
+    out.finish().map_err(failed)?;
+    Ok(bytes)
+}

@@ -1,0 +1,32 @@
+//! Images of apps that are made of packages once, and kept beside the base systems.
+
+use crate::{Lab, OUTSIDE, packages::kept};
+use std::{fs, time::Duration};
+
+/// Longest time to make an image of packages.
+const MADE: Duration = Duration::from_secs(900);
+
+impl Lab {
+    /// Gives the cluster the image that the store makes of an app's packages. The first test that needs it has it made, and keeps it.
+    #[track_caller]
+    pub fn with_packaged(&self, app: &str) {
+        let file = kept().unwrap_or_else(|| self.files().to_owned()).join(format!("app-{app}.tar"));
+        let lock = fs::File::create(file.with_extension("lock")).and_then(|lock| lock.lock().map(|()| lock));
+        let (named, file) = (file.with_extension("name"), file.display().to_string());
+        if let Ok(name) = fs::read_to_string(&named) {
+            drop(lock);
+            self.typed(&["image", "import", &file, &name]).limit(MADE).run().must(0);
+            return;
+        }
+        let (socket, request) = (self.socket("s1").display().to_string(), format!(r#"{{"app": "{app}", "from": "packages"}}"#));
+        let made =
+            self.inside(OUTSIDE, &["curl", "-sS", "--unix-socket", &socket, "--json", &request, "http://roost/v1/images:app"]);
+        let made = made.limit(MADE).run().must(0);
+        let name =
+            made.stdout.split('"').find(|word| word.starts_with(&format!("app/{app}:"))).unwrap_or_else(|| panic!("{made}"));
+        // A test that was cut off may have left one.
+        let _ = fs::remove_file(&file);
+        self.typed(&["image", "export", name, &file]).limit(MADE).run().must(0);
+        fs::write(&named, name).unwrap_or_else(|error| panic!("{}: {error}", named.display()));
+    }
+}

@@ -1,0 +1,168 @@
+//! MariaDB and PostgreSQL. Both pass the same tests, asked by their own clients.
+
+use crate::{Login, SOON, cluster, file, ok, refused, words};
+use lab::{Lab, eventually, is_long};
+use std::fs;
+
+#[test]
+fn mariadb_keeps_its_data() {
+    keeps_its_data("mysql", "mariadb");
+}
+
+#[test]
+fn postgresql_keeps_its_data() {
+    keeps_its_data("postgresql", "postgresql");
+}
+
+fn keeps_its_data(engine: &str, app: &str) {
+    let lab = &cluster(3, &[app]);
+    let password = (' '..='~').chain("äß€".chars()).collect::<String>();
+    lab.typed(&words(&format!("adddb {engine} s2 ann my_shop -n db -p -"))).stdin(password.clone()).limit(SOON * 3).run().must(0);
+    let ann = Login { engine, instance: "db", user: "ann", password: &password, database: "my_shop" };
+    ann.ask(lab, "s2", "CREATE TABLE t (n INT PRIMARY KEY, s TEXT); CREATE VIEW v AS SELECT * FROM t");
+    wrong_input(lab, engine);
+    access(lab, ann);
+    users(lab, ann);
+    crash(lab, ann);
+    backup(lab, ann);
+    promotion(lab, ann);
+    upgrade(lab, ann);
+    let before = ann.ask(lab, "s1", CONTENT);
+    let found = lab.inside("s3", &words("grep -rlF }~äß€ /var/lib/roost/agent")).run();
+    assert_eq!(found.stdout, "", "the password is in no file");
+    let home = lab.container("db").server.unwrap();
+    ok(lab, "deldb db");
+    ok(lab, &format!("adddb {engine} {home} ann my_shop -n db -p new -a 10.0.0.0/16"));
+    assert_eq!(Login { password: "new", ..ann }.ask(lab, "s1", CONTENT), before);
+}
+
+const CONTENT: &str = "SELECT n, s FROM v ORDER BY n";
+
+fn wrong_input(lab: &Lab, engine: &str) {
+    refused(
+        lab,
+        &[
+            (&format!("adddb {engine} s1 a';DROP-- shop"), 2, "is not a name for a user"),
+            (&format!("adddb {engine} s1 root shop"), 2, "root is reserved"),
+            (&format!("adddb {engine} s1 a b --replica s1"), 2, "another server"),
+            (&format!("adddb {engine} s1 a b -n db"), 4, "there is a db db already"),
+            ("db grant db ann \"x\"", 2, "is not a name for a database"),
+            ("db allow db 10.0.1.1/24", 2, "did you mean 10.0.1.0/24"),
+            ("db show db --password", 3, "no generated password"),
+            ("db promote db", 4, "has no replica"),
+            ("db drop db my_shop", 2, "add -y"),
+        ],
+    );
+}
+
+fn access(lab: &Lab, ann: Login<'_>) {
+    let dropped = ann.client(lab, "s1", "SELECT 1").run();
+    assert!(dropped.stderr.contains("timeout expired") || dropped.stderr.contains("(110)"), "{dropped}");
+    // Without the firewall's rule the database refuses by itself. The agent may put the rule back meanwhile.
+    eventually(SOON, "the database refuses", || {
+        lab.inside("s2", &words("nft flush chain bridge roost fences")).run().must(0);
+        let said = ann.client(lab, "s1", "SELECT 1").run().stderr;
+        said.contains("no pg_hba.conf entry") || said.contains("init_connect command failed")
+    });
+    ok(lab, "db allow db 10.0.1.0/24");
+    assert_eq!(ann.ask(lab, "s1", "SELECT 1"), "1");
+    let neighbour =
+        format!("run --rm --server s2 tiny nc -w 1 db {} -e /bin/true", if ann.engine == "mysql" { 3306 } else { 5432 });
+    assert!(lab.roost(&words(&neighbour)).stderr.contains("timed out"));
+}
+
+fn users(lab: &Lab, ann: Login<'_>) {
+    let is_refused = |login: Login<'_>| login.client(lab, "s1", "SELECT 1").run().code != 0;
+    // As a pattern, my_shop would match it.
+    ok(lab, "db grant db bob my-shop");
+    let shown = ok(lab, "db show db --password");
+    lab.refused(&words("db show db --password"), 3);
+    let bob = Login { user: "bob", password: shown.text(), ..ann };
+    assert!(
+        is_refused(bob) && is_refused(Login { database: "my-shop", ..ann }) && !is_refused(Login { database: "my-shop", ..bob })
+    );
+    ok(lab, "db grant db bob my_shop");
+    bob.ask(lab, "s1", "CREATE INDEX i ON t (n)");
+    ok(lab, "db revoke db bob my_shop");
+    assert!(is_refused(bob));
+    ok(lab, "db password db bob -p other");
+    let bob = Login { password: "other", database: "my-shop", ..bob };
+    assert!(!is_refused(bob));
+    ok(lab, "db revoke db bob");
+    assert!(is_refused(bob));
+    ok(lab, "db drop db my-shop -y");
+}
+
+/// The server loses its power while a client writes.
+fn crash(lab: &Lab, ann: Login<'_>) {
+    let writes: String = (1..=50_000).map(|n| format!("INSERT INTO t VALUES ({n}, md5('{n}'));\nSELECT {n};\n")).collect();
+    let writer = ann.client(lab, "s1", &writes).start();
+    eventually(SOON, "it writes", || writer.stdout().lines().count() > 100);
+    lab.sandbox(&["kill", "s2"]).run().must(0);
+    lab.sandbox(&["start", "s2"]).run().must(0);
+    let acknowledged = writer.stdout().lines().count();
+    eventually(SOON, "it is back", || ann.client(lab, "s1", "SELECT 1").run().code == 0 && lab.roost(&["why", "db"]).code == 0);
+    assert_eq!(ann.ask(lab, "s1", &format!("SELECT count(*) FROM t WHERE n <= {acknowledged}")), acknowledged.to_string());
+}
+
+fn backup(lab: &Lab, ann: Login<'_>) {
+    let (before, whole, cut) = (ann.ask(lab, "s1", CONTENT), file(lab, "whole"), file(lab, "cut"));
+    assert!(ok(lab, &format!("db backup db -f {whole}")).stderr.contains("checked by restoring"));
+    ann.ask(lab, "s1", "DELETE FROM t WHERE n > 1; CREATE TABLE later (n INT)");
+    let bytes = fs::read(&whole).unwrap();
+    fs::write(&cut, &bytes[..bytes.len() - 300]).unwrap();
+    lab.roost(&words(&format!("db restore db -f {cut} -y"))).must(1);
+    assert_eq!(ann.ask(lab, "s1", "SELECT count(*) FROM t"), "1");
+    if ann.engine == "mysql" {
+        // As if it came from another instance.
+        fs::write(&whole, String::from_utf8(bytes).unwrap().replace("`ann`@`%`", "`gone`@`elsewhere`")).unwrap();
+    }
+    let sleep = if ann.engine == "mysql" { "sleep" } else { "pg_sleep" };
+    let busy = ann.client(lab, "s1", &format!("BEGIN;\nSELECT n FROM t;\nSELECT {sleep}(600);\n")).start();
+    eventually(SOON, "a client holds a lock", || !busy.stdout().is_empty());
+    ok(lab, &format!("db restore db -f {whole} -y"));
+    assert_eq!(ann.ask(lab, "s1", CONTENT), before);
+    ann.ask(lab, "s1", "CREATE TABLE later (n INT); CREATE INDEX j ON t (n)");
+    lab.typed(&words("db shell db my_shop")).stdin("CREATE TABLE by_hand AS SELECT 42 AS n").run().must(0);
+    assert_eq!(ann.ask(lab, "s1", "SELECT n FROM by_hand"), "42");
+}
+
+fn promotion(lab: &Lab, ann: Login<'_>) {
+    ok(lab, "db replica db s3");
+    ann.ask(lab, "s1", "INSERT INTO t VALUES (0, 'last')");
+    let (before, replica) = (ann.ask(lab, "s1", CONTENT), Login { instance: "db-replica", ..ann });
+    eventually(SOON, "the replica follows", || replica.ask(lab, "s1", CONTENT) == before);
+    assert!(replica.client(lab, "s1", "DELETE FROM t").run().stderr.contains("read-only"));
+    refused(lab, &[("db promote db", 4, "still runs on s2")]);
+    lab.sandbox(&["kill", "s2"]).run().must(0);
+    eventually(SOON, "s2 is lost", || lab.container("db").is_unheard());
+    let promoted = ok(lab, "db promote db");
+    assert!(promoted.stderr.contains("lag 0"), "{promoted}");
+    assert_eq!((ann.ask(lab, "s1", CONTENT), lab.container("db").server.unwrap().as_str()), (before, "s3"));
+    assert_eq!(lab.dig("s1", "db.internal"), [lab.container("db").address.unwrap()]);
+    ann.ask(lab, "s1", "INSERT INTO t VALUES (-1, 'promoted')");
+    if is_long() {
+        // The old primary comes back as a replica, and takes over again.
+        lab.sandbox(&["start", "s2"]).run().must(0);
+        ok(lab, "db replica db s2");
+        ann.ask(lab, "s1", "INSERT INTO t VALUES (-2, 'back')");
+        ["stop", "promote"].iter().for_each(|verb| drop(ok(lab, &format!("db {verb} db"))));
+        assert_eq!(ann.ask(lab, "s1", "SELECT count(*) FROM t WHERE n < 0"), "2");
+    }
+}
+
+fn upgrade(lab: &Lab, ann: Login<'_>) {
+    let (before, folder) = (ann.ask(lab, "s1", CONTENT), file(lab, "upgrade"));
+    fs::create_dir(&folder).unwrap();
+    fs::write(format!("{folder}/Dockerfile"), format!("FROM {}\nCOPY Dockerfile /newer\n", lab.container("db").image)).unwrap();
+    ok(lab, &format!("build {folder} -t newer"));
+    // Backups go into the directory that the command is typed in.
+    let upgrade = |image| {
+        let line = format!("env -C {folder} {} db upgrade db --image {image}", lab::binary().display());
+        lab.inside("s1", &words(&line)).limit(SOON * 3).run()
+    };
+    upgrade("tiny").must(7);
+    upgrade("newer").must(0);
+    ok(lab, "exec db test -e /newer");
+    assert_eq!((ann.ask(lab, "s1", CONTENT), fs::read_dir(&folder).unwrap().count()), (before, 3));
+}

@@ -1,0 +1,88 @@
+//! Floating IPs.
+
+use crate::{SOON, cluster, curl, ok, refused, serve, words};
+use lab::{Lab, OUTSIDE, eventually, is_long};
+use nix::sys::signal::Signal;
+use std::time::Duration;
+
+const ADDRESS: &str = "10.200.0.100";
+
+/// Those of s2 and s3 that have an address.
+fn holders(lab: &Lab, address: &str) -> Vec<&'static str> {
+    ["s2", "s3"]
+        .into_iter()
+        .filter(|server| lab.inside(server, &["ip", "-4", "address"]).run().stdout.contains(&format!("{address}/")))
+        .collect()
+}
+
+#[test]
+fn an_address_has_one_holder_whatever_becomes_of_its_servers() {
+    let lab = &cluster(3, &["keepalived"]);
+    ok(lab, &format!("addvip s2 s3 {ADDRESS}"));
+    ok(lab, "addvip s3 s2 10.200.0.101");
+    assert_eq!((holders(lab, ADDRESS), holders(lab, "10.200.0.101")), (vec!["s2"], vec!["s3"]));
+    refused(
+        lab,
+        &[
+            ("addvip s2 s3 192.0.2.1", 2, "use a host address of 10.200.0.0/24"),
+            ("addvip s2 s3 10.200.0.255", 2, "outside the subnets"),
+            ("addvip s2 s3 10.200.0.1", 4, "a machine has 10.200.0.1 already"),
+            ("addvip s1 s3 10.200.0.100", 4, "the floating IP of vip1"),
+            ("addvip s2 s2 10.200.0.102", 2, "different servers"),
+        ],
+    );
+    ok(lab, "delvip vip2");
+    assert!(holders(lab, "10.200.0.101").is_empty());
+    fails_over(lab);
+    ok(lab, "kill vip1-vrrp-s2");
+    eventually(SOON, "keepalived is back", || {
+        ok(lab, "listvips -q -f state=up -f holder=s2").text() == "vip1" && holders(lab, ADDRESS) == ["s2"]
+    });
+    lab.typed_on("s2", &["down", "-y"]).run().must(0);
+    eventually(SOON, "the address has gone with Roost", || holders(lab, ADDRESS) == ["s3"]);
+    eventually(SOON, "the list says so", || ok(lab, "listvips").stdout.contains("degraded"));
+}
+
+fn fails_over(lab: &Lab) {
+    let ping = lab.inside(OUTSIDE, &words(&format!("ping -D -i 0.05 -w 3600 {ADDRESS}"))).start();
+    let mut both = Duration::ZERO;
+    let kills = std::iter::repeat_n([("kill", "s3"), ("start", "s2")], if is_long() { 100 } else { 1 });
+    for (verb, holder) in kills.chain([[("cut", "s3"), ("heal", "s2")]]).flatten() {
+        lab.sandbox(&[verb, "s2"]).run().must(0);
+        let mut since = None;
+        eventually(SOON, &format!("{holder} holds it after {verb}"), || {
+            let now = holders(lab, ADDRESS);
+            since = (now.len() == 2).then(|| since.unwrap_or_else(base::env::instant));
+            both = both.max(since.map(|since| since.elapsed()).unwrap_or_default());
+            now == [holder]
+        });
+        let answers = ping.stdout().matches("ttl=").count();
+        eventually(SOON, "the client is answered", || ping.stdout().matches("ttl=").count() > answers + 1);
+    }
+    ping.signal(Signal::SIGINT);
+    let times: Vec<f64> = ping
+        .stdout()
+        .lines()
+        .filter(|line| line.contains("ttl="))
+        .filter_map(|line| line[1..].split(']').next()?.parse().ok())
+        .collect();
+    let gap = times.windows(2).map(|pair| pair[1] - pair[0]).fold(0.0, f64::max);
+    println!("longest gap {gap:.2} s, two holders for {both:?} at most");
+}
+
+#[test]
+fn a_pair_of_balancers_gives_the_address_to_the_one_that_answers() {
+    let lab = &cluster(3, &["keepalived", "haproxy"]);
+    serve(lab, "run -d --name s1:a tiny");
+    ok(lab, &format!("addlb haproxy s2,s3 --vip {ADDRESS} -n pair -b a.app:80"));
+    assert_eq!((curl(lab, ADDRESS).as_str(), holders(lab, ADDRESS)), ("a", vec!["s2"]));
+    assert_eq!(lab.dig("s1", "pair.internal").len(), 2);
+    // Its server lives, and its balancer accepts nothing.
+    let pid = lab.container("pair-s2").pid.unwrap();
+    let deaf = "table ip t { chain c { type filter hook input priority 0; tcp dport 80 drop; }; }";
+    lab.inside("s2", &["nsenter", &format!("--net=/proc/{pid}/ns/net"), "nft", deaf]).run().must(0);
+    eventually(SOON, "s3 takes over", || holders(lab, ADDRESS) == ["s3"] && curl(lab, ADDRESS) == "a");
+    assert!(ok(lab, "show pair").stdout.contains("server s2: a checked port accepts no connection"));
+    ok(lab, "dellb pair");
+    assert_eq!((holders(lab, ADDRESS).len(), lab.containers().len()), (0, 1));
+}

@@ -1,0 +1,36 @@
+//! The kernel as a load balancer.
+
+use crate::{balancers::outside, cluster, curl, ok, pages, refused, serve};
+use lab::is_long;
+
+#[test]
+fn connections_are_spread_by_weight_or_source_and_keep_their_address() {
+    let lab = &cluster(2, &[]);
+    serve(lab, "run -d --name s1:a tiny");
+    serve(lab, "run -d --name s2:b tiny");
+    ok(lab, &format!("addlb l4 s1 -n k --port 8000 -b {}:80=3 b.app:80", lab.container("a").address.unwrap()));
+    let (url, count) = ("http://10.200.0.1:8000/", if is_long() { 10_000 } else { 400 });
+    let all = curl(lab, &format!("{url}?[1-{count}]"));
+    assert_eq!(["a", "b"].map(|page| all.lines().filter(|line| *line == page).count()), [count / 4 * 3, count / 4]);
+    assert_eq!(curl(lab, &format!("{url}cgi-bin/env?[1-4]")).matches(&format!("REMOTE_ADDR={}", outside(lab))).count(), 4);
+    assert!(curl(lab, "http://10.200.0.2:8000/").contains("connect"));
+    refused(
+        lab,
+        &[
+            ("addbackends k 192.0.2.1:80", 2, "not a container"),
+            ("setlb k mode leastconn", 2, "use one of roundrobin, source"),
+            ("addlb l4 --port 8000", 4, "taken by load balancer k"),
+            ("pub a 8000:80", 4, "taken by load balancer k"),
+            ("addlb l4 --port 7443", 4, "Roost's own"),
+            ("create --name k tiny sleep 9", 4, "there is an lb k already"),
+        ],
+    );
+    ok(lab, "setlb k mode source");
+    assert_eq!(pages(lab, url, 12).len(), 1);
+    ok(lab, "setlb k mode roundrobin");
+    ok(lab, "stop a");
+    assert_eq!(pages(lab, url, 12), ["b"]);
+    assert!(ok(lab, "listlbs").stdout.contains("1/2"));
+    ok(lab, "dellb k");
+    assert!(curl(lab, url).contains("connect"));
+}

@@ -1,0 +1,240 @@
+//! The chain of a managed service: what is to be probed, and what the snapshot and the findings come to.
+
+use crate::noun::{
+    backends::{Member, Resolver},
+    folder::Https,
+};
+use api::{
+    Name, Snapshot,
+    chain::{Chain, Link, Part, Status, Vrrp},
+    noun::{
+        Backend, Db, Record, Runs, Spec, Vip,
+        https::Front,
+        lb::{Engine, Traffic},
+        webserver::Destination,
+    },
+    reach::Outcome,
+    server::Liveness,
+    spec::NetworkMode,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddrV4,
+};
+
+/// What was found out just now.
+#[derive(Default)]
+pub struct Findings {
+    /// What each container says of itself.
+    pub statuses: BTreeMap<Name, Status>,
+    /// Whether each backend accepts a connection.
+    pub probes: BTreeMap<SocketAddrV4, Outcome>,
+}
+
+/// A managed service that is looked at.
+pub struct Picture<'a> {
+    /// The cluster.
+    pub snapshot: &'a Snapshot,
+    /// The service.
+    pub record: &'a Record,
+    /// Its containers.
+    pub runs: &'a [Runs],
+    /// Only the site of this host name.
+    pub host: Option<&'a str>,
+}
+
+/// A site or one of its paths.
+struct Route {
+    link: Link,
+    backends: Vec<Backend>,
+}
+
+impl Picture<'_> {
+    /// Backends to connect to. HAProxy checks its own.
+    pub fn to_probe(&self) -> BTreeSet<SocketAddrV4> {
+        if matches!(&self.record.spec, Spec::Lb(lb) if lb.engine == Engine::Haproxy || lb.protocol == Traffic::Udp) {
+            return BTreeSet::new();
+        }
+        let resolver = Resolver::new(self.snapshot);
+        let members = self.routes().into_iter().flat_map(|route| resolver.pool(&route.backends));
+        members.filter(|member| !member.vacant).filter_map(|member| member.address()).collect()
+    }
+
+    /// Its containers but those of keepalived.
+    pub fn programs(&self) -> impl Iterator<Item = &Runs> {
+        self.runs.iter().filter(|runs| !self.is_keepalived(runs))
+    }
+
+    fn is_keepalived(&self, runs: &Runs) -> bool {
+        self.snapshot.containers.get(&runs.name).is_some_and(|spec| spec.template.network == NetworkMode::Host)
+    }
+
+    /// The chain.
+    pub fn chain(&self, found: &Findings) -> Chain {
+        let mut chain = self.record.spec.floating().map(|vip| self.floating(vip, found)).unwrap_or_default();
+        chain.connections = found.statuses.values().filter_map(|status| status.connections).reduce(|a, b| a + b);
+        chain.lag = found.statuses.values().find_map(|status| status.lag);
+        chain.links.extend(self.ports());
+        chain.links.extend(self.programs().map(|runs| container(runs, found.statuses.get(&runs.name))));
+        if let Spec::Db(db) = &self.record.spec {
+            chain.links.extend(self.database(db));
+            chain.links.sort_by_key(|link| link.part);
+        }
+        let resolver = Resolver::new(self.snapshot);
+        for Route { link, backends } in self.routes() {
+            chain.links.push(link);
+            chain.links.extend(backends.iter().flat_map(|backend| self.backend(backend, &resolver.members(backend), found)));
+        }
+        chain
+    }
+
+    fn floating(&self, vip: &Vip, found: &Findings) -> Chain {
+        let mut chain = Chain::default();
+        for (runs, server) in
+            self.runs.iter().filter(|runs| self.is_keepalived(runs)).filter_map(|runs| Some((runs, runs.server.as_ref()?)))
+        {
+            let status = found.statuses.get(&runs.name).cloned().unwrap_or_default();
+            let link = |detail| Link::new(Part::Server, server, detail);
+            chain.links.push(match status.vrrp {
+                Some(Vrrp::Master) => {
+                    chain.holders.push(server.clone());
+                    chain.since = status.since;
+                    link("holds the address")
+                }
+                Some(Vrrp::Backup) => link("stands by"),
+                Some(Vrrp::Fault) => {
+                    link("").unless(Some("a checked port accepts no connection, or the interface is down".to_owned()))
+                }
+                None => link("").unless(trouble(runs).or(Some("keepalived has not reported".to_owned()))),
+            });
+        }
+        let fault = match chain.holders.len() {
+            0 => Some("no server holds it"),
+            1 => None,
+            _ => Some("several servers hold it: let VRRP (IP protocol 112) pass between them"),
+        };
+        chain.links.insert(0, Link::new(Part::Address, vip.address, "floating").unless(fault.map(str::to_owned)));
+        chain
+    }
+
+    fn ports(&self) -> Vec<Link> {
+        let (servers, publish) = match &self.record.spec {
+            Spec::Lb(lb) => (&lb.servers[..], &lb.publish),
+            Spec::Webserver(own) => (std::slice::from_ref(&own.server), &own.publish),
+            Spec::Db(own) => (std::slice::from_ref(&own.server), &own.publish),
+            _ => return Vec::new(),
+        };
+        let forward = self.snapshot.forwards.get(&self.record.name).map(|own| (own.route.port, "in the kernel".to_owned()));
+        let ports: Vec<_> =
+            publish.iter().map(|port| (port.host, format!("to port {}", port.container))).chain(forward).collect();
+        if servers.is_empty() {
+            return ports
+                .iter()
+                .map(|(port, to)| Link::new(Part::Port, format!("*:{port}"), format!("on every server, {to}")))
+                .collect();
+        }
+        let links = servers.iter().filter_map(|server| self.snapshot.servers.get(server)).flat_map(|server| {
+            let (name, address) = (&server.name, server.address);
+            let fault = (self.snapshot.liveness(name) == Liveness::Lost).then(|| format!("server {name} does not answer"));
+            ports.iter().map(move |(port, to)| {
+                Link::new(Part::Port, format!("{address}:{port}"), format!("on {name}, {to}")).unless(fault.clone())
+            })
+        });
+        links.collect()
+    }
+
+    fn database(&self, db: &Db) -> Vec<Link> {
+        let domain = self.snapshot.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str());
+        let name = Link::new(Part::Name, format!("{}.{domain}:{}", self.record.name, db.engine.port()), db.engine.word());
+        let ranges = db.allow.iter().map(|range| Link::new(Part::Firewall, range, "may connect"));
+        let databases = db.databases.iter().map(|database| {
+            let users: Vec<&str> =
+                db.users.iter().filter(|(_, own)| own.databases.contains(database)).map(|(user, _)| user.as_str()).collect();
+            Link::new(
+                Part::Database,
+                database,
+                if users.is_empty() { "without users".to_owned() } else { format!("for {}", users.join(", ")) },
+            )
+        });
+        std::iter::once(name).chain(ranges).chain(databases).collect()
+    }
+
+    fn routes(&self) -> Vec<Route> {
+        match &self.record.spec {
+            Spec::Lb(lb) => {
+                let mut link = self.site(lb.front(), "", format!("{}, {}", lb.engine.word(), lb.mode()));
+                if lb.protocol != Traffic::Http {
+                    link.name = format!("port {}", lb.port);
+                }
+                link.fault = link.fault.or(lb.backends.is_empty().then(|| "it has no backends".to_owned()));
+                vec![Route { link, backends: lb.backends.clone() }]
+            }
+            Spec::Webserver(webserver) => {
+                let sites =
+                    webserver.sites.iter().filter(|(host, site)| self.host.is_none_or(|asked| site.front(host).serves(asked)));
+                let paths = sites.flat_map(|(host, site)| site.destinations().map(|(path, to)| (site.front(host), path, to)));
+                let route = |(front, path, to)| match to {
+                    Destination::Backend(backend) => {
+                        Route { link: self.site(front, path, String::new()), backends: vec![backend] }
+                    }
+                    Destination::Redirect(url) => {
+                        Route { link: self.site(front, path, format!("redirects to {url}")), backends: Vec::new() }
+                    }
+                };
+                paths.map(route).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn site(&self, front: Front<'_>, path: &str, detail: String) -> Link {
+        let scheme = if Https::of(self.snapshot, front).tls.is_some() { "https" } else { "http" };
+        let error = front.acme.and(front.host).and_then(|host| self.snapshot.issued.get(host)?.error.as_ref());
+        let link = Link::new(Part::Site, format!("{scheme}://{}{path}", front.host.unwrap_or("*")), detail);
+        link.unless(error.map(|error| format!("the order of its certificate failed: {error}")))
+    }
+
+    fn backend(&self, backend: &Backend, members: &[Member], found: &Findings) -> Vec<Link> {
+        if members.is_empty() {
+            return vec![Link::new(Part::Backend, backend, "").unless(Some("it has no healthy instance".to_owned()))];
+        }
+        let link = |member: &Member| {
+            let detail = if backend.place.to_string() == member.at { String::new() } else { format!("at {}", member.at) };
+            Link::new(Part::Backend, backend, detail).unless(self.unknown_name(member).or_else(|| fault(member, found)))
+        };
+        members.iter().map(link).collect()
+    }
+
+    fn unknown_name(&self, member: &Member) -> Option<String> {
+        let name = member.at.split_once(':')?.0.strip_suffix(&self.snapshot.cluster.as_ref()?.domain)?.strip_suffix('.')?;
+        (!crate::names(self.snapshot).names.contains_key(name)).then(|| format!("there is no container or job {name}"))
+    }
+}
+
+fn fault(member: &Member, found: &Findings) -> Option<String> {
+    if member.vacant {
+        return Some("no healthy container has this address".to_owned());
+    }
+    if let Some(result) = found.statuses.values().find_map(|status| status.down.get(&member.name())) {
+        return Some(format!("its check fails ({})", result.trim()));
+    }
+    match found.probes.get(&member.address()?)? {
+        Outcome::Fine => None,
+        Outcome::Silent => Some("it does not answer".to_owned()),
+        Outcome::Refused(why) => Some(why.clone()),
+    }
+}
+
+fn trouble(runs: &Runs) -> Option<String> {
+    runs.message.clone().or_else(|| (!runs.serves).then(|| format!("it does not serve: its state is {}", runs.state)))
+}
+
+fn container(runs: &Runs, status: Option<&Status>) -> Link {
+    let mut detail =
+        runs.server.as_ref().zip(runs.address).map(|(server, address)| format!("on {server} at {address}")).unwrap_or_default();
+    detail.extend(status.and_then(|status| status.connections).map(|count| format!(", connections: {count}")));
+    detail.extend(status.and_then(|status| status.lag).map(|lag| format!(", lag: {lag}")));
+    let cut =
+        status.is_some_and(|status| status.replicating == Some(false)).then(|| "it receives nothing from the primary".to_owned());
+    Link::new(Part::Container, &runs.name, detail).unless(trouble(runs).or(cut))
+}

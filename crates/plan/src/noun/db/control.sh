@@ -1,0 +1,68 @@
+#!/bin/bash
+# Drives a database. engine.sh has what differs between MariaDB and PostgreSQL.
+set -euo pipefail
+shopt -s nullglob inherit_errexit
+cd /
+volume=/var/lib/database
+# primary or replica; a number that each new replica has another of; the primary's host name; this server's number.
+read -r role term primary number < /etc/roost/role
+
+hex() { od -An -v -tx1 "$1" | tr -d ' \n'; }
+replication_password() { sha256sum < /etc/roost/replication | cut -c 1-32; }
+source /etc/roost/engine.sh
+
+# A new replica begins with a copy of the primary. What it finds in the volume may be the only copy of something, and is kept.
+set_aside() {
+    [[ $(cat "$volume/replica" 2> /dev/null) != "$term" ]] || return 0
+    [[ ! -e $data ]] || mv "$data" "$data.before-$term"
+    echo "$term" > "$volume/replica"
+    sync "$volume/replica" "$volume"
+}
+
+# Runs beside the server. A restore ends when its client goes away, and this loop finishes it.
+attend() {
+    until "$0" open; do sleep 2; done
+    while read -r; do "$0" finish < /dev/null || true; done <> /dev/shm/restores
+}
+
+case $1 in
+start)
+    # After a promotion the replica's container may still be shutting down. The server inherits the lock.
+    exec 8> "$volume/lock"
+    flock 8
+    rm -f /dev/shm/ready
+    chmod 755 "$volume"
+    if [[ $role == replica ]]; then set_aside; else rm -f "$volume/replica"; fi
+    prepare
+    [[ -p /dev/shm/restores ]] || mkfifo -m 600 /dev/shm/restores
+    (attend 8>&- &)
+    serve
+    ;;
+open)
+    until answers; do sleep 0.1; done
+    "become_$role"
+    exec 9> /dev/shm/applying
+    flock 9
+    apply
+    touch /dev/shm/ready
+    ;;
+apply)
+    # Until it is ready, `open` will read the new files.
+    exec 9> /dev/shm/applying
+    flock 9
+    [[ ! -e /dev/shm/ready ]] || apply
+    ;;
+ready)
+    [[ -e /dev/shm/ready ]] && answers
+    ;;
+verify | restore | finish)
+    # One at a time: all use the same scratch database.
+    exec 9> /dev/shm/restoring
+    flock 9
+    [[ $1 == finish ]] || echo 1<> /dev/shm/restores
+    "$@"
+    ;;
+status | catch_up | dump | drop | shell)
+    "$@"
+    ;;
+esac

@@ -1,0 +1,136 @@
+# MariaDB's part of the script beside this file. Root connects by the socket, without a password.
+data=$volume/mysql
+
+sql() { mariadb --batch --skip-column-names --binary-mode --max-allowed-packet=1G "$@"; }
+# What is done this way does not reach the replica.
+unlogged() { sql --init-command='SET sql_log_bin = 0' "$@"; }
+answers() { sql -e 'DO 1' 2> /dev/null; }
+replica_says() { mariadb -e 'SHOW SLAVE STATUS\G' | sed -n "s/^ *$1: //p"; }
+
+prepare() {
+    install -d -o mysql -g mysql /run/mysqld
+    [[ ! -e $data ]] || return 0
+    rm -rf "$data.new"
+    mariadb-install-db --force --user=mysql --datadir="$data.new" --skip-test-db --innodb-use-native-aio=0 > /dev/null
+    sync -f "$data.new"
+    mv "$data.new" "$data"
+    sync "$volume"
+}
+
+# A commit waits for the disk and, while one is connected, for the replica.
+serve() {
+    exec mariadbd --user=mysql --datadir="$data" --bind-address=0.0.0.0 --skip-name-resolve --innodb-use-native-aio=0 \
+        --character-set-server=utf8mb4 --max-allowed-packet=256M --max-connect-errors=4294967295 --read-only --server-id="$number" \
+        --init-connect="$(< /etc/roost/init_connect.sql)" \
+        --log-bin=changes --binlog-format=ROW --sync-binlog=1 --expire-logs-days=3 --log-bin-trust-function-creators \
+        --relay-log=relayed --skip-slave-start --master-info-file=/dev/shm/master.info --slave-net-timeout=10 \
+        --rpl-semi-sync-master-enabled --rpl-semi-sync-slave-enabled --rpl-semi-sync-master-wait-no-slave=0 --rpl-semi-sync-master-timeout=3000
+}
+
+become_primary() {
+    mariadb-upgrade --silent > /dev/null
+    sql -e 'RESET SLAVE ALL'
+    finish
+    sql -e 'SET GLOBAL read_only = 0'
+}
+
+become_replica() {
+    sql -e 'STOP SLAVE'
+    sql <<< "CHANGE MASTER TO master_host = '$primary', master_user = 'roost_replica', master_password = '$(replication_password)',
+        master_connect_retry = 1, master_use_gtid = slave_pos"
+    if [[ ! -e $data/copied ]]; then
+        (umask 077 && printf '[client]\nhost=%s\nuser=roost_replica\npassword=%s\n' "$primary" "$(replication_password)" > /dev/shm/primary.cnf)
+        mariadb-dump --defaults-file=/dev/shm/primary.cnf --all-databases --master-data --gtid --single-transaction --routines --events \
+            --max-allowed-packet=1G | unlogged
+        unlogged -e 'FLUSH PRIVILEGES'
+        touch "$data/copied"
+    fi
+    mariadb-upgrade --silent > /dev/null
+    sql -e 'START SLAVE'
+}
+
+# The replica gets users from the primary. Only hashes of passwords reach the binary log.
+apply() {
+    sql <<< "SET GLOBAL init_connect = x'$(hex /etc/roost/init_connect.sql)'"
+    [[ $role == primary ]] || return 0
+    {
+        echo "SET @roost_replica = PASSWORD('$(replication_password)');"
+        for file in /etc/roost/password.*; do echo "SET @\`${file##*.}\` = PASSWORD(x'$(hex "$file")');"; done
+        cat /etc/roost/wanted.sql
+    } | sql mysql
+}
+
+status() {
+    if [[ $role == primary ]]; then
+        sql -e "SELECT JSON_OBJECT('connections', COUNT(*)) FROM information_schema.processlist WHERE host LIKE '%:%' AND user <> 'roost_replica'"
+        return
+    fi
+    local running=false lag
+    [[ $(replica_says Slave_IO_Running)$(replica_says Slave_SQL_Running) != YesYes ]] || running=true
+    lag=$(replica_says Seconds_Behind_Master)
+    if [[ $lag == [0-9]* ]]; then lag=$((lag * 1000)); elif caught_up 0; then lag=0; else lag=null; fi
+    echo "{\"replicating\": $running, \"lag\": $lag}"
+}
+
+caught_up() { [[ $(sql -e "SELECT MASTER_GTID_WAIT('$(replica_says Gtid_IO_Pos)', $1)") == 0 ]]; }
+
+# Waits until the replica has applied all that it has received.
+catch_up() {
+    until caught_up 1; do
+        [[ $(replica_says Slave_SQL_Running) == Yes ]] || { replica_says Last_SQL_Error >&2 && return 1; }
+    done
+}
+
+dump() { mariadb-dump --single-transaction --routines --events --hex-blob --max-allowed-packet=1G -- "$1"; }
+drop() { sql -e "DROP DATABASE IF EXISTS \`$1\`"; }
+shell() { exec mariadb "$@"; }
+
+tidy() {
+    rm -f "$volume/spool"
+    unlogged -e 'DROP DATABASE IF EXISTS roost_scratch; DROP USER IF EXISTS roost_scratch@localhost'
+}
+
+finish() {
+    tidy
+    for spool in "$volume"/restore.*.sql; do load "$spool"; done
+}
+
+# Views, triggers and routines fail when their definer does not exist. Those of another instance's users go to a user of this database.
+adopt() {
+    local heir definer known statement='^(/\*!|CREATE DEFINER)'
+    heir=$(sql -e "SELECT MIN(user) FROM mysql.db WHERE host = '%' AND REPLACE(db, CHAR(92), '') = '$1' HAVING COUNT(*)")
+    known=$(sql -e "SELECT CONCAT('DEFINER=\`', user, '\`@\`', host, '\`') FROM mysql.user")
+    [[ -n $heir ]] || return 0
+    for definer in $(grep -aE "$statement" "$volume/spool" | grep -aoE 'DEFINER=`[-_.[:alnum:]]+`@`[-_.%/:[:alnum:]]+`' | sort -u); do
+        [[ $known == *"$definer"* ]] || sed -i -E "\\#$statement# s#$definer#DEFINER=\`$heir\`@\`%\`#" "$volume/spool"
+    done
+}
+
+# Loads a dump into a scratch database, as a user who can touch no other.
+verify() {
+    trap tidy EXIT
+    (umask 077 && cat > "$volume/spool")
+    [[ $(tail -c 200 "$volume/spool" | tr -d '\0') == *'-- Dump completed'* ]] || { echo 'it is cut off, or not made by mariadb-dump' >&2 && return 1; }
+    adopt "$1"
+    unlogged -e 'CREATE OR REPLACE DATABASE roost_scratch; CREATE OR REPLACE USER roost_scratch@localhost;
+        GRANT ALL ON roost_scratch.* TO roost_scratch@localhost; GRANT SET USER, BINLOG ADMIN ON *.* TO roost_scratch@localhost'
+    unlogged --user=roost_scratch roost_scratch < "$volume/spool"
+}
+
+# MariaDB cannot rename a database. So a dump that has proved good is kept until it is loaded, by `finish` if need be.
+restore() {
+    verify "$1"
+    mv "$volume/spool" "$volume/restore.$1.sql"
+    sync -f "$volume"
+    load "$volume/restore.$1.sql"
+}
+
+load() {
+    local database=${1#*/restore.}
+    database=${database%.sql}
+    sql -e "SELECT CONCAT('KILL ', id, ';') FROM information_schema.processlist WHERE db = '$database'" | sql --force || true
+    sql -e "CREATE OR REPLACE DATABASE \`$database\`"
+    sql "$database" < "$1"
+    rm "$1"
+    sync "$volume"
+}

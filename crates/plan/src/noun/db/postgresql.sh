@@ -1,0 +1,105 @@
+# PostgreSQL's part of the script beside this file. The user postgres connects by the socket, without a password.
+data=$volume/postgresql
+for programs in /usr/lib/postgresql/*/bin; do PATH=$programs:$PATH; done
+export HOME=/var/lib/postgresql
+own=(setpriv --reuid=postgres --regid=postgres --init-groups)
+source="host=$primary user=roost_replica passfile=/dev/shm/pgpass connect_timeout=5"
+
+sql() { PGOPTIONS='-c client_min_messages=warning' "${own[@]}" psql -XqAt -v ON_ERROR_STOP=1 "$@"; }
+answers() { pg_isready -q -U postgres; }
+
+prepare() {
+    install -d -o postgres -g postgres /run/postgresql
+    install -o postgres -m 600 /dev/stdin /dev/shm/pgpass <<< "*:*:*:roost_replica:$(replication_password)"
+    # The volume's lock says that no server runs. Process ids in old lock files are those of others by now.
+    rm -f "$data/postmaster.pid" /run/postgresql/.s.PGSQL.*
+    [[ ! -e $data ]] || return 0
+    rm -rf "$data.new"
+    install -d -o postgres -g postgres -m 700 "$data.new"
+    if [[ $role == primary ]]; then
+        "${own[@]}" initdb -D "$data.new" --auth=peer --encoding=UTF8 --locale=C.UTF-8 --data-checksums --no-sync > /dev/null
+        sync -f "$data.new"
+    else
+        until "${own[@]}" pg_basebackup -d "$source" -D "$data.new" --slot=roost_replica --checkpoint=fast; do sleep 1; done
+        "${own[@]}" touch "$data.new/standby.signal"
+        sync "$data.new"
+    fi
+    mv "$data.new" "$data"
+    sync "$volume"
+}
+
+# A replica that is away holds back up to 10 GB of the log, and cannot fill the primary's disk.
+serve() {
+    local follow=()
+    [[ $role == primary ]] || follow=(-c "primary_conninfo=$source" -c primary_slot_name=roost_replica)
+    exec "${own[@]}" postgres -D "$data" -c 'listen_addresses=0.0.0.0' -c hba_file=/etc/roost/pg_hba.conf -c max_slot_wal_keep_size=10GB \
+        -c wal_retrieve_retry_interval=1s -c wal_receiver_timeout=10s -c wal_sender_timeout=10s "${follow[@]}"
+}
+
+become_primary() { sql -c 'SELECT pg_promote(true, 3600) WHERE pg_is_in_recovery()' > /dev/null; }
+become_replica() { :; }
+
+# The replica gets users from the primary. No statement with a password is logged.
+apply() {
+    sql -c 'SELECT pg_reload_conf()' > /dev/null
+    [[ $role == primary ]] || return 0
+    {
+        echo "SET log_statement = none; SET log_min_error_statement = panic; SET log_min_duration_statement = -1;"
+        cat /etc/roost/wanted.sql
+        echo "ALTER ROLE roost_replica PASSWORD '$(replication_password)';"
+        for file in /etc/roost/password.*; do
+            echo "SELECT format('ALTER ROLE %I PASSWORD %L', '${file##*.}', convert_from('\\x$(hex "$file")', 'UTF8')) \\gexec"
+        done
+    } | sql > /dev/null
+}
+
+applied='coalesce(pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn(), true)'
+
+status() {
+    if [[ $role == primary ]]; then
+        sql -c "SELECT json_build_object('connections', count(*)) FROM pg_stat_activity WHERE client_addr IS NOT NULL AND datname IS NOT NULL"
+    else
+        sql -c "SELECT json_build_object('replicating', EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'),
+            'lag', CASE WHEN $applied THEN 0 ELSE greatest(0, extract(epoch FROM now() - pg_last_xact_replay_timestamp()) * 1000)::bigint END)"
+    fi
+}
+
+# What a replica has received is on its disk, and a promotion applies all of it. A checkpoint now makes that start short.
+catch_up() { sql -c CHECKPOINT; }
+
+dump() { "${own[@]}" pg_dump --format=custom --dbname="$1"; }
+drop() { sql -c "DROP DATABASE IF EXISTS \"$1\" WITH (FORCE)"; }
+
+# In a database of ours the shell acts as its owner, so that its users can use the tables that are made there.
+shell() {
+    [[ -z $(sql -v name="roost_owner_${1:-}" <<< "SELECT 1 FROM pg_roles WHERE rolname = :'name'") ]] || export PGOPTIONS="-c role=roost_owner_$1"
+    exec "${own[@]}" psql -v ON_ERROR_STOP=1 "$@"
+}
+
+# Loads a dump into a scratch database. All of it belongs to one role then, whoever owned it before.
+verify() {
+    trap 'drop roost_scratch' EXIT
+    drop roost_scratch
+    sql -c 'CREATE DATABASE roost_scratch TEMPLATE template0' -c 'REVOKE ALL ON DATABASE roost_scratch FROM PUBLIC'
+    "${own[@]}" pg_restore --dbname=roost_scratch --no-owner --no-acl --no-subscriptions --role=roost_scratch --exit-on-error
+}
+
+# The scratch database takes the place of the old one in one transaction.
+restore() {
+    verify
+    sql -d roost_scratch -c "REASSIGN OWNED BY roost_scratch TO \"roost_owner_$1\"" -c "ALTER DATABASE roost_scratch OWNER TO \"roost_owner_$1\""
+    drop roost_replaced
+    # The first rename locks new clients out, and waits 5 s for the present ones to go.
+    sql -1 -c "ALTER DATABASE \"$1\" RENAME TO roost_replaced" -c "ALTER DATABASE roost_scratch RENAME TO \"$1\"" &
+    local swap=$! old
+    old=$(sql -c "SELECT min(oid) FROM pg_database WHERE datname IN ('$1', 'roost_replaced')")
+    while kill -0 $swap 2> /dev/null; do sql -c "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid = $old" > /dev/null; done
+    wait $swap
+    finish
+}
+
+finish() {
+    "$0" apply
+    drop roost_scratch
+    drop roost_replaced
+}

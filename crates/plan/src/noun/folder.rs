@@ -1,0 +1,104 @@
+//! The folder that each managed service is given: its configuration, its secrets, and one script that drives its program.
+
+use super::{Expansion, main_name};
+use api::{
+    Name, Snapshot,
+    assignment::GivenText,
+    chain::{FOLDER, SCRIPT, control},
+    noun::{Secret, Tls, https::Front},
+    spec::{ContainerTemplate, GivenFile, ImageRef, OnChange, Restart, Source},
+};
+use std::sync::Arc;
+
+/// The group `nogroup`, which worker processes run as.
+const WORKERS: u32 = 65_534;
+
+/// Files of one container.
+pub struct Folder(Vec<File>);
+
+struct File {
+    name: String,
+    text: GivenText,
+    mode: u32,
+}
+
+impl Folder {
+    /// A folder with this script.
+    pub fn new(script: &str) -> Self {
+        Self(vec![File { name: SCRIPT.to_owned(), text: GivenText::Plain(script.into()), mode: 0o555 }])
+    }
+
+    /// Adds a file that everybody in the container can read.
+    pub fn text(&mut self, name: &str, text: impl Into<Arc<str>>) {
+        self.0.push(File { name: name.to_owned(), text: GivenText::Plain(text.into()), mode: 0o444 });
+    }
+
+    /// Adds a secret that only root can read.
+    pub fn secret(&mut self, name: &str, secret: &Secret) {
+        self.sealed(name, secret, 0o400);
+    }
+
+    /// Adds a secret that worker processes can read too.
+    pub fn shared_secret(&mut self, name: &str, secret: &Secret) {
+        self.sealed(name, secret, 0o440);
+    }
+
+    fn sealed(&mut self, name: &str, secret: &Secret, mode: u32) {
+        self.0.extend(secret.sealed.clone().map(|sealed| File { name: name.to_owned(), text: GivenText::Sealed(sealed), mode }));
+    }
+
+    /// Adds `<name>.crt` and `<name>.crt.key`, which is where HAProxy looks for the key.
+    pub fn certificate(&mut self, name: &str, tls: &Tls) {
+        self.text(&format!("{name}.crt"), Arc::clone(&tls.certificate));
+        self.secret(&format!("{name}.crt.key"), &tls.key);
+    }
+
+    /// Every file by name.
+    pub fn contents(&self) -> Vec<(String, GivenText)> {
+        self.0.iter().map(|file| (file.name.clone(), file.text.clone())).collect()
+    }
+
+    /// The container that the script starts and tells of changes. The texts go into the expansion, under a container's or record's name.
+    pub fn container(self, name: &Name, image: &ImageRef, into: &mut Expansion) -> ContainerTemplate {
+        let given = |File { name: file, text, mode }| {
+            let key = format!("folder/{name}/{file}");
+            into.texts.push((key.clone(), text));
+            GivenFile { path: format!("{FOLDER}/{file}"), from: Source::Rendered(key), mode, uid: 0, gid: WORKERS }
+        };
+        ContainerTemplate {
+            entrypoint: Some(Vec::new()),
+            command: Some(control(&["start"])),
+            user: Some("0".to_owned()),
+            files: self.0.into_iter().map(given).collect(),
+            folders: vec![FOLDER.to_owned()],
+            on_change: OnChange::Exec(control(&["apply"])),
+            restart: Restart::Always,
+            ..ContainerTemplate::new(main_name(), image.clone())
+        }
+    }
+}
+
+/// What a host name is served with now.
+#[derive(Clone, Copy, Default)]
+pub struct Https<'a> {
+    /// Its certificate.
+    pub tls: Option<&'a Tls>,
+    /// What HTTP-01 challenges are answered with.
+    pub thumbprint: Option<&'a str>,
+}
+
+impl<'a> Https<'a> {
+    pub fn of(snapshot: &'a Snapshot, front: Front<'a>) -> Self {
+        let issued = front.acme.and(front.host).and_then(|host| snapshot.issued.get(host));
+        Self {
+            tls: issued.and_then(|issued| issued.tls.as_ref()).or(front.tls),
+            thumbprint: issued.and_then(|issued| issued.thumbprint.as_deref()),
+        }
+    }
+}
+
+/// What follows the host in a redirect to HTTPS: nothing, or the port at which 443 is published.
+pub fn https_port(publish: &[api::spec::PublishedPort]) -> String {
+    let port = publish.iter().filter(|port| port.container == 443).map(|port| port.host).min_by_key(|port| *port != 443);
+    port.filter(|port| *port != 443).map(|port| format!(":{port}")).unwrap_or_default()
+}

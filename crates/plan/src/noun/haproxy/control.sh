@@ -1,0 +1,61 @@
+#!/bin/bash
+# Drives HAProxy in a load balancer. Servers change through its runtime API; anything else takes a reload.
+set -euo pipefail
+cd /etc/roost
+
+# Sends one line to the runtime API and prints the answer.
+ask() { { printf '%s\n' "$1" >&3 && cat <&3; } 3<> /dev/tcp/127.0.0.1/8405; }
+worker() { ask 'show info' | sed -n 's/^Pid: //p'; }
+# A digest of all that the runtime API cannot change.
+frame() { { sed '/ # dynamic$/d' haproxy.cfg && find . -name '*.crt' -exec cat {} +; } | sha256sum; }
+
+reload() {
+    local old new
+    old=$(worker)
+    rm -f /dev/shm/frame
+    kill -USR2 1
+    until new=$(worker 2> /dev/null) && [[ -n $new && $new != "$old" ]]; do sleep 0.02; done
+    # Both accept connections until the master has told the old worker.
+    sleep 0.05
+    frame > /dev/shm/frame
+}
+
+# The commands that make the running servers equal to those of the file: additions first. A server that still has connections cannot be
+# deleted. It stays in maintenance, and goes with a later change.
+changes() {
+    ask 'show servers state servers' | awk '
+        FILENAME != "haproxy.cfg" { if ($2 == "servers") { weight[$4] = $8; resting[$4] = $7 % 2 }; next }
+        $1 != "server" { next }
+        { wanted[$2]; server = "servers/" $2 }
+        !sub(/ # dynamic$/, "") { next }
+        !($2 in weight) { $2 = server; print "add " $0 "; enable health " server "; enable server " server; next }
+        resting[$2] || weight[$2] != $5 { print "set weight " server " " $5 "; enable server " server }
+        END { for (name in weight) if (!(name in wanted)) print "disable server servers/" name "; del server servers/" name }
+    ' - haproxy.cfg
+}
+
+case $1 in
+start)
+    frame > /dev/shm/frame
+    exec haproxy -W -db -f /etc/roost/haproxy.cfg
+    ;;
+check)
+    trial=$(mktemp -d -p /dev/shm)
+    trap 'rm -rf "$trial"' EXIT
+    tar -xm -C "$trial"
+    haproxy -c -f "$trial/haproxy.cfg" || exit 78
+    ;;
+apply)
+    if [[ $(frame) == "$(cat /dev/shm/frame)" ]]; then
+        changes | while read -r line; do ask "$line"; done
+        [[ -n $(changes | sed '/^disable/d') ]] || exit 0
+    fi
+    reload
+    ;;
+status)
+    ask 'show stat' | awk -F, '
+        $1 == "clients" && $2 == "FRONTEND" { open = $5 }
+        $1 == "servers" && $2 != "BACKEND" && $18 !~ /^UP/ { down = down comma "\"" $2 "\": \"" $18 " " $37 "\""; comma = ", " }
+        END { printf "{\"connections\": %d, \"down\": {", open; print down "}}" }'
+    ;;
+esac

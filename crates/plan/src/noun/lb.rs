@@ -1,0 +1,123 @@
+//! A load balancer is a container on each of its servers, a job of one instance if it may move, or a port that the kernel forwards.
+
+use super::{
+    Expansion,
+    backends::{Member, Resolver, is_for_containers},
+    container_of,
+    folder::{Folder, Https, https_port},
+    haproxy,
+    nginx::{self, Host, Nginx},
+    part_name, vip,
+};
+use api::{
+    Error, Name, Result, Snapshot,
+    assignment::{Backend, Route},
+    noun::{
+        Lb, Record,
+        lb::{Engine, STATISTICS_PORT, Traffic},
+    },
+    snapshot::Forward,
+    spec::{ContainerSpec, ContainerTemplate, HealthCheck, JobSpec, PodTemplate, Probe, Protocol, Spread},
+};
+use std::{num::NonZeroU16, sync::Arc};
+
+/// Refuses what the cluster stands against, and fills in what the floating IP checks.
+pub fn settle(snapshot: &Snapshot, name: &Name, mut spec: Lb, before: Option<&Lb>) -> Result<Lb> {
+    if before.is_some_and(|before| before.engine != spec.engine || before.servers != spec.servers) {
+        return Err(Error::usage(format!("{name} cannot change its engine or its servers")).hint("delete it, and make it anew"));
+    }
+    spec.servers.iter().try_for_each(|server| container_name(name, &spec, server).map(drop))?;
+    if spec.engine == Engine::L4 {
+        let resolver = Resolver::new(snapshot);
+        let mut new = spec.backends.iter().filter(|backend| before.is_none_or(|before| !before.backends.contains(backend)));
+        if let Some(backend) =
+            new.find(|backend| resolver.members(backend).iter().any(|member| target(snapshot, member).is_none()))
+        {
+            return Err(Error::usage(format!(
+                "{backend} is not a container in the cluster's own network, and l4 leads only to those: use haproxy"
+            )));
+        }
+    }
+    if let Some(mut floating) = spec.vip.take() {
+        // A server holds the address only while its own balancer answers.
+        let plain = spec.publish.iter().find(|port| port.container == spec.port && port.address.is_none());
+        floating.checks = plain.and_then(|port| NonZeroU16::new(port.host)).into_iter().collect();
+        spec.vip = Some(vip::settle(snapshot, name, floating, before.and_then(|before| before.vip.as_ref()))?);
+    }
+    Ok(spec)
+}
+
+fn container_name(name: &Name, spec: &Lb, server: &Name) -> Result<Name> {
+    if spec.servers.len() == 1 { Ok(name.clone()) } else { part_name(name, server) }
+}
+
+/// What it comes to.
+pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion {
+    let (snapshot, pool) = (resolver.snapshot(), resolver.pool(&spec.backends));
+    let mut out = spec.vip.as_ref().map(|floating| vip::expand(snapshot, record, floating)).unwrap_or_default();
+    let Some(image) = &spec.image else { return Expansion { forward: Some(forward(snapshot, spec, &pool)), ..out } };
+    let folder = folder(spec, Https::of(snapshot, spec.front()), pool);
+    out.checked = folder.contents();
+    let health = Some(HealthCheck::new(Probe::Tcp(STATISTICS_PORT)));
+    let main = ContainerTemplate { health, ..folder.container(&record.name, image, &mut out) };
+    let mut template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
+    template.naming.aliases.extend((spec.servers.len() > 1).then(|| record.name.clone()));
+    out.containers.extend(spec.servers.iter().filter_map(|server| {
+        let name = container_name(&record.name, spec, server).ok()?;
+        Some(ContainerSpec { name, server: Some(server.clone()), ..container_of(record, template.clone()) })
+    }));
+    out.jobs.extend(spec.servers.is_empty().then(|| job(record, template)));
+    out
+}
+
+fn folder(spec: &Lb, https: Https<'_>, pool: Vec<Member>) -> Folder {
+    if spec.engine == Engine::Haproxy {
+        return haproxy::folder(spec, https, &pool);
+    }
+    let host = Host { name: spec.url.as_deref().unwrap_or("_"), https, site: None, routes: vec![("", nginx::Route::Pool(pool))] };
+    let nginx = Nginx {
+        port: spec.port,
+        https_port: https_port(&spec.publish),
+        any_name: true,
+        mode: Some(spec.mode()).filter(|mode| *mode != "default"),
+        workers: spec.workers,
+        resolvers: &spec.resolvers,
+        log: spec.log,
+        hosts: vec![host],
+    };
+    nginx.folder()
+}
+
+fn job(record: &Record, template: PodTemplate) -> JobSpec {
+    JobSpec {
+        name: record.name.clone(),
+        count: 1,
+        template: Arc::new(template),
+        revision: 1,
+        history: Vec::new(),
+        placement: Default::default(),
+        update: Default::default(),
+        emptied: Vec::new(),
+        vip: None,
+        offers: Default::default(),
+        created: record.created,
+    }
+}
+
+/// The client's address is kept, so answers have to come back through the cluster: only containers can be targets.
+fn target(snapshot: &Snapshot, member: &Member) -> Option<Backend> {
+    let address = member.address().filter(|address| is_for_containers(snapshot, *address.ip()))?;
+    Some(Backend { address, weight: NonZeroU16::new(member.weight.into())? })
+}
+
+fn forward(snapshot: &Snapshot, spec: &Lb, pool: &[Member]) -> Forward {
+    let route = Route {
+        port: spec.port,
+        protocol: if spec.protocol == Traffic::Udp { Protocol::Udp } else { Protocol::Tcp },
+        address: None,
+        vip: None,
+        spread: if spec.mode() == "source" { Spread::Source } else { Spread::Turns },
+        targets: pool.iter().filter(|member| !member.vacant).filter_map(|member| target(snapshot, member)).collect(),
+    };
+    Forward { servers: spec.servers.clone(), route }
+}

@@ -1,0 +1,79 @@
+//! Answers one DNS-01 challenge (RFC 8555, 8.4) while its order lasts. The owner of the domain delegates `_acme-challenge.<host>` to this
+//! server by an NS record, so Roost needs no credentials of a DNS provider.
+
+use api::{Error, Result};
+use futures_util::future::join_all;
+use hickory_proto::{
+    op::{Message, MessageType, ResponseCode},
+    rr::{RData, Record, RecordType, rdata::TXT},
+};
+use std::{convert::Infallible, net::IpAddr, time::Duration};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::{TcpListener, TcpStream, UdpSocket},
+};
+
+/// TCP connections at a time, and how long each may last.
+const CONNECTIONS: usize = 32;
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Port 53 of one address. Questions wait in the sockets until it serves.
+pub struct Responder {
+    name: String,
+    udp: UdpSocket,
+    tcp: TcpListener,
+}
+
+impl Responder {
+    pub async fn bind(address: IpAddr, host: &str) -> Result<Self> {
+        let taken = |error| Error::failed(format!("cannot answer the DNS challenge at {address}:53: {error}"));
+        let (udp, tcp) = tokio::try_join!(UdpSocket::bind((address, 53)), TcpListener::bind((address, 53))).map_err(taken)?;
+        Ok(Self { name: format!("_acme-challenge.{}.", host.trim_start_matches("*.")), udp, tcp })
+    }
+
+    /// Answers until it is dropped.
+    pub async fn serve(&self, proof: &str) -> Infallible {
+        let streams = join_all((0..CONNECTIONS).map(|_| self.streams(proof)));
+        tokio::join!(self.datagrams(proof), streams);
+        std::future::pending().await
+    }
+
+    async fn streams(&self, proof: &str) {
+        while let Ok((stream, _)) = self.tcp.accept().await {
+            let _ = tokio::time::timeout(PATIENCE, self.converse(stream, proof)).await;
+        }
+    }
+
+    async fn datagrams(&self, proof: &str) {
+        let mut question = [0; 1_232];
+        while let Ok((length, from)) = self.udp.recv_from(&mut question).await {
+            if let Some(reply) = answer(&question[..length], &self.name, proof) {
+                let _ = self.udp.send_to(&reply, from).await;
+            }
+        }
+    }
+
+    async fn converse(&self, mut stream: TcpStream, proof: &str) -> Option<()> {
+        loop {
+            let mut question = vec![0; stream.read_u16().await.ok()?.into()];
+            stream.read_exact(&mut question).await.ok()?;
+            let reply = answer(&question, &self.name, proof)?;
+            stream.write_all(&[&u16::try_from(reply.len()).ok()?.to_be_bytes()[..], &reply].concat()).await.ok()?;
+        }
+    }
+}
+
+/// Resolvers mix the case of a name, and expect it back as they wrote it.
+fn answer(question: &[u8], name: &str, proof: &str) -> Option<Vec<u8>> {
+    let asked = Message::from_vec(question).ok().filter(|asked| asked.metadata.message_type == MessageType::Query)?;
+    let query = asked.queries.first()?;
+    let mut reply = Message::response(asked.metadata.id, asked.metadata.op_code);
+    reply.add_query(query.clone());
+    reply.metadata.authoritative = query.name.to_ascii().eq_ignore_ascii_case(name);
+    if !reply.metadata.authoritative {
+        reply.metadata.response_code = ResponseCode::Refused;
+    } else if query.query_type == RecordType::TXT {
+        reply.add_answer(Record::from_rdata(query.name.clone(), 0, RData::TXT(TXT::new(vec![proof.to_owned()]))));
+    }
+    reply.to_vec().ok()
+}
