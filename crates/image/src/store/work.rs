@@ -146,12 +146,14 @@ impl<'a> Work<'a> {
         Error::NoSpace(self.store.layout.dir.display().to_string())
     }
 
-    /// The layer, if blob and content are both here; they then stay at least until this work ends.
+    /// The layer, if blob and content are both here and belong together; they then stay at least until this work ends.
     pub(crate) fn present(&self, blob: &Digest, diff_id: &Digest) -> Option<MarkedLayer> {
         let layout = &self.store.layout;
         let mut state = self.store.state();
         let size = fs::metadata(layout.blob(blob)).ok()?.len();
-        if !layout.layer(diff_id).is_dir() {
+        // Else a configuration could pair any blob with another image's layer, and so get its files.
+        let mut verified = state.images.values().flat_map(|marker| &marker.layers);
+        if !verified.any(|layer| layer.digest == *blob && layer.diff_id == *diff_id) || !layout.layer(diff_id).is_dir() {
             return None;
         }
         for digest in [blob, diff_id] {
