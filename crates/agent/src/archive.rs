@@ -60,6 +60,7 @@ fn failure(what: &Path, errno: Errno) -> Error {
     match errno {
         Errno::ENOENT => Error::not_found(format!("{} does not exist in the container", path.display())),
         Errno::ENOTDIR => Error::usage(format!("{} is not a directory in the container", path.display())),
+        Errno::ENAMETOOLONG => Error::usage(format!("{} in the container: {}", path.display(), errno.desc())),
         other => Error::failed(format!("{} in the container: {}", path.display(), other.desc())),
     }
 }

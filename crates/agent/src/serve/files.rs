@@ -104,6 +104,10 @@ pub async fn put(
 
 /// A root, and the path in it. What is mounted in a container is there as long as it runs; otherwise it is where it comes from.
 fn root(inner: &Arc<Inner>, id: InstanceId, place: &ArchiveQuery) -> Result<(Root, String)> {
+    if place.path.contains('\0') {
+        return Err(Error::usage("a path cannot contain a NUL byte"));
+    }
+    super::container(inner, id, place.container.clone())?;
     prepare::files(inner, id)?;
     let container = place.container.as_ref();
     let directory = inner.drivers.inspect.root_directory(id, container).map_err(|error| Error::failed(error.message))?;

@@ -135,7 +135,8 @@ pub async fn signal(
         base::signals::number(&text).ok_or_else(|| Error::usage(format!("{text:?} is not a signal: as in SIGTERM or 15")))?;
     let runtime = exec::runtime(&inner, id)?;
     let sent = Scope::blocking(move || runtime.signal(id, None, number)).await.map_err(Error::failed)?;
-    sent.map(Json).map_err(|error| ApiError(Error::failed(error.message)))
+    // A final refusal means that the program has ended since we last looked.
+    Ok(Json(sent.map_err(|error| if error.retryable { Error::failed(error.message) } else { Error::conflict(error.message) })?))
 }
 
 /// `GET …/size`

@@ -47,8 +47,14 @@ pub async fn exec(State(inner): Shared, Instance(id): Instance, Caller(caller): 
         Ok(server::Body(asked)) => asked,
         Err(refused) => return refused.into_response(),
     };
+    let (response, upgraded) = server::upgrade(&mut parts);
+    // A request that is refused must not have run its command.
+    if response.status().is_client_error() {
+        return response;
+    }
     let (terminal, detached) = (asked.terminal, asked.detached);
     let begun = async {
+        super::container(&inner, id, asked.container.clone())?;
         let turn = inner.turns.take(Kind::Commands, &caller)?;
         let _entry = inner.entries.acquire().await;
         Ok::<_, Error>((exec::start(&inner, id, asked).await?, turn))
@@ -57,7 +63,6 @@ pub async fn exec(State(inner): Shared, Instance(id): Instance, Caller(caller): 
         Ok(begun) => begun,
         Err(error) => return ApiError(error).into_response(),
     };
-    let (response, upgraded) = server::upgrade(&mut parts);
     inner.scope.job(async move {
         let left = match upgraded.await {
             Ok(stream) if detached => {
