@@ -54,6 +54,8 @@ pub fn sources(options: &Options, handle: Handle) -> Sources {
 struct Peer {
     name: Option<Name>,
     ip: IpAddr,
+    /// It accepts no inbound connection, so the manager relays.
+    relayed: bool,
 }
 
 /// All others, in the order in which they are asked when nobody is known to have something: the manager's server first, where most images
@@ -61,10 +63,13 @@ struct Peer {
 fn peers(told: &Assignment, manager: IpAddr) -> Vec<Peer> {
     let mut others: Vec<_> = told.network.peers.iter().collect();
     others.sort_by_key(|peer| (peer.underlay != manager, peer.number < told.network.number, peer.number));
-    let mut list: Vec<_> =
-        others.into_iter().map(|peer| Peer { name: Some(peer.name.clone()), ip: told.network.agent_address(peer) }).collect();
+    let closed = &told.network.mesh.outbound_only;
+    let mut list: Vec<_> = others
+        .into_iter()
+        .map(|peer| Peer { name: Some(peer.name.clone()), ip: peer.underlay, relayed: closed.contains(&peer.name) })
+        .collect();
     if manager != told.network.underlay && !list.iter().any(|peer| peer.ip == manager) {
-        list.insert(0, Peer { name: None, ip: manager });
+        list.insert(0, Peer { name: None, ip: manager, relayed: false });
     }
     list
 }
@@ -89,10 +94,10 @@ struct Peers {
 impl BlobSource for Peers {
     fn open(&self, image: &str, digest: &str) -> driver::Result<Box<dyn Read + Send>> {
         let mut answers = Vec::new();
-        for Peer { name, ip } in asked(&self.peers, &self.holders(image)) {
-            match self.handle.block_on(self.ask(name.as_ref(), SocketAddr::new(*ip, self.port), digest)) {
+        for peer in asked(&self.peers, &self.holders(image)) {
+            match self.handle.block_on(self.ask(peer, digest)) {
                 Ok(stream) => return Ok(Box::new(Blocking { stream, handle: self.handle.clone() })),
-                Err(why) => answers.push(format!("{}: {why}", name.as_ref().map_or("the manager", Name::as_str))),
+                Err(why) => answers.push(format!("{}: {why}", peer.name.as_ref().map_or("the manager", Name::as_str))),
             }
         }
         // They are gone, or have it no more: whoever tries again asks who has it now.
@@ -117,15 +122,12 @@ impl Peers {
         })
     }
 
-    async fn ask(
-        &self,
-        name: Option<&Name>,
-        address: SocketAddr,
-        digest: &str,
-    ) -> Result<Pin<Box<dyn AsyncRead + Send>>, String> {
-        let client = match name {
-            Some(name) => Client::tls_to(address, &self.identity, name),
-            None => Client::tls(address, &self.identity),
+    async fn ask(&self, peer: &Peer, digest: &str) -> Result<Pin<Box<dyn AsyncRead + Send>>, String> {
+        let address = SocketAddr::new(peer.ip, self.port);
+        let client = match (&peer.name, &self.manager) {
+            (Some(name), Some(manager)) if peer.relayed => manager.relayed_to(address, &self.identity, name),
+            (Some(name), _) => Client::tls_to(address, &self.identity, name),
+            (None, _) => Client::tls(address, &self.identity),
         };
         let client = client.map_err(|error| error.message)?;
         let path = format!("{BLOBS}/{}", segment(digest));

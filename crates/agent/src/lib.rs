@@ -11,6 +11,7 @@ mod action;
 mod archive;
 mod blobs;
 mod boot;
+mod callback;
 mod changes;
 mod checks;
 mod copies;
@@ -174,7 +175,9 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
         scope.component("endpoints' socket", discovery::serve(client, path, scope.clone()));
     }
     scope.component("certificate", renew::run(options.clone()));
-    let session = session::Session { options, engine, manager };
+    let callback =
+        callback::Callback { api: (std::net::Ipv4Addr::LOCALHOST, options.listen.port()).into(), scope: scope.clone() };
+    let session = session::Session { options, engine, manager, callback };
     scope.component("session", session.run());
     scope.stopping().await;
     Ok(())

@@ -2,6 +2,7 @@
 
 use crate::{
     Options,
+    callback::Callback,
     engine::Engine,
     moved::{self, Manager},
 };
@@ -46,6 +47,8 @@ pub struct Session {
     pub engine: Engine,
     /// Told when there is a session.
     pub manager: Arc<Manager>,
+    /// Used while this server accepts no inbound connection.
+    pub callback: Callback,
 }
 
 impl Session {
@@ -99,8 +102,14 @@ impl Session {
         *heartbeat = Some(Sender::start(self.options.server.clone(), self.options.manager, key));
         self.manager.hear(true);
         tracing::info!(manager = %self.options.manager, "session with the manager");
+        let (outbound_only, needed) = tokio::sync::watch::channel(false);
+        let heard = |told: &Assignment| {
+            let is_closed = told.network.mesh.outbound_only.contains(&self.options.server);
+            outbound_only.send_if_modified(|known| std::mem::replace(known, is_closed) != is_closed);
+        };
         tokio::select! {
-            ended = follow(&self.engine, lines) => ended,
+            ended = follow(&self.engine, lines, heard) => ended,
+            ended = self.callback.run(client, needed) => ended,
             failed = report(&self.engine, client) => failed,
             moved = self.moved(address) => Err(moved),
         }
@@ -130,10 +139,10 @@ impl Session {
 }
 
 /// Takes assignments as they come.
-async fn follow(engine: &Engine, mut lines: Lines<Assignment>) -> Result<std::convert::Infallible> {
+async fn follow(engine: &Engine, mut lines: Lines<Assignment>, heard: impl Fn(&Assignment)) -> Result<std::convert::Infallible> {
     while let Some(told) = lines.next().await {
         // A refusal is in the report for people to see; the next assignment may be better.
-        if let Err(refused) = engine.assign(told?).await {
+        if let Err(refused) = engine.assign(told.inspect(&heard)?).await {
             tracing::warn!(%refused, "assignment");
         }
     }

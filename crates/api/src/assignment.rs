@@ -13,7 +13,7 @@ use crate::{
     quantity::Span,
     segment::{Segment, Speaker},
     spec::{HealthCheck, PodTemplate, Power, Protocol, Spread},
-    wireguard::{PublicKey, carried_address},
+    wireguard::PublicKey,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -127,14 +127,6 @@ pub struct NetworkAssignment {
     /// The BGP sessions of the first network, when it has the type `bgp`.
     #[serde(default)]
     pub speaker: Option<Speaker>,
-}
-
-impl NetworkAssignment {
-    /// The address at which this server reaches the agent of another: through the WireGuard interface when that one is behind NAT.
-    pub fn agent_address(&self, peer: &Peer) -> IpAddr {
-        let is_behind_nat = peer.key.is_some_and(|key| self.mesh.behind_nat.contains(&key));
-        if is_behind_nat && self.kind == NetworkType::Wireguard { carried_address(peer.number).into() } else { peer.underlay }
-    }
 }
 
 /// Another server.

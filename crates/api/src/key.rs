@@ -36,6 +36,8 @@ pub const ISSUED: &str = "acme/issued/";
 pub const ACME_ACCOUNTS: &str = "acme/account/";
 /// Join tokens by the SHA-256 of their secret.
 pub const TOKENS: &str = "token/";
+/// API tokens by the SHA-256 of their text.
+pub const API_TOKENS: &str = "access/token/";
 /// [`crate::registry::ManifestRecord`] by `repository@digest`.
 pub const REGISTRY_MANIFESTS: &str = "registry/manifest/";
 /// Tokens of the registry by the SHA-256 of their text.

@@ -46,7 +46,7 @@ pub struct Rotation {
 pub struct Nat {
     /// The address of its interface, when the cluster knows the server by its router's address.
     pub inside: Option<IpAddr>,
-    /// Its address on the WireGuard interface, when the cluster's first network is encrypted. Its agent is reached there.
+    /// Its address on the WireGuard interface, when the cluster's first network is encrypted. The manager probes it there.
     pub tunnel: Option<IpAddr>,
 }
 
@@ -64,6 +64,9 @@ pub struct Mesh {
     pub behind_nat: BTreeSet<PublicKey>,
     /// Present when this server is behind NAT itself: the server that forwards its packets to the others behind NAT.
     pub relay: Option<Relay>,
+    /// Servers that accept no inbound connection, perhaps this one too. Their agents are reached through the manager.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub outbound_only: BTreeSet<Name>,
 }
 
 /// A server that forwards packets between servers behind NAT.

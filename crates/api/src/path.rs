@@ -2,7 +2,7 @@
 //!
 //! What is done to a whole collection stands behind a colon, as in `/v1/images:build`: behind a slash it would hide the image `build`.
 //!
-//! The control plane's API (socket `/run/roost/api.sock`, TCP [`MANAGER_PORT`] with mTLS):
+//! The control plane's API (socket `/run/roost/api.sock`, TCP [`MANAGER_PORT`] with mTLS or a bearer token):
 //!
 //! | method and path | body → answer |
 //! |---|---|
@@ -45,6 +45,7 @@
 //! | `GET /v1/agent/key` | (agents) → what secrets are opened with |
 //! | `POST /v1/agent/renew` | (agents) a certificate signing request → the next certificate |
 //! | `POST /v1/agent/report` | (agents) `report::Report` |
+//! | `GET /v1/agent/calls`, `POST …/{call}`, `POST /v1/agent/relay/{name}` | (agents) → NDJSON of numbers; upgrade to a connection to an agent |
 //!
 //! Each agent's own API (TCP [`AGENT_PORT`] with mTLS; only managers, and for blobs other agents, may ask):
 //!
@@ -99,6 +100,8 @@ pub const SOCKET: &str = "/run/roost/api.sock";
 
 /// `GET` version.
 pub const VERSION: &str = "/v1/version";
+/// The caller's role, and the cluster's CA certificate.
+pub const WHOAMI: &str = "/v1/whoami";
 /// `POST` join.
 pub const JOIN: &str = "/v1/join";
 /// Tokens.
@@ -151,6 +154,10 @@ pub const AGENT_ASSIGNMENT: &str = "/v1/agent/assignment";
 pub const AGENT_HELLO: &str = "/v1/agent/hello";
 /// An agent's report.
 pub const AGENT_REPORT: &str = "/v1/agent/report";
+/// Calls to an agent that accepts no inbound connection. It answers each below this path.
+pub const AGENT_CALLS: &str = "/v1/agent/calls";
+/// A connection to such an agent, through the manager.
+pub const AGENT_RELAY: &str = "/v1/agent/relay";
 /// Where the manager is.
 pub const MANAGER: &str = "/v1/manager";
 /// Instances, on an agent.

@@ -154,6 +154,9 @@ pub struct ManifestRecord {
     pub held: HeldManifest,
     /// When it was pushed.
     pub pushed: Timestamp,
+    /// Digests of the blobs and manifests that it names.
+    #[serde(default)]
+    pub content: Vec<String>,
 }
 
 /// What everybody may do, and how others are reached.

@@ -13,6 +13,9 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
+/// A server with this label set to `false` is behind a firewall, which the manager cannot detect as it detects NAT.
+pub const INBOUND_LABEL: &str = "roost.inbound";
+
 /// A server that joined. Written by the API (at join, and by `server set`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServerSpec {
@@ -49,9 +52,14 @@ impl ServerSpec {
         self.mesh.nat.and_then(|nat| nat.inside).unwrap_or(self.address)
     }
 
-    /// The address at which the manager reaches its agent.
-    pub fn agent_address(&self) -> IpAddr {
-        self.mesh.nat.and_then(|nat| nat.tunnel).unwrap_or(self.address)
+    /// Whether others can connect to it. If not, its agent opens every connection.
+    pub fn accepts_inbound(&self) -> bool {
+        self.manager || self.mesh.nat.is_none() && self.labels.get(INBOUND_LABEL).is_none_or(|value| value != "false")
+    }
+
+    /// The address at which its kernel answers the manager while its agent is silent, if there is one.
+    pub fn probe_address(&self) -> Option<IpAddr> {
+        if self.accepts_inbound() { Some(self.address) } else { self.mesh.nat?.tunnel }
     }
 
     /// Since when it has its WireGuard key.

@@ -4,6 +4,7 @@ mod image;
 mod outcome;
 mod service;
 mod state;
+mod whoami;
 
 pub use image::{
     ArchiveFormat, BootstrapRequest, CloneRequest, CommitOrder, CommitRequest, Login, LoginRequest, Pruned, PullRequest,
@@ -11,6 +12,7 @@ pub use image::{
 };
 pub use service::{OutsideCheck, PublishRequest, ServiceKind, ServiceView};
 pub use state::InstanceState;
+pub use whoami::Whoami;
 
 use crate::{
     image::ImageConfig,
@@ -89,6 +91,9 @@ pub struct Token {
     /// What it allows at the registry, when it is for that; servers do not join with it then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<Access>,
+    /// Its role and last use, when it is for the API.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub api: Option<crate::access::ApiToken>,
 }
 
 /// A server in a list.

@@ -1,8 +1,8 @@
 //! The command table: every command with its arguments. A command's doc comment is its manual.
 
 use crate::command::{
-    apps, build, commit, container, events, files, get, hosts, https, image, inspect, ip, job, list, login, logs, noun, own,
-    prune, ps, publish, registry, run, server, service, site, start, stats, stream, system, token, volume, wait,
+    apps, build, commit, container, context, events, files, get, hosts, https, image, inspect, ip, job, list, login, logs, noun,
+    own, prune, ps, publish, registry, run, server, service, site, start, stats, stream, system, token, volume, wait,
 };
 use crate::flags::Global;
 use api::{Name, noun::NetworkType, quantity::Span};
@@ -99,7 +99,10 @@ pub enum Command {
     /// Named volumes: files that outlive containers
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
-    /// Tokens that servers join with, and tokens of the registry
+    /// Contexts: use a cluster from another machine, without root
+    #[command(subcommand)]
+    Context(context::ContextCommand),
+    /// Tokens for the API, for the registry, and for servers that join
     #[command(subcommand)]
     Token(token::TokenCommand),
     Events(events::EventsArgs),

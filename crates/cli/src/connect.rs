@@ -1,7 +1,7 @@
-//! Which cluster is meant: the socket given, this server's, or the one sandbox on this machine.
+//! Which cluster is meant: the socket or context given, the current context, this server's, or the one sandbox on this machine.
 
-use crate::flags::Global;
-use api::{Error, Kind, Result, path};
+use crate::{contexts, flags::Global};
+use api::{Error, Kind, Name, Result, path};
 use std::path::{Path, PathBuf};
 use wire::client::Client;
 
@@ -10,12 +10,23 @@ const SOCKET_VARIABLE: &str = "ROOST_SOCKET";
 
 /// The client to the cluster.
 pub fn client(global: &Global) -> Result<Client> {
-    Ok(Client::unix(socket(global)?))
+    match context(global)?.as_ref().map(contexts::link).transpose()?.flatten() {
+        Some(link) => Client::linked(link),
+        None => Ok(Client::unix(socket(global)?)),
+    }
+}
+
+/// The context that is meant, if one is. Flags come before variables, and a socket before a context.
+pub fn context(global: &Global) -> Result<Option<Name>> {
+    if global.context.is_some() || given_socket(global).is_some() { Ok(global.context.clone()) } else { contexts::current() }
+}
+
+fn given_socket(global: &Global) -> Option<PathBuf> {
+    global.socket.clone().or_else(|| std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from))
 }
 
 fn socket(global: &Global) -> Result<PathBuf> {
-    let told = || std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
-    if let Some(path) = global.socket.clone().or_else(told) {
+    if let Some(path) = given_socket(global) {
         return Ok(path);
     }
     let own = PathBuf::from(path::SOCKET);

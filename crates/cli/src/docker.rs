@@ -30,12 +30,12 @@ pub fn flags(args: &[OsString]) -> Vec<String> {
     behind.take_while(|word| *word != "--").filter_map(|word| word.to_str().map(str::to_owned)).collect()
 }
 
-/// Whether only the socket is named in these words.
+/// Whether only the socket or the context is named in these words.
 fn leads(words: &[OsString]) -> bool {
     match words {
         [] => true,
-        [one] => one.to_str().is_some_and(|word| word.starts_with("--socket=")),
-        [flag, _] => flag == "--socket",
+        [one] => one.to_str().is_some_and(|word| word.starts_with("--socket=") || word.starts_with("--context=")),
+        [flag, _] => flag == "--socket" || flag == "--context",
         _ => false,
     }
 }

@@ -10,6 +10,9 @@ pub struct Global {
     /// Socket of the cluster to talk to, instead of ROOST_SOCKET, this server's or the sandbox's
     #[arg(long, global = true, value_name = "PATH")]
     pub socket: Option<PathBuf>,
+    /// Context to talk to, instead of ROOST_CONTEXT or the current one
+    #[arg(long, global = true, value_name = "NAME", conflicts_with = "socket")]
+    pub context: Option<api::Name>,
 }
 
 /// Flag of changes that take no time.

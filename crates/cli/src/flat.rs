@@ -105,8 +105,8 @@ pub fn rewrite(mut args: Vec<OsString>) -> Vec<OsString> {
 /// Where the command stands: behind the global flags that precede it.
 fn first_word(args: &[OsString]) -> usize {
     match args.get(1).and_then(|word| word.to_str()) {
-        Some("--socket") => 3,
-        Some(word) if word.starts_with("--socket=") => 2,
+        Some("--socket" | "--context") => 3,
+        Some(word) if word.starts_with("--socket=") || word.starts_with("--context=") => 2,
         _ => 1,
     }
 }

@@ -6,6 +6,7 @@
 mod args;
 mod command;
 mod connect;
+mod contexts;
 mod conversation;
 mod credentials;
 mod docker;
@@ -49,10 +50,24 @@ pub struct ClientCommand(Box<Command>, flags::Global);
 /// Reads a command line. When there is nothing to run (help, a usage error), what had to be said has been said.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, ExitCode> {
     match read(flat::rewrite(args.into_iter().collect())) {
-        Ok(Cli { command: Command::Host(host), .. }) => Ok(Invocation::Host(host)),
+        Ok(Cli { command: Command::Host(host), global }) => on_this_machine(host, &global).map_err(|error| fail(&error)),
         Ok(Cli { command, global }) => Ok(Invocation::Client(ClientCommand(Box::new(command), global))),
         Err(error) => Err(usage::say(&error)),
     }
+}
+
+/// Host commands ignore contexts. Somebody who means another cluster must not take this machine down, nor mistake a new cluster for it.
+fn on_this_machine(host: HostCommand, global: &flags::Global) -> api::Result<Invocation> {
+    let remote = connect::context(global).ok().flatten().filter(|name| name.as_str() != contexts::LOCAL);
+    let Some(name) = remote else { return Ok(Invocation::Host(host)) };
+    if global.context.is_some() || matches!(host, HostCommand::Down { .. } | HostCommand::Leave { .. }) {
+        let error = api::Error::usage(format!("this command acts on this machine, not on context {name}"));
+        return Err(error.hint("if you mean this machine, repeat it with --context local"));
+    }
+    if matches!(host, HostCommand::Up(_) | HostCommand::Join(_) | HostCommand::Sandbox(SandboxVerb::Up { .. })) {
+        say::note(&format!("other commands still go to context {name}; to change that: roost context use local"));
+    }
+    Ok(Invocation::Host(host))
 }
 
 /// A canonical command line.

@@ -1,20 +1,24 @@
 //! Who may do what, in one place. Pure.
 
+mod actor;
+mod table;
+
+pub use actor::Actor;
+pub use table::{Verb, route};
+
 use api::{Error, Result, Snapshot, path, server::ServerSpec};
 use std::sync::Arc;
 use wire::identity::Who;
 
-/// Whether somebody may ask for this path. Root on the manager's socket and users administer the cluster, and so does root on any server,
+/// Whether somebody without an API token may ask for this path. Root on the manager's socket and users administer the cluster, and so does root on any server,
 /// through the tunnel, for as long as the server belongs to the cluster. To join takes a token, whoever asks.
 pub fn allowed(snapshot: &Snapshot, who: &Who, path: &str) -> Result<()> {
     match who {
         _ if path == path::JOIN => Ok(()),
         Who::Root | Who::User(_) => Ok(()),
         Who::Server { .. } => member(snapshot, who).map(drop),
-        Who::Nobody => {
-            Err(Error::not_allowed("a certificate of this cluster is needed")
-                .hint("join first, or use root's socket on a server"))
-        }
+        Who::Nobody | Who::Token(_) => Err(Error::not_allowed("a token or a certificate of this cluster is needed")
+            .hint("make a token on a server: roost token create --role read")),
     }
 }
 

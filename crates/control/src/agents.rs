@@ -1,37 +1,60 @@
 //! Clients to the agents' own APIs, one for each server, made when first needed.
 
+mod calls;
+
 use api::{Error, Name, Result, path, server::ServerSpec};
 use std::{
     collections::HashMap,
     net::SocketAddr,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
 };
 use wire::{client::Client, identity::Identity};
 
 /// The clients.
 pub struct Agents {
     identity: Identity,
-    clients: Mutex<HashMap<Name, (SocketAddr, Client)>>,
+    clients: Mutex<HashMap<Name, (Route, Client)>>,
+    /// To the servers that accept no inbound connection.
+    pub calls: Arc<calls::Calls>,
+}
+
+/// How an agent is reached.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Route {
+    address: SocketAddr,
+    is_direct: bool,
 }
 
 impl Agents {
     /// Speaks with the manager's identity.
     pub fn new(identity: Identity) -> Self {
-        Self { identity, clients: Mutex::default() }
+        Self { identity, clients: Mutex::default(), calls: Arc::default() }
     }
 
     /// The client to a server's agent.
     pub fn client(&self, server: &ServerSpec) -> Result<Client> {
-        let address = SocketAddr::new(server.agent_address(), path::AGENT_PORT);
+        let address = SocketAddr::new(server.address, path::AGENT_PORT);
+        let route = Route { address, is_direct: server.accepts_inbound() };
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((known, client)) = clients.get(&server.name)
-            && *known == address
+            && *known == route
         {
             return Ok(client.clone());
         }
-        let client = Client::tls_to_known(address, &self.identity, &server.name)?;
-        clients.insert(server.name.clone(), (address, client.clone()));
+        let client = match route.is_direct {
+            true => Client::tls_to_known(address, &self.identity, &server.name)?,
+            false => self.called_back(address, &server.name)?,
+        };
+        clients.insert(server.name.clone(), (route, client.clone()));
         Ok(client)
+    }
+
+    fn called_back(&self, address: SocketAddr, server: &Name) -> Result<Client> {
+        let (calls, name) = (Arc::clone(&self.calls), server.clone());
+        Client::dialled(address, &self.identity, server, move || {
+            let (calls, name) = (Arc::clone(&calls), name.clone());
+            async move { calls.dial(&name).await }
+        })
     }
 }
 

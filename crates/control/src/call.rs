@@ -29,7 +29,7 @@ async fn call(control: &Control) {
     let silent = snapshot.servers.values().filter(|server| {
         server.name != control.server && matches!(snapshot.liveness(&server.name), Liveness::AgentAway | Liveness::Lost)
     });
-    let calls = silent.map(|server| async {
+    let calls = silent.filter(|server| server.accepts_inbound()).map(|server| async {
         let client = control.agents.client(server)?.within(PATIENCE);
         client.send::<_, IgnoredAny>(Method::POST, path::MANAGER, &here).await
     });

@@ -66,6 +66,7 @@ pub(crate) struct Control {
     pub events: Arc<events::Events>,
     pub agents: Arc<agents::Agents>,
     pub beats: Arc<liveness::Beats>,
+    pub uses: Arc<tokens::uses::Uses>,
     pub cuts: Arc<settled::Cuts>,
     pub getting: Arc<http::apps::through::Under>,
     pub authority: Arc<Authority>,
@@ -114,6 +115,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
         events,
         agents: Arc::new(agents),
         beats: Arc::default(),
+        uses: Arc::default(),
         cuts: Arc::default(),
         getting: Arc::default(),
         authority: Arc::new(options.authority),
@@ -134,8 +136,9 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
     liveness::start(&control, heartbeats);
     call::start(&control);
     reconcile::start(&control);
-    http::registry::serve(&control, options.identity.clone()).await;
-    http::serve(&control, listener, options.identity, options.socket);
+    let certificate = http::certificate(&control, options.identity).map_err(ControlError::Serve)?;
+    http::registry::serve(&control, certificate.clone()).await;
+    http::serve(&control, listener, certificate, options.socket);
     control.scope.stopping().await;
     Ok(())
 }

@@ -175,18 +175,18 @@ fn tell(control: &Control, server: &Name, liveness: Liveness, silence: Option<Sp
 /// Asks the machine for any answer on the agent's port. A refusal is an answer: the kernel is there, the agent is not.
 fn probe(control: &Control, server: &ServerSpec) {
     let (control_task, name) = (control.clone(), server.name.clone());
-    let address = SocketAddr::new(server.agent_address(), path::AGENT_PORT);
+    let address = server.probe_address().map(|ip| SocketAddr::new(ip, path::AGENT_PORT));
     control.beats.with(&name, |signs| {
         signs.probing = true;
         signs.probe = Some(now());
     });
     control.scope.job(async move {
-        let asked = tokio::time::timeout(PROBE_TIMEOUT, tokio::net::TcpStream::connect(address)).await;
-        let answered = match asked {
-            Ok(Ok(_)) => true,
-            Ok(Err(error)) => matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset),
-            Err(_) => false,
+        let asked = async {
+            let Some(address) = address else { return control_task.agents.calls.machine_answers(&name).await };
+            let failure = tokio::net::TcpStream::connect(address).await.err();
+            failure.is_none_or(|error| matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset))
         };
+        let answered = tokio::time::timeout(PROBE_TIMEOUT, asked).await.unwrap_or(false);
         control_task.beats.with(&name, |signs| {
             signs.probing = false;
             if answered {

@@ -1,7 +1,9 @@
 //! Tokens; here those that servers join with: a secret shown once, stored as its hash, with an end and a number of uses.
 
+pub mod bearer;
 pub mod record;
 pub mod registry;
+pub mod uses;
 
 use crate::{stored::encode, world::World};
 use api::{Error, Result, Timestamp, key, quantity::Span, registry::Access, view::Token};
@@ -21,7 +23,7 @@ const USES_MAX: u32 = 10_000;
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Grant {
-    /// How long it is good for; a day when absent.
+    /// How long it is good for; when absent a day, 90 days for the API, a year for the registry.
     #[serde(default)]
     pub valid: Option<Span>,
     /// How many servers may join with it; one when absent.
@@ -30,14 +32,23 @@ pub struct Grant {
     /// It is for the registry, and allows this there; servers do not join with it then.
     #[serde(default)]
     pub registry: Option<Access>,
+    /// It is a bearer token for the API, with this role.
+    #[serde(default)]
+    pub api: Option<api::access::ApiGrant>,
 }
 
 fn view(hash: &str, record: &JoinRecord, token: Option<String>) -> Token {
-    Token { id: id(hash), token, expires: record.expires, uses_left: record.uses_left, registry: None }
+    Token { id: id(hash), token, expires: record.expires, uses_left: record.uses_left, registry: None, api: None }
 }
 
 /// A new token, and the write that makes it good.
 pub fn grant(grant: &Grant, address: SocketAddr, authority: String) -> Result<(Token, Write)> {
+    if let Some(asked) = &grant.api {
+        if grant.uses.is_some() || grant.registry.is_some() {
+            return Err(Error::usage("an API token takes neither uses nor registry: its role says what it may do"));
+        }
+        return bearer::grant(asked, grant.valid, address, authority);
+    }
     if let Some(access) = grant.registry {
         return registry::grant(access, grant.valid);
     }
@@ -54,13 +65,14 @@ pub fn grant(grant: &Grant, address: SocketAddr, authority: String) -> Result<(T
 }
 
 /// Every token that is stored.
-pub fn list(world: &World) -> Vec<Token> {
+pub fn list(world: &World, uses: &uses::Uses) -> Vec<Token> {
     let token = |(key, value): (&String, &Arc<[u8]>)| {
         let record = serde_json::from_slice(value).ok()?;
         Some(view(key.strip_prefix(key::TOKENS)?, &record, None))
     };
     let registry = world.registry_tokens.iter().map(|(hash, record)| registry::view(hash, record, None));
-    world.tokens.iter().filter_map(token).chain(registry).collect()
+    let bearers = world.api_tokens.iter().map(|(hash, record)| bearer::view(hash, record, uses.last(hash)));
+    world.tokens.iter().filter_map(token).chain(registry).chain(bearers).collect()
 }
 
 /// Fewest characters of an id that name a token.
@@ -72,6 +84,8 @@ pub fn find(world: &World, id: &str) -> Result<String> {
     let found = world.tokens.keys().find(|key| id.len() >= ID_MIN && key.starts_with(&wanted)).cloned();
     let registry = || world.registry_tokens.keys().find(|hash| id.len() >= ID_MIN && hash.starts_with(id));
     let found = found.or_else(|| registry().map(|hash| format!("{}{hash}", key::REGISTRY_TOKENS)));
+    let bearer = || world.api_tokens.keys().find(|hash| id.len() >= ID_MIN && hash.starts_with(id));
+    let found = found.or_else(|| bearer().map(|hash| format!("{}{hash}", key::API_TOKENS)));
     found.ok_or_else(|| Error::not_found(format!("no token {id}")).hint("see: roost token list"))
 }
 

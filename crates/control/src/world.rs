@@ -1,6 +1,6 @@
 //! The world: the snapshot, the revision of each key behind it, and the one place where it changes.
 
-use crate::tokens::record::RegistryToken;
+use crate::tokens::record::{BearerRecord, RegistryToken};
 use api::{
     Name, Snapshot,
     assignment::NameTable,
@@ -40,6 +40,8 @@ pub struct World {
     pub manifests: OrdMap<String, Arc<ManifestRecord>>,
     /// Tokens of the registry by hash.
     pub registry_tokens: OrdMap<String, Arc<RegistryToken>>,
+    /// API tokens by hash.
+    pub api_tokens: OrdMap<String, Arc<BearerRecord>>,
     /// What everybody may do at the registry.
     pub registry: RegistrySettings,
     names: Arc<OnceLock<Arc<NameTable>>>,
@@ -129,6 +131,8 @@ impl World {
             set(&mut self.manifests, key, name, value)?;
         } else if let Some(hash) = key.strip_prefix(key::REGISTRY_TOKENS) {
             set(&mut self.registry_tokens, key, hash, value)?;
+        } else if let Some(hash) = key.strip_prefix(key::API_TOKENS) {
+            set(&mut self.api_tokens, key, hash, value)?;
         } else if key == key::REGISTRY_SETTINGS {
             self.registry = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == key::NEXT_SERVER {

@@ -68,7 +68,7 @@ pub struct Typed {
 impl Typed {
     /// A command with nothing on standard input. It knows of no other cluster than the one it is told of.
     pub fn new(mut command: Command) -> Self {
-        command.env_remove("ROOST_SOCKET").env("NO_COLOR", "1");
+        command.env_remove("ROOST_SOCKET").env("ROOST_CONTEXT", "local").env("NO_COLOR", "1");
         Self { command, stdin: None, limit: LIMIT }
     }
 

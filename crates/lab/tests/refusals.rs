@@ -580,12 +580,12 @@ fn without_credentials() {
     for path in ["v1/containers", "v1/servers", "v1/tokens", "metrics", "v1/openapi.json", "nothing"] {
         let out = ask(&lab, &[&format!("https://10.200.0.1:7443/{path}")]).must(0);
         insta::allow_duplicates!(assert_snapshot!(out.stdout, @r#"
-        {"kind":"not_allowed","message":"a certificate of this cluster is needed","hint":"join first, or use root's socket on a server"}
-        403
+        {"kind":"not_allowed","message":"a token or a certificate of this cluster is needed","hint":"make a token on a server: roost token create --role read"}
+        401
         "#));
     }
     let out = ask(&lab, &["-X", "DELETE", "https://10.200.0.1:7443/v1/containers/web?force=true"]).must(0);
-    assert!(out.stdout.ends_with("\n403"), "{out}");
+    assert!(out.stdout.ends_with("\n401"), "{out}");
     for server in ["10.200.0.1", "10.200.0.2"] {
         let out = ask(&lab, &[&format!("https://{server}:7444/v1/stats")]).must(0);
         insta::allow_duplicates!(assert_snapshot!(out.stdout, @r#"

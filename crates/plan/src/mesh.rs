@@ -33,23 +33,25 @@ pub fn nat(snapshot: &Snapshot, server: &ServerSpec, origin: Origin) -> Option<N
 pub(crate) fn of(snapshot: &Snapshot, own: &ServerSpec) -> Mesh {
     let others = || snapshot.servers.values().filter(|server| server.name != own.name);
     let rotations = others().filter_map(|server| server.mesh.rotation);
-    let relay = own.mesh.nat.and_then(|_| relay(snapshot));
+    let relay = (!own.accepts_inbound()).then(|| relay(snapshot)).flatten();
+    let closed = snapshot.servers.values().filter(|server| !server.accepts_inbound());
     Mesh {
         rotation: own.mesh.rotation,
         successors: rotations.filter_map(|rotation| Some((rotation.old, rotation.new?))).collect(),
-        behind_nat: others().filter_map(|server| server.mesh.nat.and(server.facts.wireguard)).collect(),
+        behind_nat: others().filter_map(|server| server.facts.wireguard.filter(|_| !server.accepts_inbound())).collect(),
+        outbound_only: closed.map(|server| server.name.clone()).collect(),
         relay: relay.and_then(|server| Some(Relay { address: server.address, key: server.facts.wireguard? })),
     }
 }
 
 /// Whether this server forwards packets between others.
 pub(crate) fn is_relay(snapshot: &Snapshot, server: &ServerSpec) -> bool {
-    let mut behind_nat = snapshot.servers.values().filter(|server| server.mesh.nat.is_some());
+    let mut behind_nat = snapshot.servers.values().filter(|server| !server.accepts_inbound());
     behind_nat.nth(1).is_some() && relay(snapshot).is_some_and(|relay| relay.name == server.name)
 }
 
 /// The manager's server relays, because every server is known to reach it.
 fn relay(snapshot: &Snapshot) -> Option<&ServerSpec> {
-    let reachable = snapshot.servers.values().filter(|server| server.mesh.nat.is_none() && server.facts.wireguard.is_some());
+    let reachable = snapshot.servers.values().filter(|server| server.accepts_inbound() && server.facts.wireguard.is_some());
     reachable.min_by_key(|server| (!server.manager, server.number)).map(AsRef::as_ref)
 }

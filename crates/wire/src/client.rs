@@ -3,13 +3,14 @@
 mod call;
 mod failure;
 mod lines;
+mod link;
 mod pool;
 
 pub use crate::io::Upgraded;
 pub use lines::{Download, LINE_MAX, Lines};
 
 use crate::{identity::Identity, io::carry, tls::Remote, token::JoinToken};
-use api::{Error, Name, Result, stream::PROTOCOL};
+use api::{Error, Name, Result, access::Link, path::AGENT_RELAY, stream::PROTOCOL};
 use axum::body::Body;
 use bytes::Bytes;
 use call::Call;
@@ -66,6 +67,34 @@ impl Client {
     /// With the manager that a token names, before there is a certificate of our own. Trusts only the token's authority.
     pub fn join(token: &JoinToken) -> Result<Self> {
         Ok(Self::new(Endpoint::Tls(Remote::pinned(token.address, &token.authority)?)))
+    }
+
+    /// With the manager that a link names, as the holder of its token.
+    pub fn linked(link: Link) -> Result<Self> {
+        Ok(Self::new(Endpoint::Linked(link::Linked::new(link)?)))
+    }
+
+    /// Like [`Client::tls_to`], but `dial` opens the connections. The address only names the server in errors.
+    pub fn dialled<F>(
+        address: SocketAddr,
+        identity: &Identity,
+        expect: &Name,
+        dial: impl Fn() -> F + Send + Sync + 'static,
+    ) -> Result<Self>
+    where
+        F: Future<Output = Result<Upgraded>> + Send + 'static,
+    {
+        let remote = Remote::new(address, identity, Some(expect.clone()))?;
+        Ok(Self::new(Endpoint::Dialled(remote, Box::new(move || Box::pin(dial())))))
+    }
+
+    /// Like [`Client::tls_to`], for a server that accepts no inbound connection: this client's manager passes the encrypted bytes on.
+    pub fn relayed_to(&self, address: SocketAddr, identity: &Identity, expect: &Name) -> Result<Self> {
+        let (manager, path) = (self.clone(), format!("{AGENT_RELAY}/{expect}"));
+        Self::dialled(address, identity, expect, move || {
+            let (manager, path) = (manager.clone(), path.clone());
+            async move { manager.upgrade(&path, &()).await }
+        })
     }
 
     pub(crate) fn new(endpoint: Endpoint) -> Self {

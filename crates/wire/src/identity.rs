@@ -146,6 +146,8 @@ pub enum Who {
     },
     /// A user with a certificate.
     User(Name),
+    /// The holder of the API token with this id. The manager puts it in when it has checked the token.
+    Token(String),
     /// TLS without a client certificate.
     Nobody,
 }
@@ -170,6 +172,7 @@ impl fmt::Display for Who {
             Self::Root => f.write_str("root"),
             Self::Server { name, .. } => write!(f, "server {name}"),
             Self::User(name) => write!(f, "user {name}"),
+            Self::Token(id) => write!(f, "token {id}"),
             Self::Nobody => f.write_str("somebody without a certificate"),
         }
     }

@@ -54,6 +54,11 @@ impl Upgraded {
     pub(crate) fn new(io: hyper::upgrade::Upgraded, keep: Option<Arc<dyn Any + Send + Sync>>) -> Self {
         Self { io: TokioIo::new(io), _keep: keep }
     }
+
+    /// Carries bytes between this stream and another until both have ended.
+    pub async fn splice(self, other: impl AsyncRead + AsyncWrite + Send + Unpin) {
+        carry(self, other).await;
+    }
 }
 
 impl AsyncRead for Upgraded {
@@ -149,8 +154,12 @@ async fn connect_tcp(address: SocketAddr, patience: Duration) -> Result<Tcp> {
 /// Connects to a server of the cluster and knows, on return, that it is one.
 pub(crate) async fn connect_tls(remote: &Remote) -> Result<tokio_rustls::client::TlsStream<Tcp>> {
     remote.check_own()?;
+    handshake(remote, connect_tcp(remote.address, remote.patience).await?).await
+}
+
+/// The client's TLS handshake on a stream that leads to the server.
+pub(crate) async fn handshake<S: Stream>(remote: &Remote, stream: S) -> Result<tokio_rustls::client::TlsStream<S>> {
     let address = remote.address;
-    let stream = connect_tcp(address, remote.patience).await?;
     let name = rustls_pki_types::ServerName::from(address.ip());
     let connector = tokio_rustls::TlsConnector::from(Arc::clone(&remote.config));
     match timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await {

@@ -1,12 +1,16 @@
 //! The server: an axum router behind a Unix socket for root or behind mTLS, with every connection within limits.
 
 mod body;
+mod breaker;
+mod certificate;
 mod socket;
 mod tunnel;
 mod upgrade;
 
 pub use crate::io::Upgraded;
 pub use body::{ApiError, Body, RegistryError, ndjson, ndjson_results, received};
+pub use breaker::Breaker;
+pub use certificate::Certificate;
 pub use socket::{UnixSocket, bind_unix};
 pub use tunnel::tunnel;
 pub use upgrade::upgrade;
@@ -15,7 +19,6 @@ use crate::{
     identity::{Identity, Who},
     io::{Connection, HANDSHAKE_TIMEOUT, linger},
     tcp::Tcp,
-    tls,
 };
 use api::{Error, Result};
 use axum::{Router, extract::ConnectInfo};
@@ -69,12 +72,16 @@ pub async fn serve_tls(router: Router, address: SocketAddr, identity: Identity, 
 
 /// Like [`serve_tls`], on a socket that is bound already.
 pub async fn serve_tls_on(router: Router, listener: TcpListener, identity: Identity, scope: Scope) -> Result<()> {
-    let acceptor = TlsAcceptor::from(tls::server_config(&identity)?);
+    serve_tls_with(router, listener, Certificate::fixed(&identity)?, scope).await
+}
+
+/// Like [`serve_tls_on`], with a certificate that may change.
+pub async fn serve_tls_with(router: Router, listener: TcpListener, certificate: Certificate, scope: Scope) -> Result<()> {
     accept(
         || listener.accept(),
         &scope,
         |(stream, address), place| {
-            let (router, scope, acceptor) = (router.clone(), scope.clone(), acceptor.clone());
+            let (router, scope, acceptor) = (router.clone(), scope.clone(), certificate.0());
             async move {
                 match greet(stream, &acceptor).await {
                     Ok((stream, who)) => Caller { who, address: Some(address), place }.serve(stream, router, scope).await,
@@ -175,7 +182,13 @@ struct Caller {
 
 impl Caller {
     async fn serve(self, io: Connection, router: Router, scope: Scope) {
-        let service = service_fn(|request| self.answer(request, router.clone()));
+        let breaker = Breaker::default();
+        let io = breaker.guard(io);
+        let service = service_fn(|mut request: Request<Incoming>| {
+            breaker.disarm();
+            request.extensions_mut().insert(breaker.clone());
+            self.answer(request, router.clone())
+        });
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
         let mut connection = builder.serve_connection(TokioIo::new(io), service).with_upgrades();

@@ -6,6 +6,7 @@ pub mod chain;
 pub mod commit;
 pub mod config;
 pub mod container;
+pub mod context;
 pub mod db;
 pub mod endpoint;
 pub mod events;
@@ -66,6 +67,7 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Search(args) => return apps::search(&args),
         Command::Logout(args) => return login::logout(&args).map(|()| 0),
         Command::Hosts(command) => return hosts::run(command),
+        Command::Context(command) => return context::run(global, command).await,
         other => other,
     };
     let client = &connect::client(global)?;

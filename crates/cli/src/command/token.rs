@@ -1,8 +1,10 @@
-//! Tokens: those servers join with, and those of the registry.
+//! Tokens: those servers join with, those of the registry, and those of the API.
+
+mod bearer;
 
 use crate::{
     flags::TryArgs,
-    output::{self, Column, ListArgs, column},
+    output::{self, Column, ListArgs, column, or_dash},
 };
 use api::{Result, Span, path, registry::Access, view::Token};
 use clap::{Args, Subcommand};
@@ -29,7 +31,9 @@ pub enum TokenCommand {
     },
 }
 
-/// Make a token and print it: one that servers join with, or one for the registry
+/// Make a token and print it: one that servers join with, one for the registry, or one for the API
+///
+/// For a laptop, a pipeline or Prometheus: roost token create --role read --expires 30d --link
 ///
 /// The registry takes it as password of any user: roost token create --registry --push | docker login -u token --password-stdin
 /// 127.0.0.1:7445
@@ -37,8 +41,8 @@ pub enum TokenCommand {
 /// Example: roost join $(roost token create)
 #[derive(Args)]
 pub struct CreateArgs {
-    /// How long it is good for; 24h when absent, a year for the registry
-    #[arg(long, value_name = "DURATION")]
+    /// How long it is good for; 24h when absent, 90d for the API, a year for the registry
+    #[arg(long, visible_alias = "expires", value_name = "DURATION")]
     pub valid: Option<Span>,
     /// How many servers may use it
     #[arg(long, default_value_t = 1)]
@@ -50,22 +54,29 @@ pub struct CreateArgs {
     #[arg(long, requires = "registry")]
     pub push: bool,
     #[command(flatten)]
+    pub bearer: bearer::BearerArgs,
+    #[command(flatten)]
     pub change: TryArgs,
 }
 
 const COLUMNS: &[Column<Token>] = &[
     column("ID", |token| token.id.clone()),
     column("EXPIRES", |token| token.expires.to_string()),
-    column("USES-LEFT", |token| if token.registry.is_some() { String::new() } else { token.uses_left.to_string() }),
+    column("USES-LEFT", |token| if token.uses_left == 0 { String::new() } else { token.uses_left.to_string() }),
     column("FOR", |token| match token.registry {
-        None => "joining".to_owned(),
+        None => token.api.as_ref().map_or_else(|| "joining".to_owned(), |api| api.grant.role.to_string()),
         Some(access) => format!("registry, to {access:?}").to_lowercase(),
     }),
+    column("LAST-USED", |token| token.api.as_ref().map(|api| or_dash(api.last_used)).unwrap_or_default()),
+    column("DESCRIPTION", |token| token.api.as_ref().map(|api| api.grant.description.clone()).unwrap_or_default()),
 ];
 
 /// Runs a token command.
 pub async fn run(client: &Client, command: TokenCommand) -> Result<u8> {
     match command {
+        TokenCommand::Create(args) if args.bearer.is_asked() => {
+            bearer::create(client, args.bearer, args.valid, args.change.dry_run).await
+        }
         TokenCommand::Create(args) if args.change.dry_run && args.registry => super::would("make a token for the registry"),
         TokenCommand::Create(args) if args.change.dry_run => super::would(&format!("make a token for {} servers", args.uses)),
         TokenCommand::Create(args) => {
@@ -78,7 +89,11 @@ pub async fn run(client: &Client, command: TokenCommand) -> Result<u8> {
         TokenCommand::List(args) => output::list(client.get::<Vec<Token>>(path::TOKENS).await?, COLUMNS, &args).map(|()| 0),
         TokenCommand::Revoke { id, change } => {
             let path = format!("{}/{}", path::TOKENS, path::segment(&id));
-            super::change(client, super::To::delete(&path), &(), change.dry_run).await
+            if change.dry_run {
+                return super::try_out(client, super::To::delete(&path), &()).await;
+            }
+            // No further request follows: the token may have been our own.
+            client.send::<_, api::view::Changed>(Method::DELETE, &path, &()).await.map(|_| 0)
         }
     }
 }

@@ -6,7 +6,7 @@ use super::{
     watch::{Watching, watch},
     write::{Decision, Removal, Trying, change, heard, planned, vacated},
 };
-use crate::{Control, admit, clock, ports, proxy, view, world::World};
+use crate::{Control, access::Actor, admit, clock, ports, proxy, view, world::World};
 use api::{
     Error, Name, Snapshot, Span, Target, key, path,
     report::Phase,
@@ -64,12 +64,18 @@ async fn show(
     Ok(Json(find_view(&control.world.now().snapshot, &target)?).into_response())
 }
 
-async fn detail(State(control): State<Control>, Path(target): Path<String>) -> Answer<ContainerDetail> {
+async fn detail(
+    State(control): State<Control>,
+    Extension(actor): Extension<Actor>,
+    Path(target): Path<String>,
+) -> Answer<ContainerDetail> {
     let target: Target = target.parse()?;
     heard(&control).await;
     let snapshot = control.world.now().snapshot;
     let detail = view::detail(&snapshot, find_view(&snapshot, &target)?);
-    Ok(Json(detail.ok_or_else(|| Error::not_found(format!("container {target} is being removed")))?))
+    let mut detail = detail.ok_or_else(|| Error::not_found(format!("container {target} is being removed")))?;
+    actor.redact(&mut detail.template);
+    Ok(Json(detail))
 }
 
 fn find_view(snapshot: &Snapshot, target: &Target) -> api::Result<ContainerView> {
@@ -104,11 +110,11 @@ async fn create(
     Ok(Json(changed))
 }
 
-/// The server at which somebody sits who asks for something.
+/// The server at which somebody sits who asks for something. For a context that is the manager's, as with a remote Docker daemon.
 pub fn home_of(snapshot: &Snapshot, who: &Who) -> Option<Name> {
     match who {
         Who::Server { name, .. } => Some(name.clone()),
-        Who::Root => snapshot.servers.values().find(|server| server.manager).map(|server| server.name.clone()),
+        Who::Root | Who::Token(_) => snapshot.servers.values().find(|server| server.manager).map(|server| server.name.clone()),
         Who::User(_) | Who::Nobody => None,
     }
 }

@@ -148,14 +148,14 @@ fn on_its_way(world: &World, request: PullRequest) -> PullRequest {
 }
 
 /// Tags that the registry in an image's name has of it.
-async fn tags(State(control): State<Control>, Body(request): Body<PullRequest>) -> Answer<Vec<String>> {
+async fn tags(State(control): State<Control>, Body(request): Body<PullRequest>) -> Streamed {
     normalise(&request.image)?;
     let world = control.world.now();
     let (request, snapshot) = (on_its_way(&world, request), world.snapshot);
     let server = proxy::pick(&control, &snapshot, request.server.as_ref())?.name.clone();
     let agent = proxy::agent(&control, &snapshot, &server)?;
     let tags = agent.send(Method::POST, &format!("{}:tags", path::IMAGES), &request).await;
-    tags.map(Json).map_err(|error| explain(&server, error).into())
+    super::upstream::<Vec<String>>(tags.map_err(|error| explain(&server, error)))
 }
 
 async fn bootstrap(State(control): State<Control>, Body(request): Body<BootstrapRequest>) -> Result<Response, ApiError> {

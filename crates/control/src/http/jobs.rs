@@ -6,16 +6,23 @@ use super::{
     watch::{Watching, watch},
     write::{Decision, Trying, change, given_up, heard, settled},
 };
-use crate::{Control, admit, clock::now, ports, view, world::World};
+use crate::{
+    Control,
+    access::{Actor, Verb},
+    admit,
+    clock::now,
+    ports, view,
+    world::World,
+};
 use api::{
     Error, Name,
     image::ImageRecord,
     key, path,
     spec::JobSpec,
-    view::{Changed, JobRequest, ScaleRequest, UpgradeRequest},
+    view::{Changed, JobRequest, JobView, ScaleRequest, UpgradeRequest},
 };
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     extract::{Path, Query, State},
     response::{IntoResponse, Response},
     routing::{get, post},
@@ -33,24 +40,43 @@ pub fn routes() -> Router<Control> {
         .route(&format!("{one}/start-empty/{{slot}}"), post(start_empty))
 }
 
-async fn list(State(control): State<Control>, Query(query): Query<Listing>) -> Response {
+async fn list(State(control): State<Control>, Extension(actor): Extension<Actor>, Query(query): Query<Listing>) -> Response {
     if !query.watch {
         heard(&control).await;
     }
     let all = |world: &World| world.snapshot.jobs.keys().map(|name| (name.to_string(), name.clone())).collect();
-    answer(&control, query, all, |world, name| view::job(&world.snapshot, name))
+    answer(&control, query, all, move |world, name| shown(&actor, &world.snapshot, name))
 }
 
-async fn show(State(control): State<Control>, Path(name): Path<Name>, Query(query): Query<Watching>) -> Response {
+async fn show(
+    State(control): State<Control>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<Name>,
+    Query(query): Query<Watching>,
+) -> Response {
     if query.watch {
-        return watch(&control, move |world| view::job(&world.snapshot, &name));
+        return watch(&control, move |world| shown(&actor, &world.snapshot, &name));
     }
     heard(&control).await;
     let snapshot = control.world.now().snapshot;
-    match view::job(&snapshot, &name) {
+    match shown(&actor, &snapshot, &name) {
         Some(job) => Json(job).into_response(),
-        None => ApiError(no_job(&snapshot, &name)).into_response(),
+        None => ApiError(absent(&actor, &snapshot, &name)).into_response(),
     }
+}
+
+/// A job as this caller may see it.
+fn shown(actor: &Actor, snapshot: &api::Snapshot, name: &Name) -> Option<JobView> {
+    let mut job = view::job(snapshot, name)?;
+    actor.redact(&mut job.spec.template);
+    job.spec.history.iter_mut().for_each(|former| actor.redact(&mut former.template));
+    Some(job)
+}
+
+/// Names other jobs only to a caller who may list them.
+fn absent(actor: &Actor, snapshot: &api::Snapshot, name: &Name) -> Error {
+    let error = no_job(snapshot, name);
+    if actor.may(Verb::List).is_ok() { error } else { Error { hint: None, ..error } }
 }
 
 /// The error for a job that is not there, with the ones that are.
@@ -111,14 +137,23 @@ async fn scale(State(control): State<Control>, Path(name): Path<Name>, Body(requ
     Ok(Json(changed.await?))
 }
 
-async fn upgrade(State(control): State<Control>, Path(name): Path<Name>, Body(request): Body<UpgradeRequest>) -> Answer<Changed> {
+async fn upgrade(
+    State(control): State<Control>,
+    Extension(actor): Extension<Actor>,
+    Path(name): Path<Name>,
+    Body(request): Body<UpgradeRequest>,
+) -> Answer<Changed> {
+    let snapshot = control.world.now().snapshot;
+    actor.may_upgrade(&snapshot, snapshot.jobs.get(&name).ok_or_else(|| absent(&actor, &snapshot, &name))?, &request)?;
     let _coming = images::coming(&control).await;
-    let image = afresh(&control, &name, &request).await?;
+    // A new image of the base container is a copy of its files.
+    let image = if actor.may(Verb::Exec).is_ok() { afresh(&control, &name, &request).await? } else { None };
     let asked = UpgradeRequest { image: image.as_ref().map(|image| image.name.clone()).or(request.image), ..request };
     let changed = change(&control, asked.dry_run, |world| {
         let spec = find(&world.snapshot, &name)?;
         let seen = image.as_ref().map(|image| commits::with(&world.snapshot, image));
         let fresh = admit::job::upgrade(seen.as_ref().unwrap_or(&world.snapshot), spec, &asked, now())?;
+        actor.may_control(&fresh.template)?;
         let decision = Decision::saying(format!("upgrade job {name} to revision {}", fresh.revision));
         with_image(decision, world, image.as_ref())?.put(world, key::of(key::JOBS, &name), &fresh)
     });

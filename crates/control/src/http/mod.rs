@@ -3,10 +3,12 @@
 mod agent;
 pub mod apps;
 mod attach;
+mod calls;
 mod commits;
 mod containers;
 mod discovery;
 mod events;
+mod gate;
 mod images;
 mod jobs;
 mod keys;
@@ -25,12 +27,13 @@ mod volumes;
 mod watch;
 pub mod write;
 
+pub use gate::certificate;
 pub use images::forget;
 
 #[cfg(test)]
 pub use openapi::tests::sample;
 
-use crate::{Control, access};
+use crate::Control;
 use api::{
     Error, path,
     view::{Settled, Version},
@@ -48,19 +51,16 @@ use axum::{
 };
 use std::{net::SocketAddr, path::PathBuf};
 use tokio::net::TcpListener;
-use wire::{
-    identity::{Identity, Who},
-    server::ApiError,
-};
+use wire::server::{ApiError, Certificate};
 
 type Answer<T> = Result<Json<T>, ApiError>;
 
 /// Serves root's socket and the mTLS port for as long as the scope lives.
-pub fn serve(control: &Control, listener: TcpListener, identity: Identity, socket: PathBuf) {
+pub fn serve(control: &Control, listener: TcpListener, certificate: Certificate, socket: PathBuf) {
     let router = router(control.clone());
     let (tls_router, tls_scope) = (router.clone(), control.scope.clone());
     control.scope.component("API over mTLS", async move {
-        wire::server::serve_tls_on(tls_router, listener, identity, tls_scope).await.map_err(|error| error.to_string())
+        wire::server::serve_tls_with(tls_router, listener, certificate, tls_scope).await.map_err(|error| error.to_string())
     });
     let unix_scope = control.scope.clone();
     control.scope.component("API on the socket", async move {
@@ -71,6 +71,7 @@ pub fn serve(control: &Control, listener: TcpListener, identity: Identity, socke
 fn router(control: Control) -> Router {
     Router::new()
         .route(path::VERSION, get(version))
+        .route(path::WHOAMI, get(gate::whoami))
         .route("/v1/openapi.json", get(openapi::document))
         .route(path::METRICS, get(crate::metrics::text))
         .route(path::SETTLED, get(settled))
@@ -94,9 +95,10 @@ fn router(control: Control) -> Router {
         .merge(stats::routes())
         .merge(discovery::routes())
         .merge(agent::routes())
+        .merge(calls::routes())
         .fallback(unknown)
         .layer(middleware::from_fn(worded))
-        .layer(middleware::from_fn_with_state(control.clone(), authorise))
+        .layer(middleware::from_fn_with_state(control.clone(), gate::authorise))
         .with_state(control)
 }
 
@@ -113,6 +115,14 @@ async fn version(State(control): State<Control>) -> Answer<Version> {
 
 async fn settled(State(control): State<Control>) -> Json<Settled> {
     Json(Settled { behind: crate::settled::settled(&control).await })
+}
+
+/// The answer of another registry. Its failure is a 502, so that nobody takes it for a fault of the manager.
+fn upstream<T: serde::Serialize>(answer: api::Result<T>) -> Result<Response, ApiError> {
+    match answer {
+        Err(error) if error.kind == api::Kind::Failed => Ok((StatusCode::BAD_GATEWAY, Json(error)).into_response()),
+        other => Ok(Json(other?).into_response()),
+    }
 }
 
 async fn unknown(request: Request) -> ApiError {
@@ -137,15 +147,6 @@ async fn worded(request: Request, next: Next) -> Response {
     };
     let allow = parts.headers.get(ALLOW).map(|methods| [(ALLOW, methods.clone())]);
     (parts.status, allow, Json(error)).into_response()
-}
-
-/// Refuses who may not ask for a path.
-async fn authorise(State(control): State<Control>, request: Request, next: Next) -> Response {
-    let who = request.extensions().get::<Who>().unwrap_or(&Who::Nobody);
-    match access::allowed(&control.world.now().snapshot, who, request.uri().path()) {
-        Ok(()) => next.run(request).await,
-        Err(error) => ApiError(error).into_response(),
-    }
 }
 
 /// The address agents and joining servers find this manager at.

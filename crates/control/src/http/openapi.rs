@@ -56,6 +56,7 @@ use serde_json::{Map, Value, json};
 /// Every operation: method, path, its name in generated clients, what it does; what it takes and answers.
 const OPERATIONS: &[Operation] = &[
     get("/v1/version", "version", "Who answers").answers::<Version>(),
+    get("/v1/whoami", "whoami", "Show the caller's role and the CA certificate").answers::<api::view::Whoami>(),
     get("/v1/openapi.json", "describe", "This description").answers::<Map<String, Value>>(),
     get("/metrics", "metrics", "Prometheus metrics").answers_text(),
     post("/v1/join", "join", "Join the cluster with a token").takes::<JoinRequest>().answers::<JoinAnswer>(),
@@ -123,13 +124,16 @@ const OPERATIONS: &[Operation] = &[
         .answers::<Vec<FileChange>>(),
     post("/v1/containers/{target}/commit", "commit_container", "Make an image of it as it stands")
         .takes::<CommitRequest>()
+        .answers::<Changed>()
         .lines::<ImageProgress>(),
     post("/v1/containers/{target}/clone", "clone_container", "Make a container of it as it stands")
         .takes::<CloneRequest>()
+        .answers::<Changed>()
         .lines::<ImageProgress>(),
     get("/v1/containers/{target}/snapshots", "list_snapshots", "List its snapshots").answers::<Vec<ImageRecord>>(),
     post("/v1/containers/{target}/snapshots", "take_snapshot", "Keep its files as they are")
         .takes::<SnapshotRequest>()
+        .answers::<Changed>()
         .lines::<ImageProgress>(),
     delete("/v1/containers/{target}/snapshots/{name}", "delete_snapshot", "Delete a snapshot")
         .query::<Trying>()
@@ -224,6 +228,9 @@ const OPERATIONS: &[Operation] = &[
         .answers::<Changed>(),
     get("/v1/agent/assignment", "agent_assignment", "What the asking server must be, whole, whenever it changes")
         .lines::<Assignment>(),
+    get("/v1/agent/calls", "agent_calls", "Calls to a server that accepts no inbound connection").lines::<u64>(),
+    post("/v1/agent/calls/{call}", "agent_answer", "Answer a call: the connection then leads to the agent's port").upgrades(),
+    post("/v1/agent/relay/{name}", "agent_relay", "Connect to the agent of such a server").upgrades(),
     get("/v1/agent/holders/{digest}", "agent_holders", "Servers that can give the asking one an image").answers::<Vec<Name>>(),
     get("/v1/agent/key", "agent_key", "What the asking server opens secrets with").answers::<String>(),
     post("/v1/agent/renew", "agent_renew", "The asking server's next certificate, for a signing request of its key")
@@ -244,6 +251,8 @@ const PLACES: &[Place] = &[
     Place::new::<Name>("/v1/services/{name}", "The service or check."),
     Place::new::<String>("/v1/images/{name}", "The image, with its tag or without. `/` and `:` are written `%2F` and `%3A`."),
     Place::new::<String>("/v1/agent/holders/{digest}", "The image's manifest. Its `:` is written `%3A`."),
+    Place::new::<u64>("/v1/agent/calls/{call}", "The call's number."),
+    Place::new::<Name>("/v1/agent/relay/{name}", "The server."),
     Place::new::<Name>("/v1/apps/{name}", "The app, by the name that it has or is to have."),
     Place::new::<Target>("/v1/why/{target}", "The container, instance or job. Its `/` and `:` are written `%2F` and `%3A`."),
     Place::new::<u32>("/v1/jobs/{name}/start-empty/{slot}", "Number of the instance, from 1"),
@@ -277,11 +286,15 @@ fn describe() -> Value {
         "openapi": "3.1.0",
         "info": {"title": "Roost", "version": env!("CARGO_PKG_VERSION"), "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"}},
         "servers": [{"url": format!("https://localhost:{}", path::MANAGER_PORT), "description": "A manager."}],
-        "security": [{"certificate": []}],
+        "security": [{"token": []}, {"certificate": []}],
         "paths": paths,
         "components": {
-            "schemas": generator.take_definitions(true),
-            "securitySchemes": {"certificate": {
+            "schemas": schemas::components(&mut generator),
+            "securitySchemes": {"token": {
+                "type": "http",
+                "scheme": "bearer",
+                "description": "An API token. Its role must permit the operation's `x-roost-verb`.",
+            }, "certificate": {
                 "type": "mutualTLS",
                 "description": format!("A certificate of the cluster's authority. Root needs none at the socket {}.", path::SOCKET),
             }},

@@ -33,7 +33,10 @@ use std::{
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
-use wire::{identity::Subject, server::Body};
+use wire::{
+    identity::{Subject, Who},
+    server::Body,
+};
 
 /// How long a server's certificate is good for. It is renewed when it joins anew.
 pub const CERTIFICATE_DAYS: u64 = 365;
@@ -170,14 +173,17 @@ async fn remove(State(control): State<Control>, Path(name): Path<Name>, Query(qu
 }
 
 async fn list_tokens(State(control): State<Control>) -> Answer<Vec<Token>> {
-    Ok(Json(tokens::list(&control.world.now())))
+    Ok(Json(tokens::list(&control.world.now(), &control.uses)))
 }
 
-async fn make_token(State(control): State<Control>, Body(grant): Body<Grant>) -> Answer<Token> {
+async fn make_token(State(control): State<Control>, who: Who, Body(grant): Body<Grant>) -> Answer<Token> {
     let (token, write) = tokens::grant(&grant, advertised(&control)?, control.authority.fingerprint())?;
     // A token is used as soon as it is printed: it has to be in the world by then, as every change.
     let decision = |_: &World| Ok(Decision { writes: vec![write.clone()], ..Decision::default() });
     change(&control, false, decision).await?;
+    if let Some(asked) = &grant.api {
+        control.events.note(Noun::Cluster, "tokens", format!("{who} made token {} with the role {}", token.id, asked.role));
+    }
     Ok(Json(token))
 }
 
@@ -266,9 +272,9 @@ mod tests {
     async fn a_token_is_good_as_soon_as_it_is_told() {
         let control = sample::control().await;
         for registry in [None, Some(Access::Pull)] {
-            let grant = Grant { valid: Some(Span::seconds(60)), uses: None, registry };
-            let Json(token) = make_token(State(control.clone()), Body(grant)).await.unwrap();
-            assert!(tokens::list(&control.world.now()).iter().any(|known| known.id == token.id), "{registry:?}");
+            let grant = Grant { valid: Some(Span::seconds(60)), registry, ..Grant::default() };
+            let Json(token) = make_token(State(control.clone()), Who::Root, Body(grant)).await.unwrap();
+            assert!(tokens::list(&control.world.now(), &control.uses).iter().any(|known| known.id == token.id), "{registry:?}");
         }
     }
 }

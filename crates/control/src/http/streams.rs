@@ -4,7 +4,7 @@ use super::write::{Decision, change};
 use crate::{Control, agents::explain, proxy};
 use api::{
     Error, InstanceId, Name, Snapshot, Span, Target, key, path,
-    server::Liveness,
+    server::{INBOUND_LABEL, Liveness},
     spec::{ContainerSpec, Power, Restart},
     stream::{CALLER, LogQuery},
 };
@@ -125,7 +125,17 @@ async fn send(control: &Control, server: &Name, mut request: Request, uri: &str)
         request.headers_mut().insert(CALLER, caller);
     }
     let agent = proxy::agent(control, &control.world.now().snapshot, server)?;
-    agent.forward(request).await.map_err(|error| explain(server, error).into())
+    agent.forward(request).await.map_err(|error| firewall_hint(control, server, explain(server, error)).into())
+}
+
+/// A server that sends heartbeats and takes no connection is probably behind a firewall.
+fn firewall_hint(control: &Control, server: &Name, error: Error) -> Error {
+    let snapshot = control.world.now().snapshot;
+    let is_direct = snapshot.servers.get(server).is_some_and(|spec| spec.accepts_inbound() && !spec.manager);
+    if error.kind != api::Kind::Unreachable || !is_direct || snapshot.liveness(server) != Liveness::Alive {
+        return error;
+    }
+    error.hint(format!("if a firewall closes its port {}: roost server set {server} {INBOUND_LABEL}=false", path::AGENT_PORT))
 }
 
 /// Query of a kill.

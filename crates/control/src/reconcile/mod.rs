@@ -8,6 +8,7 @@ mod keys;
 mod placements;
 mod registered;
 mod services;
+mod tokens;
 
 use crate::Control;
 
@@ -18,6 +19,7 @@ pub fn start(control: &Control) {
     commits::start(control);
     copies::start(control);
     keys::start(control);
+    tokens::start(control);
     services::start(control);
     registered::start(control);
     certificates::start(control);

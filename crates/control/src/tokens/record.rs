@@ -1,6 +1,6 @@
 //! Tokens as they are stored: by their hash, so that nobody reads one out of the store.
 
-use api::{Timestamp, registry::Access};
+use api::{Timestamp, access::ApiGrant, registry::Access};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -23,6 +23,17 @@ pub struct RegistryToken {
     pub access: Access,
     /// Until when.
     pub expires: Timestamp,
+}
+
+/// One of the API.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct BearerRecord {
+    /// What it is for.
+    pub grant: ApiGrant,
+    /// Until when.
+    pub expires: Timestamp,
+    /// Its last use, roughly.
+    pub last_used: Option<Timestamp>,
 }
 
 /// What is stored instead of a secret.

@@ -21,7 +21,7 @@ pub fn grant(access: Access, valid: Option<Span>) -> Result<(Token, Write)> {
 
 /// A token as people see it.
 pub fn view(hash: &str, record: &RegistryToken, token: Option<String>) -> Token {
-    Token { id: id(hash), token, expires: record.expires, uses_left: 0, registry: Some(record.access) }
+    Token { id: id(hash), token, expires: record.expires, uses_left: 0, registry: Some(record.access), api: None }
 }
 
 /// What a token allows, if it is one and still good.

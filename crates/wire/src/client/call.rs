@@ -1,8 +1,10 @@
 //! A request to a server, and where that server is.
 
-use crate::tls::Remote;
+use super::link::Linked;
+use crate::{io::Upgraded, tls::Remote};
 use api::{Error, Result};
 use axum::body::Body;
+use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Uri, header};
 use std::{fmt, path::PathBuf};
 
@@ -34,6 +36,9 @@ impl fmt::Display for Call {
 pub(crate) enum Endpoint {
     Unix(PathBuf),
     Tls(Remote),
+    /// TLS inside a stream that this function opens.
+    Dialled(Remote, Box<dyn Fn() -> BoxFuture<'static, Result<Upgraded>> + Send + Sync>),
+    Linked(Linked),
 }
 
 impl Endpoint {
@@ -41,7 +46,8 @@ impl Endpoint {
     pub fn name(&self) -> String {
         match self {
             Self::Unix(path) => format!("roost at {}", path.display()),
-            Self::Tls(remote) => format!("server at {}", remote.address),
+            Self::Tls(remote) | Self::Dialled(remote, _) => format!("server at {}", remote.address),
+            Self::Linked(linked) => format!("the manager at {}", linked.address()),
         }
     }
 
@@ -49,7 +55,8 @@ impl Endpoint {
     pub fn host(&self) -> HeaderValue {
         let host = match self {
             Self::Unix(_) => return HeaderValue::from_static("roost"),
-            Self::Tls(remote) => remote.address.to_string(),
+            Self::Tls(remote) | Self::Dialled(remote, _) => remote.address.to_string(),
+            Self::Linked(linked) => linked.address(),
         };
         HeaderValue::try_from(host).unwrap_or(HeaderValue::from_static("roost"))
     }
@@ -60,6 +67,9 @@ impl Endpoint {
         *request.uri_mut() = call.uri()?;
         request.headers_mut().insert(header::HOST, self.host());
         request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        if let Self::Linked(linked) = self {
+            request.headers_mut().insert(header::AUTHORIZATION, linked.authorization.clone());
+        }
         Ok(request)
     }
 }

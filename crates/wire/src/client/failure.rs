@@ -12,7 +12,7 @@ const SHOWN: usize = 200;
 impl Endpoint {
     /// The connection broke off before the request was answered.
     pub(crate) fn lost(&self, call: &Call, error: &hyper::Error) -> Error {
-        if let Endpoint::Tls(remote) = self
+        if let Endpoint::Tls(remote) | Endpoint::Dialled(remote, _) = self
             && let Some(error) = explain_io(error, remote)
         {
             return error;

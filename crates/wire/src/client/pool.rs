@@ -1,7 +1,7 @@
 //! Connections to one server: a few are kept for small requests.
 
 use super::call::{Call, Endpoint};
-use crate::io::{Connection, connect_tls, connect_unix};
+use crate::io::{Connection, connect_tls, connect_unix, handshake};
 use api::{Error, Result};
 use axum::body::Body;
 use base::{env, supervise::Scope};
@@ -50,6 +50,8 @@ impl Pool {
         let io: Connection = match &self.endpoint {
             Endpoint::Unix(path) => Box::new(connect_unix(path).await?),
             Endpoint::Tls(remote) => Box::new(connect_tls(remote).await?),
+            Endpoint::Dialled(remote, dial) => Box::new(handshake(remote, dial().await?).await?),
+            Endpoint::Linked(linked) => linked.connect().await?,
         };
         let opened = http1::handshake(TokioIo::new(io)).await;
         let (sender, connection) =

@@ -1,6 +1,6 @@
 //! The cluster's certificate authority: makes and signs certificates, whose subject the caller decides.
 
-use super::Identity;
+use super::{Identity, Who};
 use api::{Error, Name, Result};
 use base::env;
 use rcgen::{
@@ -9,7 +9,7 @@ use rcgen::{
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use sha2::{Digest as _, Sha256};
-use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, net::IpAddr, sync::Arc, time::Duration};
 
 /// How long an authority's certificate is valid. Replacing one touches every server, so it outlives most clusters.
 pub const AUTHORITY_VALID: Duration = Duration::from_secs(3650 * 86_400);
@@ -112,6 +112,18 @@ impl Authority {
         let request = CertificateSigningRequestParams::from_pem(csr_pem)
             .map_err(|e| Error::usage(format!("the certificate signing request for {subject} cannot be used: {e}")))?;
         self.certify(&request.public_key, &leaf(subject, &Period::lasting(valid), addresses))
+    }
+
+    /// A server's identity with a certificate for these host names and IP addresses. Key, subject and validity stay.
+    pub(crate) fn with_hosts(&self, identity: &Identity, hosts: &BTreeSet<String>) -> Result<Identity> {
+        let Who::Server { name, .. } = identity.who()? else { return Err(Error::failed("only servers have host names")) };
+        let key = KeyPair::from_pem(&identity.key).map_err(|e| failed("cannot read this server's key", &e))?;
+        let begin = super::parse(&identity.certificate_der()?)?.validity().not_before.timestamp();
+        let period = Period { from: u64::try_from(begin).unwrap_or(0).saturating_mul(1000), until: identity.expires()?.0 };
+        let named = CertificateParams::new(Vec::from_iter(hosts.clone())).map_err(|e| failed("cannot name a host", &e))?;
+        let mut params = leaf(&Subject::Server(name), &period, &[]);
+        params.subject_alt_names = named.subject_alt_names;
+        Ok(Identity { certificate: self.certify(&key, &params)?, ..identity.clone() })
     }
 
     fn certify(&self, key: &impl PublicKeyData, params: &CertificateParams) -> Result<String> {

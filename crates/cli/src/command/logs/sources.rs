@@ -152,7 +152,7 @@ impl Followed {
         let instances = match job(&self.client, &self.job).await {
             Ok(job) if job.spec.count > 0 && job.completed == job.spec.count => return None,
             Ok(job) => job.instances,
-            Err(error) if error.kind == Kind::NotFound => return None,
+            Err(error) if matches!(error.kind, Kind::NotFound | Kind::NotAllowed) => return None,
             // The manager is back soon.
             Err(_) => Vec::new(),
         };

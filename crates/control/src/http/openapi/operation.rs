@@ -123,13 +123,15 @@ impl Operation {
             let (required, (media, content)) = match body {
                 Body::Json(body) => (true, json_of(body, generator)),
                 Body::Optional(body) => (false, json_of(body, generator)),
-                Body::Tar => (true, (TAR, json!({}))),
+                Body::Tar => (true, archive()),
             };
             out["requestBody"] = json!({"required": required, "content": {(media): content}});
         }
         // Who joins has no certificate yet: the token stands for it.
         if self.path == path::JOIN {
             out["security"] = json!([]);
+        } else {
+            out["x-roost-verb"] = crate::access::route(&self.method.to_ascii_uppercase(), self.path).0.word().into();
         }
         out
     }
@@ -137,14 +139,14 @@ impl Operation {
     fn responses(&self, generator: &mut SchemaGenerator, error: &Schema) -> Value {
         let answer = self.answer.and_then(|answer| match answer {
             Answer::Json(answer) => Some(json_of(answer, generator)),
-            Answer::Tar => Some((TAR, json!({}))),
+            Answer::Tar => Some(archive()),
             Answer::Text => Some(("application/openmetrics-text", json!({"schema": {"type": "string"}}))),
             Answer::Upgrade => None,
         });
         let lines = self.lines.map(|line| (NDJSON, json_of(line, generator).1));
         let description = match (&answer, &lines) {
             (Some(_), None) => "The answer.",
-            (Some(_), Some(_)) => "The answer or, when the query asks for it, lines of JSON; their schema is that of a line.",
+            (Some(_), Some(_)) => "The answer or, depending on the request, lines of JSON; their schema is that of a line.",
             (None, Some(_)) => "Lines of JSON; the schema is that of a line.",
             (None, None) => "Frames follow.",
         };
@@ -161,7 +163,7 @@ impl Operation {
 
     /// Operations on the same noun stand together.
     fn tag(&self) -> &'static str {
-        let noun = self.path.strip_prefix("/v1/").and_then(|rest| rest.split('/').next()).unwrap_or_default();
+        let noun = self.path.strip_prefix("/v1/").and_then(|rest| rest.split(['/', ':']).next()).unwrap_or_default();
         match noun {
             "servers" | "tokens" | "join" => "servers",
             "containers" | "stats" => "containers",
@@ -171,6 +173,11 @@ impl Operation {
             _ => "cluster",
         }
     }
+}
+
+/// Generators leave out an operation whose body has no schema.
+fn archive() -> (&'static str, Value) {
+    (TAR, json!({"schema": {"type": "string", "format": "binary"}}))
 }
 
 fn json_of(of: Type, generator: &mut SchemaGenerator) -> (&'static str, Value) {

@@ -1,7 +1,7 @@
 //! Schemas of Rust types, as people and generators of clients like to read them.
 
 use schemars::{Schema, SchemaGenerator, generate::SchemaSettings, transform::transform_subschemas};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 /// A type as a schema.
 #[derive(Clone, Copy)]
@@ -19,6 +19,31 @@ pub fn generator() -> SchemaGenerator {
     settings.definitions_path = "/components/schemas".into();
     settings.meta_schema = None;
     settings.into_generator()
+}
+
+/// All named schemas. An object inside a variant gets a name too, as `ProbeHttp`: Python's generator drops the variant otherwise.
+pub fn components(generator: &mut SchemaGenerator) -> Map<String, Value> {
+    let (mut all, mut inner) = (generator.take_definitions(true), Map::new());
+    let taken: Vec<String> = all.keys().cloned().collect();
+    for (parent, schema) in &mut all {
+        for variant in schema.get_mut("oneOf").and_then(Value::as_array_mut).into_iter().flatten() {
+            let description = variant["description"].clone();
+            for (field, schema) in variant.get_mut("properties").and_then(Value::as_object_mut).into_iter().flatten() {
+                let name: String = parent.chars().chain(field.split('_').flat_map(capitalised)).collect();
+                if schema.get("properties").is_some() && !taken.contains(&name) {
+                    schema["description"] = description.clone();
+                    let reference = json!({"$ref": format!("#/components/schemas/{name}")});
+                    inner.insert(name, std::mem::replace(schema, reference));
+                }
+            }
+        }
+    }
+    all.extend(inner);
+    all
+}
+
+fn capitalised(word: &str) -> impl Iterator<Item = char> {
+    word.char_indices().map(|(at, letter)| if at == 0 { letter.to_ascii_uppercase() } else { letter })
 }
 
 /// The fields of a query as Parameter Objects.

@@ -25,7 +25,8 @@ fn places(control: &Control) -> Vec<Name> {
     std::iter::once(control.server.clone()).chain(others.map(|(name, _)| name.clone())).take(SERVERS_MAX).collect()
 }
 
-fn unknown(digest: &str) -> Refusal {
+/// The answer for a blob that is not there.
+pub fn unknown(digest: &str) -> Refusal {
     Refusal::new(Code::BlobUnknown, format!("there is no blob {digest}"))
 }
 

@@ -53,8 +53,8 @@ pub async fn put(control: &Control, name: &str, reference: &Reference, asked: Re
     let kind = asked.headers().get(header::CONTENT_TYPE).cloned();
     let kind =
         kind.ok_or_else(|| Refusal::new(Code::ManifestInvalid, "a manifest is pushed with its media type as Content-Type"))?;
-    let large = |_| Refusal::new(Code::SizeInvalid, format!("a manifest has at most {} MiB", MANIFEST_MAX >> 20));
-    let bytes = to_bytes(asked.into_body(), MANIFEST_MAX).await.map_err(large)?;
+    let bytes = read(asked.into_body()).await?;
+    let content = content(&bytes).unwrap_or_default();
     let digest = format!("sha256:{}", hex::encode(Sha256::digest(&bytes)));
     if let Reference::Digest(wanted) = reference
         && *wanted != digest
@@ -68,7 +68,8 @@ pub async fn put(control: &Control, name: &str, reference: &Reference, asked: Re
         return Ok(answer);
     }
     let held = understand(answer).await?;
-    let written = change(control, false, |world| record(world, name, reference, &held));
+    let pushed = ManifestRecord { held: held.clone(), pushed: Timestamp(base::env::now_millis()), content };
+    let written = change(control, false, |world| record(world, name, reference, &pushed));
     written.await.map_err(failed)?;
     let shown = match reference {
         Reference::Tag(tag) => tag,
@@ -81,6 +82,19 @@ pub async fn put(control: &Control, name: &str, reference: &Reference, asked: Re
     Ok(response)
 }
 
+/// The body of a pushed manifest.
+pub async fn read(body: Body) -> Result<bytes::Bytes, Refusal> {
+    let large = |_| Refusal::new(Code::SizeInvalid, format!("a manifest has at most {} MiB", MANIFEST_MAX >> 20));
+    to_bytes(body, MANIFEST_MAX).await.map_err(large)
+}
+
+/// The digests of what a manifest or an index consists of. None if one of them cannot be read.
+pub fn content(bytes: &[u8]) -> Option<Vec<String>> {
+    let manifest: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(bytes).ok()?;
+    let lists = ["layers", "manifests"].into_iter().filter_map(|field| manifest.get(field)?.as_array());
+    lists.flatten().chain(manifest.get("config")).map(|descriptor| descriptor["digest"].as_str().map(str::to_owned)).collect()
+}
+
 async fn understand(answer: Response) -> Result<HeldManifest, Refusal> {
     let bytes = to_bytes(answer.into_body(), 2 * MANIFEST_MAX).await;
     let bytes = bytes.map_err(|error| Refusal::new(Code::Unknown, format!("the content store's answer broke off: {error}")))?;
@@ -89,11 +103,10 @@ async fn understand(answer: Response) -> Result<HeldManifest, Refusal> {
 }
 
 /// The manifest is in the repository; the tag, if there is one, leads to it.
-fn record(world: &World, name: &str, reference: &Reference, held: &HeldManifest) -> api::Result<Decision> {
-    let now = Timestamp(base::env::now_millis());
+fn record(world: &World, name: &str, reference: &Reference, record: &ManifestRecord) -> api::Result<Decision> {
+    let (held, now) = (&record.held, record.pushed);
     let key = format!("{}{name}@{}", key::REGISTRY_MANIFESTS, held.digest);
-    let record = ManifestRecord { held: held.clone(), pushed: now };
-    let mut decision = Decision::saying(format!("push {name}@{}", held.digest)).put(world, key, &record)?;
+    let mut decision = Decision::saying(format!("push {name}@{}", held.digest)).put(world, key, record)?;
     if let Reference::Tag(tag) = reference {
         let image = image(format!("{name}:{tag}"), held, now);
         decision = decision.put(world, format!("{}{}", key::IMAGES, image.name), &image)?;

@@ -7,6 +7,7 @@
 mod blobs;
 mod lists;
 mod manifests;
+mod roles;
 mod uploads;
 
 use super::{
@@ -15,7 +16,9 @@ use super::{
 };
 use crate::{Control, agents::explain, proxy, tokens::registry};
 use api::{
-    Error, key, path,
+    Error,
+    access::TOKEN_PREFIX,
+    key, path,
     registry::{
         Access, Code, Refusal, RegistrySettings, RegistryView,
         asked::{self, Asked},
@@ -39,10 +42,7 @@ use std::{
     collections::BTreeMap,
     net::{Ipv4Addr, SocketAddr},
 };
-use wire::{
-    identity::Identity,
-    server::{Body as Given, RegistryError},
-};
+use wire::server::{ApiError, Body as Given, Certificate, RegistryError};
 
 /// Says which specification is spoken (distribution project; clients look for it).
 const VERSION: (HeaderName, HeaderValue) =
@@ -60,7 +60,7 @@ pub fn routes() -> Router<Control> {
 }
 
 /// Listens at the server's address and on loopback. Another program at a port is no reason for the cluster not to run.
-pub async fn serve(control: &Control, identity: Identity) {
+pub async fn serve(control: &Control, certificate: Certificate) {
     let router = Router::new().fallback(answer).with_state(control.clone());
     let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, path::REGISTRY_PORT));
     match wire::server::bind(loopback).await {
@@ -73,7 +73,7 @@ pub async fn serve(control: &Control, identity: Identity) {
     let Ok(address) = address(control) else { return };
     match wire::server::bind(address).await {
         Ok(listener) => {
-            let tls = wire::server::serve_tls_on(router, listener, identity, control.scope.clone());
+            let tls = wire::server::serve_tls_with(router, listener, certificate, control.scope.clone());
             control.scope.component("registry over TLS", async move { tls.await.map_err(|error| error.to_string()) });
         }
         Err(error) => tracing::error!(%error, "the registry is not served to others"),
@@ -127,14 +127,14 @@ fn changed(before: &RegistrySettings, asked: &RegistryChange) -> api::Result<Reg
 }
 
 /// `POST /v1/registry/login`: whether a registry elsewhere takes a login
-async fn login(State(control): State<Control>, Given(mut asked): Given<LoginRequest>) -> Answer<()> {
+async fn login(State(control): State<Control>, Given(mut asked): Given<LoginRequest>) -> Result<Response, ApiError> {
     let world = control.world.now();
     let name = outside::name(&asked.registry)?.to_owned();
     asked.insecure |= world.registry.outside.get(&name).is_some_and(|way| way.insecure);
     asked.registry = name;
     let agent = proxy::agent(&control, &world.snapshot, &control.server)?;
     let answer = agent.send::<_, ()>(Method::POST, &format!("{}:login", path::IMAGES), &asked).await;
-    Ok(Json(answer.map_err(|error| explain(&control.server, error))?))
+    super::upstream(answer.map_err(|error| explain(&control.server, error)))
 }
 
 async fn set(
@@ -155,13 +155,20 @@ async fn set(
 /// Everything that the port is asked for.
 async fn answer(State(control): State<Control>, request: Request) -> Response {
     let challenged = |refusal| ([(header::WWW_AUTHENTICATE, CHALLENGE)], RegistryError(refusal)).into_response();
-    let mut response = match admit(&control, request.uri().path(), request.method(), request.headers()) {
-        Err(refusal) if refusal.code == Code::Unauthorized => challenged(refusal),
-        Err(refusal) => RegistryError(refusal).into_response(),
-        Ok((asked, access)) => serve_one(&control, asked, access, request).await.unwrap_or_else(RegistryError::into_response),
+    let mut response = match reply(&control, request).await {
+        Err(RegistryError(refusal)) if refusal.code == Code::Unauthorized => challenged(refusal),
+        other => other.into_response(),
     };
     response.headers_mut().insert(VERSION.0, VERSION.1);
     response
+}
+
+async fn reply(control: &Control, request: Request) -> Reply {
+    if let Some(secret) = credentials(request.headers())?.filter(|secret| secret.starts_with(TOKEN_PREFIX)) {
+        return roles::serve(control, &secret, request).await;
+    }
+    let (asked, access) = admit(control, request.uri().path(), request.method(), request.headers())?;
+    serve_one(control, asked, access, request).await
 }
 
 /// What is asked for, if who asks may.

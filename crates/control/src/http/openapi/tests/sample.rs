@@ -144,6 +144,7 @@ pub async fn control() -> Control {
         agents: Arc::new(Agents::new(identity)),
         beats: Arc::default(),
         coming: Arc::default(),
+        uses: Arc::default(),
         cuts: Arc::default(),
         getting: Arc::default(),
         authority: Arc::new(authority),

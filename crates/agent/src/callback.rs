@@ -1,0 +1,55 @@
+//! A server that accepts no inbound connection calls back: the manager sends a number, and the agent opens a connection for it.
+//!
+//! That connection is joined to the agent's own port on loopback. The caller speaks mTLS through it, as over any other.
+
+use api::{Error, Result, path::AGENT_CALLS};
+use base::supervise::Scope;
+use http::Method;
+use std::{convert::Infallible, net::SocketAddr, time::Duration};
+use tokio::{net::TcpStream, sync::watch, time::timeout};
+use wire::client::Client;
+
+/// The caller has given up by then.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Answers the manager's calls.
+pub struct Callback {
+    /// The agent's own API.
+    pub api: SocketAddr,
+    /// Connections live here, so that they outlast a session.
+    pub scope: Scope,
+}
+
+impl Callback {
+    /// Listens for calls while `needed` is true. Ends only with an error, which ends the session.
+    pub async fn run(&self, manager: &Client, mut needed: watch::Receiver<bool>) -> Result<Infallible> {
+        loop {
+            let is_needed = *needed.borrow_and_update();
+            tokio::select! {
+                ended = self.listen(manager), if is_needed => return ended,
+                changed = needed.changed() => changed.map_err(|_| Error::unreachable("the session has ended"))?,
+            }
+        }
+    }
+
+    async fn listen(&self, manager: &Client) -> Result<Infallible> {
+        let mut calls = manager.lines::<u64>(Method::GET, AGENT_CALLS, None, &[]).await?;
+        while let Some(call) = calls.next().await {
+            let answering = answer(manager.clone(), call?, self.api);
+            self.scope.job(async move {
+                if let Err(error) = answering.await {
+                    tracing::warn!(%error, "a call of the manager was not answered");
+                }
+            });
+        }
+        Err(Error::unreachable("the manager ended the stream of calls"))
+    }
+}
+
+async fn answer(manager: Client, call: u64, api: SocketAddr) -> Result<()> {
+    let stream = timeout(PATIENCE, manager.upgrade(&format!("{AGENT_CALLS}/{call}"), &())).await;
+    let stream = stream.map_err(|_| Error::unreachable("the manager did not take the connection"))??;
+    let own = TcpStream::connect(api).await.and_then(|own| own.set_nodelay(true).map(|()| own));
+    stream.splice(own.map_err(|error| Error::failed(format!("cannot connect to {api}: {error}")))?).await;
+    Ok(())
+}

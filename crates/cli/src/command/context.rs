@@ -1,0 +1,193 @@
+//! Contexts: clusters that this machine reaches over HTTPS with a token.
+
+use super::{login, would};
+use crate::{
+    connect,
+    contexts::{self, LOCAL},
+    flags::{Global, TryArgs},
+    output::{self, Column, Format, ListArgs, column, or_dash, wide},
+    say, terminal,
+};
+use api::{
+    Error, Name, Result,
+    access::{ApiAddress, Link},
+    path,
+    view::Whoami,
+};
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use tokio::io::AsyncReadExt as _;
+use wire::client::Client;
+
+/// Bytes read for a link: more than the longest has.
+const LINK_MAX: u64 = 8192;
+
+#[derive(Subcommand)]
+pub enum ContextCommand {
+    Add(AddArgs),
+    /// List contexts
+    ///
+    /// Example: roost context list
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
+    /// Send commands to this context from now on; local is this machine
+    ///
+    /// Example: roost context use home
+    Use(NameArgs),
+    /// Show which cluster answers, and your role in it
+    ///
+    /// Example: roost context show
+    Show {
+        /// How to show it
+        #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+        output: Format,
+    },
+    /// Print the cluster's CA certificate, with which curl, docker and Prometheus verify the manager
+    ///
+    /// Example: roost context ca > ca.crt
+    Ca,
+    /// Remove a context from this machine; its token stays valid until it is revoked
+    ///
+    /// Example: roost context delete home
+    #[command(visible_alias = "rm")]
+    Delete(NameArgs),
+}
+
+/// Add a cluster from its link
+///
+/// An administrator makes the link: roost token create --role admin --link
+///
+/// The link is tried before it is saved. The first context becomes the current one. A new link to the same cluster replaces the old one.
+///
+/// Example: roost context add --name production
+#[derive(Args)]
+pub struct AddArgs {
+    /// The link; read from standard input when absent, which keeps it out of the shell's history
+    link: Option<String>,
+    /// Name of the context; the cluster's name when absent
+    #[arg(long)]
+    name: Option<Name>,
+    /// Try this address before those of the link
+    #[arg(long = "address", value_name = "HOST[:PORT]")]
+    addresses: Vec<ApiAddress>,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+#[derive(Args)]
+pub struct NameArgs {
+    /// The context
+    name: Name,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+#[derive(Serialize)]
+struct Row {
+    name: Name,
+    current: bool,
+    addresses: Vec<String>,
+    authority: Option<String>,
+}
+
+const COLUMNS: &[Column<Row>] = &[
+    column("NAME", |row| row.name.to_string()),
+    column("CURRENT", |row| if row.current { "*" } else { "" }.to_owned()),
+    column("ADDRESSES", |row| row.addresses.join(", ")),
+    wide("AUTHORITY", |row| or_dash(row.authority.as_ref())),
+];
+
+const WHOAMI: &[Column<Whoami>] = &[
+    column("CLUSTER", |me| me.cluster.to_string()),
+    column("ROLE", |me| me.role.to_string()),
+    column("TOKEN", |me| or_dash(me.token.as_ref().map(|token| &token.id))),
+    column("EXPIRES", |me| or_dash(me.token.as_ref().map(|token| token.expires))),
+];
+
+/// Runs a context command.
+pub async fn run(global: &Global, command: ContextCommand) -> Result<u8> {
+    let whoami = async || connect::client(global)?.get::<Whoami>(path::WHOAMI).await;
+    match command {
+        ContextCommand::Add(args) => add(global, args).await,
+        ContextCommand::List(args) => output::list(rows(global)?, COLUMNS, &args).map(|()| 0),
+        ContextCommand::Use(args) => choose(global, &args),
+        ContextCommand::Show { output } => output::one(whoami().await?, WHOAMI, output).map(|()| 0),
+        ContextCommand::Ca => output::print(&whoami().await?.authority).map(|()| 0),
+        ContextCommand::Delete(args) => delete(&args),
+    }
+}
+
+async fn add(global: &Global, args: AddArgs) -> Result<u8> {
+    let mut link = given(args.link).await?;
+    link.addresses.splice(..0, args.addresses);
+    let me: Whoami = Client::linked(link.clone())?.get(path::WHOAMI).await?;
+    let name = args.name.unwrap_or(me.cluster);
+    let former = contexts::link(&name).ok().flatten();
+    if name.as_str() == LOCAL || former.as_ref().is_some_and(|former| former.authority != link.authority) {
+        return Err(Error::conflict(format!("context {name} leads to another cluster: choose another name with --name")));
+    }
+    if args.change.dry_run {
+        return would(&format!("save context {name} with the role {}", me.role));
+    }
+    contexts::save(&name, &link)?;
+    if contexts::current()?.is_none() {
+        contexts::choose(&name)?;
+    }
+    let verb = if former.is_some() { "replaced" } else { "added" };
+    say::done(&format!("context {name} {verb}   role {}   {}", me.role, link.address_list()));
+    match connect::context(global)?.as_ref() == Some(&name) {
+        true => say::note("  commands go to this cluster now"),
+        false => say::note(&format!("  switch to it: roost context use {name}")),
+    }
+    Ok(0)
+}
+
+async fn given(argument: Option<String>) -> Result<Link> {
+    match argument.filter(|text| text != "-") {
+        Some(text) => text.parse(),
+        None if terminal::is_there() => login::typed("Link: ", true).await?.parse(),
+        None => {
+            let mut text = String::new();
+            let read = tokio::io::stdin().take(LINK_MAX).read_to_string(&mut text).await;
+            read.map_err(|error| Error::usage(format!("cannot read a link from standard input: {error}")))?;
+            text.parse()
+        }
+    }
+}
+
+fn rows(global: &Global) -> Result<Vec<Row>> {
+    let local: Name = LOCAL.parse()?;
+    let current = connect::context(global)?.unwrap_or_else(|| local.clone());
+    let row = |name: Name| {
+        let link = contexts::link(&name).inspect_err(|error| say::note(&error.message)).ok().flatten();
+        let addresses = link.iter().flat_map(|link| &link.addresses).map(ToString::to_string).collect();
+        Row { current: name == current, name, addresses, authority: link.map(|link| link.authority) }
+    };
+    Ok(std::iter::once(local).chain(contexts::names()?).map(row).collect())
+}
+
+fn choose(global: &Global, NameArgs { name, change }: &NameArgs) -> Result<u8> {
+    contexts::link(name)?;
+    if change.dry_run {
+        return would(&format!("use context {name}"));
+    }
+    contexts::choose(name)?;
+    say::done(&format!("the current context is {name}"));
+    if connect::context(global)?.as_ref() != Some(name) {
+        say::note("  ROOST_SOCKET or ROOST_CONTEXT overrides it in this shell");
+    }
+    Ok(0)
+}
+
+fn delete(NameArgs { name, change }: &NameArgs) -> Result<u8> {
+    if name.as_str() == LOCAL {
+        return Err(Error::usage(format!("context {LOCAL} means this machine, and cannot be deleted")));
+    }
+    if !contexts::names()?.contains(name) {
+        return Err(contexts::absent(name));
+    }
+    if change.dry_run {
+        return would(&format!("delete context {name}"));
+    }
+    contexts::remove(name).map(|()| 0)
+}

@@ -1,0 +1,129 @@
+//! The rights of one caller, applied to what a request names. Pure.
+
+use super::table::{Permit, Verb};
+use crate::admit::image;
+use api::{
+    Error, Result, Snapshot,
+    access::{ApiGrant, Role},
+    spec::{JobSpec, PodTemplate, Probe},
+    view::UpgradeRequest,
+};
+use std::sync::Arc;
+
+/// Stands for a value that the caller may not read.
+const HIDDEN: &str = "(hidden)";
+
+/// The caller's rights. Every request that was let in has them in its extensions.
+#[derive(Clone, Debug)]
+pub struct Actor {
+    pub role: Role,
+    repositories: Vec<String>,
+}
+
+impl From<&ApiGrant> for Actor {
+    fn from(grant: &ApiGrant) -> Self {
+        Self { role: grant.role.clone(), repositories: grant.repositories.clone() }
+    }
+}
+
+impl Actor {
+    /// Root on a server.
+    pub const ADMIN: Self = Self { role: Role::Admin, repositories: Vec::new() };
+
+    fn decide(&self, verb: Verb, is_own: bool) -> Result<()> {
+        match verb.permit(&self.role) {
+            Permit::Yes => Ok(()),
+            Permit::Own if is_own => Ok(()),
+            Permit::Own | Permit::No => Err(Error::not_allowed(format!("the role {} may not {}", self.role, verb.action()))),
+        }
+    }
+
+    /// Whether it may do this to anything.
+    pub fn may(&self, verb: Verb) -> Result<()> {
+        self.decide(verb, false)
+    }
+
+    /// Whether it may call a route, which may name a job.
+    pub fn may_call(&self, verb: Verb, job: Option<&str>) -> Result<()> {
+        self.decide(verb, job.is_none_or(|job| matches!(&self.role, Role::Deploy(own) if own.as_str() == job)))
+    }
+
+    /// Whether a repository is one of those that its token names.
+    pub fn owns(&self, repository: &str) -> bool {
+        self.repositories.iter().any(|own| own.strip_suffix('*').map_or(own == repository, |head| repository.starts_with(head)))
+    }
+
+    /// Whether it may do this in a repository.
+    pub fn may_in(&self, verb: Verb, repository: &str) -> Result<()> {
+        self.decide(verb, self.owns(repository)).map_err(|error| match self.repositories.join(", ") {
+            own if own.is_empty() => error,
+            own => Error { message: format!("{error}: {repository} does not match {own}"), ..error },
+        })
+    }
+
+    /// Whoever chooses the code of a pod has that pod's powers over its server.
+    pub fn may_control(&self, template: &PodTemplate) -> Result<()> {
+        let powers = template.powers();
+        if powers.is_empty() {
+            return Ok(());
+        }
+        self.may(Verb::Root).map_err(|error| Error { message: format!("{error}: it runs with {}", powers.join(", ")), ..error })
+    }
+
+    /// A push chooses the code that every user of the repository gets with its next upgrade.
+    pub fn may_push(&self, snapshot: &Snapshot, name: &str) -> Result<()> {
+        self.may_in(Verb::Push, name)?;
+        let jobs = snapshot.jobs.values().map(|job| &job.template);
+        jobs.chain(snapshot.containers.values().map(|container| &container.template))
+            .filter(|template| template.containers.iter().any(|container| repository(&container.image.name) == name))
+            .try_for_each(|template| self.may_control(template))
+    }
+
+    /// Authorises the source of an upgrade. The route has authorised its target.
+    pub fn may_upgrade(&self, snapshot: &Snapshot, job: &JobSpec, request: &UpgradeRequest) -> Result<()> {
+        if request.limits.is_some() {
+            self.may(Verb::Administer).map_err(|error| error.detail("only administrators change the limits of a job"))?;
+        }
+        if request.rollback.is_some() || self.may(Verb::Pull).is_ok() {
+            return Ok(());
+        }
+        let in_force = plan::effective_revision(job, snapshot.job_plans.get(&job.name).map(AsRef::as_ref));
+        let present = plan::template_of(job, in_force).unwrap_or(&job.template).containers.first();
+        let name = request.image.as_ref().or(present.map(|container| &container.image.name)).map_or("", String::as_str);
+        self.may_in(Verb::Pull, repository(name))?;
+        // A digest leads to any image, whatever name stands before it.
+        let digest = image::find(snapshot, name).ok().map(|record| &record.digest);
+        match snapshot.images.values().any(|record| Some(&record.digest) == digest && self.owns(repository(&record.name))) {
+            true => Ok(()),
+            false => Err(Error::not_found(format!("image {name} has not been pushed to this cluster"))),
+        }
+    }
+
+    /// Hides the values of variables and the arguments of commands, where passwords are, unless it may read secrets.
+    pub fn redact(&self, template: &mut Arc<PodTemplate>) {
+        if self.may(Verb::Secrets).is_ok() {
+            return;
+        }
+        for container in &mut Arc::make_mut(template).containers {
+            let probes = &mut container.probes;
+            let checks = [&mut container.health, &mut probes.startup, &mut probes.readiness, &mut probes.liveness];
+            let checked = checks.into_iter().flatten().flat_map(|check| words_of(&mut check.probe));
+            let commands = container.entrypoint.iter_mut().chain(&mut container.command).flatten();
+            container.env.values_mut().chain(commands).chain(checked).for_each(|value| HIDDEN.clone_into(value));
+        }
+    }
+}
+
+fn words_of(probe: &mut Probe) -> Vec<&mut String> {
+    match probe {
+        Probe::Command(words) => words.iter_mut().collect(),
+        Probe::Http { options, .. } => options.headers.values_mut().collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// An image's name without tag and digest.
+fn repository(image: &str) -> &str {
+    let name = image.split_once('@').map_or(image, |(name, _)| name);
+    name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
+}

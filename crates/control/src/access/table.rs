@@ -1,0 +1,117 @@
+//! The table verb × role, and the verb of each route. A route that is not listed here is for administrators only.
+
+use api::access::Role;
+
+/// A cell of the table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permit {
+    Yes,
+    /// Only for the token's own job and repositories.
+    Own,
+    No,
+}
+
+macro_rules! table {
+    ($($verb:ident $word:literal $admin:ident $read:ident $metrics:ident $deploy:ident $action:literal;)*) => {
+        /// Something that a role may or may not do.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Verb { $($verb),* }
+
+        impl Verb {
+            /// Its name in the documentation and in the API's description.
+            pub const fn word(self) -> &'static str {
+                match self { $(Self::$verb => $word),* }
+            }
+
+            /// Completes the sentence "the role may not …".
+            pub const fn action(self) -> &'static str {
+                match self { $(Self::$verb => $action),* }
+            }
+
+            /// Whether a role may do it.
+            pub const fn permit(self, role: &Role) -> Permit {
+                match (self, role) {$(
+                    (Self::$verb, Role::Admin) => Permit::$admin,
+                    (Self::$verb, Role::Read) => Permit::$read,
+                    (Self::$verb, Role::Metrics) => Permit::$metrics,
+                    (Self::$verb, Role::Deploy(_)) => Permit::$deploy,
+                )*}
+            }
+        }
+    };
+}
+
+table! {
+    //                      admin read metrics deploy
+    Identify   "identify"   Yes   Yes  Yes     Yes    "ask who it is";
+    Metrics    "metrics"    Yes   Yes  Yes     No     "read metrics";
+    List       "list"       Yes   Yes  No      No     "list or show what the cluster has";
+    Logs       "logs"       Yes   Yes  No      No     "read logs";
+    ShowJob    "show-job"   Yes   Yes  No      Own    "show this job";
+    Upgrade    "upgrade"    Yes   No   No      Own    "upgrade this job";
+    Pull       "pull"       Yes   No   No      Own    "use images of this repository";
+    Push       "push"       Yes   No   No      Own    "push to this repository";
+    Secrets    "secrets"    Yes   No   No      No     "read secrets, configs or passwords";
+    Exec       "exec"       Yes   No   No      No     "enter containers or copy their files";
+    Root       "root"       Yes   No   No      No     "change what has root on a server";
+    Tokens     "tokens"     Yes   No   No      No     "manage tokens";
+    Administer "administer" Yes   No   No      No     "administer the cluster";
+    Agent      "agent"      No    No   No      No     "speak for a server";
+}
+
+/// Method and path. `*` is any method or segment, `**` any rest or none, `a|b` a choice, and `{job}` the job that [`Permit::Own`] means.
+const ROUTES: &[(&str, &str, Verb)] = &[
+    ("GET", "/v1/version|whoami|openapi.json", Verb::Identify),
+    ("GET", "/metrics", Verb::Metrics),
+    ("GET", "/v1/metrics/**", Verb::Metrics),
+    ("GET", "/v1/servers|containers|jobs|images|apps|services|volumes|stats|events|certificates|registry", Verb::List),
+    ("GET", "/v1/servers|containers|images|why|chains/*", Verb::List),
+    ("GET", "/v1/containers/*/detail|size|snapshots", Verb::List),
+    ("GET", "/v1/dbs|endpoints|lbs|networks|rules|vips|webservers", Verb::List),
+    ("GET", "/v1/dbs|endpoints|lbs|networks|rules|vips|webservers/*", Verb::List),
+    ("GET", "/v1/containers/*/logs", Verb::Logs),
+    ("GET", "/v1/jobs/{job}", Verb::ShowJob),
+    ("GET", "/v1/settled", Verb::ShowJob),
+    ("POST", "/v1/jobs/{job}/upgrade", Verb::Upgrade),
+    ("GET", "/v1/secrets|configs/**", Verb::Secrets),
+    ("GET", "/v1/apps/*", Verb::Secrets),
+    ("POST", "/v1/dbs/*/passwords", Verb::Secrets),
+    ("*", "/v1/containers/*/exec|attach|archive|diff", Verb::Exec),
+    ("*", "/v1/tokens/**", Verb::Tokens),
+    ("*", "/v1/agent/**", Verb::Agent),
+];
+
+/// The verb of a request, and the job that it is about. The path is read as the router reads it: not decoded, not normalised.
+pub fn route<'a>(method: &str, path: &'a str) -> (Verb, Option<&'a str>) {
+    let method = if method == "HEAD" { "GET" } else { method };
+    let found = ROUTES.iter().find(|(methods, pattern, _)| fits(methods, method) && covers(pattern, path));
+    found.map_or((Verb::Administer, None), |(_, pattern, verb)| {
+        (*verb, pattern.split('/').zip(path.split('/')).find_map(|(part, segment)| (part == "{job}").then_some(segment)))
+    })
+}
+
+fn covers(pattern: &str, path: &str) -> bool {
+    let (fixed, is_open) = pattern.strip_suffix("/**").map_or((pattern, false), |fixed| (fixed, true));
+    let mut segments = path.split('/');
+    fixed.split('/').all(|part| segments.next().is_some_and(|segment| fits(part, segment)))
+        && (is_open || segments.next().is_none())
+}
+
+fn fits(part: &str, word: &str) -> bool {
+    matches!(part, "*" | "{job}") || part.split('|').any(|choice| choice == word)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_not_listed_is_for_administrators() {
+        for path in ["/v1/new", "/v1/jobs/web/new", "/v1/metricsx", "/v1/images:new", "//metrics", "/v1/images/a/export", ""] {
+            assert_eq!(route("GET", path), (Verb::Administer, None), "{path}");
+        }
+        assert_eq!(route("DELETE", "/v1/jobs/web"), (Verb::Administer, None));
+        assert_eq!(route("HEAD", "/v1/metrics/servers/s1"), (Verb::Metrics, None));
+        assert_eq!(route("POST", "/v1/jobs/web/upgrade"), (Verb::Upgrade, Some("web")));
+    }
+}

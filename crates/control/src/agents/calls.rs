@@ -1,0 +1,131 @@
+//! Connections to agents that accept none. Such an agent listens for numbered calls, and opens a connection to the manager for each.
+//!
+//! Every stream has a TCP connection of its own, so a large copy does not delay a terminal.
+
+use api::{Error, Name, Result};
+use futures_util::{Stream, stream};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+use tokio::{
+    sync::{oneshot, watch},
+    time::timeout,
+};
+use wire::Upgraded;
+
+/// Time for an agent to call back: enough for it to restart first.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Calls that may wait for one agent.
+const WAITING_MAX: usize = 1024;
+
+/// The calls to all servers.
+#[derive(Default)]
+pub struct Calls(Mutex<HashMap<Name, watch::Sender<Queue>>>);
+
+/// The calls to one server.
+#[derive(Default)]
+struct Queue {
+    waiting: BTreeMap<u64, oneshot::Sender<Upgraded>>,
+    last_call: u64,
+    /// Number of the newest listener. Older ones end: their connections may be dead without our knowing.
+    listener: u64,
+    /// The connection of the newest listener has ended.
+    hung_up: bool,
+}
+
+impl Calls {
+    fn queue(&self, server: &Name) -> watch::Sender<Queue> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(server.clone()).or_default().clone()
+    }
+
+    /// A connection to the port of a server's agent.
+    pub async fn dial(&self, server: &Name) -> Result<Upgraded> {
+        let (sender, answered) = oneshot::channel();
+        self.queue(server).send_modify(|queue| {
+            queue.waiting.retain(|_, caller| !caller.is_closed());
+            if queue.waiting.len() < WAITING_MAX {
+                queue.last_call += 1;
+                queue.waiting.insert(queue.last_call, sender);
+            }
+        });
+        timeout(PATIENCE, answered).await.ok().and_then(Result::ok).ok_or_else(|| {
+            Error::unreachable(format!("server {server} accepts no inbound connection, and its agent did not call back"))
+        })
+    }
+
+    /// The numbers of the calls that wait for a server, and of all later ones.
+    pub fn listen(&self, server: &Name) -> impl Stream<Item = u64> + use<> {
+        let mut listener = Listener { queue: self.queue(server), number: 0, told: 0 };
+        listener.queue.send_modify(|queue| {
+            queue.listener += 1;
+            queue.hung_up = false;
+            listener.number = queue.listener;
+        });
+        stream::unfold(listener, |mut listener| async move { Some((listener.next().await?, listener)) })
+    }
+
+    /// Takes the caller that waits under this number.
+    pub fn take(&self, server: &Name, call: u64) -> Option<oneshot::Sender<Upgraded>> {
+        let mut caller = None;
+        self.queue(server).send_modify(|queue| caller = queue.waiting.remove(&call));
+        caller
+    }
+
+    /// Whether the machine of a silent agent lives. A kernel closes the connections of a process that ends; a dead machine closes nothing.
+    pub async fn machine_answers(&self, server: &Name) -> bool {
+        let hung_up = self.queue(server).borrow().hung_up;
+        hung_up || self.dial(server).await.is_ok()
+    }
+}
+
+struct Listener {
+    queue: watch::Sender<Queue>,
+    number: u64,
+    told: u64,
+}
+
+impl Listener {
+    async fn next(&mut self) -> Option<u64> {
+        let untold =
+            |queue: &Queue| queue.waiting.range(self.told + 1..).find(|(_, caller)| !caller.is_closed()).map(|(call, _)| *call);
+        let (mut changes, mut call) = (self.queue.subscribe(), None);
+        let waited = changes.wait_for(|queue| {
+            let is_replaced = queue.listener != self.number;
+            call = untold(queue).filter(|_| !is_replaced);
+            is_replaced || call.is_some()
+        });
+        waited.await.ok()?;
+        self.told = call?;
+        call
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        self.queue.send_modify(|queue| queue.hung_up |= queue.listener == self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::{FutureExt as _, StreamExt as _};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_listener_takes_over_the_calls_of_a_stale_one() {
+        let (calls, server) = (Calls::default(), "s2".parse().unwrap());
+        let mut stale = calls.listen(&server).boxed();
+        let mut dialling = calls.dial(&server).boxed();
+        assert!((&mut dialling).now_or_never().is_none());
+        assert_eq!(stale.next().await, Some(1));
+        let mut fresh = calls.listen(&server).boxed();
+        assert_eq!((fresh.next().await, stale.next().await), (Some(1), None));
+        assert!(calls.take(&"s3".parse().unwrap(), 1).is_none(), "another server answered");
+        assert!(calls.take(&server, 1).is_some());
+        assert!(!calls.machine_answers(&server).await, "silence is no answer");
+        drop(fresh);
+        assert!(calls.machine_answers(&server).await);
+    }
+}

@@ -1,0 +1,143 @@
+//! The table in the documentation against the manager's answers, for every operation that the API describes.
+
+use crate::{API, REGISTRY, add_context, curl, file, laptop, ok, refused, save_ca, words};
+use lab::{Lab, OUTSIDE};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+const ROLES: [&str; 4] = ["admin", "read", "metrics", "deploy:web"];
+const CANARY: &str = "canary-5f3a";
+
+/// A request, its verb, and whether it names only what belongs to `deploy:web`.
+struct Call {
+    method: String,
+    url: String,
+    verb: String,
+    is_own: bool,
+}
+
+/// The cells of each verb, in the order of [`ROLES`].
+fn table() -> BTreeMap<&'static str, Vec<&'static str>> {
+    let lines = include_str!("../../../../docs/access.md").lines().skip_while(|line| !line.starts_with("| verb |"));
+    let rows = lines.skip(2).take_while(|line| line.starts_with('|'));
+    let cells = rows.map(|row| row.split('|').map(|cell| cell.trim_matches([' ', '`'])).collect::<Vec<_>>());
+    cells.map(|cells| (cells[1], cells[2..6].to_vec())).collect()
+}
+
+/// Reads name what exists. Changes have no body or name nothing, so that the administrator's leave the cluster as it is.
+fn described(document: &Value) -> Vec<Call> {
+    let mut calls = Vec::new();
+    for (path, methods) in document["paths"].as_object().unwrap().iter().filter(|(path, _)| *path != "/v1/join") {
+        for (method, operation) in methods.as_object().unwrap() {
+            let has_name = path.contains('{');
+            let is_harmless = method == "get" || path.starts_with("/v1/jobs/");
+            for name in if has_name && is_harmless { &["web", "other"][..] } else { &["other"] } {
+                let real: Vec<_> = path.split('/').map(|part| if part.starts_with('{') { name } else { part }).collect();
+                // `after` is wrong for streams that would never end.
+                let query = if path == "/v1/discovery" { "after=x" } else { "dry_run=true" };
+                calls.push(Call {
+                    method: method.to_uppercase(),
+                    url: format!("{API}{}?{query}", real.join("/")),
+                    verb: operation["x-roost-verb"].as_str().unwrap().to_owned(),
+                    is_own: !has_name || *name == "web",
+                });
+            }
+        }
+    }
+    calls
+}
+
+fn of_registry() -> impl Iterator<Item = Call> {
+    let rows = [
+        ("GET", "", "identify", true),
+        ("GET", "_catalog", "list", false),
+        ("GET", "team/web/tags/list", "pull", true),
+        ("GET", "tiny/manifests/latest", "pull", false),
+        ("POST", "team/web-assets/blobs/uploads/", "push", true),
+        ("POST", "team/db/blobs/uploads/", "push", false),
+        ("PUT", "tiny/manifests/latest", "push", false),
+        ("PUT", "team/web-node/manifests/1", "root", true),
+        ("DELETE", "team/web/manifests/0", "administer", true),
+    ];
+    rows.into_iter().map(|(method, path, verb, is_own)| Call {
+        method: method.to_owned(),
+        url: format!("{REGISTRY}/v2/{path}"),
+        verb: verb.to_owned(),
+        is_own,
+    })
+}
+
+/// The status of each call, and all bodies. One curl makes them all.
+fn answers(lab: &Lab, token: &str, calls: &[Call]) -> (Vec<u16>, String) {
+    let ca = file(lab, "ca.crt");
+    let common = format!("silent\nnoproxy *\nmax-time 30\ncacert {ca}\nheader \"Authorization: Bearer {token}\"");
+    let one = |Call { method, url, .. }: &Call| {
+        format!("{common}\nrequest {method}\nurl {url}\nwrite-out \"%{{stderr}}%{{http_code}} \"\n")
+    };
+    let config: Vec<String> = calls.iter().map(one).collect();
+    let out = lab.inside(OUTSIDE, &["curl", "--config", "-"]).stdin(config.join("next\n")).run().must(0);
+    let statuses: Vec<u16> = out.stderr.split_whitespace().map(|status| status.parse().unwrap()).collect();
+    assert_eq!(statuses.len(), calls.len());
+    (statuses, out.stdout)
+}
+
+fn matrix(lab: &Lab, tokens: &[String]) {
+    let document = serde_json::from_str(&curl(lab, &tokens[2], &[&format!("{API}/v1/openapi.json")]).1).unwrap();
+    let (table, calls) = (table(), described(&document).into_iter().chain(of_registry()).collect::<Vec<_>>());
+    assert_eq!(calls.iter().map(|call| call.verb.as_str()).collect::<BTreeSet<_>>(), table.keys().copied().collect());
+    let mut wrong = Vec::new();
+    for (column, (role, token)) in ROLES.iter().zip(tokens).enumerate() {
+        let (statuses, bodies) = answers(lab, token, &calls);
+        assert_eq!(bodies.contains(CANARY), *role == "admin", "{role}");
+        for (Call { method, url, verb, is_own }, status) in calls.iter().zip(statuses) {
+            let cell = table[verb.as_str()][column];
+            let may = cell == "yes" || cell == "own" && *is_own;
+            if may == (status == 403) || status == 401 || !(200..500).contains(&status) {
+                wrong.push(format!("{role}: {method} {url} is {verb} ({cell}), and got {status}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(answers(lab, "roost_0", &calls).0.iter().all(|status| *status == 401));
+    eprintln!("{} verbs, {} requests for each of {} roles", table.len(), calls.len(), ROLES.len());
+}
+
+/// Schemathesis got a 500 for each of these.
+fn wrong_requests_are_no_server_errors(lab: &Lab, token: &str) {
+    let status = |path: &str, more: &[&str]| curl(lab, token, &[more, &[&format!("{API}/v1/{path}")]].concat()).0;
+    let exec = r#"{"command": ["true"], "container": "absent"}"#;
+    assert_eq!(status("containers/web/archive?path=/&container=absent", &[]), 404);
+    assert_eq!(status("containers/web/exec", &["-d", exec]), 426);
+    assert_eq!(status("containers/web/exec", &["-d", exec, "-H", "Connection: upgrade", "-H", "Upgrade: roost-stream/1"]), 404);
+    assert_eq!(status("registry/login", &["-d", r#"{"registry": "127.0.0.1:1", "login": {"user": "a", "password": "b"}}"#]), 502);
+}
+
+#[test]
+fn every_role_may_do_what_the_table_says_and_nothing_else() {
+    let lab = Lab::with_tiny(1);
+    save_ca(&lab);
+    let sleeper = format!("--stop-timeout 0 -e PASSWORD={CANARY} -- /bin/env KEY={CANARY} /bin/sleep 600");
+    ok(&lab, &format!("addjob tiny 1 --name web {sleeper}"));
+    ok(&lab, "image tag tiny team/web-node:1");
+    ok(&lab, &format!("addjob team/web-node:1 1 --name node -v /usr:/host:ro {sleeper}"));
+    for noun in ["config", "secret"] {
+        lab.typed(&[noun, "add", "web", "-"]).stdin(CANARY).run().must(0);
+    }
+    let tokens = ROLES.map(|role| add_context(&lab, role.split(':').next().unwrap(), &format!("--role {role}")));
+    crate::deploy::a_pipeline_deploys_its_own_job(&lab, &tokens[3], &tokens[0]);
+    matrix(&lab, &tokens);
+    for line in ["ls", "ps", "jobs", "servers", "images", "show web", "inspect web/1", "logs web", "why web", "lb list"] {
+        assert!(!laptop(&lab, &format!("--context read {line}")).run().must(0).stdout.contains(CANARY), "{line}");
+    }
+    refused(laptop(&lab, "--context read exec web/1 true").run(), 5, "the role read may not enter containers");
+    wrong_requests_are_no_server_errors(&lab, &tokens[0]);
+    for (flags, says) in [
+        ("--role root", "is not a role"),
+        ("--role read --expires 0", "cannot last"),
+        ("--role admin --repository team/web", "cannot be limited"),
+        ("--role deploy:web --repository team/web:1", "is not a repository"),
+    ] {
+        refused(lab.roost(&words(&format!("token create {flags}"))), 2, says);
+    }
+    assert!(lab.ok(&words("token create --role deploy:wbe")).stderr.contains("there is no job wbe yet"));
+}
