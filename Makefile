@@ -23,7 +23,7 @@ TESTS ?= $(shell expr $$(nproc) + 1)
 STEP := .ci/step
 
 .DEFAULT_GOAL := help
-.PHONY: help packages vm build test fuzz demo bench install uninstall fmt clean
+.PHONY: help packages vm build test conformance fuzz demo bench install uninstall fmt clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -44,7 +44,7 @@ build: packages ## Build the static release binary
 
 # Clippy compiles, so that linting costs no pass of its own: beside a build `cargo clippy` checks every dependency once more. It leaves
 # out what optimises, so the release build is rustc's alone.
-test demo: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/.ci/lint
+test demo conformance: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/.ci/lint
 
 # Cheapest first. The build makes the binary that black-box tests run, and in the same go the tests, so that nothing is compiled twice
 # with other features.
@@ -57,6 +57,10 @@ test: packages vm ## Check everything: formatting, tidy, clippy, unit tests, bla
 	else \
 		$(STEP) "tests, one program at a time, for cargo-nextest is not installed" cargo test $(LOCKED) --workspace; \
 	fi
+
+conformance: packages ## Check the API against its OpenAPI document, with tools from PyPI and npm (API_EXAMPLES for each operation)
+	cargo build $(LOCKED) --workspace --bins
+	@ROOST=$(DEBUG) .ci/api/run $(TARGET_DIR)/conformance
 
 fuzz: packages ## Try the laws of every parser on made-up input (FUZZ_SECONDS each, FUZZ_JOBS at once, FUZZ_TARGETS)
 	@.ci/packages crates/fuzz/packages.txt
