@@ -150,7 +150,7 @@ impl Action {
                     let told = state.told(id).ok_or_else(untold)?;
                     (volumes::directories(told.template), Delivery::of(told, None, &inner.given.join(id.to_string())))
                 };
-                delivery.write(inner.secrets().as_ref())?;
+                delivery.write(&inner.secrets)?;
                 volumes::make_directories(&asked, &run, inner.drivers.inspect.as_ref())?;
                 volumes::make(&run, &inner.volumes, inner.drivers.builder.as_ref())?;
                 Done::Status(runtime.ensure(&run)?)

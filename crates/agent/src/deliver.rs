@@ -27,7 +27,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use wire::seal::SealKey;
+use wire::seal::Keys;
 
 /// Below the run directory.
 pub const DIRECTORY: &str = "given";
@@ -83,7 +83,7 @@ impl Delivery {
     }
 
     /// Writes the files, and removes those of folders that are none any more. On a thread that may block.
-    pub fn write(&self, key: Option<&SealKey>) -> Result<(), DriverError> {
+    pub fn write(&self, keys: &Keys) -> Result<(), DriverError> {
         let failed = |error: io::Error| DriverError::retryable(format!("files cannot be given: {error}"));
         for folder in &self.folders {
             DirBuilder::new().recursive(true).mode(0o755).create(folder).map_err(failed)?;
@@ -95,16 +95,9 @@ impl Delivery {
         }
         for Writing { place, file, text } in &self.files {
             let path = &file.path;
-            let text = match (text, key) {
-                (GivenText::Plain(text), _) => text.as_bytes().to_vec(),
-                (GivenText::Sealed(text), Some(key)) => {
-                    opened(key, text).map_err(|why| DriverError::retryable(format!("{path}: {why}")))?
-                }
-                (GivenText::Sealed(_), None) => {
-                    return Err(DriverError::retryable(format!(
-                        "{path}: the manager has not said yet what secrets are opened with"
-                    )));
-                }
+            let text = match text {
+                GivenText::Plain(text) => text.as_bytes().to_vec(),
+                GivenText::Sealed(text) => opened(keys, text).map_err(|why| DriverError::retryable(format!("{path}: {why}")))?,
             };
             write(place, file, &text).map_err(|error| DriverError::retryable(format!("{path} cannot be given: {error}")))?;
         }
@@ -112,8 +105,8 @@ impl Delivery {
     }
 }
 
-fn opened(key: &SealKey, text: &str) -> Result<Vec<u8>, String> {
-    let value = key.open(text).map_err(|error| error.message)?;
+fn opened(keys: &Keys, text: &str) -> Result<Vec<u8>, String> {
+    let value = keys.open(text).map_err(|error| error.message)?;
     base64::engine::general_purpose::STANDARD.decode(value).map_err(|_| "the secret is no Base64".to_owned())
 }
 
@@ -132,7 +125,7 @@ fn write(place: &Path, file: &GivenFile, text: &[u8]) -> io::Result<()> {
 /// Gives a running pod its new files, and tells its programs.
 pub async fn deliver(inner: &Arc<Inner>, id: InstanceId, delivery: Delivery) -> Result<Versions, DriverError> {
     let own = Arc::clone(inner);
-    let delivery = Scope::blocking(move || delivery.write(own.secrets().as_ref()).map(|()| delivery));
+    let delivery = Scope::blocking(move || delivery.write(&own.secrets).map(|()| delivery));
     let Delivery { tell, versions, .. } = delivery.await.map_err(DriverError::retryable)??;
     for Telling { container, what } in tell {
         tell_one(inner, id, &container, &what).await.map_err(|why| {

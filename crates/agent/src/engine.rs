@@ -4,6 +4,7 @@ use crate::{
     changes::ChangedReceiver,
     checks, deliver, disk,
     inner::{Inner, Setup},
+    keyring,
     ledger::{self, Ledger, LedgerError, Record, Refused},
     observe, plane,
     pod::Pod,
@@ -14,7 +15,7 @@ use base::supervise::Scope;
 use driver::Content;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::watch;
-use wire::seal::SealKey;
+use wire::seal::Keys;
 
 /// A running engine. Cheap to clone.
 #[derive(Clone)]
@@ -53,7 +54,8 @@ impl Engine {
         if let Err(error) = cleared {
             tracing::warn!(%error, "what was left of unfinished volumes stays");
         }
-        let secrets = SealKey::load(&setup.state_dir.join(deliver::KEY)).unwrap_or_default();
+        let key_file = setup.state_dir.join(deliver::KEY);
+        let secrets = Keys::load(&key_file).unwrap_or_else(|_| Keys::empty(&key_file));
         let engine = Self(Arc::new(Inner::new(setup, ledger, secrets, worker::begin)));
         engine.remember(told, records);
         observe::first(&engine.0).await.map_err(StartError::Other)?;
@@ -74,6 +76,7 @@ impl Engine {
             return Ok(());
         }
         self.0.write_assignment(&told).await;
+        keyring::retire(&self.0, &told).await;
         self.live_by(told);
         Ok(())
     }
@@ -93,20 +96,6 @@ impl Engine {
             self.live_by(Arc::new(empty));
         }
         Ok(())
-    }
-
-    /// Whether it is known what secrets are opened with.
-    pub fn has_secrets_key(&self) -> bool {
-        self.0.secrets().is_some()
-    }
-
-    /// Takes what secrets are opened with, and keeps it for starts without a manager.
-    pub async fn take_secrets_key(&self, key: SealKey) {
-        let (file, own) = (self.0.state_dir.join(deliver::KEY), key.clone());
-        let saved = Scope::blocking(move || own.save(&file).map_err(|error| error.message)).await.and_then(|saved| saved);
-        self.0.problem("secrets", saved.err());
-        self.0.set_secrets(key);
-        self.0.try_again_now();
     }
 
     /// The public WireGuard key in use.

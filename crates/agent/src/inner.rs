@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 use tokio::sync::{RwLock, Semaphore};
-use wire::seal::SealKey;
+use wire::seal::Keys;
 
 /// Images fetched at once.
 const PULLS: usize = 4;
@@ -104,14 +104,15 @@ pub struct Inner {
     pub copies: Copies,
     /// Begins to look after a pod that nobody looks after: of whoever does that, nothing is known here.
     look_after: fn(Arc<Self>, InstanceId),
-    secrets: Mutex<Option<SealKey>>,
+    /// What secrets are opened with.
+    pub secrets: Keys,
     samples: Mutex<Samples>,
     state: Mutex<State>,
 }
 
 impl Inner {
-    /// Knows nothing yet. `secrets` are opened with this key, if it is known; `look_after` begins to look after a pod.
-    pub fn new(setup: Setup, ledger: Ledger, secrets: Option<SealKey>, look_after: fn(Arc<Self>, InstanceId)) -> Self {
+    /// Knows nothing yet. `secrets` are opened with these keys; `look_after` begins to look after a pod.
+    pub fn new(setup: Setup, ledger: Ledger, secrets: Keys, look_after: fn(Arc<Self>, InstanceId)) -> Self {
         let runtimes = setup.drivers.runtimes.iter().map(|runtime| (runtime.info(), runtime));
         let usable = runtimes.filter(|(info, _)| info.unavailable.is_none());
         Self {
@@ -137,20 +138,10 @@ impl Inner {
             content: Arc::default(),
             copies: Copies::default(),
             look_after,
-            secrets: Mutex::new(secrets),
+            secrets,
             samples: Mutex::default(),
             state: Mutex::default(),
         }
-    }
-
-    /// What secrets are opened with, once it is known.
-    pub fn secrets(&self) -> Option<SealKey> {
-        self.secrets.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// From now on they are opened with this.
-    pub fn set_secrets(&self, key: SealKey) {
-        *self.secrets.lock().unwrap_or_else(PoisonError::into_inner) = Some(key);
     }
 
     /// The state. Held for moments only.

@@ -194,6 +194,11 @@ impl Ledger {
         if written.network.mesh.successors.is_empty() {
             return Ok(());
         }
+        self.flush()
+    }
+
+    /// Flushes the assignment to the disk.
+    pub fn flush(&self) -> Result<(), LedgerError> {
         let flush =
             |path: PathBuf| File::open(&path).and_then(|file| file.sync_all()).map_err(|source| LedgerError::Io { path, source });
         flush(self.assignment_path()).and_then(|()| flush(self.directory.clone()))

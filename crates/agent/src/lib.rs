@@ -26,6 +26,7 @@ mod given;
 mod health;
 mod hold;
 mod inner;
+mod keyring;
 mod ledger;
 mod logs;
 mod moved;

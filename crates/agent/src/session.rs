@@ -9,7 +9,7 @@ use crate::{
 use api::{
     assignment::Assignment,
     error::{Error, Kind, Result},
-    path::{AGENT_ASSIGNMENT, AGENT_HELLO, AGENT_KEY, AGENT_REPORT},
+    path::{AGENT_ASSIGNMENT, AGENT_HELLO, AGENT_REPORT},
     report::Report,
     server::ServerFacts,
 };
@@ -20,7 +20,6 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use wire::{
     client::{Client, Lines},
     heartbeat::{HEADER, Key, Sender},
-    seal::SealKey,
 };
 
 /// First and longest pause before the manager is tried again.
@@ -85,14 +84,6 @@ impl Session {
     async fn once(&self, client: &Client, heartbeat: &mut Option<Sender>) -> Result<std::convert::Infallible> {
         let address = self.address();
         self.hello(client, address).await?;
-        if !self.engine.has_secrets_key() {
-            match client.get::<String>(AGENT_KEY).await {
-                Ok(key) => self.engine.take_secrets_key(SealKey::from_hex(&key)?).await,
-                // A manager from before there were secrets.
-                Err(error) if error.kind == Kind::NotFound => {}
-                Err(error) => return Err(error),
-            }
-        }
         let key = Key::random();
         let path = format!("{AGENT_ASSIGNMENT}?generation={}", self.engine.generation());
         let headers = [(HEADER, key.to_hex())];
@@ -108,7 +99,7 @@ impl Session {
             outbound_only.send_if_modified(|known| std::mem::replace(known, is_closed) != is_closed);
         };
         tokio::select! {
-            ended = follow(&self.engine, lines, heard) => ended,
+            ended = follow(&self.engine, client, lines, heard) => ended,
             ended = self.callback.run(client, needed) => ended,
             failed = report(&self.engine, client) => failed,
             moved = self.moved(address) => Err(moved),
@@ -139,10 +130,12 @@ impl Session {
 }
 
 /// Takes assignments as they come.
-async fn follow(engine: &Engine, mut lines: Lines<Assignment>, heard: impl Fn(&Assignment)) -> Result<std::convert::Infallible> {
+async fn follow(engine: &Engine, client: &Client, mut lines: Lines<Assignment>, heard: impl Fn(&Assignment)) -> Result<std::convert::Infallible> {
     while let Some(told) = lines.next().await {
+        let told = told.inspect(&heard)?;
+        crate::keyring::fetch(&engine.0, client, &told).await?;
         // A refusal is in the report for people to see; the next assignment may be better.
-        if let Err(refused) = engine.assign(told.inspect(&heard)?).await {
+        if let Err(refused) = engine.assign(told).await {
             tracing::warn!(%refused, "assignment");
         }
     }

@@ -45,6 +45,9 @@ pub struct Assignment {
     /// What files of the pods are made of: `config/nginx`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub given: BTreeMap<String, Given>,
+    /// Ids of the keys that secrets are encrypted with. The agent fetches those it lacks and deletes all others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keyring: Vec<String>,
     /// What the DNS server answers.
     pub names: Arc<NameTable>,
     /// Ports of this server that lead to pods.

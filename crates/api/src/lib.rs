@@ -15,6 +15,7 @@ pub mod event;
 pub mod image;
 pub mod ipv6;
 pub mod key;
+pub mod keyring;
 pub mod mesh;
 pub mod name;
 pub mod noun;

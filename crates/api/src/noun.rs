@@ -221,6 +221,34 @@ pub struct Record {
     /// What was asked for.
     #[serde(flatten)]
     pub spec: Spec,
+    /// Earlier versions of a config or secret, oldest first. Answers leave them out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(skip)]
+    pub history: Vec<Self>,
+}
+
+impl Record {
+    /// This version without the earlier ones.
+    #[must_use]
+    pub fn alone(&self) -> Self {
+        Self { name: self.name.clone(), spec: self.spec.clone(), history: Vec::new(), ..*self }
+    }
+
+    /// As people may see it.
+    #[must_use]
+    pub fn shown(&self) -> Self {
+        Self { spec: self.spec.shown(), ..self.alone() }
+    }
+
+    /// Every encrypted value in it, those of earlier versions too.
+    pub fn sealed_values(&mut self) -> Vec<&mut Arc<str>> {
+        let own = match &mut self.spec {
+            Spec::Secret(secret) => vec![secret],
+            other => other.secrets().into_iter().map(|(_, secret)| secret).collect(),
+        };
+        let own = own.into_iter().filter_map(|secret| secret.sealed.as_mut());
+        own.chain(self.history.iter_mut().flat_map(Self::sealed_values)).collect()
+    }
 }
 
 /// A noun as people see it.
@@ -307,7 +335,7 @@ mod tests {
 
     fn record(spec: impl Into<Spec>) -> Record {
         let name = Name::parse("test", "nginx").unwrap();
-        Record { name, generation: 1, created: Timestamp(1), changed: Timestamp(2), spec: spec.into() }
+        Record { name, generation: 1, created: Timestamp(1), changed: Timestamp(2), spec: spec.into(), history: Vec::new() }
     }
 
     #[test]

@@ -128,6 +128,8 @@ pub const STATS: &str = "/v1/stats";
 pub const PORTS: &str = "/v1/ports";
 /// Service discovery: `POST` commands, `GET` changes.
 pub const DISCOVERY: &str = "/v1/discovery";
+/// The keys that secrets are encrypted with: `GET`, and `POST …/{rotate,passphrase,recover}`.
+pub const KEYRING: &str = "/v1/keyring";
 /// Rotates WireGuard keys: `mesh::RotateRequest`.
 pub const ROTATE: &str = "/v1/networks:rotate";
 /// Finds the broken hop between servers or containers.

@@ -4,6 +4,7 @@ use crate::{
     app::AppRecord,
     assignment::{Given, Route},
     image::ImageRecord,
+    keyring::Keyring,
     name::{InstanceId, Name},
     noun::{Kind, Records, https::Issued},
     plan::{ContainerPlan, JobPlan, Owner, Placement},
@@ -50,6 +51,8 @@ pub struct Snapshot {
     pub forwards: OrdMap<Name, Forward>,
     /// Certificates that were ordered from a CA, by host name.
     pub issued: OrdMap<String, Arc<Issued>>,
+    /// Which keys secrets are encrypted with.
+    pub keyring: Arc<Keyring>,
     /// Soft state: healthy instances that were registered with service discovery, of the services that backends name.
     pub registered: OrdMap<Name, Vec<SocketAddrV4>>,
     /// Soft state: the latest report of each server.

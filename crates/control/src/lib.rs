@@ -13,6 +13,7 @@ pub mod discovery;
 mod events;
 pub mod found;
 mod http;
+mod keyring;
 mod leader;
 mod liveness;
 mod managed;
@@ -34,7 +35,7 @@ use store::Store;
 use tokio::sync::RwLock;
 use wire::{
     identity::{Authority, Identity},
-    seal::SealKey,
+    seal::Keys,
 };
 
 pub use tokens::{Grant, grant};
@@ -53,7 +54,7 @@ pub struct Options {
     /// Where root's requests arrive.
     pub socket: PathBuf,
     /// Encrypts secrets.
-    pub secrets: SealKey,
+    pub secrets: Keys,
     /// The file that remembers what happened.
     pub events: PathBuf,
 }
@@ -70,7 +71,7 @@ pub(crate) struct Control {
     pub cuts: Arc<settled::Cuts>,
     pub getting: Arc<http::apps::through::Under>,
     pub authority: Arc<Authority>,
-    pub secrets: SealKey,
+    pub secrets: Keys,
     pub server: api::Name,
     pub leader: leader::Leader,
     pub port: u16,
@@ -132,6 +133,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
     let listener = wire::server::bind(options.listen).await.map_err(ControlError::Serve)?;
     let heartbeats = wire::heartbeat::Listener::bind(options.listen).await.map_err(ControlError::Serve)?;
     mirror::start(&control).await?;
+    keyring::found(&control).await.map_err(ControlError::Serve)?;
     discovery::start(&control).await?;
     liveness::start(&control, heartbeats);
     call::start(&control);

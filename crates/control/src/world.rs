@@ -135,6 +135,8 @@ impl World {
             set(&mut self.api_tokens, key, hash, value)?;
         } else if key == key::REGISTRY_SETTINGS {
             self.registry = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
+        } else if key == key::KEYRING {
+            s.keyring = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == key::NEXT_SERVER {
             self.next_server = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or(1);
         } else if key == key::CLUSTER {

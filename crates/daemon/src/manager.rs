@@ -13,7 +13,7 @@ use std::{
 use store::embedded::Embedded;
 use wire::{
     identity::{Authority, Identity},
-    seal::SealKey,
+    seal::Keys,
 };
 
 /// Where the cluster's state is.
@@ -49,14 +49,15 @@ async fn replaced(own: String) -> std::result::Result<(), String> {
     Err("this server has a new certificate, and the manager begins anew with it".to_owned())
 }
 
-/// What secrets are encrypted with, made at the manager's first start.
-fn secrets_key() -> Result<SealKey> {
-    let file = config::state("secrets.key");
-    if let Some(key) = SealKey::load(&file)? {
-        return Ok(key);
+/// The keys of secrets. Without a file of its own, the manager takes the agent's copy.
+fn keys() -> Result<Keys> {
+    let keys = Keys::load(&config::state("secrets.key"))
+        .map_err(|error| error.hint("move the file away, and see: roost secret key show"))?;
+    if keys.newest().is_none() {
+        let copy = Keys::load(&config::state("agent/secrets.key"))?;
+        keys.add(&copy.export(&copy.ids()))?;
     }
-    let key = SealKey::random();
-    key.save(&file).map(|()| key)
+    Ok(keys)
 }
 
 /// Runs the control plane until asked to end.
@@ -66,7 +67,7 @@ pub fn run() -> Result<()> {
         server: config.name.clone(),
         identity: Identity::load(&config::identity())?,
         authority: load_authority()?,
-        secrets: secrets_key()?,
+        secrets: keys()?,
         listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, path::MANAGER_PORT)),
         socket: PathBuf::from(path::SOCKET),
         events: config::state("events"),

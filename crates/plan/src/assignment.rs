@@ -163,6 +163,7 @@ impl Parts {
             pods: self.pods,
             replaced: snapshot.strays.contains(&server.name),
             given: given::of(snapshot, self.templates.values()),
+            keyring: snapshot.keyring.keys.clone(),
             templates: self.templates,
             names: Arc::clone(names),
             routes,

@@ -154,9 +154,15 @@ fn main_name() -> Name {
     }
 }
 
+/// An encrypted text begins with a random nonce of so many digits.
+const NONCE_DIGITS: usize = 24;
+
+/// A key rotation keeps the nonce of a secret, so it reloads no service.
 fn version(text: &GivenText) -> u64 {
-    let (GivenText::Plain(text) | GivenText::Sealed(text)) = text;
-    fingerprint(text.as_bytes())
+    match text {
+        GivenText::Plain(text) => fingerprint(text.as_bytes()),
+        GivenText::Sealed(text) => fingerprint(text.get(..NONCE_DIGITS).unwrap_or(text).as_bytes()),
+    }
 }
 
 /// A number that another text hardly ever has: FNV-1a with 64 bits (RFC 9923).

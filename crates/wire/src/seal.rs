@@ -1,15 +1,15 @@
-//! Values that are kept encrypted: with ChaCha20-Poly1305 (RFC 8439), under one key of the cluster, in a file that only root reads.
+//! Values that are kept encrypted: with ChaCha20-Poly1305 (RFC 8439), under the keys of the cluster, in a file that only root reads.
+
+mod keys;
+pub mod recovery;
+
+pub use keys::Keys;
 
 use api::{Error, Result};
 use base::env;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use std::{
-    fmt, fs,
-    io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
-    path::Path,
-    sync::Arc,
-};
+use sha2::{Digest as _, Sha256};
+use std::{fmt, sync::Arc};
 
 /// Bytes of a key.
 const KEY: usize = 32;
@@ -38,6 +38,11 @@ impl SealKey {
         Self { bytes, cipher: Arc::new(LessSafeKey::new(key)) }
     }
 
+    /// A name that tells keys apart and reveals nothing of them.
+    pub fn id(&self) -> String {
+        hex::encode(&Sha256::new_with_prefix("roost-key-id").chain_update(self.bytes).finalize()[..8])
+    }
+
     /// As text, for who may have it.
     pub fn to_hex(&self) -> String {
         hex::encode(self.bytes)
@@ -50,31 +55,13 @@ impl SealKey {
         read.map(|()| Self::of(bytes)).map_err(|_| Error::failed("the key of secrets is damaged"))
     }
 
-    /// The key in a file; None when there is no such file.
-    pub fn load(file: &Path) -> Result<Option<Self>> {
-        match fs::read_to_string(file) {
-            Ok(text) => Self::from_hex(&text).map(Some),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Error::failed(format!("cannot read {}: {error}", file.display()))),
-        }
-    }
-
-    /// Writes it to a file that only its owner reads. The file is there when the key is whole and on the disk.
-    pub fn save(&self, file: &Path) -> Result<()> {
-        let new = file.with_extension("new");
-        let written = (|| {
-            let mut to = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-            to.write_all(self.to_hex().as_bytes())?;
-            to.sync_all()?;
-            fs::rename(&new, file)
-        })();
-        written.map_err(|error: io::Error| Error::failed(format!("cannot write {}: {error}", file.display())))
-    }
-
     /// The value encrypted, in hexadecimal digits: a nonce of its own, then the text and its proof. Chance gives the same nonce to two of
     /// four billion values with a probability of one in a billion.
     pub fn seal(&self, value: &[u8]) -> String {
-        let nonce = env::random_bytes::<NONCE_LEN>();
+        self.seal_with(env::random_bytes(), value)
+    }
+
+    fn seal_with(&self, nonce: [u8; NONCE_LEN], value: &[u8]) -> String {
         let mut text = value.to_vec();
         let sealed = self.cipher.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut text);
         assert!(sealed.is_ok(), "only a value of more than 256 GB cannot be sealed");
@@ -83,7 +70,6 @@ impl SealKey {
 
     /// The value again.
     pub fn open(&self, sealed: &str) -> Result<Vec<u8>> {
-        let damaged = || Error::failed("a secret cannot be read: it is damaged, or was encrypted with another key");
         let bytes = hex::decode(sealed).map_err(|_| damaged())?;
         let (nonce, text) = bytes.split_first_chunk::<NONCE_LEN>().ok_or_else(damaged)?;
         let mut text = text.to_vec();
@@ -92,10 +78,14 @@ impl SealKey {
     }
 }
 
+fn damaged() -> Error {
+    Error::failed("a secret cannot be read: it is damaged, or was encrypted with another key").hint("see: roost secret key show")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::PermissionsExt as _;
+    use std::{fs, os::unix::fs::PermissionsExt as _};
 
     #[test]
     fn what_is_sealed_is_read_with_its_key_only_and_whole() {
@@ -114,13 +104,13 @@ mod tests {
     fn a_key_is_the_same_in_its_file_which_nobody_else_reads() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("key");
-        assert!(SealKey::load(&file).unwrap().is_none());
+        assert!(Keys::load(&file).unwrap().ids().is_empty());
         let key = SealKey::random();
-        key.save(&file).unwrap();
+        Keys::empty(&file).add(&key.to_hex()).unwrap();
         assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!(SealKey::load(&file).unwrap().unwrap().open(&key.seal(b"a")).unwrap(), b"a");
+        assert_eq!(Keys::load(&file).unwrap().open(&key.seal(b"a")).unwrap(), b"a");
         fs::write(&file, "abc").unwrap();
-        assert!(SealKey::load(&file).is_err());
+        assert!(Keys::load(&file).is_err());
         assert_eq!(format!("{key:?}"), "SealKey");
     }
 }

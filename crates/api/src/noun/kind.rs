@@ -36,6 +36,9 @@ impl Kind {
     /// Managed services. They share one set of names with containers and jobs.
     pub const MANAGED: [Self; 4] = [Self::Db, Self::Lb, Self::Vip, Self::Webserver];
 
+    /// Kinds whose earlier versions are kept.
+    pub const VERSIONED: [Self; 2] = [Self::Config, Self::Secret];
+
     /// One, with its article: `a config`, `an endpoint`.
     pub fn one(self) -> String {
         let article = if self == Self::Lb || self.word().starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };

@@ -1,6 +1,9 @@
 //! Configs: texts that containers are given as files.
 
-use super::noun::{self, ContentArgs, DeleteArgs, ShowArgs};
+use super::{
+    noun::{self, ContentArgs, DeleteArgs, ShowArgs},
+    versions::{self, HistoryArgs, RollbackArgs},
+};
 use crate::output::ListArgs;
 use api::{
     Error, Result,
@@ -29,6 +32,14 @@ pub enum Command {
     ///
     /// Example: roost config show nginx
     Show(ShowArgs),
+    /// List the versions of a config that are kept
+    ///
+    /// Example: roost config history nginx
+    History(HistoryArgs),
+    /// Restore an earlier text of a config as its next version
+    ///
+    /// Example: roost config rollback nginx
+    Rollback(RollbackArgs),
     /// Delete configs that nothing uses
     ///
     /// Example: roost config delete nginx
@@ -53,6 +64,8 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         }
         Command::List(args) => noun::list(client, Kind::Config, &args).await,
         Command::Show(args) => noun::show(client, Kind::Config, &args).await,
+        Command::History(args) => versions::history(client, Kind::Config, &args).await,
+        Command::Rollback(args) => versions::rollback(client, Kind::Config, &args).await,
         Command::Delete(args) => noun::delete(client, Kind::Config, &args).await,
     }
 }

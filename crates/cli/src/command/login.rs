@@ -93,7 +93,7 @@ pub async fn typed(question: &str, hidden: bool) -> Result<String> {
         say::note("");
     }
     let unheard = |error: std::io::Error| match error.kind() {
-        std::io::ErrorKind::Interrupted => Error::new(Kind::Interrupted, "interrupted: nobody is logged in"),
+        std::io::ErrorKind::Interrupted => Error::new(Kind::Interrupted, "interrupted: nothing was changed"),
         _ => Error::failed(format!("cannot read what is typed: {error}")),
     };
     line.map(|line| line.trim_end_matches(['\r', '\n']).to_owned()).map_err(unheard)

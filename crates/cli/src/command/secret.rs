@@ -1,7 +1,10 @@
 //! Secrets: values that only the containers see that are given them. They are read from a file or standard input, never from the command
 //! line, which every user of the machine can see.
 
-use super::noun::{self, ContentArgs, DeleteArgs, ShowArgs};
+use super::{
+    noun::{self, ContentArgs, DeleteArgs, ShowArgs},
+    versions::{self, HistoryArgs, RollbackArgs},
+};
 use crate::output::ListArgs;
 use api::{
     Result,
@@ -31,11 +34,22 @@ pub enum Command {
     ///
     /// Example: roost secret show db-password
     Show(ShowArgs),
+    /// List the versions of a secret that are kept
+    ///
+    /// Example: roost secret history db-password
+    History(HistoryArgs),
+    /// Restore an earlier value of a secret as its next version
+    ///
+    /// Example: roost secret rollback db-password
+    Rollback(RollbackArgs),
     /// Delete secrets that nothing uses
     ///
     /// Example: roost secret delete db-password
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
+    /// Show, rotate and recover the key that secrets are encrypted with
+    #[command(subcommand)]
+    Key(super::keyring::Command),
 }
 
 fn secret(args: &ContentArgs) -> Result<Secret> {
@@ -54,6 +68,9 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         }
         Command::List(args) => noun::list(client, Kind::Secret, &args).await,
         Command::Show(args) => noun::show(client, Kind::Secret, &args).await,
+        Command::History(args) => versions::history(client, Kind::Secret, &args).await,
+        Command::Rollback(args) => versions::rollback(client, Kind::Secret, &args).await,
+        Command::Key(command) => super::keyring::run(client, command).await,
         Command::Delete(args) => noun::delete(client, Kind::Secret, &args).await,
     }
 }

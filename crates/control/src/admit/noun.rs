@@ -19,7 +19,7 @@ pub fn has_room(snapshot: &Snapshot, record: &Record) -> Result<()> {
     let own = (record.spec.kind(), &record.name);
     let others = Kind::ALL.iter().flat_map(|kind| snapshot.records.of(*kind));
     let others = others.map(AsRef::as_ref).filter(|other| (other.spec.kind(), &other.name) != own);
-    let size = |record: &Record| serde_json::to_vec(record).map_or(0, |text| text.len());
+    let size = |record: &Record| serde_json::to_vec(&record.alone()).map_or(0, |text| text.len());
     let taken: usize = others.filter(|other| other.spec.size().is_some_and(|size| size.0 > SMALL)).map(size).sum();
     let asked = size(record);
     if asked as u64 <= SMALL || taken + asked <= TOGETHER {

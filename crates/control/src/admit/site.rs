@@ -7,7 +7,7 @@ use api::{
 use base64::Engine as _;
 use std::collections::BTreeMap;
 use wire::{
-    seal::SealKey,
+    seal::Keys,
     site::{check_pair, expiry},
 };
 
@@ -15,7 +15,7 @@ use wire::{
 const PASSWORD_MAX: usize = 256;
 
 /// Refuses secrets that are missing, and new certificates and keys that are damaged or do not belong together.
-pub fn check(mut record: Record, before: Option<&Record>, secrets: &SealKey) -> Result<Record> {
+pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys) -> Result<Record> {
     if let Some((what, _)) = record.spec.secrets().into_iter().find(|(_, secret)| secret.sealed.is_none()) {
         return Err(Error::usage(format!("{what} is missing")));
     }
@@ -40,7 +40,7 @@ fn password(text: &str) -> Result<()> {
     Ok(())
 }
 
-fn fits(tls: &Tls, secrets: &SealKey) -> Result<()> {
+fn fits(tls: &Tls, secrets: &Keys) -> Result<()> {
     if tls.certificate.contains("PRIVATE KEY") {
         return Err(Error::usage("the certificate contains a private key, which everybody would see: give the key apart"));
     }
@@ -48,7 +48,7 @@ fn fits(tls: &Tls, secrets: &SealKey) -> Result<()> {
 }
 
 /// `setlb cert` and `setlb key` come one after the other. The old pair stays in use until the new one is whole.
-fn pair_up(lb: &mut Lb, secrets: &SealKey) -> Result<()> {
+fn pair_up(lb: &mut Lb, secrets: &Keys) -> Result<()> {
     if lb.next_certificate.as_ref().is_some_and(|text| expiry(text).is_none()) {
         return Err(Error::usage("the certificate is not in PEM form"));
     }
@@ -70,12 +70,12 @@ fn pair_up(lb: &mut Lb, secrets: &SealKey) -> Result<()> {
 }
 
 /// A secret as its owner has it.
-pub fn opened(secret: &Secret, secrets: &SealKey) -> Result<String> {
+pub fn opened(secret: &Secret, secrets: &Keys) -> Result<String> {
     plain(secret.sealed.as_deref().unwrap_or_default(), secrets)
 }
 
 /// The same from its encrypted text.
-pub fn plain(sealed: &str, secrets: &SealKey) -> Result<String> {
+pub fn plain(sealed: &str, secrets: &Keys) -> Result<String> {
     let wrong = || Error::usage("a key or password is not text in Base64");
     let value = base64::engine::general_purpose::STANDARD.decode(secrets.open(sealed)?).map_err(|_| wrong())?;
     String::from_utf8(value).map_err(|_| wrong())

@@ -60,7 +60,7 @@ async fn holders(
 /// What the files of secrets are opened with. Agents keep it, so that a server which starts without its manager has all it needs.
 async fn secrets_key(State(control): State<Control>, Extension(who): Extension<Who>) -> Result<Json<String>, ApiError> {
     server(&control, &who)?;
-    Ok(Json(control.secrets.to_hex()))
+    Ok(Json(control.secrets.export(&control.world.now().snapshot.keyring.keys)))
 }
 
 /// Another certificate for the key that the server joined with, and for no other.

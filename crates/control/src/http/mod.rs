@@ -11,6 +11,7 @@ mod events;
 mod gate;
 mod images;
 mod jobs;
+mod keyring;
 mod keys;
 mod list;
 mod managed;
@@ -23,6 +24,7 @@ mod servers;
 mod services;
 mod stats;
 mod streams;
+mod versions;
 mod volumes;
 mod watch;
 pub mod write;
@@ -81,6 +83,8 @@ fn router(control: Control) -> Router {
         .merge(attach::routes())
         .merge(reach::routes())
         .merge(keys::routes())
+        .merge(keyring::routes())
+        .merge(versions::routes())
         .merge(commits::routes())
         .merge(jobs::routes())
         .merge(images::routes())

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     Control,
     admit::{self, references::absent},
-    clock, managed,
+    clock, keyring, managed,
     world::World,
 };
 use api::{
@@ -82,11 +82,7 @@ pub fn routes() -> Router<Control> {
 
 fn view(snapshot: &Snapshot, record: &Record) -> RecordView {
     let (kind, name) = (record.spec.kind(), &record.name);
-    RecordView {
-        record: Record { spec: record.spec.shown(), ..record.clone() },
-        used_by: plan::users(snapshot, kind, name),
-        runs: crate::view::runs(snapshot, record),
-    }
+    RecordView { record: record.shown(), used_by: plan::users(snapshot, kind, name), runs: crate::view::runs(snapshot, record) }
 }
 
 async fn list(kind: Kind, State(control): State<Control>, Query(query): Query<Listing>) -> Response {
@@ -112,7 +108,8 @@ async fn show(
     Ok(watch(&control, move |world| world.snapshot.records.get(kind, &name).map(|record| view(&world.snapshot, record))))
 }
 
-fn find(snapshot: &Snapshot, kind: Kind, name: &Name) -> api::Result<Arc<Record>> {
+/// The record of this kind and name.
+pub fn find(snapshot: &Snapshot, kind: Kind, name: &Name) -> api::Result<Arc<Record>> {
     let inborn = || plan::inborn(snapshot, kind).filter(|record| record.name == *name).map(Arc::new);
     snapshot.records.get(kind, name).cloned().or_else(inborn).ok_or_else(|| absent(snapshot, kind, name))
 }
@@ -128,7 +125,7 @@ async fn replace(
     let spec = serde_json::from_value::<Spec>(serde_json::json!({"kind": kind, "spec": spec}));
     let spec = spec.map_err(|error| Error::usage(format!("this is no {word}: {error}")))?;
     validate::check(spec.complaints())?;
-    let spec = spec.sealed(&|value| control.secrets.seal(value));
+    let spec = keyring::sealed(&control, spec)?;
     let of_ours = spec.clone().images().iter().any(|image| image.name == PROGRAM);
     if of_ours && !query.dry_run {
         program::make(&control).await?;
@@ -180,7 +177,9 @@ fn with_digests(snapshot: &Snapshot, mut spec: Spec, before: Option<&Record>) ->
 /// The record as it is stored, unless the cluster stands against it.
 fn admitted(control: &Control, snapshot: &Snapshot, record: Record) -> api::Result<Record> {
     let before = snapshot.records.get(record.spec.kind(), &record.name).map(AsRef::as_ref);
-    let fresh = admit::site::check(plan::settle(snapshot, record, before)?, before, &control.secrets)?;
+    let mut fresh = admit::site::check(plan::settle(snapshot, record, before)?, before, &control.secrets)?;
+    // A version whose key was given up cannot be restored.
+    fresh.history.retain_mut(|old| old.sealed_values().iter().all(|value| control.secrets.open(value).is_ok()));
     admit::noun::has_room(snapshot, &fresh)?;
     admit::noun::check(snapshot, &fresh, clock::now())?;
     Ok(fresh)
@@ -191,13 +190,13 @@ pub fn revise(control: &Control, world: &World, name: &Name, spec: Spec) -> api:
     let kind = spec.kind();
     validate::check(spec.complaints())?;
     let before = world.snapshot.records.get(kind, name).map(AsRef::as_ref);
-    let spec = with_digests(&world.snapshot, spec.sealed(&|value| control.secrets.seal(value)), before)?;
+    let spec = with_digests(&world.snapshot, keyring::sealed(control, spec)?, before)?;
     let next = succeed(before, name, spec, None)?;
     Decision::default().put(world, key::noun(kind, name), &admitted(control, &world.snapshot, next)?)
 }
 
 /// The record that comes after the one there is, if it may.
-fn succeed(before: Option<&Record>, name: &Name, spec: Spec, generation: Option<u64>) -> api::Result<Record> {
+pub fn succeed(before: Option<&Record>, name: &Name, spec: Spec, generation: Option<u64>) -> api::Result<Record> {
     let (word, now) = (spec.kind().word(), clock::now());
     let version = before.map_or(0, |before| before.generation);
     match generation {
@@ -214,6 +213,7 @@ fn succeed(before: Option<&Record>, name: &Name, spec: Spec, generation: Option<
     }
     Ok(Record {
         name: name.clone(),
+        history: before.map(|before| history(before, &spec)).unwrap_or_default(),
         generation: version + 1,
         created: before.map_or(now, |before| before.created),
         // Each version has a time of its own: agents tell them apart by it.
@@ -223,6 +223,22 @@ fn succeed(before: Option<&Record>, name: &Name, spec: Spec, generation: Option<
             None => spec,
         },
     })
+}
+
+/// Earlier versions that are kept of a config or secret.
+const HISTORY_MAX: usize = 4;
+
+/// The versions that are kept beside `next`: fewer when the record would be too large for the store.
+fn history(before: &Record, next: &Spec) -> Vec<Record> {
+    if !Kind::VERSIONED.contains(&next.kind()) {
+        return Vec::new();
+    }
+    let mut all: Vec<_> = before.history.iter().cloned().chain([before.alone()]).collect();
+    let fits = |all: &[Record]| crate::stored::encode(&(all, next)).is_ok_and(|text| text.len() < store::MAX_VALUE / 8 * 7);
+    while all.len() > HISTORY_MAX || !all.is_empty() && !fits(&all) {
+        all.remove(0);
+    }
+    all
 }
 
 async fn remove(State(control): State<Control>, which: Which, Query(query): Query<Trying>) -> Answer<Changed> {

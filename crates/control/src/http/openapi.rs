@@ -14,6 +14,7 @@ use super::{
     discovery::Seen,
     events::Following,
     images::{Import, build::Building, leave::Export, prune::Pruning, tag::Tagging},
+    keyring::Rotating,
     nouns,
     publish::Publishing,
     registry::RegistryChange,
@@ -21,6 +22,7 @@ use super::{
     services::Withdrawing,
     stats::Looking,
     streams::Kill,
+    versions::RollingBack,
     volumes::Removing,
     write::{Removal, Trying},
 };
@@ -32,6 +34,7 @@ use api::{
     chain::{Chain, ChainQuery},
     event::Event,
     image::{HistoryEntry, ImageProgress, ImageRecord},
+    keyring::{KeyringView, Passphrase},
     mesh::RotateRequest,
     noun::https::CertificateView,
     path,
@@ -213,6 +216,24 @@ const OPERATIONS: &[Operation] = &[
     post("/v1/networks:rotate", "rotate_keys", "Rotate WireGuard keys, or set at which age")
         .query::<Trying>()
         .takes::<RotateRequest>()
+        .answers::<Changed>(),
+    get("/v1/keyring", "show_keyring", "State of the keys that secrets are encrypted with").answers::<KeyringView>(),
+    post("/v1/keyring/rotate", "rotate_keyring", "Encrypt all secrets with a new key").query::<Rotating>().answers::<Changed>(),
+    post("/v1/keyring/passphrase", "set_passphrase", "Set the recovery passphrase")
+        .query::<Trying>()
+        .takes::<Passphrase>()
+        .answers::<Changed>(),
+    post("/v1/keyring/recover", "recover_keyring", "Recover lost keys with the passphrase")
+        .query::<Trying>()
+        .takes::<Passphrase>()
+        .answers::<Changed>(),
+    get("/v1/configs/{name}/versions", "config_versions", "List the kept versions of a config")
+        .answers::<Vec<api::noun::Record>>(),
+    post("/v1/configs/{name}/rollback", "rollback_config", "Restore an earlier text").query::<RollingBack>().answers::<Changed>(),
+    get("/v1/secrets/{name}/versions", "secret_versions", "List the kept versions of a secret")
+        .answers::<Vec<api::noun::Record>>(),
+    post("/v1/secrets/{name}/rollback", "rollback_secret", "Restore an earlier value")
+        .query::<RollingBack>()
         .answers::<Changed>(),
     get("/v1/chains/{name}", "show_chain", "Probe a managed service, from its address to its backends")
         .query::<ChainQuery>()

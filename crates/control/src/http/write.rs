@@ -152,7 +152,9 @@ pub async fn change(control: &Control, dry_run: bool, decide: impl Fn(&World) ->
         if dry_run || decision.unchanged {
             return Ok(Changed { revision: 0, unchanged: decision.unchanged, summary });
         }
-        match control.store.commit(Commit { guards: decision.guards, writes: decision.writes }).await {
+        let mut commit = Commit { guards: decision.guards, writes: decision.writes };
+        crate::keyring::fence(control, &world, &mut commit).await?;
+        match control.store.commit(commit).await {
             Ok(revision) => {
                 control.world.reaches(revision).await;
                 control.look.wake();

@@ -3,6 +3,7 @@
 use crate::{
     Control, clock,
     http::write::{Decision, change, heard},
+    keyring,
     settled::settled,
     world::{World, decode},
 };
@@ -96,7 +97,7 @@ async fn order(control: &Control, host: &str, acme: &Acme, anew: bool) -> Result
     let dns = control.world.now().snapshot.servers.get(&control.server).filter(|_| acme.dns).map(|own| own.address);
     let (certificate, key) = account.order(host, dns).await?;
     wire::site::check_pair(&certificate, &key)?;
-    let sealed = control.secrets.seal(base64::engine::general_purpose::STANDARD.encode(key).as_bytes());
+    let sealed = keyring::key(control)?.seal(base64::engine::general_purpose::STANDARD.encode(key).as_bytes());
     Ok(Tls { certificate: certificate.into(), key: Secret { value: None, sealed: Some(sealed.into()) } })
 }
 
@@ -124,10 +125,16 @@ async fn account(control: &Control, acme: &Acme, anew: bool) -> Result<Account> 
     let key = format!("{}{}", key::ACME_ACCOUNTS, hex::encode(Sha256::digest(format!("{} {}", acme.url, acme.email))));
     if let Some(entry) = control.store.get(&key).await.map_err(crate::stored::failed)?.filter(|_| !anew) {
         let sealed: String = decode(&key, &entry.value).map_err(|error| Error::failed(error.to_string()))?;
-        return Account::open(acme, &control.secrets.open(&sealed)?).await;
+        // An account whose key was given up is replaced.
+        if let Ok(credentials) = control.secrets.open(&sealed) {
+            return Account::open(acme, &credentials).await;
+        }
     }
+    // The CA is not asked for what cannot be stored.
+    keyring::key(control)?;
     let (account, credentials) = Account::register(acme).await?;
-    change(control, false, |world| Decision::default().put(world, key.clone(), &control.secrets.seal(&credentials))).await?;
+    let sealed = keyring::key(control)?.seal(&credentials);
+    change(control, false, |world| Decision::default().put(world, key.clone(), &sealed)).await?;
     Ok(account)
 }
 

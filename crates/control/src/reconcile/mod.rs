@@ -4,6 +4,7 @@ mod apps;
 mod certificates;
 mod commits;
 mod copies;
+mod keyring;
 mod keys;
 mod placements;
 mod registered;
@@ -20,6 +21,7 @@ pub fn start(control: &Control) {
     copies::start(control);
     keys::start(control);
     tokens::start(control);
+    keyring::start(control);
     services::start(control);
     registered::start(control);
     certificates::start(control);

@@ -76,7 +76,14 @@ pub(super) fn first(snapshot: &Snapshot) -> Option<Record> {
         ..Network::default()
     };
     let name = Name::parse("network", DEFAULT).ok()?;
-    Some(Record { name, generation: 1, created: cluster.created, changed: cluster.created, spec: spec.into() })
+    Some(Record {
+        name,
+        generation: 1,
+        created: cluster.created,
+        changed: cluster.created,
+        spec: spec.into(),
+        history: Vec::new(),
+    })
 }
 
 /// The network with all that nobody has asked for, if it may be.

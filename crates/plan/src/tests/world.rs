@@ -273,7 +273,14 @@ impl World {
             "type": options.get("type").unwrap_or("vxlan"), "subnet": options.get("subnet"), "servers": options.list("on"),
         });
         let spec: api::noun::Network = serde_json::from_value(spec).unwrap();
-        let record = Record { name: name(which), generation: 1, created: self.now, changed: self.now, spec: spec.into() };
+        let record = Record {
+            name: name(which),
+            generation: 1,
+            created: self.now,
+            changed: self.now,
+            spec: spec.into(),
+            history: Vec::new(),
+        };
         let before = self.snapshot.records.get(Kind::Network, &record.name).cloned();
         let record = crate::settle(&self.snapshot, record, before.as_deref())?;
         self.snapshot.records.insert(Arc::new(record));

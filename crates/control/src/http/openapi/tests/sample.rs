@@ -139,7 +139,7 @@ pub async fn control() -> Control {
         leader: leader::claim(&*memory, &name("s1")).await.unwrap(),
         store: memory,
         world: Arc::default(),
-        secrets: wire::seal::SealKey::random(),
+        secrets: wire::seal::SealKey::random().into(),
         events: Arc::new(crate::events::Events::of(std::path::Path::new("none"))),
         agents: Arc::new(Agents::new(identity)),
         beats: Arc::default(),

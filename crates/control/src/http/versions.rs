@@ -1,0 +1,81 @@
+//! Earlier versions of configs and secrets: listed, and restored as a new version.
+
+use super::{
+    Answer,
+    nouns::{find, succeed},
+    write::{Decision, change},
+};
+use crate::{Control, admit};
+use api::{
+    Error, Name, Result,
+    event::Noun,
+    key,
+    noun::{Kind, Record},
+    path,
+    view::Changed,
+};
+use axum::{
+    Json, Router,
+    extract::{Path, Query, State},
+    routing::{get, post},
+};
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+pub fn routes() -> Router<Control> {
+    Kind::VERSIONED.into_iter().fold(Router::new(), |router, kind| {
+        let at = |verb: &str| format!("{}/{{name}}/{verb}", path::nouns(kind));
+        router
+            .route(&at("versions"), get(move |control, name| versions(kind, control, name)))
+            .route(&at("rollback"), post(move |control, name, query| rollback(kind, control, name, query)))
+    })
+}
+
+/// Query of a rollback.
+#[derive(Deserialize, JsonSchema)]
+pub struct RollingBack {
+    /// The version to restore. Default: the one before the current one.
+    #[serde(default)]
+    version: Option<u64>,
+    /// Only say what would be done.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+async fn versions(kind: Kind, State(control): State<Control>, Path(name): Path<Name>) -> Answer<Vec<Record>> {
+    let record = find(&control.world.now().snapshot, kind, &name)?;
+    Ok(Json(record.history.iter().chain([&*record]).map(Record::shown).collect()))
+}
+
+async fn rollback(
+    kind: Kind,
+    State(control): State<Control>,
+    Path(name): Path<Name>,
+    Query(query): Query<RollingBack>,
+) -> Answer<Changed> {
+    let changed = change(&control, query.dry_run, |world| {
+        let now = find(&world.snapshot, kind, &name)?;
+        if query.version == Some(now.generation) {
+            return Ok(Decision::unchanged(format!("{} {name} is at version {} already", kind.word(), now.generation)));
+        }
+        let mut earlier = earlier(&now, query.version)?.clone();
+        earlier.sealed_values().iter().try_for_each(|value| control.secrets.open(value).map(drop))?;
+        let next = succeed(Some(&now), &name, earlier.spec, None)?;
+        admit::noun::has_room(&world.snapshot, &next)?;
+        let said = format!("restore version {} of {} {name} as version {}", earlier.generation, kind.word(), next.generation);
+        Decision::saying(said).put(world, key::noun(kind, &name), &next)
+    });
+    let changed = changed.await?;
+    if changed.revision > 0 {
+        control.events.note(Noun::Other(kind), name.as_str(), "rolled back");
+    }
+    Ok(Json(changed))
+}
+
+fn earlier(record: &Record, version: Option<u64>) -> Result<&Record> {
+    record.history.iter().rfind(|old| version.is_none_or(|version| old.generation == version)).ok_or_else(|| {
+        let (kind, name) = (record.spec.kind(), &record.name);
+        let which = version.map_or_else(|| "earlier version".to_owned(), |version| format!("version {version}"));
+        Error::not_found(format!("{} {name} has no {which}", kind.word())).hint(format!("see: {}", kind.command("history", name)))
+    })
+}

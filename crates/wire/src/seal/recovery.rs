@@ -1,0 +1,67 @@
+//! Keys wrapped for a passphrase.
+//!
+//! Argon2id turns the passphrase into an X25519 private key, and only the public key is stored. So a rotation can wrap its new key without
+//! the passphrase, and an old key does not help to unwrap a new one. The wrapping follows age's X25519 recipients: an ephemeral key
+//! agreement, HKDF-SHA-256 over both public keys, ChaCha20-Poly1305.
+
+use super::{KEY, SealKey};
+use api::{Error, Result, keyring::Recovery};
+use argon2::{Algorithm, Argon2, Params, Version};
+use base::env;
+use ring::hkdf::{HKDF_SHA256, Salt};
+use x25519_dalek::{PublicKey, StaticSecret};
+
+/// Memory in KiB, passes and lanes: the second recommendation of RFC 9106, section 4. A part of the stored format.
+const COST: (u32, u32, u32) = (64 * 1024, 3, 4);
+
+/// What keys can be wrapped for. Blocks for a fraction of a second.
+pub fn recipient(passphrase: &str) -> Result<Recovery> {
+    let salt = hex::encode(env::random_bytes::<16>());
+    Ok(Recovery { recipient: public(&private(passphrase, &salt)?), salt, ..Recovery::default() })
+}
+
+/// These keys, wrapped for the same passphrase.
+pub fn wrap(recovery: &Recovery, keys: &str) -> Result<Recovery> {
+    let once = StaticSecret::from(env::random_bytes::<KEY>());
+    let mut fresh = Recovery { sender: public(&once), ..recovery.clone() };
+    fresh.wrapped = agree(&once, &fresh.recipient, &fresh)?.seal(keys.as_bytes());
+    Ok(fresh)
+}
+
+/// The keys again. Blocks for a fraction of a second.
+pub fn unwrap(recovery: &Recovery, passphrase: &str) -> Result<String> {
+    let own = private(passphrase, &recovery.salt)?;
+    if public(&own) != recovery.recipient {
+        return Err(Error::not_allowed("this is not the recovery passphrase of the cluster"));
+    }
+    let keys = agree(&own, &recovery.sender, recovery)?.open(&recovery.wrapped).map_err(damaged)?;
+    String::from_utf8(keys).map_err(damaged)
+}
+
+fn private(passphrase: &str, salt: &str) -> Result<StaticSecret> {
+    let failed = |error: argon2::Error| Error::failed(format!("cannot derive a key from the passphrase: {error}"));
+    let argon = Argon2::new(Algorithm::Argon2id, Version::V0x13, Params::new(COST.0, COST.1, COST.2, None).map_err(failed)?);
+    let mut key = [0; KEY];
+    argon.hash_password_into(passphrase.as_bytes(), salt.as_bytes(), &mut key).map_err(failed)?;
+    Ok(key.into())
+}
+
+fn public(private: &StaticSecret) -> String {
+    hex::encode(PublicKey::from(private))
+}
+
+fn agree(own: &StaticSecret, other: &str, both: &Recovery) -> Result<SealKey> {
+    let (mut peer, mut key) = ([0; KEY], [0; KEY]);
+    hex::decode_to_slice(other, &mut peer).map_err(damaged)?;
+    let shared = own.diffie_hellman(&peer.into());
+    if !shared.was_contributory() {
+        return Err(damaged(()));
+    }
+    let extracted = Salt::new(HKDF_SHA256, format!("{}{}", both.sender, both.recipient).as_bytes()).extract(shared.as_bytes());
+    extracted.expand(&[b"roost-recovery-1"], HKDF_SHA256).and_then(|expanded| expanded.fill(&mut key)).map_err(damaged)?;
+    Ok(SealKey::of(key))
+}
+
+fn damaged<E>(_: E) -> Error {
+    Error::failed("the recovery record in the store is damaged")
+}
