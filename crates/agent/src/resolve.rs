@@ -109,9 +109,27 @@ fn container_run(
         after: template.after.clone(),
         rights: template.rights.clone(),
         tuning: template.tuning.clone(),
-        logging: template.logging,
+        logging: template.logging.clone(),
+        journal: if template.logging.journald { journal(template, place) } else { Vec::new() },
         system: template.system.clone(),
     })
+}
+
+/// The fields of Docker's journald driver, and two for jobs and pods.
+fn journal(template: &ContainerTemplate, place: &Place<'_>) -> Vec<(String, String)> {
+    let (name, id, image) = (place.pod.display.as_str(), place.id.to_string(), template.image.name.as_str());
+    let tag = template.logging.tag_of(name, &id, image);
+    let fields = [
+        ("CONTAINER_NAME", name),
+        ("CONTAINER_ID", &id),
+        ("CONTAINER_ID_FULL", &id),
+        ("CONTAINER_TAG", &tag),
+        ("SYSLOG_IDENTIFIER", &tag),
+        ("IMAGE_NAME", image),
+        ("ROOST_CONTAINER", template.name.as_str()),
+    ];
+    let job = name.split_once('/').map(|(job, _)| ("ROOST_JOB", job));
+    fields.into_iter().chain(job).map(|(field, value)| (field.to_owned(), value.to_owned())).collect()
 }
 
 fn image_of<'a>(template: &ContainerTemplate, images: &'a LocalImages) -> Result<&'a LocalImage, String> {

@@ -139,6 +139,7 @@ fn pod_run(pod: &Pod<'_>, way: Way, command: &Command<'_>, prepared: &Prepared) 
         rights: commands.rights.clone(),
         tuning: commands.tuning.clone(),
         logging: Logging::default(),
+        journal: Vec::new(),
         system: SystemRules::default(),
     };
     let resolv_conf = if run.network == Network::None { String::new() } else { resolver(site) };

@@ -98,6 +98,9 @@ pub struct ContainerRun {
     /// What is kept of what it says.
     #[serde(default, skip_serializing_if = "unsaid")]
     pub logging: Logging,
+    /// Fields of its entries in the server's journal. Empty: it has none there.
+    #[serde(default, skip_serializing_if = "unsaid")]
+    pub journal: Vec<(String, String)>,
     /// For system containers.
     #[serde(default)]
     pub system: SystemRules,

@@ -122,6 +122,7 @@ fn pod(id: InstanceId, layer: &Path) -> Result<PodRun, Box<dyn Error>> {
             rights: api::spec::Rights::default(),
             tuning: api::spec::Tuning::default(),
             logging: api::spec::Logging::default(),
+            journal: Vec::new(),
             system: api::system::SystemRules::default(),
         }],
     })

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// How its log is kept. Default: three files of ten megabytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Logging {
     /// Nothing is kept: only who is connected to the program hears it.
@@ -18,6 +18,12 @@ pub struct Logging {
     /// So many files are kept, with the one that is written to. Default: 3.
     #[serde(skip_serializing_if = "unsaid")]
     pub files: Option<u32>,
+    /// Each line also goes to the journal of its server.
+    #[serde(skip_serializing_if = "unsaid")]
+    pub journald: bool,
+    /// Its identifier in the journal. It may contain `{{.Name}}`, `{{.ID}}`, `{{.FullID}}` and `{{.ImageName}}`. Default: its name.
+    #[serde(skip_serializing_if = "unsaid")]
+    pub tag: Option<String>,
 }
 
 impl Logging {
@@ -27,6 +33,15 @@ impl Logging {
     const FILES: u32 = 3;
     /// Largest file when nothing is said.
     const FILE_SIZE: Bytes = Bytes(10 << 20);
+    /// Longest tag, in bytes.
+    const TAG_MAX: usize = 256;
+
+    /// The tag of one instance.
+    pub fn tag_of(&self, name: &str, id: &str, image: &str) -> String {
+        let fields = [("Name", name), ("ID", id), ("FullID", id), ("ImageName", image)];
+        let tag = self.tag.as_deref().unwrap_or(name).replace("{{ ", "{{").replace(" }}", "}}");
+        fields.iter().fold(tag, |tag, (field, value)| tag.replace(&["{{.", field, "}}"].concat(), value))
+    }
 
     /// Files that are kept.
     pub fn files(&self) -> u32 {
@@ -43,6 +58,13 @@ impl Logging {
         let files = self.files.filter(|files| !(1..=Self::FILES_MAX).contains(files));
         let files = files.map(|files| format!("a log of {files} files is not kept: use 1 to {}", Self::FILES_MAX));
         let size = self.file_size.filter(|size| size.0 == 0);
-        files.into_iter().chain(size.map(|_| "a log's file of size 0 holds nothing: leave it out for 10M".to_owned())).collect()
+        let tag = self.tag.as_ref().filter(|tag| tag.len() > Self::TAG_MAX || self.tag_of("", "", "").contains("{{"));
+        let fields = "{{.Name}}, {{.ID}}, {{.FullID}} or {{.ImageName}}";
+        let tag = tag.map(|tag| format!("{tag:?} is not a log tag: use up to {} bytes, with {fields}", Self::TAG_MAX));
+        files
+            .into_iter()
+            .chain(tag)
+            .chain(size.map(|_| "a log's file of size 0 holds nothing: leave it out for 10M".to_owned()))
+            .collect()
     }
 }

@@ -39,6 +39,7 @@ fn pod(id: InstanceId) -> PodRun {
         rights: api::spec::Rights::default(),
         tuning: api::spec::Tuning::default(),
         logging: api::spec::Logging::default(),
+        journal: Vec::new(),
         system: api::system::SystemRules::default(),
     };
     PodRun {

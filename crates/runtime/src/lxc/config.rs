@@ -175,6 +175,7 @@ mod tests {
             rights: api::spec::Rights::default(),
             tuning: api::spec::Tuning::default(),
             logging: api::spec::Logging::default(),
+            journal: Vec::new(),
             system: api::system::SystemRules::default(),
         }
     }

@@ -1,5 +1,6 @@
 //! Log files: one JSON object a line, rotated by size.
 
+use super::journal::Journal;
 use crate::{Error, Result};
 use api::{Timestamp, spec::Logging, stream::LogLine};
 use driver::runtime::LogPosition;
@@ -21,6 +22,7 @@ pub struct Log {
     file: File,
     size: u64,
     kept: Logging,
+    journal: Option<Journal>,
 }
 
 impl Log {
@@ -28,15 +30,24 @@ impl Log {
     pub fn open(path: PathBuf, kept: &Logging) -> Result<Self> {
         let file = append(&path)?;
         let size = file.metadata().map_err(|e| Error::io("read", &path, e))?.len();
-        Ok(Self { path, file, size, kept: *kept })
+        Ok(Self { path, file, size, kept: kept.clone(), journal: None })
+    }
+
+    /// Sends each line to the journal too, if there are fields for it.
+    pub fn with_journal(self, fields: &[(String, String)]) -> Result<Self> {
+        Ok(Self { journal: (!fields.is_empty()).then(|| Journal::open(fields)).transpose()?, ..self })
     }
 
     /// Writes encoded lines. What the disk does not take is lost, since a container must outlive a full disk.
-    pub fn write(&mut self, mut lines: &[u8]) {
+    pub fn write(&mut self, all: &[u8]) {
+        let mut lines = all;
         while !lines.is_empty() && !self.kept.off {
             let (some, rest) = lines.split_at(fitting(lines, self.kept.file_size().0));
             self.write_some(some);
             lines = rest;
+        }
+        if let Some(journal) = &mut self.journal {
+            journal.write(all);
         }
     }
 

@@ -8,6 +8,7 @@ mod attend;
 mod client;
 pub(crate) mod control;
 mod input;
+mod journal;
 mod log;
 mod start;
 mod turns;

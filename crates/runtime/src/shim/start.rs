@@ -206,7 +206,7 @@ fn take_back(order: &Order) {
 
 fn one(making: &Making<'_>, listener: BorrowedFd<'_>) -> Result<Container, Refusal> {
     let container = making.container();
-    let log = Log::open(making.order.paths.log_file(&container.name), &container.logging)?;
+    let log = Log::open(making.order.paths.log_file(&container.name), &container.logging)?.with_journal(&container.journal)?;
     let (streams, ends) = streams(container)?;
     let (child, main) = make(making, streams, listener)?;
     if container.kind == ContainerKind::System {

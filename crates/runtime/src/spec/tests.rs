@@ -31,6 +31,7 @@ fn container() -> ContainerRun {
         rights: api::spec::Rights::default(),
         tuning: api::spec::Tuning::default(),
         logging: api::spec::Logging::default(),
+        journal: Vec::new(),
         system: api::system::SystemRules::default(),
     }
 }

@@ -118,6 +118,7 @@ impl Bed {
             rights: api::spec::Rights::default(),
             tuning: api::spec::Tuning::default(),
             logging: api::spec::Logging::default(),
+            journal: Vec::new(),
             system: api::system::SystemRules::default(),
         }
     }

@@ -167,8 +167,10 @@ fn host_config(detail: &ContainerDetail, main: &ContainerTemplate) -> Value {
 fn log_config(logging: &Logging) -> Value {
     let size = logging.file_size.map(|size| ("max-size".to_owned(), json!(size.0.to_string())));
     let files = logging.files.map(|files| ("max-file".to_owned(), json!(files.to_string())));
-    let config: Map<_, _> = size.into_iter().chain(files).collect();
-    json!({ "Type": if logging.off { "none" } else { "json-file" }, "Config": config })
+    let tag = logging.tag.as_ref().map(|tag| ("tag".to_owned(), json!(tag)));
+    let config: Map<_, _> = size.into_iter().chain(files).chain(tag).collect();
+    let kept = if logging.journald { "journald" } else { "json-file" };
+    json!({ "Type": if logging.off { "none" } else { kept }, "Config": config })
 }
 
 fn limits(limits: &Limits) -> Value {

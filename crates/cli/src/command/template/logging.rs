@@ -8,10 +8,10 @@ use std::str::FromStr;
 /// How its log is kept.
 #[derive(Args, Clone, Default)]
 pub struct LoggingArgs {
-    /// json-file or local: its log is kept, as ever; none: nobody keeps it
+    /// json-file or local: its log is kept; journald: it also goes to the server's journal; none: it is not kept
     #[arg(long, value_name = "DRIVER")]
     pub log_driver: Option<DriverArg>,
-    /// Size of its log's files, and how many are kept: max-size=10M, max-file=3
+    /// Size of its log's files, and how many are kept: max-size=10M, max-file=3; its identifier in the journal: tag=web
     #[arg(long, value_name = "KEY=VALUE")]
     pub log_opt: Vec<OptionArg>,
 }
@@ -21,6 +21,8 @@ pub struct LoggingArgs {
 pub enum DriverArg {
     /// Roost's own log.
     Kept,
+    /// Roost's own log, and the server's journal.
+    Journald,
     /// None.
     Off,
 }
@@ -30,9 +32,10 @@ impl FromStr for DriverArg {
     fn from_str(text: &str) -> Result<Self> {
         match text {
             "json-file" | "local" => Ok(Self::Kept),
+            "journald" => Ok(Self::Journald),
             "none" => Ok(Self::Off),
             _ => Err(Error::usage(format!(
-                "logs are not sent to {text:?}: use json-file, local or none, and hand on what roost logs -f says"
+                "logs are not sent to {text:?}: use json-file, local, journald or none, and hand on what roost logs -f says"
             ))),
         }
     }
@@ -45,6 +48,8 @@ pub enum OptionArg {
     Size(Option<Bytes>),
     /// How many there are.
     Files(u32),
+    /// Its identifier in the journal.
+    Tag(String),
     /// It changes nothing here.
     Idle(String),
 }
@@ -53,13 +58,14 @@ impl FromStr for OptionArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
         /// What else docker's own two drivers take, about how lines look and when they are written.
-        const IDLE: [&str; 8] = ["compress", "labels", "labels-regex", "env", "env-regex", "tag", "mode", "max-buffer-size"];
+        const IDLE: [&str; 7] = ["compress", "labels", "labels-regex", "env", "env-regex", "mode", "max-buffer-size"];
         let wrong = || Error::usage(format!("{text:?} is not an option of logs: use max-size=10M or max-file=3"));
         let (key, value) = text.split_once('=').ok_or_else(wrong)?;
         match key {
             "max-size" if value == "-1" => Ok(Self::Size(None)),
             "max-size" => value.parse().map(|size| Self::Size(Some(size))).map_err(|_| wrong()),
             "max-file" => value.parse().map(Self::Files).map_err(|_| wrong()),
+            "tag" => Ok(Self::Tag(value.to_owned())),
             key if IDLE.contains(&key) => Ok(Self::Idle(key.to_owned())),
             _ => Err(wrong()),
         }
@@ -69,11 +75,14 @@ impl FromStr for OptionArg {
 impl LoggingArgs {
     /// As the API wants it.
     pub fn logging(&self) -> Logging {
-        let mut logging = Logging { off: self.log_driver == Some(DriverArg::Off), ..Logging::default() };
+        let journald = self.log_driver == Some(DriverArg::Journald);
+        let mut logging = Logging { off: self.log_driver == Some(DriverArg::Off), journald, ..Logging::default() };
         for option in &self.log_opt {
             match option {
                 OptionArg::Size(size) => logging.file_size = *size,
                 OptionArg::Files(files) => logging.files = Some(*files),
+                OptionArg::Tag(tag) if journald => logging.tag = Some(tag.clone()),
+                OptionArg::Tag(_) => say::note("--log-opt tag has no effect without --log-driver journald"),
                 OptionArg::Idle(key) => {
                     say::note(&format!("--log-opt {key} has no effect: lines are kept as they are said, with their time"));
                 }
@@ -96,7 +105,7 @@ mod tests {
         assert_eq!(logging(Some("json-file"), &["max-size=-1", "tag=x"]), Logging::default());
         assert_eq!(
             logging(Some("none"), &["max-size=10m", "max-file=5"]),
-            Logging { off: true, file_size: Some(Bytes(10 << 20)), files: Some(5) }
+            Logging { off: true, file_size: Some(Bytes(10 << 20)), files: Some(5), ..Logging::default() }
         );
         assert!("syslog".parse::<DriverArg>().unwrap_err().message.contains("roost logs -f"));
         for bad in ["max-size", "max-size=x", "max-file=-1", "syslog-address=udp://1.2.3.4:1111"] {

@@ -1,0 +1,94 @@
+//! Copies log lines to systemd's journal, in its native protocol: one datagram of fields for each entry.
+//!
+//! The socket is not connected, so a restart of journald needs no care. A journal that is away or stuck loses lines, and is told how many.
+
+use crate::{Error, Result};
+use api::stream::LogLine;
+use std::{os::unix::net::UnixDatagram, path::Path, time::Duration};
+
+const SOCKET: &str = "/run/systemd/journal/socket";
+/// A busy journal is waited for this long. After that nothing waits until it takes an entry again.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// Priorities of syslog. Docker uses the first for standard error and the last for standard output.
+const ERROR: &str = "3";
+const WARNING: &str = "4";
+const INFO: &str = "6";
+
+/// The journal as one container writes to it.
+pub struct Journal {
+    socket: UnixDatagram,
+    /// The fields of every entry, encoded.
+    common: Vec<u8>,
+    /// Of standard output and standard error: the id of the line that is being sent in parts, and how many were sent.
+    parts: [Option<(String, u64)>; 2],
+    lost: u64,
+}
+
+impl Journal {
+    /// Works whether journald runs or not.
+    pub fn open(fields: &[(String, String)]) -> Result<Self> {
+        let socket = UnixDatagram::unbound().and_then(|socket| socket.set_write_timeout(Some(PATIENCE)).map(|()| socket));
+        let socket = socket.map_err(|error| Error::io("open", Path::new(SOCKET), error))?;
+        let mut common = Vec::new();
+        fields.iter().for_each(|(name, value)| field(&mut common, name, value));
+        Ok(Self { socket, common, parts: [None, None], lost: 0 })
+    }
+
+    /// Sends lines that are encoded as in the log file.
+    pub fn write(&mut self, lines: &[u8]) {
+        for line in serde_json::Deserializer::from_slice(lines).into_iter::<LogLine>().map_while(|line| line.ok()) {
+            let mut entry = self.entry(&line.message, if line.stderr { ERROR } else { INFO });
+            self.mark_part(&line, &mut entry);
+            if !self.report_loss() || self.socket.send_to(&entry, SOCKET).is_err() {
+                self.set_lost(self.lost + 1);
+            }
+        }
+    }
+
+    /// False: the journal still takes nothing.
+    fn report_loss(&mut self) -> bool {
+        if self.lost > 0 {
+            let notice = self.entry(&format!("the journal missed {} lines, see: roost logs", self.lost), WARNING);
+            if self.socket.send_to(&notice, SOCKET).is_ok() {
+                self.set_lost(0);
+            }
+        }
+        self.lost == 0
+    }
+
+    fn set_lost(&mut self, lost: u64) {
+        if (self.lost == 0) != (lost == 0) {
+            // This fails only for a closed descriptor.
+            let _ = self.socket.set_nonblocking(lost > 0);
+        }
+        self.lost = lost;
+    }
+
+    fn entry(&self, message: &str, priority: &str) -> Vec<u8> {
+        let mut entry = self.common.clone();
+        field(&mut entry, "MESSAGE", message);
+        field(&mut entry, "PRIORITY", priority);
+        entry
+    }
+
+    /// Log shippers join the parts of a line by these fields. The last part has no `CONTAINER_PARTIAL_MESSAGE`.
+    fn mark_part(&mut self, line: &LogLine, entry: &mut Vec<u8>) {
+        let open = &mut self.parts[usize::from(line.stderr)];
+        let first = || line.partial.then(|| (format!("{:016x}", base::env::seed()), 0));
+        let Some((id, sent)) = open.take().or_else(first) else { return };
+        field(entry, "CONTAINER_PARTIAL_ID", &id);
+        field(entry, "CONTAINER_PARTIAL_ORDINAL", &(sent + 1).to_string());
+        field(entry, "CONTAINER_PARTIAL_LAST", &(!line.partial).to_string());
+        if line.partial {
+            field(entry, "CONTAINER_PARTIAL_MESSAGE", "true");
+            *open = Some((id, sent + 1));
+        }
+    }
+}
+
+/// The form with a length, so that no value can forge another field.
+fn field(entry: &mut Vec<u8>, name: &str, value: &str) {
+    for part in [name.as_bytes(), b"\n", &(value.len() as u64).to_le_bytes(), value.as_bytes(), b"\n"] {
+        entry.extend_from_slice(part);
+    }
+}
