@@ -37,3 +37,24 @@ pub enum Noun {
     #[serde(untagged)]
     Other(Kind),
 }
+
+impl Noun {
+    /// All of them.
+    pub fn all() -> impl Iterator<Item = Self> {
+        [Self::Cluster, Self::Server, Self::Job, Self::Container, Self::Image]
+            .into_iter()
+            .chain(Kind::ALL.iter().copied().map(Self::Other))
+    }
+
+    /// As people read and type it.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Server => "server",
+            Self::Job => "job",
+            Self::Container => "container",
+            Self::Image => "image",
+            Self::Other(kind) => kind.word(),
+        }
+    }
+}

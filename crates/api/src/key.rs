@@ -32,6 +32,8 @@ pub const APPS: &str = "app/";
 pub const NOUNS: &str = "noun/";
 /// [`crate::noun::https::Issued`] by host name.
 pub const ISSUED: &str = "acme/issued/";
+/// How far the events have been sent to each webhook, by name.
+pub const WEBHOOKS: &str = "webhook/";
 /// [`crate::keyring::Keyring`].
 pub const KEYRING: &str = "keyring";
 /// Sealed credentials of ACME accounts, by a digest of directory and e-mail address.

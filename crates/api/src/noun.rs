@@ -14,6 +14,7 @@ pub mod network;
 pub mod rule;
 mod secret;
 mod vip;
+pub mod webhook;
 pub mod webserver;
 
 pub use backend::Backend;
@@ -27,6 +28,7 @@ pub use network::{Network, NetworkType};
 pub use rule::Rule;
 pub use secret::Secret;
 pub use vip::Vip;
+pub use webhook::Webhook;
 pub use webserver::{Site, Webserver};
 
 use crate::{
@@ -53,6 +55,7 @@ macro_rules! nouns {
             rule: Rule, "rules", "who reaches whom from one network to another";
             secret: Secret, "secrets", "a value that only chosen containers can read";
             vip: Vip, "vips", "a floating IP, which moves to another server when its holder fails";
+            webhook: Webhook, "webhooks", "a URL that the cluster's events are sent to, signed";
             webserver: Webserver, "webservers", "an Nginx that serves many sites at one address";
         }
     };

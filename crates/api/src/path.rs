@@ -136,6 +136,8 @@ pub const ROTATE: &str = "/v1/networks:rotate";
 pub const CHECK: &str = "/v1/networks:check";
 /// Whether packets arrive, tried by an agent.
 pub const REACH: &str = "/v1/reach";
+/// How deliveries to each webhook go.
+pub const WEBHOOK_STATUS: &str = "/v1/webhooks:status";
 /// Explanations.
 pub const WHY: &str = "/v1/why";
 /// Chains of load balancers, web servers, databases and floating IPs, by name.

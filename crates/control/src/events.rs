@@ -109,6 +109,11 @@ impl Events {
         self.last.send_replace(sequence);
     }
 
+    /// Number of the latest event.
+    pub fn last(&self) -> u64 {
+        self.latest().last()
+    }
+
     /// Events after this number, oldest first.
     pub async fn after(&self, sequence: u64) -> Vec<Event> {
         let (first, latest) = {

@@ -27,6 +27,7 @@ mod settled;
 mod stored;
 mod tokens;
 mod view;
+mod webhooks;
 mod world;
 
 use base::supervise::{Scope, Signal};
@@ -79,6 +80,7 @@ pub(crate) struct Control {
     pub look: Signal,
     /// Counts the runs of the planner.
     pub plans: prometheus_client::metrics::counter::Counter,
+    pub webhooks: Arc<webhooks::Board>,
     pub discovery: discovery::Discovery,
     /// Held for reading while content is here that no record leads to yet, for writing while what none leads to is removed.
     pub coming: Arc<RwLock<()>>,
@@ -126,6 +128,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
         port: options.listen.port(),
         look: Signal::new(),
         plans: Default::default(),
+        webhooks: Arc::default(),
         discovery: discovery::Discovery::default(),
         coming: Arc::default(),
         scope: scope.clone(),
@@ -138,6 +141,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
     liveness::start(&control, heartbeats);
     call::start(&control);
     reconcile::start(&control);
+    webhooks::start(&control);
     let certificate = http::certificate(&control, options.identity).map_err(ControlError::Serve)?;
     http::registry::serve(&control, certificate.clone()).await;
     http::serve(&control, listener, certificate, options.socket);

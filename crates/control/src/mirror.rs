@@ -19,7 +19,7 @@ pub async fn start(control: &Control) -> Result<(), ControlError> {
 
 async fn step(control: &Control, watch: &mut Watch) -> Result<(), ControlError> {
     let event = watch.next().await?;
-    if is_discovery(&event) {
+    if is_all_apart(&event) {
         return Ok(());
     }
     control.world.change(|world| take(world, event))?;
@@ -27,11 +27,15 @@ async fn step(control: &Control, watch: &mut Watch) -> Result<(), ControlError> 
     Ok(())
 }
 
-/// What only service discovery has written is no part of the world, and wakes nobody: it may be thousands of times a second.
-fn is_discovery(event: &Event) -> bool {
+/// What service discovery and deliveries to webhooks write is no part of the world, and wakes nobody: it may be thousands of times a second.
+fn is_apart(key: &str) -> bool {
+    key.starts_with(api::key::DISCOVERY) || key.starts_with(api::key::WEBHOOKS)
+}
+
+fn is_all_apart(event: &Event) -> bool {
     let Event::Changed { puts, deletes, .. } = event else { return false };
     let mut keys = puts.iter().map(|entry| &entry.key).chain(deletes);
-    keys.all(|key| key.starts_with(api::key::DISCOVERY))
+    keys.all(|key| is_apart(key))
 }
 
 /// One event of the store into the world. A start-over keeps the soft state, which the store does not hold.
@@ -39,7 +43,7 @@ fn take(world: &mut World, event: Event) -> Result<(), ControlError> {
     match event {
         Event::StartOver { revision, entries } => {
             let mut fresh = World::default();
-            for entry in entries.iter().filter(|entry| !entry.key.starts_with(api::key::DISCOVERY)) {
+            for entry in entries.iter().filter(|entry| !is_apart(&entry.key)) {
                 fresh.take(&entry.key, Some((&entry.value, entry.revision)))?;
             }
             fresh.snapshot.revision = revision;

@@ -15,6 +15,7 @@ pub mod server;
 pub mod site;
 pub mod token;
 pub mod web;
+pub mod webhook;
 
 mod io;
 mod tcp;

@@ -7,13 +7,7 @@ use crate::{
     output::{self, Format},
     ports::PairArg,
 };
-use api::{
-    Error, Result,
-    event::{Event, Noun},
-    noun::Kind,
-    path,
-    view::Why,
-};
+use api::{Error, Result, event::Event, noun::Kind, path, view::Why};
 use clap::Args;
 use http::Method;
 use std::time::Duration;
@@ -57,23 +51,12 @@ pub struct WhyArgs {
     pub output: Format,
 }
 
-fn noun(noun: Noun) -> &'static str {
-    match noun {
-        Noun::Cluster => "cluster",
-        Noun::Server => "server",
-        Noun::Job => "job",
-        Noun::Container => "container",
-        Noun::Image => "image",
-        Noun::Other(kind) => kind.word(),
-    }
-}
-
 fn show(event: &Event, format: Format) -> Result<()> {
     if format == Format::Json {
         let text = serde_json::to_string(event).map_err(|error| Error::failed(format!("cannot be written as JSON: {error}")))?;
         return output::print(&(text + "\n"));
     }
-    output::print(&format!("{}  {:<9} {:<9} {}\n", event.at, noun(event.noun), event.name, event.message))
+    output::print(&format!("{}  {:<9} {:<9} {}\n", event.at, event.noun.word(), event.name, event.message))
 }
 
 impl EventsArgs {
@@ -81,8 +64,8 @@ impl EventsArgs {
     fn wants(&self, event: &Event) -> bool {
         let within = self.since.is_none_or(|since| event.at >= since.0) && self.until.is_none_or(|until| event.at <= until.0);
         let holds = |PairArg(key, value): &PairArg| match key.as_str() {
-            "type" => noun(event.noun) == value,
-            key => noun(event.noun) == key && event.name == *value,
+            "type" => event.noun.word() == value,
+            key => event.noun.word() == key && event.name == *value,
         };
         within && filter::hold(&self.filter, holds)
     }

@@ -51,6 +51,7 @@ pub mod versions;
 pub mod vip;
 pub mod volume;
 pub mod wait;
+pub mod webhook;
 pub mod webserver;
 
 use crate::{args::Command, connect, flags::Global};

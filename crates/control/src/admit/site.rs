@@ -21,6 +21,7 @@ pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys) -> Res
     }
     match &mut record.spec {
         Spec::Lb(lb) => pair_up(lb, secrets)?,
+        Spec::Webhook(webhook) => drop(wire::webhook::Receiver::open(webhook, secrets)?),
         Spec::Db(db) => db.users.values().try_for_each(|account| password(&opened(&account.password, secrets)?))?,
         _ => {}
     }

@@ -27,6 +27,7 @@ mod streams;
 mod versions;
 mod volumes;
 mod watch;
+mod webhooks;
 pub mod write;
 
 pub use gate::certificate;
@@ -85,6 +86,7 @@ fn router(control: Control) -> Router {
         .merge(keys::routes())
         .merge(keyring::routes())
         .merge(versions::routes())
+        .merge(webhooks::routes())
         .merge(commits::routes())
         .merge(jobs::routes())
         .merge(images::routes())

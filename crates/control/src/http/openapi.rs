@@ -36,7 +36,10 @@ use api::{
     image::{HistoryEntry, ImageProgress, ImageRecord},
     keyring::{KeyringView, Passphrase},
     mesh::RotateRequest,
-    noun::https::CertificateView,
+    noun::{
+        https::CertificateView,
+        webhook::{WebhookStatus, WebhookTest},
+    },
     path,
     reach::{Ends, WayView},
     registry::RegistryView,
@@ -235,6 +238,8 @@ const OPERATIONS: &[Operation] = &[
     post("/v1/secrets/{name}/rollback", "rollback_secret", "Restore an earlier value")
         .query::<RollingBack>()
         .answers::<Changed>(),
+    get("/v1/webhooks:status", "webhook_status", "How deliveries to each webhook go").answers::<Vec<WebhookStatus>>(),
+    post("/v1/webhooks/{name}/test", "test_webhook", "Send a test message").answers::<WebhookTest>(),
     get("/v1/chains/{name}", "show_chain", "Probe a managed service, from its address to its backends")
         .query::<ChainQuery>()
         .answers::<Chain>(),

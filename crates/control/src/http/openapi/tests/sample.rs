@@ -152,6 +152,7 @@ pub async fn control() -> Control {
         port: 7443,
         look: Signal::new(),
         plans: Default::default(),
+        webhooks: Arc::default(),
         discovery: crate::discovery::Discovery::default(),
         scope: Scope::new(),
     };

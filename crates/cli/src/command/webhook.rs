@@ -1,0 +1,195 @@
+//! Webhooks: URLs that the cluster's events are sent to.
+
+use super::noun::{self, DeleteArgs, ShowArgs, Which};
+use crate::{
+    flags::TryArgs,
+    output::{self, Column, Format, ListArgs, column, or_dash},
+    say,
+};
+use api::{
+    Error, Name, Result,
+    noun::{
+        Kind, RecordView, Secret, Spec, Webhook,
+        webhook::{WebhookStatus, WebhookTest},
+    },
+    path,
+};
+use base64::Engine as _;
+use clap::{Args, Subcommand};
+use http::Method;
+use wire::client::Client;
+
+/// Signing secrets begin with this.
+const PREFIX: &str = "whsec_";
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Send events to a URL from now on. Prints the signing secret, once
+    ///
+    /// Example: roost webhook add ops https://hooks.example.org/roost --event server --event job=web
+    #[command(alias = "create")]
+    Add {
+        /// Its name
+        name: Name,
+        /// Where events go; - reads it from standard input
+        url: String,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Change a webhook. Events that wait are tried at once, also if it was disabled
+    ///
+    /// Example: roost webhook set ops --url https://hooks.example.org/new
+    Set {
+        /// Its name
+        name: Name,
+        /// Where events go; - reads it from standard input
+        #[arg(long)]
+        url: Option<String>,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// List webhooks
+    ///
+    /// Example: roost webhook list
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
+    /// Show a webhook
+    ///
+    /// Example: roost webhook show ops
+    Show(ShowArgs),
+    /// Show how deliveries have gone since the manager started
+    ///
+    /// Example: roost webhook status
+    Status {
+        /// How to show it
+        #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+        output: Format,
+    },
+    /// Send a test message, and say whether the receiver accepted it
+    ///
+    /// Example: roost webhook test ops
+    Test {
+        /// Its name
+        name: Name,
+    },
+    /// Delete webhooks, with the events that wait for them
+    ///
+    /// Example: roost webhook delete ops
+    #[command(visible_alias = "rm")]
+    Delete(DeleteArgs),
+}
+
+/// What `add` and `set` share.
+#[derive(Args)]
+pub struct Settings {
+    /// Only events of this kind, or of one thing: server, job=web; or all
+    #[arg(long, value_name = "KIND[=NAME]")]
+    pub event: Vec<String>,
+    /// Sign with the secret in this file, which is whsec_ and Base64; - is standard input
+    #[arg(long, value_name = "FILE")]
+    pub secret_file: Option<String>,
+    #[command(flatten)]
+    pub change: TryArgs,
+}
+
+impl Settings {
+    fn events(&self) -> Vec<String> {
+        if self.event.iter().any(|kind| kind == "all") { Vec::new() } else { self.event.clone() }
+    }
+
+    fn secret(&self) -> Result<Option<String>> {
+        Ok(self.secret_file.as_deref().map(line).transpose()?.map(|text| text.trim_start_matches(PREFIX).to_owned()))
+    }
+}
+
+fn line(file: &str) -> Result<String> {
+    Ok(String::from_utf8_lossy(&noun::content(Some(file))?).trim().to_owned())
+}
+
+fn read_url(url: String) -> Result<String> {
+    if url == "-" { line(&url) } else { Ok(url) }
+}
+
+fn spec(view: &RecordView) -> Option<&Webhook> {
+    match &view.record.spec {
+        Spec::Webhook(webhook) => Some(webhook),
+        _ => None,
+    }
+}
+
+const COLUMNS: &[Column<RecordView>] = &[
+    column("NAME", |view| view.record.name.to_string()),
+    column("URL", |view| or_dash(spec(view).map(|own| &own.url))),
+    column("EVENTS", |view| {
+        spec(view).filter(|own| !own.events.is_empty()).map_or("all".to_owned(), |own| own.events.join(", "))
+    }),
+];
+
+const STATUS: &[Column<WebhookStatus>] = &[
+    column("NAME", |row| row.name.to_string()),
+    column("STATE", |row| state(row).to_owned()),
+    column("DELIVERED", |row| row.deliveries.delivered.to_string()),
+    column("DROPPED", |row| row.deliveries.dropped.to_string()),
+    column("LAST-ATTEMPT", |row| or_dash(row.deliveries.attempted)),
+    column("ERROR", |row| or_dash(row.deliveries.error.as_ref())),
+];
+
+const fn state(row: &WebhookStatus) -> &'static str {
+    match (row.deliveries.disabled, &row.deliveries.error) {
+        (true, _) => "disabled",
+        (false, Some(_)) => "failing",
+        (false, None) => "ok",
+    }
+}
+
+/// Runs a command about webhooks.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Add { name, url, settings } => add(client, &name, read_url(url)?, &settings).await,
+        Command::Set { name, url, settings } => set(client, &name, url.map(read_url).transpose()?, &settings).await,
+        Command::List(args) => noun::listed(client, &path::nouns(Kind::Webhook), COLUMNS, &args).await.map(|()| 0),
+        Command::Show(args) => noun::show(client, Kind::Webhook, &args).await,
+        Command::Status { output } => {
+            output::list(client.get(path::WEBHOOK_STATUS).await?, STATUS, &ListArgs { output, ..ListArgs::default() }).map(|()| 0)
+        }
+        Command::Test { name } => test(client, &name).await,
+        Command::Delete(args) => noun::delete(client, Kind::Webhook, &args).await,
+    }
+}
+
+async fn add(client: &Client, name: &Name, url: String, settings: &Settings) -> Result<u8> {
+    let key =
+        settings.secret()?.unwrap_or_else(|| base64::engine::general_purpose::STANDARD.encode(base::env::random_bytes::<32>()));
+    let secret = Secret { value: Some(key.clone()), sealed: None };
+    let webhook = Webhook { url, secret, events: settings.events(), ..Webhook::default() };
+    let code = noun::add(client, Which { kind: Kind::Webhook, name }, &webhook, &settings.change).await?;
+    if settings.secret_file.is_none() && !settings.change.dry_run {
+        say::note("give the receiver this signing secret; it is not shown again");
+        output::print(&format!("{PREFIX}{key}\n"))?;
+    }
+    Ok(code)
+}
+
+async fn set(client: &Client, name: &Name, url: Option<String>, settings: &Settings) -> Result<u8> {
+    let key = settings.secret()?;
+    let edit = |webhook: &mut Webhook| {
+        webhook.secret.value.clone_from(&key);
+        if let Some(url) = &url {
+            webhook.url.clone_from(url);
+        }
+        if !settings.event.is_empty() {
+            webhook.events = settings.events();
+        }
+        Ok(())
+    };
+    noun::edit(client, Which { kind: Kind::Webhook, name }, edit, &settings.change).await
+}
+
+async fn test(client: &Client, name: &Name) -> Result<u8> {
+    let tried: WebhookTest = client.send(Method::POST, &format!("{}/test", noun::one(Kind::Webhook, name)), &()).await?;
+    if let Some(why) = tried.error {
+        return Err(Error::failed(format!("webhook {name} did not accept the test message: {why}")));
+    }
+    say::done(&format!("webhook {name} accepted the test message"));
+    Ok(0)
+}

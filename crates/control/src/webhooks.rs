@@ -1,0 +1,88 @@
+//! Sends events to webhooks: in order, at least once. Each webhook has a worker of its own, so a slow one holds up no other.
+//!
+//! The queue is the log of events itself, and a cursor in the store. Failures make no events, which would be sent and fail in turn.
+
+mod retry;
+mod worker;
+
+use crate::{Control, world::World};
+use api::{
+    Name, Snapshot, Timestamp,
+    event::{Event, Noun},
+    noun::{
+        Kind, Spec,
+        webhook::{Deliveries, WebhookStatus},
+    },
+};
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use serde_json::json;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+use wire::webhook::{Failure, Receiver};
+
+/// How deliveries go, by webhook.
+#[derive(Default)]
+pub struct Board(Mutex<BTreeMap<Name, Deliveries>>);
+
+impl Board {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<Name, Deliveries>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// That of every webhook.
+    pub fn status(&self, snapshot: &Snapshot) -> Vec<WebhookStatus> {
+        let one =
+            |name: &Name| WebhookStatus { name: name.clone(), deliveries: self.all().get(name).cloned().unwrap_or_default() };
+        snapshot.records.of(Kind::Webhook).map(|record| one(&record.name)).collect()
+    }
+}
+
+/// Keeps one worker for each webhook.
+pub fn start(control: &Control) {
+    control.scope.component("webhooks", supervise(control.clone()));
+}
+
+async fn supervise(control: Control) -> Result<(), String> {
+    let (mut working, mut workers) = (BTreeSet::new(), FuturesUnordered::new());
+    loop {
+        let records = control.world.now().snapshot.records;
+        for record in records.of(Kind::Webhook) {
+            if working.insert(record.name.clone()) {
+                workers.push(worker::run(&control, record.name.clone(), record.created));
+            }
+        }
+        tokio::select! {
+            Some(ended) = workers.next() => { working.remove(&ended); }
+            () = until(&control, |world| !world.snapshot.records.is_same(&records)) => {}
+        }
+    }
+}
+
+async fn until(control: &Control, holds: impl FnMut(&World) -> bool) {
+    let _ = control.world.listen().wait_for(holds).await;
+}
+
+/// Sends a message that is no event, once.
+pub async fn test(control: &Control, name: &Name) -> Result<(), Failure> {
+    let (at, noun) = (Timestamp(base::env::now_millis()), Noun::Other(Kind::Webhook));
+    send(control, name, &Event { sequence: 0, at, noun, name: name.to_string(), message: "test".to_owned() }, "test").await
+}
+
+/// One attempt. The record is read each time, because a key rotation changes it without a new version.
+async fn send(control: &Control, name: &Name, event: &Event, verb: &str) -> Result<(), Failure> {
+    let Snapshot { records, cluster, .. } = control.world.now().snapshot;
+    let Some(Spec::Webhook(webhook)) = records.get(Kind::Webhook, name).map(|record| &record.spec) else {
+        return Err("the webhook was deleted".to_owned().into());
+    };
+    let Event { sequence, at, noun, name, message } = event;
+    let cluster = cluster.as_ref().map(|cluster| &cluster.name);
+    let body = json!({
+        "type": format!("{}.{verb}", noun.word()),
+        "timestamp": at.to_string(),
+        "data": {"cluster": cluster, "sequence": sequence, "noun": noun, "name": name, "message": message},
+    });
+    let receiver = Receiver::open(webhook, &control.secrets).map_err(|error| error.message)?;
+    receiver.send(&format!("msg_{}_{sequence}", at.0), body.to_string()).await
+}

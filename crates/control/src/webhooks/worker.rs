@@ -1,0 +1,140 @@
+//! The worker of one webhook, from its creation to its deletion.
+
+use super::{
+    retry::{self, Next},
+    send, until,
+};
+use crate::{
+    Control,
+    stored::{encode, failed},
+    world::World,
+};
+use api::{
+    Name, Timestamp,
+    event::Event,
+    key,
+    noun::{Kind, Record, Spec, webhook::Deliveries},
+};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use store::Commit;
+
+/// The cursor is stored after so many events that were not wanted, so that it stays within the log.
+const SKIPPED_MAX: u64 = 1_000;
+
+/// How far a webhook has come.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Cursor {
+    /// Tells it from an earlier webhook of the same name.
+    created: Timestamp,
+    /// The last event that is dealt with.
+    sequence: u64,
+    /// The version of the webhook that answered 410 Gone.
+    disabled: Option<u64>,
+}
+
+struct Worker<'a> {
+    control: &'a Control,
+    name: Name,
+    cursor: Cursor,
+}
+
+/// Sends events until the webhook is deleted, and gives its name back. A change of it ends any pause.
+pub async fn run(control: &Control, name: Name, created: Timestamp) -> Name {
+    let own =
+        |world: &World| world.snapshot.records.get(Kind::Webhook, &name).filter(|own| own.created == created).map(Arc::clone);
+    let mut worker =
+        Worker { control, name: name.clone(), cursor: Cursor { created, sequence: control.events.last(), disabled: None } };
+    worker.resume().await;
+    while let Some(record) = own(&control.world.now()) {
+        tokio::select! {
+            () = worker.follow(&record) => {}
+            () = until(control, |world| own(world).is_none_or(|now| now.generation != record.generation)) => {}
+        }
+    }
+    control.webhooks.all().remove(&name);
+    worker.commit(Ok(Commit::new().delete(worker.key()))).await;
+    name
+}
+
+impl Worker<'_> {
+    fn key(&self) -> String {
+        key::of(key::WEBHOOKS, &self.name)
+    }
+
+    async fn resume(&mut self) {
+        let stored = self.control.store.get(&self.key()).await.ok().flatten();
+        let stored = stored.and_then(|entry| serde_json::from_slice::<Cursor>(&entry.value).ok());
+        if let Some(stored) = stored.filter(|stored| stored.created == self.cursor.created) {
+            // A power cut may have taken the latest events, whose numbers are then used again.
+            self.cursor = Cursor { sequence: stored.sequence.min(self.cursor.sequence), ..stored };
+        }
+        self.save().await;
+    }
+
+    async fn save(&self) {
+        self.commit(encode(&self.cursor).map(|value| Commit::new().put(self.key(), value))).await;
+    }
+
+    /// A cursor that is not stored only repeats events after a restart.
+    async fn commit(&self, commit: api::Result<Commit>) {
+        let done = async {
+            self.control.store.commit(Commit { guards: vec![self.control.leader.guard()], ..commit? }).await.map_err(failed)
+        };
+        if let Err(error) = done.await {
+            tracing::warn!(webhook = %self.name, %error, "the progress of a webhook is not stored");
+        }
+    }
+
+    fn note(&self, change: impl FnOnce(&mut Deliveries)) {
+        change(self.control.webhooks.all().entry(self.name.clone()).or_default());
+    }
+
+    /// Sends to one version of the webhook, for ever.
+    async fn follow(&mut self, record: &Record) {
+        self.note(|seen| seen.disabled = false);
+        while self.cursor.disabled != Some(record.generation) {
+            self.control.events.wait(self.cursor.sequence).await;
+            self.catch_up(record).await;
+        }
+        self.note(|seen| seen.disabled = true);
+        std::future::pending().await
+    }
+
+    async fn catch_up(&mut self, record: &Record) {
+        for event in self.control.events.after(self.cursor.sequence).await {
+            let is_wanted = matches!(&record.spec, Spec::Webhook(webhook) if webhook.wants(&event));
+            if is_wanted && !self.deliver(&event).await {
+                self.cursor.disabled = Some(record.generation);
+                return self.save().await;
+            }
+            // The log has a limit, and may have lost events while the receiver was away.
+            self.note(|seen| seen.dropped += event.sequence.saturating_sub(self.cursor.sequence + 1));
+            self.cursor.sequence = event.sequence;
+            if is_wanted || event.sequence.is_multiple_of(SKIPPED_MAX) {
+                self.save().await;
+            }
+        }
+    }
+
+    /// Tries until the event is accepted or given up. False: the receiver wants no more.
+    async fn deliver(&self, event: &Event) -> bool {
+        for attempts in 1.. {
+            let failure = send(self.control, &self.name, event, "changed").await.err();
+            let now = Timestamp(base::env::now_millis());
+            self.note(|seen| {
+                (seen.attempted, seen.error) = (Some(now), failure.as_ref().map(|failure| failure.reason.clone()));
+                if failure.is_some() { seen.failed += 1 } else { seen.delivered += 1 }
+            });
+            let Some(failure) = failure else { return true };
+            tracing::warn!(webhook = %self.name, event = event.sequence, attempts, reason = failure.reason, "delivery failed");
+            match retry::after(&failure, attempts, now.since(event.at).duration()) {
+                Next::Retry(pause) => tokio::time::sleep(pause).await,
+                Next::Disable => return false,
+                Next::Drop => break,
+            }
+        }
+        self.note(|seen| seen.dropped += 1);
+        true
+    }
+}

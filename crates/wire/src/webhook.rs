@@ -1,0 +1,85 @@
+//! Sends one message to a webhook, signed as Standard Webhooks 1.0 says. Errors never contain the URL or the answer's body.
+
+use crate::{seal::Keys, web};
+use api::{
+    Error, Result,
+    noun::{Secret, Webhook},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use http::{StatusCode, header};
+use ring::hmac;
+use std::time::Duration;
+
+/// The receiver has this long to answer. The convention recommends 15 to 30 seconds.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// A webhook with its URL and key decrypted.
+pub struct Receiver {
+    url: reqwest::Url,
+    key: hmac::Key,
+}
+
+/// Why a message was not accepted.
+#[derive(Debug, Default)]
+pub struct Failure {
+    /// For people.
+    pub reason: String,
+    /// The status, if there was an answer.
+    pub status: Option<StatusCode>,
+    /// The pause that the answer asked for.
+    pub retry_after: Option<Duration>,
+}
+
+impl From<String> for Failure {
+    fn from(reason: String) -> Self {
+        Self { reason, ..Self::default() }
+    }
+}
+
+impl Receiver {
+    /// Decrypts and checks URL and key.
+    pub fn open(webhook: &Webhook, keys: &Keys) -> Result<Self> {
+        let open = |secret: &Secret| keys.open(secret.sealed.as_deref().unwrap_or_default());
+        let url = reqwest::Url::parse(&String::from_utf8_lossy(&open(&webhook.target)?));
+        let url = url.map_err(|error| Error::usage(format!("the URL is not valid: {error}")))?;
+        let key = STANDARD.decode(open(&webhook.secret)?).ok().filter(|key| (24..=64).contains(&key.len()));
+        let key = key.ok_or_else(|| Error::usage("a signing secret is whsec_ and 24 to 64 bytes in Base64"))?;
+        Ok(Self { url, key: hmac::Key::new(hmac::HMAC_SHA256, &key) })
+    }
+
+    fn signature(&self, id: &str, seconds: u64, body: &str) -> String {
+        format!("v1,{}", STANDARD.encode(hmac::sign(&self.key, format!("{id}.{seconds}.{body}").as_bytes())))
+    }
+
+    /// One attempt. A redirect is a failure: following it would hand the message to somebody else, or lose it in a GET.
+    pub async fn send(&self, id: &str, body: String) -> Result<(), Failure> {
+        let seconds = base::env::now_millis() / 1000;
+        let request = client()?
+            .post(self.url.clone())
+            .header(header::CONTENT_TYPE, "application/json")
+            .header("webhook-id", id)
+            .header("webhook-timestamp", seconds)
+            .header("webhook-signature", self.signature(id, seconds, &body));
+        let answer = request.body(body).send().await.map_err(|error| web::cause(&error.without_url()))?;
+        let status = answer.status();
+        if status.is_success() {
+            return Ok(());
+        }
+        let pause = answer.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        Err(Failure {
+            reason: format!("the receiver answered {status}"),
+            status: Some(status),
+            retry_after: pause.map(Duration::from_secs),
+        })
+    }
+}
+
+/// One client for all, made at the first message: it reads the machine's certificates and keeps connections.
+fn client() -> Result<&'static reqwest::Client, String> {
+    static CLIENT: std::sync::OnceLock<reqwest::Client> = std::sync::OnceLock::new();
+    if let Some(client) = CLIENT.get() {
+        return Ok(client);
+    }
+    let made = web::builder().redirect(reqwest::redirect::Policy::none()).timeout(TIMEOUT).build();
+    made.map(|made| CLIENT.get_or_init(|| made)).map_err(|error| web::cause(&error))
+}
