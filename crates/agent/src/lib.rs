@@ -168,6 +168,7 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
     let engine = Engine::start(setup, changed).await?;
     let manager = Arc::new(moved::Manager::new(options.manager, Arc::clone(&options.follow)));
     let router = serve::router(&engine).layer(axum::Extension(Arc::clone(&manager)));
+    let router = router.layer(axum::Extension(serve::metrics::Expiry(options.identity.expires()?)));
     let serve = wire::server::serve_tls_on(router, listener, options.identity.clone(), scope.clone());
     scope.component("agent's API", async move { serve.await.map_err(|error| error.message) });
     tunnel(&options, &scope);

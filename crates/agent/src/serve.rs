@@ -9,6 +9,7 @@ mod content;
 mod files;
 mod former;
 mod images;
+pub mod metrics;
 mod reach;
 mod read;
 mod streams;
@@ -57,6 +58,7 @@ pub fn router(engine: &Engine) -> Router {
         .route(FORMER, get(former::find))
         .route(&format!("{FORMER}/{{id}}/logs"), get(former::logs))
         .route(STATS, get(read::stats))
+        .route(api::path::SCRAPE, get(metrics::scrape))
         .route(PORTS, get(read::ports))
         .route(REACH, post(reach::attempt))
         .route(MANAGER, post(manager))

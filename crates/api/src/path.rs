@@ -36,6 +36,10 @@
 //! | `GET/PATCH /v1/registry` | `registry::RegistryView` |
 //! | `POST /v1/discovery`, `GET /v1/discovery?after=` | `discovery::Command`s → `discovery::Outcome`s; NDJSON of `discovery::Batch` |
 //! | `GET /v1/events?follow=&after=` | → NDJSON of `event::Event` |
+//! | `GET /v1/metrics/{targets,cluster,servers/{name}}` | Prometheus: HTTP service discovery, and the text format |
+//! | `GET /v1/keyring`, `POST /v1/keyring/{rotate,passphrase,recover}` | `keyring::KeyringView`, `keyring::Passphrase` |
+//! | `GET /v1/{configs,secrets}/{name}/versions`, `POST …/rollback?version=` | → `noun::Record` |
+//! | `GET /v1/webhooks:status`, `POST /v1/webhooks/{name}/test` | → `noun::webhook::WebhookStatus` |
 //! | `GET /v1/why/{what}` | → `view::Why` |
 //! | `GET /v1/networks:check?from=&to=` | → `reach::WayView` of each way |
 //! | `POST /v1/containers/{target}/networks` | joins a network, or leaves it |
@@ -59,6 +63,7 @@
 //! | `POST /v1/instances/{id}/commit` | `view::CommitOrder` → NDJSON of `image::ImageProgress` |
 //! | `DELETE /v1/volumes/{volume}` | |
 //! | `GET /v1/stats?since=` | → instance id → `report::InstanceUse` |
+//! | `GET /v1/metrics` | its containers, in the text format of Prometheus |
 //! | `POST /v1/reach` | `reach::Attempt` of each → `reach::Outcome` of each |
 //! | `GET /v1/ports` | → `report::HeldPort` of every port in use on the server itself |
 //! | `GET/DELETE /v1/blobs/{digest}` | bytes |
@@ -178,6 +183,8 @@ pub const MANIFESTS: &str = "/v1/manifests";
 pub const REGISTRY: &str = "/v1/registry";
 /// Metrics in the Prometheus text format.
 pub const METRICS: &str = "/metrics";
+/// What Prometheus scrapes: `…/targets`, `…/cluster` and `…/servers/{name}` on the manager, the path itself on an agent.
+pub const SCRAPE: &str = "/v1/metrics";
 
 /// Where the nouns of a kind are.
 pub fn nouns(kind: Kind) -> String {

@@ -110,7 +110,10 @@ pub enum Command {
     /// Show metrics in the Prometheus format
     ///
     /// Example: roost metrics
-    Metrics,
+    Metrics {
+        /// Show those of this server's containers, and not those of the cluster
+        server: Option<api::Name>,
+    },
     Version(list::VersionArgs),
 }
 

@@ -58,6 +58,8 @@ pub struct Options {
     pub secrets: Keys,
     /// The file that remembers what happened.
     pub events: PathBuf,
+    /// The file of the store, whose size is a metric.
+    pub store_file: PathBuf,
 }
 
 /// Everything parts of the control plane share. Cheap to clone.
@@ -78,8 +80,7 @@ pub(crate) struct Control {
     pub port: u16,
     /// Wakes the planner.
     pub look: Signal,
-    /// Counts the runs of the planner.
-    pub plans: prometheus_client::metrics::counter::Counter,
+    pub meters: Arc<metrics::Meters>,
     pub webhooks: Arc<webhooks::Board>,
     pub discovery: discovery::Discovery,
     /// Held for reading while content is here that no record leads to yet, for writing while what none leads to is removed.
@@ -112,8 +113,9 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
     let agents = agents::Agents::new(options.identity.clone());
     let events = Arc::new(events::Events::of(&options.events));
     scope.component("events' file", Arc::clone(&events).keep());
+    let meters = Arc::new(metrics::Meters::new(options.store_file));
     let control = Control {
-        store,
+        store: meters.around(store),
         world,
         events,
         agents: Arc::new(agents),
@@ -127,7 +129,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
         leader,
         port: options.listen.port(),
         look: Signal::new(),
-        plans: Default::default(),
+        meters,
         webhooks: Arc::default(),
         discovery: discovery::Discovery::default(),
         coming: Arc::default(),

@@ -1,115 +1,158 @@
-//! Prometheus metrics, computed from the world when asked for.
+//! Prometheus metrics of the cluster, computed from the world when asked for. Every state has a series, also at 0, so that alerts can compare.
 
-use crate::{Control, view};
-use api::server::Liveness;
-use axum::{
-    extract::State,
-    http::header::CONTENT_TYPE,
-    response::{IntoResponse, Response},
+mod meters;
+
+pub use meters::Meters;
+
+use crate::{Control, keyring, view};
+use api::{
+    Snapshot,
+    noun::{https::CertificateView, webhook::WebhookStatus},
+    plan::RolloutState,
+    server::Liveness,
+    view::{ContainerView, InstanceState, JobView, ServerView},
 };
-use prometheus_client::{
-    encoding::{EncodeLabelSet, text::encode},
-    metrics::{family::Family, gauge::Gauge},
-    registry::Registry,
-};
-use std::sync::atomic::AtomicU64;
+use wire::metrics::{Page, seconds};
 
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Named {
-    name: String,
-}
-
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct Stated {
-    state: String,
-}
-
-type Gauges<L> = Family<L, Gauge>;
-type Ages = Family<Named, Gauge<f64, AtomicU64>>;
-
-/// `GET /metrics`.
-pub async fn text(State(control): State<Control>) -> Response {
-    let registry = collect(&control);
-    let mut out = String::new();
-    match encode(&mut out, &registry) {
-        Ok(()) => ([(CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], out).into_response(),
-        Err(error) => wire::server::ApiError(api::Error::failed(format!("metrics cannot be written: {error}"))).into_response(),
-    }
-}
-
-fn number(value: u64) -> i64 {
-    i64::try_from(value).unwrap_or(i64::MAX)
-}
-
-fn collect(control: &Control) -> Registry {
-    let snapshot = control.world.now().snapshot;
-    let mut registry = Registry::with_prefix("roost");
-    let revision = Gauge::<i64>::default();
-    revision.set(number(snapshot.revision));
-    registry.register("store_revision", "Revision of the cluster's store", revision);
-    registry.register("plans", "Runs of the planner since the manager started", control.plans.clone());
-    servers(&mut registry, &snapshot);
-    ages(&mut registry, control, &snapshot);
-    jobs(&mut registry, &snapshot);
-    let states = Gauges::<Stated>::default();
-    for container in view::containers(&snapshot) {
-        states.get_or_create(&Stated { state: container.state.to_string() }).inc();
-    }
-    registry.register("containers", "Containers and instances by state", states);
-    registry
-}
-
-fn servers(registry: &mut Registry, snapshot: &api::Snapshot) {
-    let (up, instances) = (Gauges::<Named>::default(), Gauges::<Named>::default());
-    let (reserved, used, capacity) = (Gauges::<Named>::default(), Gauges::<Named>::default(), Gauges::<Named>::default());
+/// All of them.
+pub fn collect(control: &Control, certificates: &[CertificateView]) -> Page {
+    let (snapshot, mut all) = (&control.world.now().snapshot, Page::default());
+    let page = &mut all;
+    cluster(page, control, snapshot);
+    control.meters.show(page);
     for spec in snapshot.servers.values() {
-        let label = Named { name: spec.name.to_string() };
         let view = view::server(snapshot, spec);
-        up.get_or_create(&label).set(i64::from(view.liveness == Liveness::Alive));
-        instances.get_or_create(&label).set(i64::from(view.instances));
-        reserved.get_or_create(&label).set(number(view.reserved_memory.0));
-        used.get_or_create(&label).set(number(view.usage.memory.0));
-        capacity.get_or_create(&label).set(number(spec.facts.memory.0));
+        server(page, control, &view);
+        resources(page, &view, snapshot.reports.contains_key(&spec.name));
     }
-    registry.register("server_up", "1 when heartbeats of the server arrive", up);
-    registry.register("server_instances", "Instances placed on the server", instances);
-    registry.register("server_memory_reserved_bytes", "Memory reserved by instances", reserved);
-    registry.register("server_memory_used_bytes", "Memory in use on the server", used);
-    registry.register("server_memory_bytes", "Memory of the server", capacity);
+    snapshot.jobs.keys().filter_map(|name| view::job(snapshot, name)).for_each(|view| job(page, &view));
+    containers(page, snapshot);
+    certificates.iter().for_each(|view| certificate(page, view));
+    control.webhooks.status(snapshot).iter().for_each(|status| webhook(page, status));
+    all
 }
 
-/// How old the last that was heard of each server is. A server that has not been heard yet has no age.
-fn ages(registry: &mut Registry, control: &Control, snapshot: &api::Snapshot) {
-    let (signs, reports) = (Ages::default(), Ages::default());
-    for name in snapshot.servers.keys() {
-        let label = Named { name: name.to_string() };
-        let (sign, report) = control.beats.silence(name);
-        for (ages, age) in [(&signs, sign), (&reports, report)] {
-            if let Some(age) = age {
-                ages.get_or_create(&label).set(age.duration().as_secs_f64());
-            }
-        }
+fn cluster(page: &mut Page, control: &Control, snapshot: &Snapshot) {
+    page.about(&[("version", env!("CARGO_PKG_VERSION"))]).gauge("roost_build_info", "Always 1; has the manager's version", 1);
+    let (mut own, ring) = (page.about(&[]), &snapshot.keyring);
+    own.gauge("roost_store_revision", "Revision of the cluster's store", snapshot.revision as f64);
+    own.gauge("roost_keyring_locked", "1 when the manager lacks the key of secrets", keyring::is_locked(control));
+    own.gauge("roost_keyring_rotating", "1 while the key of secrets is rotated", ring.is_rotating());
+    own.gauge("roost_keyring_recoverable", "1 when a recovery passphrase is set", ring.recovery.is_some());
+    own.gauge("roost_keyring_created_timestamp_seconds", "When the key of secrets was made", seconds(ring.created));
+    if let Some(at) = wire::site::expiry(control.authority.certificate_pem()) {
+        own.gauge("roost_authority_expiry_timestamp_seconds", "When the cluster's CA expires", seconds(at));
     }
-    registry.register(
-        "server_silence_seconds",
-        "Time since the last sign of life of the server: a heartbeat, or anything else",
-        signs,
+}
+
+fn server(page: &mut Page, control: &Control, view: &ServerView) {
+    let name = ("name", view.spec.name.as_str());
+    page.about(&[name, ("version", &view.spec.facts.version)]).gauge("roost_server_info", "Always 1; has the agent's version", 1);
+    let mut own = page.about(&[name]);
+    own.gauge("roost_server_up", "1 when heartbeats of the server arrive", view.liveness == Liveness::Alive);
+    own.gauge("roost_server_draining", "1 when the server is drained", view.spec.draining);
+    own.gauge("roost_server_problems", "Problems that the server reports", view.problems.len() as f64);
+    own.gauge("roost_server_instances", "Instances placed on the server", view.instances);
+    let (sign, report) = control.beats.silence(&view.spec.name);
+    if let Some(age) = sign {
+        own.gauge("roost_server_silence_seconds", "Time since the server's last sign of life", age.duration().as_secs_f64());
+    }
+    if let Some(age) = report {
+        own.gauge("roost_server_report_age_seconds", "Time since the server's last report", age.duration().as_secs_f64());
+    }
+}
+
+fn resources(page: &mut Page, view: &ServerView, has_reported: bool) {
+    let (mut own, cores) = (page.about(&[("name", view.spec.name.as_str())]), |milli: u32| f64::from(milli) / 1e3);
+    own.gauge("roost_server_memory_bytes", "Memory of the server", view.spec.facts.memory.0 as f64);
+    own.gauge("roost_server_memory_reserved_bytes", "Memory reserved by instances", view.reserved_memory.0 as f64);
+    own.gauge("roost_server_cpu_cores", "Cores of the server", cores(view.spec.facts.cpu.0));
+    own.gauge("roost_server_cpu_reserved_cores", "Cores reserved by instances", cores(view.reserved_cpu));
+    if has_reported {
+        own.gauge("roost_server_memory_used_bytes", "Memory in use on the server", view.usage.memory.0 as f64);
+        own.gauge("roost_server_cpu_used_cores", "Cores in use on the server", cores(view.usage.cpu_milli));
+        own.gauge("roost_server_disk_free_bytes", "Free space below the state directory", view.usage.disk_free.0 as f64);
+    }
+}
+
+const ROLLOUTS: [(RolloutState, &str); 4] = [
+    (RolloutState::Running, "running"),
+    (RolloutState::Done, "done"),
+    (RolloutState::RollingBack, "rolling-back"),
+    (RolloutState::RolledBack, "rolled-back"),
+];
+
+fn job(page: &mut Page, job: &JobView) {
+    let name = ("name", job.spec.name.as_str());
+    let mut own = page.about(&[name]);
+    own.gauge("roost_job_instances_wanted", "Instances the job asks for", job.spec.count);
+    own.gauge("roost_job_instances_healthy", "Instances of the job that are healthy", job.running);
+    own.gauge("roost_job_instances_completed", "Instances of the job that have done their work", job.completed);
+    for state in InstanceState::ALL {
+        let count = count(&job.instances, job.waiting.len(), state);
+        page.about(&[name, ("state", state.word())]).gauge("roost_job_instances", "Instances of the job by state", count);
+    }
+    for (state, word) in ROLLOUTS {
+        let is_now = job.rollout.as_ref().is_some_and(|rollout| rollout.state == state);
+        page.about(&[name, ("state", word)]).gauge("roost_job_rollout", "1 for the state of the job's last upgrade", is_now);
+    }
+}
+
+/// Slots of jobs that have no server are in no list of instances, and count as waiting.
+fn count(all: &[ContainerView], unplaced: usize, state: InstanceState) -> f64 {
+    (all.iter().filter(|one| one.state == state).count() + if state == InstanceState::Waiting { unplaced } else { 0 }) as f64
+}
+
+fn containers(page: &mut Page, snapshot: &Snapshot) {
+    let (all, unplaced) = (view::containers(snapshot), snapshot.job_plans.values().map(|plan| plan.waiting.len()).sum());
+    for state in InstanceState::ALL {
+        page.about(&[("state", state.word())]).gauge(
+            "roost_containers",
+            "Containers and instances by state",
+            count(&all, unplaced, state),
+        );
+    }
+    // Here and not on the agent: a container that keeps crashing hardly ever runs when it is scraped.
+    for (id, one) in all.iter().filter(|one| one.phase.is_some()).filter_map(|one| Some((one.id?.to_string(), one))) {
+        page.about(&[("id", &id), ("name", &one.name)]).counter(
+            "roost_container_restarts_total",
+            "Starts after the first",
+            one.restarts,
+        );
+    }
+    let mut own = page.about(&[]);
+    own.counter(
+        "roost_placements_total",
+        "Instances placed since the cluster was made",
+        snapshot.next_instance.saturating_sub(1) as f64,
     );
-    registry.register(
-        "server_report_age_seconds",
-        "Time since the last report of the server, which comes every 5 s at least",
-        reports,
+    own.gauge(
+        "roost_placements_waiting",
+        "Containers and instances that have no server",
+        count(&all, unplaced, InstanceState::Waiting),
     );
 }
 
-fn jobs(registry: &mut Registry, snapshot: &api::Snapshot) {
-    let (wanted, healthy) = (Gauges::<Named>::default(), Gauges::<Named>::default());
-    for name in snapshot.jobs.keys() {
-        let Some(job) = view::job(snapshot, name) else { continue };
-        let label = Named { name: name.to_string() };
-        wanted.get_or_create(&label).set(i64::from(job.spec.count));
-        healthy.get_or_create(&label).set(i64::from(job.running));
+fn certificate(page: &mut Page, view: &CertificateView) {
+    let mut own = page.about(&[("name", view.served_by.as_str()), ("host", &view.host)]);
+    own.gauge("roost_certificate_order_failing", "1 when the last ACME order failed", view.error.is_some());
+    if let Some(at) = view.expires {
+        own.gauge(
+            "roost_certificate_expiry_timestamp_seconds",
+            "When the certificate of a site or load balancer expires",
+            seconds(at),
+        );
     }
-    registry.register("job_instances_wanted", "Instances the job asks for", wanted);
-    registry.register("job_instances_healthy", "Instances of the job that are healthy", healthy);
+}
+
+fn webhook(page: &mut Page, WebhookStatus { name, deliveries: seen }: &WebhookStatus) {
+    let mut own = page.about(&[("name", name.as_str())]);
+    own.gauge(
+        "roost_webhook_failing",
+        "1 when the last attempt failed, or it is disabled",
+        seen.error.is_some() || seen.disabled,
+    );
+    own.counter("roost_webhook_delivered_total", "Events that the receiver accepted", seen.delivered as f64);
+    own.counter("roost_webhook_failures_total", "Attempts that failed", seen.failed as f64);
+    own.counter("roost_webhook_dropped_total", "Events that were given up", seen.dropped as f64);
 }

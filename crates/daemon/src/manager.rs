@@ -70,6 +70,7 @@ pub fn run() -> Result<()> {
         secrets: keys()?,
         listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, path::MANAGER_PORT)),
         socket: PathBuf::from(path::SOCKET),
+        store_file: store_file(),
         events: config::state("events"),
     };
     config::directory(&PathBuf::from(path::RUN_DIR))?;

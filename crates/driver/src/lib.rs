@@ -10,6 +10,7 @@ pub mod build;
 pub mod content;
 pub mod fake;
 pub mod image;
+pub mod meter;
 pub mod network;
 pub mod runtime;
 pub mod suite;

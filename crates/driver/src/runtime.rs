@@ -310,7 +310,7 @@ pub struct Used {
 }
 
 /// What can be read of a pod, and said to its programs, without changing it. Apart from [`Runtime`], since every runtime here shares it.
-pub trait Inspect: Send + Sync {
+pub trait Inspect: crate::meter::Meter + Send + Sync {
     /// Use of resources.
     fn stats(&self, id: InstanceId) -> Result<InstanceStats>;
 

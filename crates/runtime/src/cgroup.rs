@@ -1,5 +1,7 @@
 //! Control groups, v1 (also hybrid) and v2: where a pod's are, what they say, and how they end.
 
+mod reading;
+
 use crate::{Error, Result, sys};
 use api::{Bytes, report::InstanceStats};
 use driver::runtime::Used;

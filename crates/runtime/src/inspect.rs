@@ -12,6 +12,7 @@ use crate::{
 use api::{InstanceId, Name, report::InstanceStats};
 use driver::{
     image::{IdRange, Upper},
+    meter::{Meter, Reading},
     runtime::{Console, ContainerRun, Inspect, PodRun, Used},
 };
 use std::{
@@ -96,6 +97,12 @@ fn mount_aside(container: &ContainerRun, paths: &PodPaths) -> Result<()> {
         });
         mounted.join().unwrap_or_else(|_| Err(Error::text("the mounting thread panicked")))
     })
+}
+
+impl Meter for Inspector {
+    fn reading(&self, id: InstanceId, container: &Name) -> driver::Result<Reading> {
+        self.shape.reading(&format!("{}/{id}/{container}", self.options.cgroup_parent)).ok_or_else(|| away(id))
+    }
 }
 
 impl Inspect for Inspector {

@@ -10,6 +10,7 @@ pub mod exec;
 pub mod frames;
 pub mod heartbeat;
 pub mod identity;
+pub mod metrics;
 pub mod seal;
 pub mod server;
 pub mod site;

@@ -47,6 +47,27 @@ pub enum InstanceState {
 }
 
 impl InstanceState {
+    /// All of them.
+    pub const ALL: [Self; 17] = [
+        Self::Waiting,
+        Self::Placed,
+        Self::Pending,
+        Self::Pulling,
+        Self::Starting,
+        Self::Running,
+        Self::NotReady,
+        Self::Unhealthy,
+        Self::Frozen,
+        Self::Draining,
+        Self::BackOff,
+        Self::Stopping,
+        Self::Stopped,
+        Self::Exited,
+        Self::Failed,
+        Self::Removing,
+        Self::Unknown,
+    ];
+
     /// As people read and type it.
     pub fn word(self) -> &'static str {
         match self {
@@ -90,6 +111,7 @@ mod tests {
             let word = variant["const"].as_str().unwrap();
             let state: InstanceState = serde_json::from_value(word.into()).unwrap();
             assert_eq!(state.word(), word);
+            assert!(InstanceState::ALL.contains(&state));
         }
     }
 }

@@ -257,10 +257,11 @@ fn hide(template: &mut Arc<PodTemplate>) {
 }
 
 /// `roost metrics`.
-pub async fn metrics(client: &Client) -> Result<()> {
+pub async fn metrics(client: &Client, server: Option<api::Name>) -> Result<()> {
     use tokio::io::AsyncReadExt as _;
     let mut text = String::new();
-    let mut body = client.download(path::METRICS).await?;
+    let path = server.map_or_else(|| path::METRICS.to_owned(), |server| format!("{}/servers/{server}", path::SCRAPE));
+    let mut body = client.download(&path).await?;
     body.read_to_string(&mut text).await.map_err(|error| Error::failed(format!("metrics broke off: {error}")))?;
     output::print(&text)
 }

@@ -130,7 +130,7 @@ async fn show(client: &Client, command: Command) -> Result<()> {
         Command::Login(args) => login::login(client, args).await,
         Command::Events(args) => events::events(client, args).await,
         Command::Certificates(args) => https::list(client, &args).await,
-        Command::Metrics => list::metrics(client).await,
+        Command::Metrics { server } => list::metrics(client, server).await,
         Command::Version(args) => list::version(client, args).await,
         // Those of `run`, and host commands, which `parse` hands to the caller.
         _ => unreachable!("these are run elsewhere"),

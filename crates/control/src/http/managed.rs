@@ -42,7 +42,8 @@ async fn chain(State(control): State<Control>, Path(name): Path<Name>, Query(que
     Ok(Json(managed::chain(&control, &control.world.now().snapshot, &record, query.host.as_deref()).await))
 }
 
-async fn certificates(State(control): State<Control>) -> Json<Vec<CertificateView>> {
+/// The certificates of sites and load balancers.
+pub async fn certificates(State(control): State<Control>) -> Json<Vec<CertificateView>> {
     let snapshot = control.world.now().snapshot;
     let ordered = plan::ordered(&snapshot);
     let view = |record: &Record, front: Front<'_>| {

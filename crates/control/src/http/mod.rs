@@ -15,6 +15,7 @@ mod keyring;
 mod keys;
 mod list;
 mod managed;
+mod metrics;
 mod nouns;
 mod openapi;
 mod publish;
@@ -52,7 +53,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use std::{net::SocketAddr, path::PathBuf};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 use tokio::net::TcpListener;
 use wire::server::{ApiError, Certificate};
 
@@ -76,7 +77,6 @@ fn router(control: Control) -> Router {
         .route(path::VERSION, get(version))
         .route(path::WHOAMI, get(gate::whoami))
         .route("/v1/openapi.json", get(openapi::document))
-        .route(path::METRICS, get(crate::metrics::text))
         .route(path::SETTLED, get(settled))
         .merge(servers::routes())
         .merge(containers::routes())
@@ -87,6 +87,7 @@ fn router(control: Control) -> Router {
         .merge(keyring::routes())
         .merge(versions::routes())
         .merge(webhooks::routes())
+        .merge(metrics::routes())
         .merge(commits::routes())
         .merge(jobs::routes())
         .merge(images::routes())
@@ -105,7 +106,17 @@ fn router(control: Control) -> Router {
         .fallback(unknown)
         .layer(middleware::from_fn(worded))
         .layer(middleware::from_fn_with_state(control.clone(), gate::authorise))
+        .layer(middleware::from_fn_with_state(Arc::clone(&control.meters), measure))
         .with_state(control)
+}
+
+/// Counts a request under the name of its operation, so that no caller can add series.
+async fn measure(State(meters): State<Arc<crate::metrics::Meters>>, request: Request, next: Next) -> Response {
+    let operation = openapi::id_of(request.method().as_str(), request.uri().path()).unwrap_or("unknown");
+    let begun = base::env::instant();
+    let response = next.run(request).await;
+    meters.answered(operation, response.status(), begun.elapsed());
+    response
 }
 
 async fn version(State(control): State<Control>) -> Answer<Version> {

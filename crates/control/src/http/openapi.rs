@@ -15,6 +15,7 @@ use super::{
     events::Following,
     images::{Import, build::Building, leave::Export, prune::Pruning, tag::Tagging},
     keyring::Rotating,
+    metrics::TargetGroup,
     nouns,
     publish::Publishing,
     registry::RegistryChange,
@@ -240,6 +241,10 @@ const OPERATIONS: &[Operation] = &[
         .answers::<Changed>(),
     get("/v1/webhooks:status", "webhook_status", "How deliveries to each webhook go").answers::<Vec<WebhookStatus>>(),
     post("/v1/webhooks/{name}/test", "test_webhook", "Send a test message").answers::<WebhookTest>(),
+    get("/v1/metrics/targets", "metrics_targets", "Targets for the HTTP service discovery of Prometheus")
+        .answers::<Vec<TargetGroup>>(),
+    get("/v1/metrics/cluster", "cluster_metrics", "Prometheus metrics of the cluster").answers_text(),
+    get("/v1/metrics/servers/{name}", "server_metrics", "Prometheus metrics of a server's containers").answers_text(),
     get("/v1/chains/{name}", "show_chain", "Probe a managed service, from its address to its backends")
         .query::<ChainQuery>()
         .answers::<Chain>(),
@@ -272,6 +277,7 @@ const PLACES: &[Place] = &[
     Place::new::<Target>("/v1/containers/{target}", "The container or instance. Its `/` and `:` are written `%2F` and `%3A`."),
     Place::new::<String>("/v1/containers/{target}/snapshots/{name}", "The snapshot."),
     Place::new::<Name>("/v1/chains/{name}", "The load balancer, web server, database or floating IP."),
+    Place::new::<Name>("/v1/metrics/servers/{name}", "The server."),
     Place::new::<Name>("/v1/jobs/{name}", "The job."),
     Place::new::<String>("/v1/volumes/{volume}", "The volume."),
     Place::new::<Name>("/v1/services/{name}", "The service or check."),
@@ -287,6 +293,18 @@ const PLACES: &[Place] = &[
 /// Every operation, those included that all nouns have.
 fn operations() -> impl Iterator<Item = &'static Operation> {
     OPERATIONS.iter().chain(nouns::OPERATIONS)
+}
+
+/// The name of the operation that a request asks for.
+pub fn id_of(method: &str, path: &str) -> Option<&'static str> {
+    let fits = |pattern: &str| {
+        let mut parts = path.split('/');
+        pattern.split('/').all(|own| parts.next().is_some_and(|part| own == part || own.starts_with('{')))
+            && parts.next().is_none()
+    };
+    // Nearly every operation is ruled out by its first letters.
+    let mut near = operations().filter(|one| one.path.get(..7) == path.get(..7) && one.method.eq_ignore_ascii_case(method));
+    near.find(|one| fits(one.path)).map(|one| one.id)
 }
 
 fn places() -> impl Iterator<Item = &'static Place> {

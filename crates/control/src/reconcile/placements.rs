@@ -38,9 +38,10 @@ async fn look(control: &Control, settled: &AtomicU64) -> Outcome {
 }
 
 async fn replan(control: &Control, world: &World) -> Outcome {
-    control.plans.inc();
+    let begun = base::env::instant();
     let now = clock::now();
     let mut proposal = plan::propose(&world.snapshot, now, base::env::seed());
+    control.meters.planned(begun.elapsed());
     let again = proposal.look_again.map_or(Outcome::Settled, |span| Outcome::Again(span.duration()));
     let notes = std::mem::take(&mut proposal.notes);
     let pieces = match pieces(world, &proposal) {

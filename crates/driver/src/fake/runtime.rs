@@ -4,6 +4,7 @@ use super::{Faults, lock};
 use crate::{
     DriverError, Result, Runtime,
     image::Upper,
+    meter::{Meter, Reading},
     runtime::{Adjust, Console, ExecHandle, Inspect, PodChanged, PodRun, PodState, PodStatus, RuntimeInfo, Turn, Used},
 };
 use api::{
@@ -295,6 +296,13 @@ impl FakeInspect {
         let mut json = serde_json::to_vec(line)?;
         json.push(b'\n');
         file.write_all(&json)
+    }
+}
+
+impl Meter for FakeInspect {
+    fn reading(&self, id: InstanceId, _: &Name) -> Result<Reading> {
+        self.faults.enter("reading", id)?;
+        Ok(Reading { working_set: 4096, threads: 1, ..Reading::default() })
     }
 }
 

@@ -140,7 +140,7 @@ impl Operation {
         let answer = self.answer.and_then(|answer| match answer {
             Answer::Json(answer) => Some(json_of(answer, generator)),
             Answer::Tar => Some(archive()),
-            Answer::Text => Some(("application/openmetrics-text", json!({"schema": {"type": "string"}}))),
+            Answer::Text => Some(("text/plain", json!({"schema": {"type": "string"}}))),
             Answer::Upgrade => None,
         });
         let lines = self.lines.map(|line| (NDJSON, json_of(line, generator).1));

@@ -151,7 +151,7 @@ pub async fn control() -> Control {
         server: name("s1"),
         port: 7443,
         look: Signal::new(),
-        plans: Default::default(),
+        meters: Arc::new(crate::metrics::Meters::new("none".into())),
         webhooks: Arc::default(),
         discovery: crate::discovery::Discovery::default(),
         scope: Scope::new(),

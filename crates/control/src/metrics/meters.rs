@@ -1,0 +1,113 @@
+//! What the manager counts while it runs: requests, commits and plans.
+
+use http::StatusCode;
+use prometheus_client::metrics::{counter::Counter, family::Family, histogram::Histogram};
+use std::{path::PathBuf, sync::Arc, time::Duration};
+use store::{BoxFuture, Commit, Entry, Result, Revision, Store, StoreError, Watch};
+use wire::metrics::{Page, seconds};
+
+type Label = [(&'static str, &'static str); 1];
+type Code = [(&'static str, u16); 1];
+
+/// Counters and histograms since the manager started.
+pub struct Meters {
+    started: api::Timestamp,
+    store_file: PathBuf,
+    requests: Family<(Label, Code), Counter>,
+    answering: Family<Label, Histogram>,
+    commits: Family<Label, Counter>,
+    committing: Histogram,
+    plans: Counter,
+    planning: Histogram,
+}
+
+fn durations() -> Histogram {
+    Histogram::new([0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0])
+}
+
+impl Meters {
+    /// All at zero.
+    pub fn new(store_file: PathBuf) -> Self {
+        let commits = Family::<Label, Counter>::default();
+        // Prometheus sees no increase in a series that begins at 1.
+        for result in ["ok", "conflict", "error"] {
+            commits.get_or_create(&[("result", result)]).inc_by(0);
+        }
+        Self {
+            started: api::Timestamp(base::env::now_millis()),
+            store_file,
+            requests: Family::default(),
+            answering: Family::new_with_constructor(durations),
+            commits,
+            committing: durations(),
+            plans: Counter::default(),
+            planning: durations(),
+        }
+    }
+
+    /// The head of an answer of the API is ready.
+    pub fn answered(&self, operation: &'static str, status: StatusCode, took: Duration) {
+        let label = [("operation", operation)];
+        self.requests.get_or_create(&(label, [("code", status.as_u16())])).inc();
+        self.answering.get_or_create(&label).observe(took.as_secs_f64());
+    }
+
+    /// The planner has run.
+    pub fn planned(&self, took: Duration) {
+        self.plans.inc();
+        self.planning.observe(took.as_secs_f64());
+    }
+
+    /// The same store, with its commits counted.
+    pub fn around(self: &Arc<Self>, store: Arc<dyn Store>) -> Arc<dyn Store> {
+        Arc::new(Metered { store, meters: Arc::clone(self) })
+    }
+
+    pub(super) fn show(&self, page: &mut Page) {
+        page.kept("roost_api_requests_total", "Requests to the manager's API", self.requests.clone());
+        page.kept("roost_api_request_duration_seconds", "Time until the head of the answer", self.answering.clone());
+        page.kept("roost_store_commits_total", "Commits by result: ok, conflict or error", self.commits.clone());
+        page.kept("roost_store_commit_duration_seconds", "Time until a commit is on the disk", self.committing.clone());
+        page.kept("roost_plan_duration_seconds", "Time of one run of the planner", self.planning.clone());
+        let mut own = page.about(&[]);
+        own.counter("roost_plans_total", "Runs of the planner", self.plans.get() as f64);
+        own.gauge("roost_manager_start_time_seconds", "When the manager started", seconds(self.started));
+        if let Ok(file) = self.store_file.metadata() {
+            own.gauge("roost_store_size_bytes", "Size of the store's file", file.len() as f64);
+        }
+    }
+}
+
+struct Metered {
+    store: Arc<dyn Store>,
+    meters: Arc<Meters>,
+}
+
+impl Store for Metered {
+    fn read(&self, prefix: &str) -> BoxFuture<'_, Result<(Revision, Vec<Entry>)>> {
+        self.store.read(prefix)
+    }
+
+    fn get(&self, key: &str) -> BoxFuture<'_, Result<Option<Entry>>> {
+        self.store.get(key)
+    }
+
+    fn watch(&self, prefix: &str, from: Revision) -> BoxFuture<'_, Result<Watch>> {
+        self.store.watch(prefix, from)
+    }
+
+    fn commit(&self, commit: Commit) -> BoxFuture<'_, Result<Revision>> {
+        Box::pin(async {
+            let begun = base::env::instant();
+            let done = self.store.commit(commit).await;
+            let result = match &done {
+                Ok(_) => "ok",
+                Err(StoreError::Refused { .. }) => "conflict",
+                Err(_) => "error",
+            };
+            self.meters.commits.get_or_create(&[("result", result)]).inc();
+            self.meters.committing.observe(begun.elapsed().as_secs_f64());
+            done
+        })
+    }
+}

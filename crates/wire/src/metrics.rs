@@ -1,0 +1,82 @@
+//! The answer to one scrape. It is made anew each time and has no timestamps, so Prometheus drops a series as soon as its subject is gone.
+
+use crate::server::ApiError;
+use axum::response::{IntoResponse, Response};
+use prometheus_client::{
+    encoding::prometheus_text,
+    metrics::{counter::Counter, family::Family, gauge::Gauge},
+    registry::{Metric, Registry},
+};
+use std::{collections::HashMap, sync::atomic::AtomicU64};
+
+/// The classic text format, which `promtool` and every scraper read.
+pub const CONTENT_TYPE: [(http::HeaderName, &str); 1] = [(http::header::CONTENT_TYPE, prometheus_text::CONTENT_TYPE)];
+
+type Labels = Vec<(&'static str, String)>;
+type Families<M> = HashMap<&'static str, Family<Labels, M>>;
+
+/// Metrics that are being collected.
+#[derive(Default)]
+pub struct Page {
+    registry: Registry,
+    gauges: Families<Gauge<f64, AtomicU64>>,
+    counters: Families<Counter<f64, AtomicU64>>,
+}
+
+/// The series of one subject, which share their labels.
+pub struct Subject<'a> {
+    page: &'a mut Page,
+    labels: Labels,
+}
+
+impl Page {
+    /// Begins the series with these labels.
+    pub fn about(&mut self, labels: &[(&'static str, &str)]) -> Subject<'_> {
+        Subject { page: self, labels: labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect() }
+    }
+
+    /// Adds a metric that is kept between scrapes.
+    pub fn kept(&mut self, name: &str, help: &str, metric: impl Metric) {
+        register(&mut self.registry, name, help, metric);
+    }
+}
+
+impl Subject<'_> {
+    /// Adds a value that goes up and down.
+    pub fn gauge(&mut self, name: &'static str, help: &str, value: impl Into<f64>) {
+        let Page { registry, gauges, .. } = self.page;
+        gauges.entry(name).or_insert_with(|| fresh(registry, name, help)).get_or_create(&self.labels).set(value.into());
+    }
+
+    /// Adds a value that only grows. Its name ends in `_total`.
+    pub fn counter(&mut self, name: &'static str, help: &str, value: impl Into<f64>) {
+        let Page { registry, counters, .. } = self.page;
+        counters.entry(name).or_insert_with(|| fresh(registry, name, help)).get_or_create(&self.labels).inc_by(value.into());
+    }
+}
+
+fn fresh<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+    let metric = M::default();
+    register(registry, name, help, metric.clone());
+    metric
+}
+
+/// The library appends `_total` to counters itself.
+fn register(registry: &mut Registry, name: &str, help: &str, metric: impl Metric) {
+    registry.register(name.trim_end_matches("_total"), help, metric);
+}
+
+/// A time as Prometheus has it: seconds since 1970.
+pub fn seconds(at: api::Timestamp) -> f64 {
+    at.0 as f64 / 1e3
+}
+
+impl IntoResponse for Page {
+    fn into_response(self) -> Response {
+        let mut text = String::new();
+        match prometheus_text::encode(&mut text, &self.registry) {
+            Ok(()) => (CONTENT_TYPE, text).into_response(),
+            Err(error) => ApiError(api::Error::failed(format!("metrics cannot be written: {error}"))).into_response(),
+        }
+    }
+}
