@@ -1,0 +1,73 @@
+//! What operators watch and guard: metrics, webhooks, the journal, and the key of secrets.
+
+#![allow(clippy::unwrap_used, reason = "a test")]
+
+mod journal;
+mod prometheus;
+mod secrets;
+mod webhooks;
+
+use lab::{Lab, Output, Typed, eventually, eventually_some};
+use nix::sys::signal::Signal;
+use serde_json::Value;
+use std::{process::Command, time::Duration};
+
+/// Longer than anything takes on a loaded machine.
+const SOON: Duration = Duration::from_secs(60);
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+#[track_caller]
+fn ok(lab: &Lab, line: &str) -> Output {
+    lab.ok(&words(line))
+}
+
+/// A command with this on its standard input.
+fn fed(lab: &Lab, line: &str, input: &str) -> Output {
+    lab.typed(&words(line)).stdin(input).run()
+}
+
+/// A program of this machine.
+fn tool(argv: &[&str]) -> Typed {
+    let mut command = Command::new(argv[0]);
+    command.args(&argv[1..]);
+    Typed::new(command)
+}
+
+fn base64(text: &str) -> String {
+    tool(&["base64", "-w0"]).stdin(text).run().must(0).stdout
+}
+
+/// Puts a record, or many with a range such as `[1-9]` in the path.
+fn put(lab: &Lab, path: &str, spec: &Value) {
+    let (socket, url) = (lab.socket("s1").display().to_string(), format!("http://roost/v1/{path}"));
+    tool(&[
+        "curl",
+        "-sS",
+        "--fail-with-body",
+        "--fail-early",
+        "--unix-socket",
+        &socket,
+        "-X",
+        "PUT",
+        "-d",
+        &spec.to_string(),
+        &url,
+    ])
+    .run()
+    .must(0);
+}
+
+/// Kills the manager or an agent, which the daemon starts again.
+fn kill(lab: &Lab, server: &str, part: &str) {
+    let process = eventually_some(SOON, part, || lab.own(server, part));
+    process.signal(Signal::SIGKILL);
+    eventually(SOON, "its end", || !process.alive());
+}
+
+fn restart_manager(lab: &Lab) {
+    kill(lab, "s1", "manager");
+    eventually(SOON, "the next manager", || lab.roost(&["secret", "list"]).code == 0);
+}
