@@ -1,0 +1,86 @@
+//! File content as blocks of a fixed size. Databases and logs change in place or at the end, so no rolling hash is needed.
+
+use nix::{
+    errno::Errno,
+    fcntl::{FallocateFlags, fallocate},
+};
+use sha2::{Digest as _, Sha256};
+use std::{collections::BTreeMap, fs::File, io, os::unix::fs::FileExt as _, thread};
+
+/// Bytes of a block.
+pub const BLOCK: u64 = 64 << 10;
+/// Bytes of the smallest hole.
+const PAGE: usize = 4 << 10;
+/// Blocks that a thread reads at a time.
+const BATCH: usize = 64;
+/// Threads that hash one file. A changed file is read whole in the last round, while its writer is down.
+const THREADS: usize = 4;
+
+pub static ZEROS: [u8; BLOCK as usize] = [0; BLOCK as usize];
+
+/// The first half of a block's SHA-256.
+pub type Hash = [u8; 16];
+/// The blocks of a file that are not all zeros, by number.
+pub type Hashes = BTreeMap<u64, Hash>;
+
+pub struct Block {
+    pub number: u64,
+    pub hash: Hash,
+    /// The content, if it differs from the known one.
+    pub changed: Option<Vec<u8>>,
+}
+
+/// Visits, in order, the blocks in the first `size` bytes of a file that are not all zeros.
+pub fn scan(file: &File, size: u64, known: &Hashes, mut visit: impl FnMut(Block) -> io::Result<()>) -> io::Result<()> {
+    let pieces = tarball::sparse::pieces(file, size)?.unwrap_or_else(|| vec![(0, size)]);
+    let mut numbers: Vec<u64> = pieces.iter().flat_map(|(at, length)| at / BLOCK..(at + length).div_ceil(BLOCK)).collect();
+    numbers.dedup();
+    if numbers.len() <= BATCH {
+        return read(file, size, known, &numbers)?.into_iter().try_for_each(visit);
+    }
+    for group in numbers.chunks(BATCH * THREADS) {
+        thread::scope(|scope| {
+            let readers: Vec<_> = group.chunks(BATCH).map(|batch| scope.spawn(|| read(file, size, known, batch))).collect();
+            readers.into_iter().try_for_each(|reader| {
+                reader.join().map_err(|_| io::Error::other("a reading thread panicked"))??.into_iter().try_for_each(&mut visit)
+            })
+        })?;
+    }
+    Ok(())
+}
+
+fn read(file: &File, size: u64, known: &Hashes, numbers: &[u64]) -> io::Result<Vec<Block>> {
+    let (mut buffer, mut blocks) = (vec![0; BLOCK.min(size) as usize], Vec::new());
+    for &number in numbers {
+        let content = &mut buffer[..BLOCK.min(size - number * BLOCK) as usize];
+        match file.read_exact_at(content, number * BLOCK) {
+            // The file was truncated meanwhile. The next round sees that.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => break,
+            other => other?,
+        }
+        if !is_zero(content) {
+            let mut hash = Hash::default();
+            hash.copy_from_slice(&Sha256::digest(&*content)[..size_of::<Hash>()]);
+            blocks.push(Block { number, hash, changed: (known.get(&number) != Some(&hash)).then(|| content.to_vec()) });
+        }
+    }
+    Ok(blocks)
+}
+
+fn is_zero(content: &[u8]) -> bool {
+    ZEROS.starts_with(content)
+}
+
+/// Writes a block. Pages of zeros become holes where the file system has them.
+pub fn write(file: &File, offset: u64, content: &[u8]) -> io::Result<()> {
+    if !content.chunks(PAGE).any(is_zero) {
+        return file.write_all_at(content, offset);
+    }
+    let punch = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+    match fallocate(file, punch, offset.cast_signed(), BLOCK.cast_signed()) {
+        Err(Errno::EOPNOTSUPP) => return file.write_all_at(content, offset),
+        other => other?,
+    }
+    let pages = content.chunks(PAGE).zip((offset..).step_by(PAGE));
+    pages.filter(|(page, _)| !is_zero(page)).try_for_each(|(page, at)| file.write_all_at(page, at))
+}

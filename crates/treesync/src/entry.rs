@@ -1,0 +1,136 @@
+//! Directory entries and their metadata. Entries are reached through their open directory, so paths have no length limit and a
+//! directory that is swapped for a symbolic link leads nowhere else.
+
+use nix::{
+    fcntl::AT_FDCWD,
+    sys::{
+        stat::{UtimensatFlags, utimensat},
+        time::TimeSpec,
+    },
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeSet,
+    ffi::{OsStr, OsString},
+    fs::{self, File, Metadata, Permissions},
+    io,
+    os::{
+        fd::AsRawFd as _,
+        unix::{
+            ffi::{OsStrExt as _, OsStringExt as _},
+            fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, lchown},
+        },
+    },
+    path::{Path, PathBuf},
+};
+
+/// Deepest nesting of directories. Each level holds a file descriptor and some stack.
+const DEPTH_MAX: usize = 256;
+
+/// One component of a path, in any encoding.
+pub type FileName = Vec<u8>;
+
+/// An open directory.
+pub struct Directory(pub File);
+
+impl Directory {
+    /// Opens a directory that has `depth` others above it in its tree.
+    pub fn open(path: &Path, depth: usize) -> io::Result<Self> {
+        if depth > DEPTH_MAX {
+            return Err(io::Error::other(format!("more than {DEPTH_MAX} directories deep")));
+        }
+        File::options().read(true).custom_flags(libc::O_DIRECTORY | libc::O_NOFOLLOW).open(path).map(Self)
+    }
+
+    /// The path of an entry, valid while this is open.
+    pub fn at(&self, name: &[u8]) -> io::Result<PathBuf> {
+        if matches!(name, b"" | b"." | b"..") || name.contains(&b'/') {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "a name leads out of its directory"));
+        }
+        Ok(path_of(&self.0).join(OsStr::from_bytes(name)))
+    }
+
+    pub fn names(&self) -> io::Result<BTreeSet<FileName>> {
+        fs::read_dir(path_of(&self.0))?.map(|entry| Ok(entry?.file_name().into_vec())).collect()
+    }
+}
+
+fn path_of(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
+
+/// Opens a regular file. The type is checked first, because opening a device can have side effects.
+pub fn open_file(path: &Path, write: bool) -> io::Result<File> {
+    let handle = File::options().read(true).custom_flags(libc::O_PATH | libc::O_NOFOLLOW).open(path)?;
+    if !handle.metadata()?.is_file() {
+        return Err(io::Error::from_raw_os_error(libc::ENOENT));
+    }
+    File::options().read(true).write(write).open(path_of(&handle))
+}
+
+/// None if the entry was removed, or replaced by one of another type, since it was listed.
+pub fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENOTDIR | libc::ELOOP)) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// Adds a path to an error.
+pub fn located<'a>(path: impl IntoIterator<Item = &'a FileName>, error: &io::Error) -> io::Error {
+    let path: PathBuf = path.into_iter().map(|name| OsStr::from_bytes(name)).collect();
+    io::Error::new(error.kind(), format!("{path:?}: {error}"))
+}
+
+/// What is kept of an entry beside its content. Owners are numbers, and are not translated.
+#[derive(Serialize, Deserialize)]
+pub struct Meta {
+    /// Type and permissions.
+    pub mode: u32,
+    owner: (u32, u32),
+    modified: (i64, i64),
+    attributes: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Meta {
+    pub fn read(path: &Path, stat: &Metadata) -> io::Result<Self> {
+        let mut attributes = Vec::new();
+        for name in attribute_names(path)? {
+            attributes.extend(xattr::get(path, &name)?.map(|value| (name.into_vec(), value)));
+        }
+        Ok(Self { mode: stat.mode(), owner: (stat.uid(), stat.gid()), modified: (stat.mtime(), stat.mtime_nsec()), attributes })
+    }
+
+    /// The owner is set first, because that clears capabilities and the set-user-ID bit.
+    pub fn apply(&self, path: &Path) -> io::Result<()> {
+        lchown(path, Some(self.owner.0), Some(self.owner.1))?;
+        // This includes ACLs that a new entry has inherited from its directory.
+        attribute_names(path)?.iter().try_for_each(|name| xattr::remove(path, name))?;
+        for (name, value) in &self.attributes {
+            let name = OsStr::from_bytes(name);
+            let refused = |error: io::Error| io::Error::new(error.kind(), format!("cannot set attribute {name:?}: {error}"));
+            xattr::set(path, name, value).map_err(refused)?;
+        }
+        if !fs::symlink_metadata(path)?.is_symlink() {
+            fs::set_permissions(path, Permissions::from_mode(self.mode & 0o7777))?;
+        }
+        let modified = TimeSpec::new(self.modified.0, self.modified.1);
+        Ok(utimensat(AT_FDCWD, path, &TimeSpec::UTIME_OMIT, &modified, UtimensatFlags::NoFollowSymlink)?)
+    }
+}
+
+fn attribute_names(path: &Path) -> io::Result<Vec<OsString>> {
+    match xattr::list(path) {
+        Err(error) if error.raw_os_error() == Some(libc::ENOTSUP) => Ok(Vec::new()),
+        names => Ok(names?.filter(|name| is_portable(name.as_bytes())).collect()),
+    }
+}
+
+/// Security labels, XFS's second names for ACLs, and an overlay's references to lower inodes are valid on one machine only.
+fn is_portable(name: &[u8]) -> bool {
+    const KEPT: [&str; 4] = ["user.", "trusted.", "system.posix_acl_", "security.capability"];
+    match name.strip_prefix(b"trusted.overlay.") {
+        Some(mark) => !matches!(mark, b"origin" | b"impure" | b"uuid" | b"nlink" | b"upper"),
+        None => KEPT.iter().any(|prefix| name.starts_with(prefix.as_bytes())) && !name.starts_with(b"trusted.SGI_"),
+    }
+}

@@ -1,0 +1,119 @@
+//! What the receiver has: listed by the receiver when a session begins, and kept up to date by the sender.
+
+use crate::{
+    Trees,
+    blocks::{self, Hashes},
+    entry::{Directory, FileName, open_file, unless_gone},
+    frame::{self, Frame, Signal},
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, HashSet},
+    fs::{self, Metadata},
+    io::{self, Read, Write},
+    os::unix::fs::MetadataExt as _,
+    path::Path,
+};
+
+pub type Entries = BTreeMap<FileName, Node>;
+
+/// An entry of the receiver.
+pub struct Node {
+    /// The source entry that it equals. None: that is not known.
+    pub stamp: Option<Stamp>,
+    /// Identifies the receiver's inode. Hard links share it.
+    pub serial: u64,
+    pub content: Content,
+}
+
+pub enum Content {
+    Directory(Entries),
+    /// Only one name of an inode has this, so writing to it never changes another `File`.
+    File(Hashes),
+    /// A further name of an inode.
+    Link,
+    /// Anything else. It is replaced when it changes.
+    Other,
+}
+
+/// Changes whenever an entry does. Programs can set the modification time, but not the change time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Stamp {
+    inode: (u64, u64),
+    size: u64,
+    changed: (i64, i64),
+}
+
+impl Stamp {
+    pub fn of(stat: &Metadata) -> Self {
+        Self { inode: (stat.dev(), stat.ino()), size: stat.len(), changed: (stat.ctime(), stat.ctime_nsec()) }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+enum Item {
+    /// The items of a directory follow.
+    Enter,
+    /// Ends them, and names the directory.
+    Directory(FileName),
+    /// The hashes of its blocks came before.
+    File(FileName),
+    Other(FileName),
+}
+
+/// Lists the trees.
+pub fn write(trees: &Trees, to: &mut dyn Write) -> io::Result<()> {
+    let mut lister = Lister { to, inodes: HashSet::new() };
+    trees.iter().try_for_each(|(label, path)| lister.list(label.clone().into_bytes(), path, 0))?;
+    Signal::End { last: false }.write(to)
+}
+
+struct Lister<'a> {
+    to: &'a mut dyn Write,
+    inodes: HashSet<(u64, u64)>,
+}
+
+impl Lister<'_> {
+    fn list(&mut self, name: FileName, path: &Path, depth: usize) -> io::Result<()> {
+        let Some(stat) = unless_gone(fs::symlink_metadata(path))? else { return Ok(()) };
+        let item = if stat.is_dir() {
+            frame::message(self.to, &Item::Enter)?;
+            let directory = Directory::open(path, depth)?;
+            directory.names()?.iter().try_for_each(|name| self.list(name.clone(), &directory.at(name)?, depth + 1))?;
+            Item::Directory(name)
+        } else if stat.is_file() && (stat.nlink() == 1 || self.inodes.insert((stat.dev(), stat.ino()))) {
+            let file = open_file(path, false)?;
+            blocks::scan(&file, stat.len(), &Hashes::new(), |block| frame::data(self.to, block.number, &block.hash))?;
+            Item::File(name)
+        } else {
+            Item::Other(name)
+        };
+        frame::message(self.to, &item)
+    }
+}
+
+/// Reads such a list. Also returns the last serial number that it has used.
+pub fn read(from: &mut dyn Read) -> io::Result<(Entries, u64)> {
+    let (mut above, mut entries, mut hashes, mut serial) = (Vec::new(), Entries::new(), Hashes::new(), 0);
+    loop {
+        let (name, content) = match frame::read(from)? {
+            Frame::Signal(Signal::End { .. }) if above.is_empty() => return Ok((entries, serial)),
+            Frame::Signal(_) => return Err(frame::unexpected()),
+            Frame::Data(number, hash) => {
+                hashes.insert(number, hash.try_into().map_err(|_| frame::unexpected())?);
+                continue;
+            }
+            Frame::Message(Item::Enter) => {
+                above.push(std::mem::take(&mut entries));
+                continue;
+            }
+            Frame::Message(Item::Directory(name)) => {
+                (name, Content::Directory(std::mem::replace(&mut entries, above.pop().ok_or_else(frame::unexpected)?)))
+            }
+            Frame::Message(Item::File(name)) => (name, Content::File(std::mem::take(&mut hashes))),
+            Frame::Message(Item::Other(name)) => (name, Content::Other),
+        };
+        serial += 1;
+        entries.insert(name, Node { stamp: None, serial, content });
+    }
+}

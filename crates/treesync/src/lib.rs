@@ -1,0 +1,22 @@
+//! Incremental copies of directory trees over a byte stream. It knows nothing of containers, volumes or networks.
+//!
+//! A session begins with the [`Receiver`]'s inventory, so an interrupted copy resumes without any saved state. The [`Sender`] then
+//! sends any number of rounds. Each carries the blocks and entries that changed since the one before.
+//!
+//! *Invariant:* after a round during which the source did not change, the copy equals it and is on disk, whatever happened during
+//! earlier rounds. Neither side follows a symbolic link inside a tree.
+
+mod blocks;
+mod entry;
+pub mod frame;
+mod inventory;
+mod receive;
+mod send;
+#[cfg(test)]
+mod tests;
+
+pub use receive::Receiver;
+pub use send::Sender;
+
+/// The directories or files of a session, by labels that both sides agree on. A path need not exist.
+pub type Trees = std::collections::BTreeMap<String, std::path::PathBuf>;

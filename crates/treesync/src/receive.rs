@@ -1,0 +1,161 @@
+//! The receiving side: applies changes to trees that nobody else uses meanwhile.
+
+use crate::{
+    Trees,
+    blocks::{self, BLOCK, ZEROS},
+    entry::{Directory, FileName, Meta, located, open_file, unless_gone},
+    frame::{self, Change, Frame, Signal, unexpected},
+    inventory,
+};
+use nix::sys::{
+    stat::{Mode, SFlag, mknod},
+    statvfs::fstatvfs,
+};
+use std::{
+    ffi::OsStr,
+    fs::{self, File},
+    io::{self, Read, Write},
+    os::unix::{
+        ffi::OsStrExt as _,
+        fs::{DirBuilderExt as _, symlink},
+    },
+    path::{Path, PathBuf},
+};
+
+/// Up to so many changed entries are flushed one by one. Flushing the file system also waits for what other programs wrote.
+const FLUSHED_SINGLY: usize = 64;
+/// A copy leaves this part of a disk free for the programs that use it, but no more than [`RESERVE_MAX`] bytes.
+const RESERVE_PART: u64 = 20;
+const RESERVE_MAX: u64 = 2 << 30;
+
+/// The receiving side of a session. After an error the session is over.
+pub struct Receiver {
+    trees: Trees,
+    /// The directories that were entered, outermost first.
+    directories: Vec<(FileName, Directory)>,
+    /// The open file and its size.
+    file: Option<(FileName, File, u64)>,
+    /// What this round has changed. None: the whole file system has to be flushed.
+    changed: Option<Vec<File>>,
+}
+
+impl Receiver {
+    /// Creates the directories above the trees, and writes the inventory.
+    pub fn new(trees: Trees, to: &mut dyn Write) -> io::Result<Self> {
+        let mut parents = trees.values().filter_map(|path| path.parent());
+        parents.try_for_each(|parent| fs::DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
+        inventory::write(&trees, to)?;
+        Ok(Self { trees, directories: Vec::new(), file: None, changed: None })
+    }
+
+    /// Applies one round and flushes it to disk. Returns whether it was the last.
+    pub fn round(&mut self, from: &mut dyn Read) -> io::Result<bool> {
+        loop {
+            let applied = match frame::read(from)? {
+                Frame::Message(change) => self.apply(change),
+                Frame::Data(number, content) => self.block(number, &content),
+                Frame::Signal(Signal::Progress { .. }) => Ok(()),
+                Frame::Signal(Signal::End { last }) => return self.flush().map(|()| last),
+                Frame::Signal(_) => Err(unexpected()),
+            };
+            let path = self.directories.iter().map(|(name, _)| name).chain(self.file.iter().map(|(name, ..)| name));
+            applied.map_err(|error| located(path, &error))?;
+        }
+    }
+
+    fn apply(&mut self, change: Change) -> io::Result<()> {
+        match change {
+            Change::Enter(name) => self.enter(name),
+            Change::Leave(meta) => {
+                let (name, directory) = self.directories.pop().ok_or_else(unexpected)?;
+                self.finish(&name, directory.0, &meta)
+            }
+            Change::Remove(name) => remove(&self.at(&name)?),
+            Change::Open { name, size } => self.open(name, size),
+            Change::Clear(number) => self.block(number, &ZEROS),
+            Change::Close(meta) => {
+                let (name, file, _) = self.file.take().ok_or_else(unexpected)?;
+                self.finish(&name, file, &meta)
+            }
+            Change::Symlink { name, to, meta } => {
+                symlink(OsStr::from_bytes(&to), self.at(&name)?)?;
+                meta.apply(&self.at(&name)?)
+            }
+            Change::Special { name, device, meta } => {
+                mknod(&self.at(&name)?, SFlag::from_bits_truncate(meta.mode & libc::S_IFMT), Mode::empty(), device)?;
+                meta.apply(&self.at(&name)?)
+            }
+            Change::Link { name, to } => self.link(&name, &to),
+        }
+    }
+
+    fn at(&self, name: &[u8]) -> io::Result<PathBuf> {
+        self.directories.last().map_or_else(|| self.tree(name), |(_, directory)| directory.at(name))
+    }
+
+    fn tree(&self, label: &[u8]) -> io::Result<PathBuf> {
+        str::from_utf8(label).ok().and_then(|label| self.trees.get(label)).cloned().ok_or_else(unexpected)
+    }
+
+    fn enter(&mut self, name: FileName) -> io::Result<()> {
+        let path = self.at(&name)?;
+        match fs::DirBuilder::new().mode(0o700).create(&path) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            other => other?,
+        }
+        self.directories.push((name, Directory::open(&path, self.directories.len())?));
+        Ok(())
+    }
+
+    fn open(&mut self, name: FileName, size: u64) -> io::Result<()> {
+        let path = self.at(&name)?;
+        let file = unless_gone(open_file(&path, true))?.map_or_else(|| File::create_new(&path), Ok)?;
+        file.set_len(size)?;
+        self.file = Some((name, file, size));
+        Ok(())
+    }
+
+    fn block(&self, number: u64, content: &[u8]) -> io::Result<()> {
+        let (_, file, size) = self.file.as_ref().ok_or_else(unexpected)?;
+        let offset = number.checked_mul(BLOCK).filter(|offset| offset < size).ok_or_else(unexpected)?;
+        check_room(file)?;
+        blocks::write(file, offset, &content[..content.len().min(BLOCK.min(size - offset) as usize)])
+    }
+
+    fn link(&self, name: &[u8], to: &[FileName]) -> io::Result<()> {
+        let [label, between @ .., first] = to else { return Err(unexpected()) };
+        let top = Directory::open(&self.tree(label)?, 0)?;
+        let parent = between.iter().try_fold(top, |directory, name| Directory::open(&directory.at(name)?, 0))?;
+        fs::hard_link(parent.at(first)?, self.at(name)?)
+    }
+
+    fn finish(&mut self, name: &FileName, file: File, meta: &Meta) -> io::Result<()> {
+        meta.apply(&self.at(name)?).map_err(|error| located([name], &error))?;
+        match &mut self.changed {
+            Some(changed) if changed.len() < FLUSHED_SINGLY => changed.push(file),
+            _ => self.changed = None,
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let mut parents = self.trees.values().filter_map(|path| path.parent()).map(File::open);
+        match self.changed.replace(Vec::new()) {
+            Some(changed) => changed.into_iter().map(Ok).chain(parents).try_for_each(|file| file?.sync_all()),
+            None => parents.try_for_each(|parent| Ok(nix::unistd::syncfs(parent?)?)),
+        }
+    }
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    if fs::symlink_metadata(path)?.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
+}
+
+fn check_room(file: &File) -> io::Result<()> {
+    let disk = fstatvfs(file)?;
+    let reserve = (disk.blocks() * disk.fragment_size() / RESERVE_PART).min(RESERVE_MAX);
+    if disk.blocks_available() * disk.fragment_size() < reserve {
+        return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is nearly full"));
+    }
+    Ok(())
+}

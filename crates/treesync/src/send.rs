@@ -1,0 +1,223 @@
+//! The sending side: walks trees that may be in use, and sends what differs from the receiver's inventory.
+
+mod stamps;
+
+use crate::{
+    Trees,
+    blocks::{self, BLOCK, Hashes},
+    entry::{Directory, FileName, Meta, located, open_file, unless_gone},
+    frame::{self, Change, Signal},
+    inventory::{self, Content, Entries, Node, Stamp},
+};
+use std::{
+    collections::HashMap,
+    fs::{self, Metadata},
+    io::{self, Read, Write},
+    os::unix::{ffi::OsStringExt as _, fs::MetadataExt as _},
+    path::Path,
+};
+
+/// Bytes that are compared between two signals of progress.
+const PROGRESS: u64 = 4 << 20;
+
+/// The sending side of a session. After an error the session is over.
+pub struct Sender {
+    trees: Trees,
+    known: Entries,
+    serial: u64,
+    total: u64,
+}
+
+impl Sender {
+    /// Reads the receiver's inventory.
+    pub fn new(trees: Trees, from: &mut dyn Read) -> io::Result<Self> {
+        let total = trees.values().filter_map(|path| estimate(&path.canonicalize().ok()?, 0).ok()).sum();
+        let (known, serial) = inventory::read(from)?;
+        Ok(Self { trees, known, serial, total })
+    }
+
+    /// Sends one round. `last`: none follows, and the caller has stopped all writers.
+    pub fn round(&mut self, to: &mut dyn Write, last: bool) -> io::Result<()> {
+        let (serial, total) = (&mut self.serial, self.total);
+        let mut walk = Walk { to, last, path: Vec::new(), entered: 0, links: HashMap::new(), serial, done: 0, total };
+        for (label, path) in &self.trees {
+            // The top of a tree is the caller's own path, and may be a link to another disk.
+            let path = unless_gone(path.canonicalize())?.unwrap_or_else(|| path.clone());
+            // The receiver may have each tree on another file system.
+            walk.links.clear();
+            walk.visit(label.clone().into_bytes(), &path, &mut self.known).map_err(|error| located(&walk.path, &error))?;
+        }
+        self.total = walk.done;
+        Signal::Progress { done: self.total, total: self.total }.write(to)?;
+        Signal::End { last }.write(to)
+    }
+}
+
+/// Bytes of a file without its holes.
+fn weight(stat: &Metadata) -> u64 {
+    stat.len().min(stat.blocks() * 512)
+}
+
+/// Bytes of a tree, for showing progress.
+fn estimate(path: &Path, depth: usize) -> io::Result<u64> {
+    let stat = fs::symlink_metadata(path)?;
+    if !stat.is_dir() {
+        return Ok(weight(&stat) / stat.nlink().max(1));
+    }
+    let directory = Directory::open(path, depth)?;
+    Ok(directory.names()?.iter().filter_map(|name| estimate(&directory.at(name).ok()?, depth + 1).ok()).sum())
+}
+
+/// One round. Its methods take the receiver's entry out of `old` when they reuse or remove it, and return None for an entry that has
+/// vanished.
+struct Walk<'a> {
+    to: &'a mut dyn Write,
+    last: bool,
+    /// The path of the entry being visited.
+    path: Vec<FileName>,
+    /// How many directories of that path the receiver has entered. It enters only those in which something changed.
+    entered: usize,
+    /// The first path and the serial number of each inode that has several names.
+    links: HashMap<(u64, u64), (Vec<FileName>, u64)>,
+    serial: &'a mut u64,
+    done: u64,
+    total: u64,
+}
+
+impl Walk<'_> {
+    fn visit(&mut self, name: FileName, path: &Path, known: &mut Entries) -> io::Result<()> {
+        let mut old = known.remove(&name);
+        self.path.push(name.clone());
+        let node = match unless_gone(fs::symlink_metadata(path))? {
+            Some(stat) if stat.is_dir() => self.directory(path, &stat, &mut old)?,
+            Some(stat) => self.leaf(path, &stat, &mut old)?,
+            None => None,
+        };
+        self.remove(&mut old)?;
+        self.path.pop();
+        known.extend(node.map(|node| (name, node)));
+        Ok(())
+    }
+
+    fn directory(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
+        let (stamp, depth) = (stamps::settled(stat), self.path.len());
+        let opened = Directory::open(path, depth - 1).and_then(|open| Ok((open.names()?, Meta::read(path, stat)?, open)));
+        let Some((names, meta, directory)) = unless_gone(opened)? else { return Ok(None) };
+        let (before, mut entries) = match old.take() {
+            Some(Node { stamp, content: Content::Directory(entries), .. }) => (stamp, entries),
+            mut other => self.remove(&mut other).map(|()| (None, Entries::new()))?,
+        };
+        // Removals come first, to make room.
+        let gone: Vec<FileName> = entries.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        for name in gone.into_iter().chain(names) {
+            let path = directory.at(&name)?;
+            self.visit(name, &path, &mut entries)?;
+        }
+        if self.entered == depth || before != Some(Stamp::of(stat)) {
+            self.enter(depth)?;
+            frame::message(self.to, &Change::Leave(meta))?;
+            self.entered -= 1;
+        }
+        Ok(Some(self.node(stamp, Content::Directory(entries))))
+    }
+
+    fn leaf(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
+        let (inode, before) = ((stat.dev(), stat.ino()), self.done);
+        if let Some((first, serial)) = self.links.get(&inode).cloned() {
+            return self.link(first, serial, old).map(Some);
+        }
+        let node = match old.take_if(|old| old.stamp == Some(Stamp::of(stat))) {
+            Some(unchanged) => Some(unchanged),
+            None if stat.is_file() => self.file(path, old)?,
+            None => self.special(path, stat, old)?,
+        };
+        if let Some(node) = node.as_ref().filter(|_| stat.nlink() > 1) {
+            self.links.insert(inode, (self.path.clone(), node.serial));
+        }
+        self.progress(before + weight(stat))?;
+        Ok(node)
+    }
+
+    fn link(&mut self, to: Vec<FileName>, serial: u64, old: &mut Option<Node>) -> io::Result<Node> {
+        if old.take_if(|old| old.serial == serial).is_none() {
+            self.remove(old)?;
+            self.change(|name| Change::Link { name, to })?;
+        }
+        Ok(Node { stamp: None, serial, content: Content::Link })
+    }
+
+    fn file(&mut self, path: &Path, old: &mut Option<Node>) -> io::Result<Option<Node>> {
+        let Some(file) = unless_gone(open_file(path, false))? else { return Ok(None) };
+        let stat = file.metadata()?;
+        let stamp = stamps::settled(&stat).filter(|_| !self.last && stamps::watch(&file));
+        let Some(meta) = unless_gone(Meta::read(path, &stat))? else { return Ok(None) };
+        let (serial, known) = match old.take() {
+            Some(Node { serial, content: Content::File(hashes), .. }) => (serial, hashes),
+            mut other => self.remove(&mut other).map(|()| (self.next_serial(), Hashes::new()))?,
+        };
+        self.change(|name| Change::Open { name, size: stat.len() })?;
+        let hashes = self.blocks(&file, &stat, &known)?;
+        frame::message(self.to, &Change::Close(meta))?;
+        Ok(Some(Node { stamp, serial, content: Content::File(hashes) }))
+    }
+
+    fn blocks(&mut self, file: &fs::File, stat: &Metadata, known: &Hashes) -> io::Result<Hashes> {
+        let (mut hashes, end) = (Hashes::new(), self.done + weight(stat));
+        blocks::scan(file, stat.len(), known, |block| {
+            hashes.insert(block.number, block.hash);
+            block.changed.map_or(Ok(()), |content| frame::data(self.to, block.number, &content))?;
+            self.progress(end.min(self.done + BLOCK))
+        })?;
+        let mut cleared = known.range(..stat.len().div_ceil(BLOCK)).filter(|(number, _)| !hashes.contains_key(number));
+        cleared.try_for_each(|(number, _)| frame::message(self.to, &Change::Clear(*number)))?;
+        Ok(hashes)
+    }
+
+    fn special(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
+        let stamp = stamps::settled(stat);
+        let read = match stat.is_symlink().then(|| fs::read_link(path)).transpose() {
+            // It is no link any more.
+            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => None,
+            target => unless_gone(target.and_then(|target| Ok((target, Meta::read(path, stat)?))))?,
+        };
+        let Some((target, meta)) = read else { return Ok(None) };
+        self.remove(old)?;
+        self.change(|name| match target {
+            Some(target) => Change::Symlink { name, to: target.into_os_string().into_vec(), meta },
+            None => Change::Special { name, device: stat.rdev(), meta },
+        })?;
+        Ok(Some(self.node(stamp, Content::Other)))
+    }
+
+    fn node(&mut self, stamp: Option<Stamp>, content: Content) -> Node {
+        Node { stamp, serial: self.next_serial(), content }
+    }
+
+    fn next_serial(&mut self) -> u64 {
+        *self.serial += 1;
+        *self.serial
+    }
+
+    fn remove(&mut self, old: &mut Option<Node>) -> io::Result<()> {
+        old.take().map_or(Ok(()), |_| self.change(Change::Remove))
+    }
+
+    /// Sends a change of the entry being visited.
+    fn change(&mut self, of: impl FnOnce(FileName) -> Change) -> io::Result<()> {
+        let depth = self.path.len() - 1;
+        self.enter(depth)?;
+        frame::message(self.to, &of(self.path[depth].clone()))
+    }
+
+    fn enter(&mut self, depth: usize) -> io::Result<()> {
+        let missing = &self.path[std::mem::replace(&mut self.entered, depth)..depth];
+        missing.iter().try_for_each(|name| frame::message(self.to, &Change::Enter(name.clone())))
+    }
+
+    fn progress(&mut self, done: u64) -> io::Result<()> {
+        if std::mem::replace(&mut self.done, done) / PROGRESS == done / PROGRESS {
+            return Ok(());
+        }
+        Signal::Progress { done, total: self.total.max(done) }.write(self.to)
+    }
+}

@@ -1,0 +1,185 @@
+//! Sessions between two temporary directories.
+
+use crate::{
+    Receiver, Sender, Trees,
+    blocks::BLOCK,
+    entry::Meta,
+    frame::{self, Change, Signal},
+};
+use proptest::prelude::*;
+use std::{
+    collections::{BTreeMap, HashMap},
+    fs::{self, File},
+    io,
+    os::{
+        fd::AsRawFd as _,
+        unix::fs::{FileExt as _, MetadataExt as _, symlink},
+    },
+    path::{Path, PathBuf},
+};
+
+struct Session {
+    sender: Sender,
+    receiver: Receiver,
+}
+
+impl Session {
+    /// From `a` to `b` in a directory.
+    fn new(top: &Path) -> Self {
+        let trees = |name| Trees::from([("tree".to_owned(), top.join(name))]);
+        fs::create_dir_all(top.join("a")).unwrap();
+        let mut inventory = Vec::new();
+        let receiver = Receiver::new(trees("b"), &mut inventory).unwrap();
+        Self { sender: Sender::new(trees("a"), &mut &inventory[..]).unwrap(), receiver }
+    }
+
+    /// Delivers a percentage of a round. Returns the round's length in whole blocks.
+    fn round(&mut self, percent: usize) -> u64 {
+        let mut stream = Vec::new();
+        self.sender.round(&mut stream, false).unwrap();
+        match self.receiver.round(&mut &stream[..stream.len() * percent / 100]) {
+            Ok(_) => assert_eq!(percent, 100),
+            Err(error) => assert!(percent < 100 && error.kind() == io::ErrorKind::UnexpectedEof, "{error}"),
+        }
+        stream.len() as u64 / BLOCK
+    }
+}
+
+/// Metadata and content by path.
+fn describe(top: &Path) -> BTreeMap<PathBuf, (String, Vec<u8>)> {
+    let (mut all, mut first, mut open) = (BTreeMap::new(), HashMap::new(), vec![PathBuf::new()]);
+    while let Some(name) = open.pop() {
+        let path = top.join(&name);
+        let stat = path.symlink_metadata().unwrap();
+        if stat.is_dir() {
+            open.extend(fs::read_dir(&path).unwrap().map(|entry| name.join(entry.unwrap().file_name())));
+            open.sort();
+        }
+        let first = first.entry(stat.ino()).or_insert(name.clone());
+        let facts = format!("{:?}", (stat.mode(), stat.modified().unwrap(), first, path.read_link().ok()));
+        all.insert(name, (facts, if stat.is_file() { fs::read(&path).unwrap() } else { Vec::new() }));
+    }
+    all
+}
+
+#[track_caller]
+fn assert_equal(top: &Path) {
+    assert!(describe(&top.join("a")) == describe(&top.join("b")), "the trees differ");
+}
+
+/// In memory, so that rounds do not wait for a disk.
+fn quick() -> tempfile::TempDir {
+    tempfile::tempdir_in("/dev/shm").unwrap()
+}
+
+/// One of the things that programs do. Many fail, as on a name of the wrong type.
+fn meddle(top: &Path, (what, one, other, number): (u8, usize, usize, u64)) -> io::Result<()> {
+    let [one, other] = [one, other].map(|index| top.join(["a/x", "a/y", "a/z", "a/x/x", "a/y/x"][index]));
+    let open = || File::options().write(true).create(true).truncate(false).open(&one);
+    match what {
+        0 | 1 => open()?.write_all_at(&number.to_le_bytes(), number),
+        2 => open()?.write_all_at(&vec![0; 2 * BLOCK as usize], number / 2),
+        3 => open()?.set_len(number),
+        4 | 5 => fs::hard_link(one, other),
+        6 => fs::rename(one, other),
+        7 => fs::create_dir(one),
+        8 => symlink("nowhere/else", one),
+        _ => fs::remove_file(&one).or_else(|_| fs::remove_dir_all(&one)),
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100))]
+    #[test]
+    fn a_whole_round_always_makes_the_trees_equal(
+        history in prop::collection::vec((prop::collection::vec((0..10u8, 0..5usize, 0..5usize, 0..3 * BLOCK), 0..10), 0..300usize), 1..8)
+    ) {
+        let top = quick();
+        let mut session = Session::new(top.path());
+        for (changes, percent) in history {
+            changes.into_iter().for_each(|change| drop(meddle(top.path(), change)));
+            if percent < 100 {
+                session.round(percent);
+                session = Session::new(top.path());
+            } else {
+                session.round(100);
+                assert_equal(top.path());
+            }
+        }
+    }
+}
+
+#[test]
+fn entries_may_change_and_vanish_during_a_round() {
+    let top = quick();
+    let mut session = Session::new(top.path());
+    let change = |n: usize| drop(meddle(top.path(), ((n % 11) as u8, n % 13 % 5, n % 17 % 5, n as u64 * 997 % (3 * BLOCK))));
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| (0..20_000).for_each(change));
+        while !writer.is_finished() {
+            session.round(100);
+        }
+    });
+    session.round(100);
+    assert_equal(top.path());
+}
+
+#[test]
+fn only_missing_blocks_travel() {
+    let top = quick();
+    let mut session = Session::new(top.path());
+    let file = File::create(top.path().join("a/file")).unwrap();
+    file.write_all_at(&vec![7; 100 * BLOCK as usize], 20 * BLOCK).unwrap();
+    assert_eq!(session.round(75), 100);
+    session = Session::new(top.path());
+    assert!((25..=26).contains(&session.round(100)));
+    file.write_all_at(b"changed", 50 * BLOCK).unwrap();
+    assert_eq!([session.round(100), session.round(100)], [1, 0]);
+    assert_equal(top.path());
+}
+
+#[test]
+fn changes_that_keep_size_and_modification_time_are_found() {
+    let top = tempfile::tempdir().unwrap();
+    let mut session = Session::new(top.path());
+    let [mapped, backdated] = ["a/mapped", "a/backdated"].map(|name| File::create_new(top.path().join(name)).unwrap());
+    mapped.set_len(1).unwrap();
+    // SAFETY: a new mapping of an open file.
+    let page = unsafe { libc::mmap(std::ptr::null_mut(), 1, libc::PROT_WRITE, libc::MAP_SHARED, mapped.as_raw_fd(), 0) };
+    assert_ne!(page, libc::MAP_FAILED);
+    session.round(100);
+    // Recent changes are read again anyway, so the first one has to age.
+    for (byte, seconds) in [(1, 2), (2, 0)] {
+        // SAFETY: the mapping has one byte.
+        unsafe { page.cast::<u8>().write_volatile(byte) };
+        backdated.write_all_at(&[byte], 0).unwrap();
+        backdated.set_modified(std::time::UNIX_EPOCH).unwrap();
+        std::thread::sleep(std::time::Duration::from_secs(seconds));
+        session.round(100);
+        assert_equal(top.path());
+    }
+}
+
+#[test]
+fn a_sender_cannot_reach_outside_the_tree() {
+    let name = |text: &str| text.as_bytes().to_vec();
+    for (target, attack) in [
+        ("..", Change::Enter(name("link"))),
+        ("../outside", Change::Open { name: name("link"), size: 0 }),
+        ("..", Change::Link { name: name("stolen"), to: vec![name("tree"), name("link"), name("outside")] }),
+        ("..", Change::Remove(name("../outside"))),
+        ("..", Change::Enter(name(".."))),
+    ] {
+        let top = quick();
+        fs::write(top.path().join("outside"), "kept").unwrap();
+        let meta = Meta::read(top.path(), &top.path().metadata().unwrap()).unwrap();
+        let mut stream = Vec::new();
+        for change in [Change::Enter(name("tree")), Change::Symlink { name: name("link"), to: name(target), meta }, attack] {
+            frame::message(&mut stream, &change).unwrap();
+        }
+        Signal::End { last: true }.write(&mut stream).unwrap();
+        Session::new(top.path()).receiver.round(&mut &stream[..]).unwrap_err();
+        assert!(top.path().join("b/link").is_symlink());
+        assert_eq!(fs::read(top.path().join("outside")).unwrap(), b"kept");
+    }
+}
