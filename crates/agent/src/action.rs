@@ -190,7 +190,8 @@ impl Action {
     }
 }
 
-fn unavailable(inner: &Inner, kind: ContainerKind) -> DriverError {
+/// Why containers of this kind cannot run here.
+pub fn unavailable(inner: &Inner, kind: ContainerKind) -> DriverError {
     let infos = inner.drivers.runtimes.iter().map(|runtime| runtime.info());
     let why = infos.filter(|info| info.kind == kind).find_map(|info| info.unavailable);
     let what = match kind {

@@ -43,6 +43,7 @@ mod samples;
 mod serve;
 mod session;
 mod signals;
+mod staging;
 mod state;
 mod steps;
 mod surroundings;

@@ -13,6 +13,8 @@ pub mod metrics;
 mod reach;
 mod read;
 mod streams;
+mod transfers;
+mod trees;
 mod volumes;
 
 use crate::{engine::Engine, exec, inner::Inner, moved::Manager};
@@ -55,6 +57,11 @@ pub fn router(engine: &Engine) -> Router {
         .route(&one("size"), get(read::size))
         .route(&one("commit"), post(commit::commit))
         .route(&one("diff"), get(commit::diff))
+        .route(&one("prepare"), post(transfers::prepare))
+        .route("/v1/transfers:send", post(transfers::send))
+        .route("/v1/transfers:receive", post(transfers::receive))
+        .route("/v1/transfers:keep", post(transfers::keep))
+        .route("/v1/transfers:discard", post(transfers::discard))
         .route(FORMER, get(former::find))
         .route(&format!("{FORMER}/{{id}}/logs"), get(former::logs))
         .route(STATS, get(read::stats))
@@ -74,6 +81,7 @@ pub fn router(engine: &Engine) -> Router {
         .route("/v1/images:load", post(images::load))
         .route("/v1/images:pull", post(images::pull))
         .route("/v1/images:tags", post(images::tags))
+        .route("/v1/images:check", post(images::check))
         .route("/v1/images:bootstrap", post(images::bootstrap))
         .route("/v1/images:build", post(build::build))
         .route("/v1/images:push", post(images::push))

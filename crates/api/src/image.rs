@@ -28,9 +28,27 @@ pub struct ImageRecord {
     /// Why no server can run it, when none can: it is for other machines, or no image at all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unusable: Option<String>,
+    /// Where it was pulled from. Absent when it came another way.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pulled: Option<Pulled>,
+}
+
+/// Where an image was pulled from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Pulled {
+    /// The reference, with its tag.
+    pub reference: String,
+    /// The pull allowed plain HTTP.
+    pub insecure: bool,
 }
 
 impl ImageRecord {
+    /// The registry's tag that this name stands for. A name that was built or tagged here has none, although a registry may have an
+    /// unrelated image of that name.
+    pub fn upstream(&self) -> Option<&Pulled> {
+        self.pulled.as_ref().filter(|pulled| pulled.reference == self.name)
+    }
+
     /// What the name leads to for others: the index if there is one, else the manifest.
     pub fn target(&self) -> &str {
         self.index.as_deref().unwrap_or(&self.digest)

@@ -28,6 +28,10 @@ pub const CONTAINER_PLANS: &str = "plan/container/";
 pub const IMAGES: &str = "image/";
 /// [`crate::app::AppRecord`] by name.
 pub const APPS: &str = "app/";
+/// [`crate::transfer::Transfer`] by id: the transfers under way.
+pub const TRANSFERS: &str = "transfer/open/";
+/// [`crate::transfer::TransferView`] by id: the last transfers that have ended.
+pub const ENDED_TRANSFERS: &str = "transfer/ended/";
 /// [`crate::noun::Record`] by kind and name: `noun/config/nginx`.
 pub const NOUNS: &str = "noun/";
 /// [`crate::noun::https::Issued`] by host name.

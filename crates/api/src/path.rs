@@ -21,6 +21,8 @@
 //! | `GET /v1/containers/{target}/size` | → `view::SizeView` |
 //! | `POST /v1/containers/{target}/{commit,clone}` | `view::CommitRequest`, `view::CloneRequest` → NDJSON of `image::ImageProgress` |
 //! | `GET/POST /v1/containers/{target}/snapshots`, `DELETE …/snapshots/{name}`, `POST …/snapshots/{name}/restore` | `view::SnapshotRequest` → NDJSON of `image::ImageProgress` |
+//! | `POST /v1/containers/{target}/transfer`, `GET /v1/transfers`, `GET/DELETE /v1/transfers/{id}` | [`crate::transfer`] |
+//! | `POST /v1/jobs/{name}/follow`, `POST /v1/images:outdated` | [`crate::follow`] |
 //! | `GET /v1/stats?since=&names=` | → `view::StatsView` |
 //! | `GET /v1/services`, `POST /v1/containers/{target}/offers` | → `view::ServiceView`, `spec::Offering` |
 //! | `GET /v1/volumes`, `DELETE /v1/volumes/{volume}?server=` | `view::VolumeView` |
@@ -61,6 +63,9 @@
 //! | `GET/PUT /v1/instances/{id}/archive?path=` | tar |
 //! | `GET /v1/instances/{id}/size` | → `view::SizeView` |
 //! | `POST /v1/instances/{id}/commit` | `view::CommitOrder` → NDJSON of `image::ImageProgress` |
+//! | `POST /v1/transfers:{send,receive}` | `transfer::InstanceFiles`; upgrade to the frames of `treesync` |
+//! | `POST /v1/transfers:{keep,discard}`, `POST /v1/instances/{id}/prepare` | the end of a transfer, on its target |
+//! | `POST /v1/images:check` | `follow::TagCheck` → the manifest's digest, if the tag has changed |
 //! | `DELETE /v1/volumes/{volume}` | |
 //! | `GET /v1/stats?since=` | → instance id → `report::InstanceUse` |
 //! | `GET /v1/metrics` | its containers, in the text format of Prometheus |
@@ -125,6 +130,8 @@ pub const APPS: &str = "/v1/apps";
 pub const SERVICES: &str = "/v1/services";
 /// Named volumes.
 pub const VOLUMES: &str = "/v1/volumes";
+/// Moves and copies of containers.
+pub const TRANSFERS: &str = "/v1/transfers";
 /// Events.
 pub const EVENTS: &str = "/v1/events";
 /// Use of every instance.

@@ -11,6 +11,7 @@ use crate::{
     report::{InstanceReport, Report},
     server::{Liveness, ServerSpec},
     spec::{ClusterSpec, ContainerSpec, JobSpec},
+    transfer::Transfer,
 };
 use imbl::{OrdMap, OrdSet};
 use std::{collections::BTreeSet, net::SocketAddrV4, sync::Arc};
@@ -41,6 +42,8 @@ pub struct Snapshot {
     pub images: OrdMap<String, Arc<ImageRecord>>,
     /// Apps of the store that were got.
     pub apps: OrdMap<Name, Arc<AppRecord>>,
+    /// Moves and copies of containers that are under way, by id.
+    pub transfers: OrdMap<String, Arc<Transfer>>,
     /// Everything that is in the list of [`crate::noun`].
     pub records: Records,
     /// Containers and jobs that records come to: they are in `containers` and `jobs` as well, stored nowhere, and change with whose they are.

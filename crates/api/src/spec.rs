@@ -2,6 +2,7 @@
 
 mod check;
 mod disks;
+mod follow;
 mod given;
 mod logging;
 mod offers;
@@ -15,6 +16,7 @@ mod vip;
 
 pub use check::{HealthCheck, HttpOptions, Pace, Probe, Probes};
 pub use disks::{Disk, Disks};
+pub use follow::Follow;
 pub use given::{GivenFile, OnChange, Source, complaints as file_complaints};
 pub use logging::Logging;
 pub use offers::{Offer, Offering, Offers};
@@ -171,6 +173,9 @@ pub struct JobSpec {
     /// How an upgrade proceeds.
     #[serde(default)]
     pub update: UpdateRules,
+    /// It is upgraded when its image's tag changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follow: Option<Follow>,
     /// Slots whose earlier volumes were given up, and when: they may begin with empty ones on another server.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub emptied: Vec<Emptied>,

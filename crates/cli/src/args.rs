@@ -2,7 +2,7 @@
 
 use crate::command::{
     apps, build, commit, container, context, events, files, get, hosts, https, image, inspect, ip, job, list, login, logs, noun,
-    own, prune, ps, publish, registry, run, server, service, site, start, stats, stream, system, token, volume, wait,
+    own, prune, ps, publish, registry, run, server, service, site, start, stats, stream, system, token, transfer, volume, wait,
 };
 use crate::flags::Global;
 use api::{Name, noun::NetworkType, quantity::Span};
@@ -49,6 +49,8 @@ pub enum Command {
     Build(build::BuildArgs),
     Commit(commit::CommitArgs),
     Clone(commit::CloneArgs),
+    #[command(flatten)]
+    Transfers(transfer::Verbs),
     Snapshot(commit::SnapshotArgs),
     Set(system::SetArgs),
     Exec(stream::ExecArgs),

@@ -51,8 +51,6 @@ const IRREGULAR: &[(&str, &[&str])] = &[
     ("listapps", &["site", "list"]),
     ("pause", &["freeze"]),
     ("unpause", &["unfreeze"]),
-    ("pull", &["image", "pull"]),
-    ("push", &["image", "push"]),
     ("tag", &["image", "tag"]),
     ("rmi", &["image", "delete"]),
     ("images", &["image", "list"]),

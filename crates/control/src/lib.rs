@@ -22,6 +22,7 @@ mod mirror;
 mod ports;
 mod proxy;
 mod reconcile;
+mod relay;
 mod session;
 mod settled;
 mod stored;
@@ -73,6 +74,7 @@ pub(crate) struct Control {
     pub uses: Arc<tokens::uses::Uses>,
     pub cuts: Arc<settled::Cuts>,
     pub getting: Arc<http::apps::through::Under>,
+    pub transfers: Arc<http::transfers::Running>,
     pub authority: Arc<Authority>,
     pub secrets: Keys,
     pub server: api::Name,
@@ -123,6 +125,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
         uses: Arc::default(),
         cuts: Arc::default(),
         getting: Arc::default(),
+        transfers: Arc::default(),
         authority: Arc::new(options.authority),
         secrets: options.secrets,
         server: options.server,

@@ -44,6 +44,8 @@ pub struct World {
     pub api_tokens: OrdMap<String, Arc<BearerRecord>>,
     /// What everybody may do at the registry.
     pub registry: RegistrySettings,
+    /// The last transfers that have ended, by id.
+    pub ended_transfers: OrdMap<String, Arc<api::transfer::TransferView>>,
     names: Arc<OnceLock<Arc<NameTable>>>,
     expanded: Expanded,
 }
@@ -118,6 +120,10 @@ impl World {
             set(&mut s.images, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(key::APPS) {
             return entry(&mut s.apps, key, name, value);
+        } else if let Some(id) = key.strip_prefix(key::TRANSFERS) {
+            set(&mut s.transfers, key, id, value)?;
+        } else if let Some(id) = key.strip_prefix(key::ENDED_TRANSFERS) {
+            set(&mut self.ended_transfers, key, id, value)?;
         } else if let Some(place) = key.strip_prefix(key::NOUNS) {
             noun(&mut s.records, key, place, value)?;
         } else if let Some(host) = key.strip_prefix(key::ISSUED) {

@@ -61,4 +61,7 @@ pub trait Registries: Send + Sync {
 
     /// Tags that a registry has in an image's repository.
     fn tags(&self, request: &PullRequest) -> Result<Vec<String>>;
+
+    /// The digest of the manifest that a pull would bring. None if the tag still leads to `known`, an index or a manifest.
+    fn changed(&self, request: &PullRequest, known: &str) -> Result<Option<String>>;
 }

@@ -271,6 +271,10 @@ pub trait Adjust {
     /// One that is there already is left alone.
     fn prepare(&self, pod: &PodRun) -> Result<PodStatus>;
 
+    /// Where a container keeps its own files between runs, each path with a label. They need not exist. A pod that is made later starts
+    /// with what was put there, and [`Runtime::remove`] removes it.
+    fn own_files(&self, id: InstanceId, container: &Name) -> Vec<(&'static str, PathBuf)>;
+
     /// Holds each of these containers to other limits from now on, also in later runs of the same files. A limit below what is
     /// in use, which the kernel does not take, is an error that may pass.
     fn limit(&self, id: InstanceId, limits: &[(Name, Limits)]) -> Result<()>;

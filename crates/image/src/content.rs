@@ -92,6 +92,10 @@ impl Registries for ContentStore {
         Ok(push::push(self, request, progress)?)
     }
 
+    fn changed(&self, request: &PullRequest, known: &str) -> driver::Result<Option<String>> {
+        Ok(pull::changed(request, known)?)
+    }
+
     fn tags(&self, request: &PullRequest) -> driver::Result<Vec<String>> {
         Ok(pull::tags(request)?)
     }

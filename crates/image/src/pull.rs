@@ -50,19 +50,40 @@ const ACCEPT: [&str; 4] = [
 
 /// Pulls an image: from a mirror if one has it, else from its registry.
 pub fn pull(store: &ContentStore, request: &PullRequest, progress: Progress<'_>) -> Result<LocalImage> {
+    mirrored(request, progress, |there| from(store, request, there, progress))
+}
+
+/// The digest of the manifest that a pull would bring, unless the tag still leads to `known`. That case takes one HEAD request, which
+/// registries do not count as a pull.
+pub fn changed(request: &PullRequest, known: &str) -> Result<Option<String>> {
+    mirrored(request, &|_| {}, |there| {
+        let mover = Mover::new()?;
+        let registry = Registry::new(there, mover.handle()?)?;
+        registry.greet(RegistryOperation::Pull)?;
+        let head = registry.handle.block_on(registry.client.fetch_manifest_digest(&registry.reference, &registry.auth));
+        if head.map_err(|error| sentence(error, &registry.reference))? == known {
+            return Ok(None);
+        }
+        let what = format!("image {}", request.image);
+        Ok(Some(registry.resolve(&registry.top(&what)?, &what)?.0.to_string()))
+    })
+}
+
+/// Asks the mirrors in turn, then the image's own registry.
+fn mirrored<T>(request: &PullRequest, progress: Progress<'_>, ask: impl Fn(Address<'_>) -> Result<T>) -> Result<T> {
     let named = reference(&request.image)?;
     for mirror in &request.mirrors {
         let (host, plain) = outside::place(mirror).map_err(|error| Error::request(error.message))?;
         // Whoever has a login at the registry has none there.
         let there = Address { reference: elsewhere(&named, host), insecure: plain, login: None };
-        match from(store, request, there, progress) {
+        match ask(there) {
             Err(error @ (Error::Content(_) | Error::Request(_) | Error::Elsewhere(_))) => {
                 progress(ImageProgress::Working { message: format!("not from mirror {host}: {error}") });
             }
             done => return done,
         }
     }
-    from(store, request, Address { reference: named, insecure: request.insecure, login: request.login.as_ref() }, progress)
+    ask(Address { reference: named, insecure: request.insecure, login: request.login.as_ref() })
 }
 
 /// The same image in another registry.

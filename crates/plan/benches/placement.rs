@@ -137,6 +137,7 @@ fn job(index: usize, (jobs, count): (usize, usize), servers: usize) -> JobSpec {
         revision: 1,
         history: Vec::new(),
         placement: rules,
+        follow: None,
         emptied: Vec::new(),
         vip: None,
         offers: Default::default(),

@@ -12,7 +12,8 @@ use api::{
     assignment::{Assignment, NameTable, NetworkAssignment, Peer, PodAssignment, Route},
     plan::{Owner, Placement, Wanted},
     server::{Liveness, ServerSpec},
-    spec::{ClusterSpec, HealthCheck, PodTemplate},
+    spec::{ClusterSpec, HealthCheck, PodTemplate, Power},
+    transfer::TransferState,
 };
 use std::{
     collections::{BTreeMap, HashMap},
@@ -98,12 +99,28 @@ struct Pod<'a> {
 /// Every pod that shall exist. One to be stopped is left out, for what is absent is stopped and removed; so is one whose
 /// template is gone with its job.
 fn pods(snapshot: &Snapshot) -> impl Iterator<Item = Pod<'_>> {
-    expand(snapshot).flat_map(|workload| {
+    let planned = expand(snapshot).flat_map(|workload| {
         let shall_exist = workload.placements().iter().filter(|placement| placement.wanted != Wanted::Stop);
         shall_exist.filter_map(move |placement| {
             let template = workload.template_of(placement)?;
             let checks = &workload.offers().checks;
             Some(Pod { owner: workload.owner(), placement, template, orders: workload.orders(), checks })
+        })
+    });
+    planned.chain(parked(snapshot))
+}
+
+/// The source of a move stays on its server, stopped, until the target runs.
+fn parked(snapshot: &Snapshot) -> impl Iterator<Item = Pod<'_>> {
+    snapshot.transfers.values().filter(|transfer| transfer.view.state == TransferState::Starting).filter_map(|transfer| {
+        let (spec, placement) = (&transfer.source, transfer.parked.as_ref()?);
+        let orders = Orders { power: Power::Off, restarts: spec.restarts, grace: spec.grace };
+        Some(Pod {
+            owner: Owner::Container(&spec.name),
+            placement,
+            template: &spec.template,
+            orders,
+            checks: &spec.offers.checks,
         })
     })
 }

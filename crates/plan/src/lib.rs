@@ -15,6 +15,7 @@ mod check;
 mod container;
 mod copies;
 mod fleet;
+pub mod follow;
 mod given;
 mod ipv6;
 mod job;

@@ -214,6 +214,7 @@ pub(crate) fn fleet<'a>(look: &Look<'a>, drafts: &Drafts<'_>, seed: u64) -> Flee
         }
     }
     hold_containers(look, &mut fleet, drafts);
+    hold_parked(look, &mut fleet);
     fleet
 }
 
@@ -229,6 +230,18 @@ fn hold(look: &Look<'_>, fleet: &mut Fleet<'_>, Held { name, placement, room }: 
     if let Some(server) = look.index(&placement.server) {
         fleet.hold(server, placement, room);
         fleet.holders.add(name, server);
+    }
+}
+
+/// An instance that a transfer has taken out of the plan keeps its address, room and ports, so that a move can be undone.
+fn hold_parked(look: &Look<'_>, fleet: &mut Fleet<'_>) {
+    for transfer in look.snapshot.transfers.values() {
+        let Some(placement) = &transfer.parked else { continue };
+        let spec = if placement.id == transfer.view.id { &transfer.target } else { &transfer.source };
+        hold(look, fleet, Held { name: &spec.name, placement, room: Room::of(&spec.template) });
+        if let Some(server) = look.index(&placement.server) {
+            fleet.hold_ports(server, spec.name.as_str(), &spec.template);
+        }
     }
 }
 

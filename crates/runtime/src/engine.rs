@@ -27,7 +27,7 @@ use std::{
         fd::{AsFd as _, OwnedFd},
         unix::net::UnixStream,
     },
-    path::Path,
+    path::{Path, PathBuf},
     process::Stdio,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -168,6 +168,12 @@ impl Engine {
         }
         drop(held);
         Ok(self.status(pod.id))
+    }
+
+    /// What a container keeps between runs. Everything else is made at each start.
+    pub fn own_files(&self, id: InstanceId, container: &api::Name) -> Vec<(&'static str, PathBuf)> {
+        let paths = self.inner.paths(id).container(container);
+        vec![("writable layer", paths.upper()), ("host name", paths.given_name())]
     }
 
     /// Stops the pod and waits until it is gone.

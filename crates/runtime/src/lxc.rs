@@ -80,6 +80,10 @@ impl Adjust for Lxc {
         Ok(self.engine.prepare(pod)?)
     }
 
+    fn own_files(&self, id: InstanceId, container: &Name) -> Vec<(&'static str, PathBuf)> {
+        self.engine.own_files(id, container)
+    }
+
     fn limit(&self, id: InstanceId, limits: &[(Name, Limits)]) -> driver::Result<()> {
         Ok(self.engine.limit(id, limits)?)
     }

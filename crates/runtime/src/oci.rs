@@ -68,6 +68,10 @@ impl Adjust for Oci {
         Ok(self.engine.prepare(pod)?)
     }
 
+    fn own_files(&self, id: InstanceId, container: &Name) -> Vec<(&'static str, std::path::PathBuf)> {
+        self.engine.own_files(id, container)
+    }
+
     fn limit(&self, id: InstanceId, limits: &[(Name, Limits)]) -> driver::Result<()> {
         Ok(self.engine.limit(id, limits)?)
     }

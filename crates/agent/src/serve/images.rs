@@ -4,6 +4,7 @@ use super::{Asked, Caller, Shared, files};
 use crate::{inner::Inner, turns::Kind};
 use api::{
     error::{Error, Result},
+    follow::TagCheck,
     image::{HistoryEntry, ImageProgress, ImageRecord, LocalImage, normalise},
     quantity::Timestamp,
     view::{ArchiveFormat, BootstrapRequest, LoginRequest, PullRequest, PushRequest},
@@ -72,6 +73,13 @@ pub async fn tags(State(inner): Shared, server::Body(asked): server::Body<PullRe
     let content = Arc::clone(&inner.drivers.content);
     let tags = Scope::blocking(move || content.tags(&asked)).await.map_err(Error::failed)?;
     tags.map(Json).map_err(|error| ApiError(Error::failed(error.message)))
+}
+
+/// `POST /v1/images:check`
+pub async fn check(State(inner): Shared, server::Body(asked): server::Body<TagCheck>) -> Result<Json<Option<String>>, ApiError> {
+    let content = Arc::clone(&inner.drivers.content);
+    let digest = Scope::blocking(move || content.changed(&asked.pull, &asked.known)).await.map_err(Error::failed)?;
+    digest.map(Json).map_err(|error| ApiError(Error::failed(error.message)))
 }
 
 /// `POST /v1/images:bootstrap`
@@ -230,6 +238,7 @@ pub fn arrived(inner: &Arc<Inner>, name: String, image: LocalImage) -> ImageReco
         created: Timestamp(base::env::now_millis()),
         index: image.index.clone(),
         unusable: None,
+        pulled: None,
     };
     inner.lock().images.insert(image.digest.clone(), Arc::new(image));
     inner.dirty.wake();

@@ -6,6 +6,7 @@ mod every;
 mod history;
 mod list;
 mod names;
+mod outdated;
 
 pub use arrival::{announce, arrival};
 
@@ -38,6 +39,7 @@ pub enum ImageCommand {
     Show(ShowArgs),
     Pull(PullArgs),
     Push(PushArgs),
+    Outdated(outdated::OutdatedArgs),
     Import(archives::ImportArgs),
     Export(archives::ExportArgs),
     Save(archives::SaveArgs),
@@ -181,6 +183,7 @@ pub async fn run(client: &Client, command: ImageCommand) -> Result<u8> {
         }
         ImageCommand::Pull(args) => return pulled(client, args).await,
         ImageCommand::Push(args) => return push(client, args).await,
+        ImageCommand::Outdated(args) => return outdated::outdated(client, args).await,
         ImageCommand::Export(args) => return archives::export(client, args).await,
         ImageCommand::Save(args) => return archives::save(client, args).await,
         ImageCommand::Load(args) => return archives::load(client, args).await,

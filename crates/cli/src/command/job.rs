@@ -1,6 +1,7 @@
 //! Jobs: `addjob` and its family.
 
 mod args;
+mod set;
 
 pub use args::JobCommand;
 
@@ -57,6 +58,7 @@ const COLUMNS: &[Column<JobView>] = &[
     wide("STRATEGY", |job| format!("{:?}", job.spec.placement.strategy).to_lowercase()),
     wide("GROUP", |job| or_dash(job.spec.placement.group.as_ref())),
     wide("PER-SERVER", |job| or_dash(job.spec.placement.per_server)),
+    wide("FOLLOW", |job| or_dash(job.spec.follow.as_ref().map(|follow| follow.every))),
 ];
 
 /// Runs a job command; its exit code.
@@ -66,6 +68,7 @@ pub async fn run(client: &Client, command: JobCommand) -> Result<u8> {
         JobCommand::List(args) => noun::listed(client, path::JOBS, COLUMNS, &args).await.map(|()| 0),
         JobCommand::Show(args) => show(client, args).await.map(|()| 0),
         JobCommand::Scale(args) => scale(client, args).await,
+        JobCommand::Set(args) => set::set(client, args).await,
         JobCommand::Upgrade(args) => upgrade(client, *args).await,
         JobCommand::Rollback(args) => rollback(client, args).await,
         JobCommand::StartEmpty(args) => start_empty(client, args).await,

@@ -48,6 +48,7 @@ pub mod system;
 pub mod template;
 pub mod token;
 pub mod versions;
+pub mod transfer;
 pub mod vip;
 pub mod volume;
 pub mod wait;
@@ -93,6 +94,7 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Build(args) => build::build(client, args).await,
         Command::Commit(args) => commit::commit(client, args).await,
         Command::Clone(args) => commit::clone(client, args).await,
+        Command::Transfers(verb) => transfer::run(client, verb).await,
         Command::Snapshot(args) => commit::snapshot(client, args).await,
         Command::Rename(args) => container::rename(client, args).await,
         Command::Set(args) => system::set(client, args).await,

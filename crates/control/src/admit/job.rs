@@ -28,6 +28,7 @@ pub fn create(snapshot: &Snapshot, request: JobRequest, now: Timestamp) -> Resul
         history: Vec::new(),
         placement: request.placement,
         update: request.update,
+        follow: None,
         emptied: Vec::new(),
         vip,
         offers: Offers::default(),
@@ -177,6 +178,7 @@ pub fn upgrade(snapshot: &Snapshot, spec: &JobSpec, request: &UpgradeRequest, no
     // What was in force before has proved itself, and whoever goes back to it is in a hurry.
     fresh.update.monitor = request.monitor.or(request.rollback.map(|_| Span(0)));
     let failed = in_force != spec.revision;
+    fresh.follow = plan::follow::after_upgrade(snapshot, spec, &template, request.rollback.is_some());
     let history = JobRevision { revision: spec.revision, template: Arc::clone(&spec.template), until: now, failed };
     fresh.history.push(history);
     while fresh.history.len() > JobSpec::HISTORY_MAX {

@@ -12,6 +12,7 @@ pub mod site;
 pub mod snapshot;
 #[cfg(test)]
 mod tests;
+pub mod transfer;
 mod trial;
 
 pub use trial::{place, places};

@@ -65,6 +65,7 @@ fn cluster() -> Snapshot {
             created: NOW,
             index: None,
             unusable: None,
+            pulled: None,
         };
         snapshot.images.insert(record.name.clone(), Arc::new(record));
     }
@@ -353,7 +354,16 @@ fn of_c1(named: Option<&str>, digest: &str) -> ImageRecord {
         Some(named) => crate::commits::snapshot_name(&name("c1"), named),
         None => crate::commits::name_of("c1", digest),
     };
-    ImageRecord { name, digest: digest.to_owned(), size: Bytes(1), config, created: NOW, index: None, unusable: None }
+    ImageRecord {
+        name,
+        digest: digest.to_owned(),
+        size: Bytes(1),
+        config,
+        created: NOW,
+        index: None,
+        unusable: None,
+        pulled: None,
+    }
 }
 
 fn know(snapshot: &mut Snapshot, image: &ImageRecord) {

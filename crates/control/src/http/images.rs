@@ -13,7 +13,7 @@ use super::{
 use crate::{Control, admit, agents::explain, commits::Progress, proxy, world::World};
 use api::{
     Error, Kind, Name, Result,
-    image::{ImageProgress, ImageRecord, normalise},
+    image::{ImageProgress, ImageRecord, Pulled, normalise},
     key, path,
     registry::outside::Outside,
     view::{BootstrapRequest, Changed, PullRequest},
@@ -87,7 +87,7 @@ async fn import(State(control): State<Control>, Query(query): Query<Import>, bod
     let name = normalise(&query.name)?;
     let coming = coming(&control).await;
     let from = bring(&control, "import", &Import { name: name.clone(), ..query }, body).await?;
-    let arrival = Arrival { _coming: coming, name, from };
+    let arrival = Arrival { _coming: coming, name, from, pulled: None };
     Ok(lines(&control.clone(), |progress| async move { arrival.end(&control, &progress).await }))
 }
 
@@ -133,16 +133,17 @@ async fn pull(State(control): State<Control>, Body(request): Body<PullRequest>) 
 /// Begins to pull an image.
 pub async fn pulling(control: &Control, request: PullRequest) -> Result<Arrival> {
     let name = normalise(&request.image)?;
+    let pulled = Some(Pulled { reference: name.clone(), insecure: request.insecure });
     let coming = coming(control).await;
     let world = control.world.now();
     let (request, snapshot) = (on_its_way(&world, request), world.snapshot);
     let server = &proxy::pick(control, &snapshot, request.server.as_ref())?.name;
     let from = ask(&proxy::agent(control, &snapshot, server)?, server, "pull", &request).await?;
-    Ok(Arrival { _coming: coming, name, from })
+    Ok(Arrival { _coming: coming, name, from, pulled })
 }
 
 /// What is asked of a registry, and how that one is reached.
-fn on_its_way(world: &World, request: PullRequest) -> PullRequest {
+pub fn on_its_way(world: &World, request: PullRequest) -> PullRequest {
     let Outside { mirrors, insecure } = world.registry.way_to(&request.image);
     PullRequest { mirrors, insecure: insecure || request.insecure, ..request }
 }
@@ -175,7 +176,7 @@ pub async fn bootstrapping(control: &Control, request: BootstrapRequest) -> Resu
     let snapshot = control.world.now().snapshot;
     let server = &proxy::pick(control, &snapshot, request.server.as_ref())?.name;
     let from = ask(&proxy::agent(control, &snapshot, server)?, server, "bootstrap", &request).await?;
-    Ok(Arrival { _coming: coming, name, from })
+    Ok(Arrival { _coming: coming, name, from, pulled: None })
 }
 
 /// Waits until other servers have it as well: containers of a base system are soon everywhere, and would each wait for it. No error
@@ -217,6 +218,7 @@ pub struct Arrival {
     _coming: Coming,
     name: String,
     from: Lines<ImageProgress>,
+    pulled: Option<Pulled>,
 }
 
 impl Arrival {
@@ -224,7 +226,9 @@ impl Arrival {
     pub async fn end(mut self, control: &Control, progress: &Progress) -> Result<ImageRecord> {
         while let Some(line) = self.from.next().await {
             match line? {
-                ImageProgress::Done { image } => return write(control, ImageRecord { name: self.name, ..*image }).await,
+                ImageProgress::Done { image } => {
+                    return write(control, ImageRecord { name: self.name, pulled: self.pulled, ..*image }).await;
+                }
                 ImageProgress::Failed { error } => return Err(error),
                 line => drop(progress.try_send(line)),
             }

@@ -9,6 +9,7 @@ mod containers;
 mod discovery;
 mod events;
 mod gate;
+pub mod follow;
 mod images;
 mod jobs;
 mod keyring;
@@ -26,6 +27,7 @@ mod services;
 mod stats;
 mod streams;
 mod versions;
+pub mod transfers;
 mod volumes;
 mod watch;
 mod webhooks;
@@ -89,6 +91,8 @@ fn router(control: Control) -> Router {
         .merge(webhooks::routes())
         .merge(metrics::routes())
         .merge(commits::routes())
+        .merge(transfers::routes())
+        .merge(follow::routes())
         .merge(jobs::routes())
         .merge(images::routes())
         .merge(apps::routes())

@@ -34,6 +34,7 @@ use api::{
     assignment::Assignment,
     chain::{Chain, ChainQuery},
     event::Event,
+    follow::{FollowRequest, ImageUse, OutdatedRequest},
     image::{HistoryEntry, ImageProgress, ImageRecord},
     keyring::{KeyringView, Passphrase},
     mesh::RotateRequest,
@@ -48,6 +49,7 @@ use api::{
     server::ServerFacts,
     spec::Offering,
     stream::{ArchiveQuery, AttachRequest, ContainerQuery, ExecRequest, FileChange, LogLine, LogQuery},
+    transfer::{TransferAccepted, TransferRequest, TransferView},
     view::{
         BootstrapRequest, Changed, CloneRequest, CommitRequest, ContainerDetail, ContainerRequest, ContainerView, JobRequest,
         JobView, JoinAnswer, JoinRequest, LimitsRequest, LoginRequest, Pruned, PublishRequest, PullRequest, PushRequest,
@@ -148,6 +150,12 @@ const OPERATIONS: &[Operation] = &[
     post("/v1/containers/{target}/snapshots/{name}/restore", "restore_snapshot", "Put it back as it was")
         .query::<Trying>()
         .answers::<Changed>(),
+    post("/v1/containers/{target}/transfer", "transfer_container", "Begin to move or copy it to a server")
+        .takes::<TransferRequest>()
+        .answers::<TransferAccepted>(),
+    get("/v1/transfers", "list_transfers", "List moves and copies of containers").watched::<Vec<TransferView>>(),
+    get("/v1/transfers/{id}", "show_transfer", "Show a move or copy").watched::<TransferView>(),
+    delete("/v1/transfers/{id}", "cancel_transfer", "Cancel a move or copy").query::<Trying>().answers::<Changed>(),
     get("/v1/volumes", "list_volumes", "List named volumes, and who uses them").answers::<Vec<VolumeView>>(),
     delete("/v1/volumes/{volume}", "delete_volume", "Delete a volume that nobody uses").query::<Removing>().answers::<Changed>(),
     get("/v1/stats", "stats", "Use of resources of every instance, now and lately")
@@ -162,6 +170,13 @@ const OPERATIONS: &[Operation] = &[
     post("/v1/jobs/{name}/start-empty/{slot}", "start_empty", "Let an instance begin with empty volumes elsewhere")
         .query::<Trying>()
         .answers::<Changed>(),
+    post("/v1/jobs/{name}/follow", "follow_image", "Let a job follow its image's tag, or no longer")
+        .query::<Trying>()
+        .takes::<FollowRequest>()
+        .answers::<Changed>(),
+    post("/v1/images:outdated", "outdated_images", "Compare the images in use with their tags")
+        .takes::<OutdatedRequest>()
+        .answers::<Vec<ImageUse>>(),
     get("/v1/images", "list_images", "List images").answers::<Vec<ImageRecord>>(),
     get("/v1/images/{name}", "show_image", "Show an image").answers::<ImageRecord>(),
     delete("/v1/images/{name}", "delete_image", "Delete an image").query::<Trying>().answers::<Changed>(),
@@ -279,6 +294,7 @@ const PLACES: &[Place] = &[
     Place::new::<Name>("/v1/chains/{name}", "The load balancer, web server, database or floating IP."),
     Place::new::<Name>("/v1/metrics/servers/{name}", "The server."),
     Place::new::<Name>("/v1/jobs/{name}", "The job."),
+    Place::new::<api::InstanceId>("/v1/transfers/{id}", "The transfer."),
     Place::new::<String>("/v1/volumes/{volume}", "The volume."),
     Place::new::<Name>("/v1/services/{name}", "The service or check."),
     Place::new::<String>("/v1/images/{name}", "The image, with its tag or without. `/` and `:` are written `%2F` and `%3A`."),

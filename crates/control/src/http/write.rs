@@ -140,6 +140,17 @@ fn unowned(snapshot: &Snapshot, write: &Write) -> Result<()> {
     name.map_or(Ok(()), |name| crate::admit::references::unowned(snapshot, name))
 }
 
+/// Only the steps of a transfer change a container that is being moved or copied.
+fn unlocked(snapshot: &Snapshot, writes: &[Write]) -> Result<()> {
+    let keys = || writes.iter().map(|(Write::Put { key, .. } | Write::Delete { key })| key);
+    if keys().any(|key| key.starts_with(api::key::TRANSFERS)) {
+        return Ok(());
+    }
+    keys()
+        .filter_map(|key| key.strip_prefix(api::key::CONTAINERS))
+        .try_for_each(|name| crate::admit::transfer::unlocked(snapshot, name))
+}
+
 /// Decides on the world as it is, and commits; again from the start when somebody was quicker. The answer comes when the change is
 /// durable and visible in the world.
 pub async fn change(control: &Control, dry_run: bool, decide: impl Fn(&World) -> Result<Decision>) -> Result<Changed> {
@@ -148,6 +159,7 @@ pub async fn change(control: &Control, dry_run: bool, decide: impl Fn(&World) ->
         let world = control.world.now();
         let decision = decide(&world)?;
         decision.writes.iter().try_for_each(|write| unowned(&world.snapshot, write))?;
+        unlocked(&world.snapshot, &decision.writes)?;
         let summary = decision.summary;
         if dry_run || decision.unchanged {
             return Ok(Changed { revision: 0, unchanged: decision.unchanged, summary });

@@ -61,7 +61,8 @@ fn resting(failed: &Failed, now: Instant) -> BTreeSet<(String, Name)> {
     failed.keys().cloned().collect()
 }
 
-async fn make(control: &Control, snapshot: &Snapshot, copy: &ImageCopy) -> Result<()> {
+/// Has a server fetch an image, and waits until it reports it.
+pub async fn make(control: &Control, snapshot: &Snapshot, copy: &ImageCopy) -> Result<()> {
     let silent = |_| api::Error::unreachable(format!("server {} says nothing any more", copy.server));
     let agent = proxy::agent(control, snapshot, &copy.server)?;
     let path = format!("{}/{}/fetch", path::IMAGES, path::segment(&copy.digest));

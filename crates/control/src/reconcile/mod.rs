@@ -5,11 +5,13 @@ mod certificates;
 mod commits;
 mod copies;
 mod keyring;
+mod follow;
 mod keys;
 mod placements;
 mod registered;
 mod services;
 mod tokens;
+mod transfers;
 
 use crate::Control;
 
@@ -19,6 +21,8 @@ pub fn start(control: &Control) {
     apps::start(control);
     commits::start(control);
     copies::start(control);
+    transfers::start(control);
+    follow::start(control);
     keys::start(control);
     tokens::start(control);
     keyring::start(control);

@@ -252,6 +252,10 @@ impl Registries for FakeImages {
         Ok(request.image.clone())
     }
 
+    fn changed(&self, request: &PullRequest, _: &str) -> Result<Option<String>> {
+        self.faults.enter("changed", &request.image).map(|()| None)
+    }
+
     fn tags(&self, request: &PullRequest) -> Result<Vec<String>> {
         self.faults.enter("tags", &request.image)?;
         Ok(vec!["latest".to_owned()])

@@ -217,6 +217,10 @@ impl Adjust for FakeRuntime {
         Ok(state.pods.entry(pod.id).or_insert((pod.clone(), status)).1.clone())
     }
 
+    fn own_files(&self, _: InstanceId, _: &Name) -> Vec<(&'static str, PathBuf)> {
+        Vec::new()
+    }
+
     fn limit(&self, id: InstanceId, limits: &[(Name, Limits)]) -> Result<()> {
         self.faults.enter("limit", id)?;
         let mut state = lock(&self.state);

@@ -97,6 +97,7 @@ fn job(record: &Record, template: PodTemplate) -> JobSpec {
         history: Vec::new(),
         placement: Default::default(),
         update: Default::default(),
+        follow: None,
         emptied: Vec::new(),
         vip: None,
         offers: Default::default(),

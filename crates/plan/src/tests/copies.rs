@@ -46,6 +46,7 @@ fn record(world: &mut World, image: &str, created: u64) {
         created: Timestamp(created),
         index: None,
         unusable: None,
+        pulled: None,
     };
     world.snapshot.images.insert(image.to_owned(), Arc::new(record));
 }

@@ -241,6 +241,7 @@ impl World {
                 parallel: options.number("parallel"),
                 monitor: Some(options.get("monitor").map_or(Span(0), |text| text.parse().unwrap())),
             },
+            follow: None,
             emptied: Vec::new(),
             vip: None,
             offers: Default::default(),

@@ -23,6 +23,7 @@ pub enum JobCommand {
     List(ListArgs),
     Show(ShowArgs),
     Scale(ScaleArgs),
+    Set(super::set::SetArgs),
     Upgrade(Box<UpgradeArgs>),
     Rollback(RollbackArgs),
     StartEmpty(StartEmptyArgs),

@@ -18,7 +18,7 @@ pub async fn make(control: &Control) -> Result<()> {
     let coming = coming(control).await;
     let from = bring(control, "import", &Import { name: PROGRAM.to_owned(), server: None }, archive.into()).await?;
     let (progress, _unheard) = mpsc::channel(super::LINES);
-    Arrival { _coming: coming, name: PROGRAM.to_owned(), from }.end(control, &progress).await.map(drop)
+    Arrival { _coming: coming, name: PROGRAM.to_owned(), from, pulled: None }.end(control, &progress).await.map(drop)
 }
 
 /// The program as `/roost`, with the libraries it needs, if it was built with any.
@@ -52,7 +52,7 @@ pub fn assumed(snapshot: &api::Snapshot, assume: bool) -> api::Snapshot {
     let mut seen = snapshot.clone();
     if assume && !seen.images.contains_key(PROGRAM) {
         let (name, (digest, size, config, created)) = (PROGRAM.to_owned(), Default::default());
-        let image = api::image::ImageRecord { name, digest, size, config, created, index: None, unusable: None };
+        let image = api::image::ImageRecord { name, digest, size, config, created, index: None, unusable: None, pulled: None };
         seen.images.insert(PROGRAM.to_owned(), image.into());
     }
     seen

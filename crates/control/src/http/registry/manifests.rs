@@ -125,6 +125,7 @@ fn image(name: String, held: &HeldManifest, created: Timestamp) -> ImageRecord {
             created,
             index: (*digest != held.digest).then(|| held.digest.clone()),
             unusable: None,
+            pulled: None,
         },
         Runs::Nothing(why) => ImageRecord {
             name,
@@ -134,6 +135,7 @@ fn image(name: String, held: &HeldManifest, created: Timestamp) -> ImageRecord {
             created,
             index: None,
             unusable: Some(why.clone()),
+            pulled: None,
         },
     }
 }

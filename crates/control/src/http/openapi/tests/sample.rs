@@ -147,6 +147,7 @@ pub async fn control() -> Control {
         uses: Arc::default(),
         cuts: Arc::default(),
         getting: Arc::default(),
+        transfers: Arc::default(),
         authority: Arc::new(authority),
         server: name("s1"),
         port: 7443,

@@ -1,0 +1,116 @@
+//! Sessions of [`treesync`] on upgraded connections. Each has a thread, and ends with its connection.
+
+use axum::response::Response;
+use base::supervise::Scope;
+use http::request::Parts;
+use std::{
+    io::{self, BufReader, BufWriter, Read, Write},
+    time::Duration,
+};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    runtime::Handle,
+};
+use treesync::{Receiver, Sender, Trees, frame::Signal};
+
+/// Bytes that are read or written at a time.
+const BUFFER: usize = 256 << 10;
+/// Longest wait for the other side to take anything. A container may be frozen meanwhile.
+const STALLED: Duration = Duration::from_secs(120);
+
+/// Sends rounds when asked. `quiet` stops the writers before the last round; its result is dropped after that round.
+pub fn send<G>(scope: &Scope, parts: Parts, trees: Trees, quiet: impl FnOnce() -> io::Result<G> + Send + 'static) -> Response {
+    session(scope, parts, move |from, to| {
+        let mut sender = Sender::new(trees, from)?;
+        loop {
+            match Signal::read(from)? {
+                Signal::Round { last: false } => sender.round(to, false)?,
+                Signal::Round { last: true } => break,
+                other => return Err(io::Error::other(format!("unexpected signal {other:?}"))),
+            }
+        }
+        let _quiet = quiet()?;
+        sender.round(to, true)
+    })
+}
+
+/// Receives rounds. `complete` runs after the last one, before that is acknowledged.
+pub fn receive(
+    scope: &Scope,
+    parts: Parts,
+    trees: Trees,
+    complete: impl FnOnce() -> io::Result<()> + Send + 'static,
+) -> Response {
+    session(scope, parts, move |from, to| {
+        let mut receiver = Receiver::new(trees, to)?;
+        while !receiver.round(from)? {
+            Signal::End { last: false }.write(to)?;
+        }
+        complete()?;
+        Signal::End { last: true }.write(to)
+    })
+}
+
+fn session<F>(scope: &Scope, parts: Parts, work: F) -> Response
+where
+    F: FnOnce(&mut dyn Read, &mut dyn Write) -> io::Result<()> + Send + 'static,
+{
+    let (response, stream) = wire::server::upgrade(parts);
+    let waiter = Waiter { runtime: Handle::current(), scope: scope.clone() };
+    scope.job(async move {
+        let Ok((from, to)) = stream.await.map(tokio::io::split) else { return };
+        let ended = Scope::blocking(move || {
+            let mut from = BufReader::with_capacity(BUFFER, Blocking(from, waiter.clone()));
+            let mut to = BufWriter::with_capacity(BUFFER, Blocking(to, waiter));
+            match work(&mut from, &mut to) {
+                Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => return Err(error),
+                Err(error) => Signal::Failed(error.to_string()).write(&mut to)?,
+                Ok(()) => {}
+            }
+            // Closing with unread bytes would reset the connection, and the last signal could be lost.
+            io::copy(&mut from, &mut io::sink())
+        });
+        let ended = ended.await;
+        tracing::debug!(?ended, "a tree transfer ended");
+    });
+    response
+}
+
+/// Lets a thread wait for the connection, until the agent stops.
+#[derive(Clone)]
+struct Waiter {
+    runtime: Handle,
+    scope: Scope,
+}
+
+impl Waiter {
+    fn wait<T>(&self, limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        let done = self.runtime.block_on(async {
+            tokio::select! {
+                biased;
+                () = self.scope.stopping() => Err(io::Error::other("the agent stops")),
+                done = async { tokio::time::timeout(limit, work).await? } => done,
+            }
+        });
+        done.map_err(|error| io::Error::new(io::ErrorKind::ConnectionAborted, error))
+    }
+}
+
+struct Blocking<T>(T, Waiter);
+
+impl<T: AsyncRead + Unpin> Read for Blocking<T> {
+    /// The other side may hash or flush for a long time. The connection itself notices a dead peer.
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.1.wait(Duration::MAX, self.0.read(buffer))
+    }
+}
+
+impl<T: AsyncWrite + Unpin> Write for Blocking<T> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.1.wait(STALLED, self.0.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.1.wait(STALLED, self.0.flush())
+    }
+}

@@ -1,0 +1,65 @@
+//! `image outdated`.
+
+use crate::{
+    credentials,
+    output::{self, Column, ListArgs, column, or_dash},
+    say,
+};
+use api::{
+    Error, Result,
+    follow::{Freshness, ImageUse, OutdatedRequest},
+    image::ImageRecord,
+    path,
+    registry::outside,
+};
+use clap::Args;
+use http::Method;
+use std::collections::{BTreeMap, BTreeSet};
+use wire::client::Client;
+
+/// List the jobs and containers whose image's tag leads to another image by now
+///
+/// Images that were pulled are compared with their registry. Nothing is pulled. The exit code is 1 if a registry could not be asked.
+///
+/// Example: roost image outdated
+#[derive(Args)]
+#[command(mut_arg("watch", |arg| arg.hide(true)))]
+pub struct OutdatedArgs {
+    /// Also those that are current, or have no tag
+    #[arg(short, long)]
+    all: bool,
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+const COLUMNS: &[Column<ImageUse>] = &[
+    column("NAME", |row| row.name.to_string()),
+    column("KIND", |row| if row.job { "job" } else { "container" }.to_owned()),
+    column("IMAGE", |row| row.image.clone()),
+    column("RUNNING", |row| short(&row.running)),
+    column("LATEST", |row| or_dash(row.latest.as_deref().map(short))),
+    column("STATE", |row| format!("{:?}", row.state).to_lowercase()),
+    column("FOLLOWS", |row| if row.follows { "yes" } else { "no" }.to_owned()),
+];
+
+fn short(digest: &str) -> String {
+    digest.trim_start_matches("sha256:").chars().take(12).collect()
+}
+
+pub async fn outdated(client: &Client, args: OutdatedArgs) -> Result<u8> {
+    if args.list.watch {
+        return Err(Error::usage("registries cannot be watched: leave out --watch"));
+    }
+    let images: Vec<ImageRecord> = client.get(path::IMAGES).await?;
+    let pulled = images.iter().filter(|image| image.upstream().is_some());
+    let registries: BTreeMap<_, _> = pulled.map(|image| (outside::of_image(&image.name), &image.name)).collect();
+    let logins =
+        registries.into_iter().filter_map(|(registry, image)| Some((registry.to_owned(), credentials::of_image(image)?)));
+    let request = OutdatedRequest { logins: logins.collect() };
+    let mut rows: Vec<ImageUse> = client.send(Method::POST, &format!("{}:outdated", path::IMAGES), &request).await?;
+    let problems: BTreeSet<String> = rows.iter().filter_map(|row| row.message.clone()).collect();
+    rows.retain(|row| args.all || !matches!(row.state, Freshness::Current | Freshness::Pinned));
+    output::list(rows, COLUMNS, &args.list)?;
+    problems.iter().for_each(|problem| say::error(&Error::failed(problem)));
+    Ok(u8::from(!problems.is_empty()))
+}

@@ -1,0 +1,50 @@
+//! `job set`: settings that make no new revision.
+
+use crate::{
+    command::{To, try_out},
+    flags::TryArgs,
+    say,
+};
+use api::{Name, Result, Span, follow::FollowRequest, view::Changed};
+use clap::{ArgGroup, Args};
+use http::Method;
+use wire::client::Client;
+
+/// Let a job follow its image's tag, or no longer
+///
+/// A job that follows is upgraded whenever the tag leads to another image, with health checks and rollback. An image that it was
+/// rolled back from is not tried again.
+///
+/// Example: roost job set web --follow --every 10m
+#[derive(Args)]
+#[command(group(ArgGroup::new("setting").required(true)))]
+pub struct SetArgs {
+    /// The job
+    name: Name,
+    /// Upgrade it when its image's tag changes
+    #[arg(long, group = "setting")]
+    follow: bool,
+    /// Stop following
+    #[arg(long, group = "setting", conflicts_with_all = ["every", "monitor"])]
+    no_follow: bool,
+    /// How often the registry of a pulled image is asked; 5m at first
+    #[arg(long, value_name = "DURATION")]
+    every: Option<Span>,
+    /// How long new instances must stay healthy, as in an upgrade
+    #[arg(long, value_name = "DURATION")]
+    monitor: Option<Span>,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+pub async fn set(client: &Client, args: SetArgs) -> Result<u8> {
+    let path = format!("{}/follow", super::one(&args.name));
+    let request = FollowRequest { follow: args.follow, every: args.every, monitor: args.monitor };
+    if args.change.dry_run {
+        return try_out(client, To::post(&path), &request).await;
+    }
+    let changed: Changed = client.send(Method::POST, &path, &request).await?;
+    changed.summary.iter().take(1).for_each(|line| say::done(line));
+    changed.summary.iter().skip(1).for_each(|line| say::note(&format!("  {line}")));
+    Ok(0)
+}

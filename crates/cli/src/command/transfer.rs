@@ -1,0 +1,262 @@
+//! `move`, `push` and `pull` of containers, and the list of such transfers. `push` and `pull` also take images, as in docker.
+
+mod wait;
+
+use super::{image, noun};
+use crate::{
+    flags::TryArgs,
+    output::{Column, ListArgs, column, or_dash, wide},
+    say,
+};
+use api::{
+    Bytes, Error, Kind, Name, Result, Span, Target, path,
+    transfer::{TransferAccepted, TransferRequest, TransferState, TransferView},
+    view::Changed,
+};
+use clap::{Args, Subcommand};
+use http::Method;
+use serde::de::IgnoredAny;
+use wire::client::Client;
+
+/// How long a command waits for a transfer by default.
+const TIMEOUT: Span = Span::seconds(86_400);
+
+#[derive(Subcommand)]
+#[command(defer = true)]
+pub enum Verbs {
+    Move(MoveArgs),
+    Push(PushEither),
+    Pull(PullEither),
+    /// Moves and copies of containers between servers
+    #[command(subcommand)]
+    Transfer(TransferCommand),
+}
+
+#[derive(Subcommand)]
+pub enum TransferCommand {
+    /// List the transfers under way, and the last ones that have ended
+    ///
+    /// Example: roost transfer list
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
+    Cancel(CancelArgs),
+}
+
+/// Move a container to another server, with its image, files, volumes and logs
+///
+/// The files are copied while it runs. It is stopped only for the last changes. If it does not run on the new server, it is started
+/// again on the old one.
+///
+/// Example: roost move db s2
+#[derive(Args)]
+pub struct MoveArgs {
+    /// The container
+    container: Target,
+    /// The server, and a new name if it is to have one
+    #[arg(value_name = "SERVER[:NAME]")]
+    to: String,
+    #[command(flatten)]
+    how: How,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+/// Copy a container to a server, or push an image to a registry
+///
+/// With a server as the destination, the container is copied with its image, files and volumes. Without a destination, or with one
+/// that contains a slash, an image is pushed.
+///
+/// Example: roost push db s2:db-test
+#[derive(Args)]
+#[command(mut_arg("image", |arg| arg.index(1).value_name("SOURCE").help("A container or an image")))]
+#[command(mut_arg("to", |arg| arg.index(2).help("SERVER[:NAME] for a container, REGISTRY/NAME[:TAG] for an image")))]
+pub struct PushEither {
+    #[command(flatten)]
+    args: image::PushArgs,
+    #[command(flatten)]
+    copy: CopyFlags,
+}
+
+/// Copy a container to this server, or pull an image from a registry
+///
+/// SERVER:CONTAINER is copied with its image, files and volumes. Anything else is the name of an image.
+///
+/// Example: roost pull s2:db db-test
+#[derive(Args)]
+#[command(mut_arg("image", |arg| arg.index(1).value_name("SOURCE").help("SERVER:CONTAINER, or an image")))]
+#[command(mut_arg("server", |arg| arg.help("The server that pulls it")))]
+pub struct PullEither {
+    #[command(flatten)]
+    args: image::PullArgs,
+    /// The container's name on this server
+    #[arg(index = 2)]
+    name: Option<Name>,
+    #[command(flatten)]
+    copy: CopyFlags,
+}
+
+#[derive(Args, Default, PartialEq)]
+#[command(next_help_heading = "Containers")]
+struct CopyFlags {
+    /// Move the container: remove the source once the copy runs
+    #[arg(short, long = "move")]
+    moves: bool,
+    #[command(flatten)]
+    how: How,
+}
+
+#[derive(Args, Default, PartialEq)]
+struct How {
+    /// Start it on the new server, even if it is a copy or was stopped
+    #[arg(long)]
+    start: bool,
+    /// Let bind mounts show the new server's own files
+    #[arg(long)]
+    skip_binds: bool,
+    /// Send at most so many bytes of files per second, as in 20M
+    #[arg(long, value_name = "SIZE")]
+    bwlimit: Option<Bytes>,
+    /// Kill the source of a move if it has not stopped after this time
+    #[arg(long, value_name = "DURATION")]
+    stop_timeout: Option<Span>,
+    /// Return at once; the transfer goes on
+    #[arg(long)]
+    detach: bool,
+    /// Wait no longer than this; the transfer goes on [default: 24h]
+    #[arg(long, value_name = "DURATION")]
+    timeout: Option<Span>,
+}
+
+/// Cancel the move or copy of a container, and undo it
+///
+/// Example: roost transfer cancel db
+#[derive(Args)]
+pub struct CancelArgs {
+    /// The container
+    container: Target,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+const COLUMNS: &[Column<TransferView>] = &[
+    column("CONTAINER", |row| row.container.to_string()),
+    column("KIND", |row| if row.moves { "move" } else { "copy" }.to_owned()),
+    column("FROM", |row| row.from.to_string()),
+    column("TO", |row| format!("{}:{}", row.to, row.name)),
+    column("STATE", |row| row.state.word().to_owned()),
+    column("SIZE", |row| row.progress.total.to_string()),
+    column("SENT", |row| row.progress.sent.to_string()),
+    column("DOWN", |row| or_dash(row.down)),
+    wide("ID", |row| row.id.to_string()),
+    wide("STARTED", |row| row.started.to_string()),
+    column("MESSAGE", |row| or_dash(wait::obstacle(row).or(row.error.as_ref().map(ToString::to_string)))),
+];
+
+/// Runs one of these commands.
+pub async fn run(client: &Client, verb: Verbs) -> Result<u8> {
+    match verb {
+        Verbs::Move(MoveArgs { container, to, how, change }) => {
+            transfer(client, &container, destination(&to, &change)?, CopyFlags { moves: true, how }).await
+        }
+        Verbs::Push(args) => push(client, args).await,
+        Verbs::Pull(args) => pull(client, args).await,
+        Verbs::Transfer(TransferCommand::List(args)) => noun::listed(client, path::TRANSFERS, COLUMNS, &args).await.map(|()| 0),
+        Verbs::Transfer(TransferCommand::Cancel(args)) => cancel(client, args).await,
+    }
+}
+
+fn destination(text: &str, change: &TryArgs) -> Result<TransferRequest> {
+    let (server, name) = text.split_once(':').unwrap_or((text, ""));
+    let name = (!name.is_empty()).then(|| Name::parse("container", name)).transpose()?;
+    Ok(TransferRequest {
+        server: Some(Name::parse("server", server)?),
+        name,
+        dry_run: change.dry_run,
+        ..TransferRequest::default()
+    })
+}
+
+async fn push(client: &Client, PushEither { args, copy }: PushEither) -> Result<u8> {
+    match args.to.as_deref().filter(|to| !to.contains('/')) {
+        Some(to) => {
+            no_image_flags(args.all_tags, &args.quiet, &args.registry)?;
+            transfer(client, &args.image.parse()?, destination(to, &args.change)?, copy).await
+        }
+        None if copy == CopyFlags::default() => image::run(client, image::ImageCommand::Push(args)).await,
+        None => {
+            Err(Error::usage("these flags are for a container, which is pushed to a server: roost push <container> <server>"))
+        }
+    }
+}
+
+/// `redis:7` can be an image or a container on a server. It is a container if the cluster has both names.
+async fn pull(client: &Client, PullEither { args, name, copy }: PullEither) -> Result<u8> {
+    let source = args.image.parse::<Target>();
+    if name.is_none() && copy == CopyFlags::default() {
+        let (server, container) = match &source {
+            Ok(Target { server: Some(server), name, .. }) if exists(client, path::SERVERS, server).await? => (server, name),
+            _ => return image::run(client, image::ImageCommand::Pull(args)).await,
+        };
+        if !exists(client, path::CONTAINERS, container).await? {
+            let neither =
+                |error| Error::not_found(format!("no container {container} on {server}")).detail(format!("as an image: {error}"));
+            return image::run(client, image::ImageCommand::Pull(args)).await.map_err(neither);
+        }
+    }
+    no_image_flags(args.all_tags, &args.quiet, &args.registry)?;
+    let request = TransferRequest { server: args.server, name, dry_run: args.change.dry_run, ..TransferRequest::default() };
+    transfer(client, &source?, request, copy).await
+}
+
+async fn exists(client: &Client, collection: &str, name: &Name) -> Result<bool> {
+    match client.get::<IgnoredAny>(&format!("{collection}/{name}")).await {
+        Err(error) if matches!(error.kind, Kind::NotFound | Kind::NotAllowed) => Ok(false),
+        other => other.map(|_| true),
+    }
+}
+
+fn no_image_flags(all_tags: bool, quiet: &image::QuietArgs, registry: &image::RegistryArgs) -> Result<()> {
+    let flags = [
+        ("--all-tags", all_tags),
+        ("--quiet", quiet.quiet),
+        ("--platform", quiet.platform.is_some()),
+        ("--insecure", registry.insecure),
+        ("--user", registry.user.is_some()),
+    ];
+    let given = flags.into_iter().find(|(_, given)| *given);
+    given.map_or(Ok(()), |(flag, _)| Err(Error::usage(format!("{flag} is for images, not for containers: leave it out"))))
+}
+
+async fn transfer(client: &Client, source: &Target, to: TransferRequest, CopyFlags { moves, how }: CopyFlags) -> Result<u8> {
+    let How { start, skip_binds, bwlimit: bandwidth, stop_timeout: grace, detach, timeout } = how;
+    let request = TransferRequest { moves, start, skip_binds, bandwidth, grace, ..to };
+    let path = format!("{}/{}/transfer", path::CONTAINERS, path::segment(&source.to_string()));
+    let TransferAccepted { id, summary } = client.send(Method::POST, &path, &request).await?;
+    if request.dry_run {
+        return super::dry(&Changed { revision: 0, unchanged: id.is_none(), summary });
+    }
+    let awaited = id.filter(|_| !detach);
+    summary.iter().skip(usize::from(awaited.is_some())).for_each(|line| say::note(line));
+    if let Some(id) = awaited {
+        let (view, took) = wait::end(client, &source.name, id, timeout.unwrap_or(TIMEOUT)).await?;
+        wait::announce(view, took)?;
+    }
+    Ok(0)
+}
+
+async fn cancel(client: &Client, args: CancelArgs) -> Result<u8> {
+    let (name, all) = (&args.container.name, client.get::<Vec<TransferView>>(path::TRANSFERS).await?);
+    let mut open = all.iter().filter(|view| !matches!(view.state, TransferState::Done | TransferState::Failed));
+    let missing = || Error::not_found(format!("no transfer of {name} is under way")).hint("see: roost transfer list");
+    let id = open.rfind(|view| view.container == *name || view.name == *name).ok_or_else(missing)?.id;
+    let path = format!("{}/{id}", path::TRANSFERS);
+    if args.change.dry_run {
+        return super::try_out(client, super::To::delete(&path), &()).await;
+    }
+    client.send::<_, Changed>(Method::DELETE, &path, &()).await?;
+    match wait::end(client, name, id, TIMEOUT).await? {
+        (TransferView { container, from, error: Some(_), .. }, _) => say::done(&format!("{container} stays on {from}")),
+        (view, took) => wait::announce(view, took)?,
+    }
+    Ok(0)
+}

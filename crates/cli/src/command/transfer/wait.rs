@@ -1,0 +1,62 @@
+//! Shows the progress and the result of a transfer.
+
+use crate::{
+    progress::{self, Awaited, Standing},
+    say,
+};
+use api::{
+    Error, InstanceId, Kind, Name, Result, Span, path,
+    transfer::{TransferProgress, TransferState as State, TransferView},
+};
+use std::time::Duration;
+use wire::client::Client;
+
+/// Waits until a transfer has succeeded or is undone.
+pub async fn end(client: &Client, name: &Name, id: InstanceId, timeout: Span) -> Result<(TransferView, Duration)> {
+    let path = format!("{}/{id}?watch=true", path::TRANSFERS);
+    let followed =
+        progress::follow(client, Awaited { name: name.as_str(), path: &path, timeout: timeout.duration() }, standing).await;
+    let hinted = |error: Error| error.hint(format!("see: roost transfer list, or undo it: roost transfer cancel {name}"));
+    let (view, took) = followed.map_err(hinted)?;
+    let view = view.ok_or_else(|| hinted(Error::unreachable("the manager went away; the transfer goes on when it is back")))?;
+    progress::settled(client).await;
+    if let Some(server) = &view.waiting_for {
+        say::note(&format!("server {server} does not answer: it is cleaned up when it is back"));
+    }
+    Ok((view, took))
+}
+
+/// Why a transfer does not get on.
+pub fn obstacle(view: &TransferView) -> Option<String> {
+    view.waiting_for.as_ref().map(|server| format!("waiting for server {server}"))
+}
+
+fn standing(view: &TransferView) -> Standing {
+    let TransferProgress { round, done, total, .. } = view.progress;
+    let word = match view.state {
+        State::Done | State::Failed => return Standing::True,
+        State::Cleaning | State::Discarding if view.waiting_for.is_some() => return Standing::True,
+        State::Copying if round == 0 => format!("preparing {}", view.to),
+        State::Copying if round == 1 => format!("copying {done} of {total}"),
+        State::Copying => format!("copying changes, round {round}"),
+        State::Stopping => "stopping it for the last changes".to_owned(),
+        State::Starting => format!("starting on {}", view.to),
+        State::Cleaning => "cleaning up".to_owned(),
+        State::Undoing | State::Discarding => "undoing".to_owned(),
+    };
+    let percent = u32::try_from(done.0.saturating_mul(100) / total.0.max(1)).unwrap_or(100);
+    Standing::Under { done: percent, of: 100, word: obstacle(view).unwrap_or(word) }
+}
+
+/// Says how it ended.
+pub fn announce(view: TransferView, took: Duration) -> Result<()> {
+    let TransferView { container, from, name, to, moves, progress, down, error, .. } = view;
+    let verb = if moves { "moved" } else { "copied" };
+    if let Some(Error { message, details, .. }) = error {
+        let error = Error { details, ..Error::new(Kind::RolledBack, format!("{container} was not {verb} to {to}: {message}")) };
+        return Err(error.detail(format!("{container} stays on {from}")));
+    }
+    let down = down.map(|down| format!("   down for {:.1} s", down.duration().as_secs_f32())).unwrap_or_default();
+    say::done(&format!("{from}:{container} {verb} to {to}:{name}   {} sent in {:.1} s{down}", progress.sent, took.as_secs_f32()));
+    Ok(())
+}

@@ -1,0 +1,213 @@
+//! Admission of moves and copies of containers.
+
+use super::{attach, container, place};
+use api::{
+    Bytes, Error, InstanceId, Name, Result, Snapshot, Timestamp,
+    plan::{ContainerPlan, Owner, Placement},
+    spec::{ContainerSpec, Offers, PodTemplate, Power},
+    transfer::{Activity, Transfer, TransferProgress, TransferRequest, TransferState, TransferView},
+    validate,
+};
+use std::sync::Arc;
+
+/// Transfers that copy at a time. Each takes a thread and the disk on two servers.
+const COPYING_MAX: usize = 16;
+/// The lowest bandwidth per second. With less, the sender would take the receiver for stalled.
+const BANDWIDTH_MIN: Bytes = Bytes(256 << 10);
+
+/// The instance of a container, if it has one that is not being replaced.
+pub fn instance<'a>(snapshot: &'a Snapshot, name: &Name) -> Option<&'a Placement> {
+    let spec = snapshot.containers.get(name)?;
+    snapshot.container_plans.get(name)?.placement.as_ref().filter(|placement| placement.placed >= spec.created)
+}
+
+/// The transfer that a request asks for. It is not checked yet.
+pub fn draft(snapshot: &Snapshot, source: &ContainerSpec, request: &TransferRequest, now: Timestamp) -> Result<Transfer> {
+    let container = source.name.clone();
+    let unplaced = || Error::not_placed(format!("container {container} is on no server yet"));
+    let placement = instance(snapshot, &container).ok_or_else(unplaced)?.clone();
+    let nowhere = || Error::usage("this machine is no server of the cluster: name the target with --server");
+    let to = request.server.clone().ok_or_else(nowhere)?;
+    let name = match &request.name {
+        Some(name) => name.clone(),
+        None if request.moves => container.clone(),
+        None => Name::parse("container", &format!("{container}-{to}"))?,
+    };
+    let power = if request.start { Power::On } else { Power::Off };
+    let mut target = ContainerSpec { name: name.clone(), server: Some(to.clone()), address: None, power, ..source.clone() };
+    // Nobody waits for its first output there.
+    Arc::make_mut(&mut target.template).containers.iter_mut().for_each(|container| container.foreground = None);
+    let view = TransferView {
+        id: InstanceId(snapshot.next_instance.max(1)),
+        container,
+        from: placement.server.clone(),
+        name,
+        to,
+        moves: request.moves,
+        state: TransferState::Copying,
+        started: now,
+        progress: TransferProgress::default(),
+        interruptions: 0,
+        down: None,
+        waiting_for: None,
+        error: None,
+    };
+    let (request, source, target) = (request.clone(), source.clone(), if request.moves { target } else { copy(target, now) });
+    Ok(Transfer { view, request, source, placement, target, activity: Activity::Stopped, parked: None, stopped: None, up: None })
+}
+
+/// A copy takes no clients from its source. Its volumes get names of their own, because containers are placed by those names.
+fn copy(mut spec: ContainerSpec, created: Timestamp) -> ContainerSpec {
+    let template = Arc::make_mut(&mut spec.template);
+    template.publish.clear();
+    template.naming.aliases.clear();
+    attach::unaddressed(template);
+    let mounts = template.containers.iter_mut().flat_map(|container| &mut container.mounts);
+    for mount in mounts.filter(|mount| !mount.source.starts_with('/')) {
+        mount.source = format!("{}-{}", spec.name, mount.source);
+    }
+    ContainerSpec { hosts: Vec::new(), avoid: Vec::new(), offers: Offers::default(), remove_on_exit: false, created, ..spec }
+}
+
+/// Refuses a transfer that cannot succeed, before anything is copied.
+pub fn check(snapshot: &Snapshot, transfer: &Transfer, now: Timestamp) -> Result<()> {
+    let view = &transfer.view;
+    [&view.to, &view.from].into_iter().try_for_each(|server| container::present(snapshot, server))?;
+    [&view.container, &view.name].into_iter().try_for_each(|name| unlocked(snapshot, name.as_str()))?;
+    if snapshot.transfers.values().filter(|other| other.view.state == TransferState::Copying).count() >= COPYING_MAX {
+        return Err(Error::conflict(format!("{COPYING_MAX} transfers are under way: wait until one has ended")));
+    }
+    if transfer.request.bandwidth.is_some_and(|bandwidth| bandwidth < BANDWIDTH_MIN) {
+        return Err(Error::usage(format!("the bandwidth is too low: use at least {BANDWIDTH_MIN}")));
+    }
+    validate::check(validate::pod(&transfer.target.template))?;
+    portable(snapshot, transfer)?;
+    if view.moves {
+        movable(snapshot, transfer)?;
+    }
+    placement(snapshot, transfer, now)?;
+    volumes_free(snapshot, transfer)
+}
+
+/// Refuses a change of a container that is being transferred, or of the name that it is to get.
+pub fn unlocked(snapshot: &Snapshot, name: &str) -> Result<()> {
+    let Some(Transfer { view, .. }) = snapshot.transfers.values().find(|one| one.locks(name)).map(AsRef::as_ref) else {
+        return Ok(());
+    };
+    let verb = if view.moves { "moved" } else { "copied" };
+    Err(Error::conflict(format!("{} is being {verb} to {}:{}", view.container, view.to, view.name))
+        .hint(format!("wait, or: roost transfer cancel {}", view.container)))
+}
+
+fn portable(snapshot: &Snapshot, Transfer { view, target, request, .. }: &Transfer) -> Result<()> {
+    let TransferView { container, from, to, .. } = view;
+    let [here, there] = [from, to].map(|server| snapshot.servers.get(server).map_or("", |server| &server.facts.arch));
+    if here != there {
+        return Err(Error::conflict(format!("{container} runs on {here}, and server {to} is {there}")));
+    }
+    let mut mounts = target.template.containers.iter().flat_map(|container| &container.mounts);
+    if let Some(bind) = mounts.find(|mount| mount.source.starts_with('/')).filter(|_| !request.skip_binds && from != to) {
+        return Err(Error::conflict(format!("{container} mounts {} of server {from}, which is not copied", bind.source))
+            .hint(format!("add --skip-binds to mount the same path of {to}")));
+    }
+    let mut addresses = target.template.publish.iter().filter_map(|port| port.address);
+    match addresses.find(|address| !address.is_loopback() && !address.is_unspecified()) {
+        Some(address) => Err(Error::conflict(format!("{container} publishes a port at {address} of {from}: unpublish it first"))),
+        None => Ok(()),
+    }
+}
+
+fn movable(snapshot: &Snapshot, Transfer { view, source, .. }: &Transfer) -> Result<()> {
+    let TransferView { container, name, from, to, .. } = view;
+    if from == to {
+        return Err(Error::usage(format!("{container} is on {to} already")).hint(format!("use: roost rename {container} {name}")));
+    }
+    if source.remove_on_exit {
+        return Err(Error::conflict(format!("{container} was started with --rm, so stopping it removes it: copy it instead")));
+    }
+    if source.power == Power::Frozen {
+        return Err(Error::conflict(format!("{container} is frozen")).hint(format!("first: roost unfreeze {container}")));
+    }
+    let app = snapshot.apps.values().find(|app| app.parts.iter().any(|part| part.container == *container));
+    let follower = plan::followers(snapshot, container).first().map(ToString::to_string);
+    match follower.or(app.map(|app| format!("app {}", app.name))).filter(|_| name != container) {
+        Some(other) => Err(Error::conflict(format!("{other} knows {container} by that name: move it without a new name"))),
+        None => Ok(()),
+    }
+}
+
+/// Nothing on the target is overwritten, and no other transfer is about to create or remove one of these volumes.
+fn volumes_free(snapshot: &Snapshot, transfer: &Transfer) -> Result<()> {
+    let to = &transfer.view.to;
+    for volume in transfer.target.template.volumes() {
+        let has = |server: &Name, spec: &ContainerSpec| server == to && spec.template.volumes().any(|own| own == volume);
+        if snapshot.transfers.values().any(|other| has(&other.view.to, &other.target) || has(&other.view.from, &other.source)) {
+            return Err(
+                Error::conflict(format!("another transfer uses volume {volume} on {to}")).hint("see: roost transfer list")
+            );
+        }
+        if snapshot.reports.get(to).is_some_and(|report| report.usage.volumes.contains(volume)) {
+            return Err(Error::conflict(format!("server {to} has a volume {volume} already"))
+                .hint(format!("if it is not needed: roost volume delete {volume} --server {to}")));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses volumes that any instance on a server mounts.
+fn unshared(snapshot: &Snapshot, server: &Name, template: &PodTemplate) -> Result<()> {
+    for (owner, placement) in snapshot.placements().filter(|(_, placement)| placement.server == *server) {
+        let theirs = match owner {
+            Owner::Container(name) => snapshot.containers.get(name).map(|spec| &spec.template),
+            Owner::Job(name) => snapshot.jobs.get(name).and_then(|job| plan::template_of(job, placement.revision)),
+        };
+        if let Some(volume) = theirs.and_then(|theirs| theirs.volumes().find(|one| template.volumes().any(|own| own == *one))) {
+            let other = owner.instance(placement);
+            return Err(Error::conflict(format!("volume {volume} on {server} is also used by {other}: remove that first")));
+        }
+    }
+    Ok(())
+}
+
+/// The instance on the target, as the planner would place it now.
+pub fn placement(snapshot: &Snapshot, transfer: &Transfer, now: Timestamp) -> Result<Placement> {
+    let (view, mut trial) = (&transfer.view, snapshot.clone());
+    if instance(snapshot, &view.container).is_none_or(|source| source.id != transfer.placement.id) {
+        return Err(Error::conflict(format!("{} is no longer on {}", view.container, view.from)));
+    }
+    if !view.moves || view.name != view.container {
+        container::free(snapshot, &view.name)?;
+    }
+    if view.moves {
+        trial.containers.remove(&view.container);
+        trial.container_plans.remove(&view.container);
+        unshared(&trial, &view.from, &transfer.source.template)?;
+    }
+    unshared(&trial, &view.to, &transfer.target.template)?;
+    trial.containers.insert(view.name.clone(), Arc::new(transfer.target.clone()));
+    let planned = |trial: &Snapshot| {
+        let next = plan::apply(trial, &place(trial, &view.name, now)?);
+        instance(&next, &view.name).cloned().ok_or_else(|| Error::not_placed(format!("cannot place {}", view.name)))
+    };
+    let mut placement = Placement { id: view.id, reason: format!("transferred from {}", view.from), ..planned(&trial)? };
+    if view.moves {
+        // The planner keeps those of its addresses that are valid on the target.
+        placement.leases.clone_from(&transfer.placement.leases);
+    }
+    trial.container_plans.insert(view.name.clone(), Arc::new(ContainerPlan { placement: Some(placement), waiting: Vec::new() }));
+    planned(&trial)
+}
+
+/// What a transfer does, then what will be different on the target.
+pub fn summary(transfer: &Transfer) -> Vec<String> {
+    let TransferView { container, from, name, to, moves, .. } = &transfer.view;
+    let mut lines = vec![format!("{} {from}:{container} to {to}:{name}", if *moves { "move" } else { "copy" })];
+    let renamed = transfer.received().volumes.into_iter().filter(|(old, new)| old != new);
+    lines.extend(renamed.map(|(old, new)| format!("volume {old} is copied as {new}")));
+    let address = transfer.source.address.filter(|_| *moves);
+    lines.extend(address.map(|address| format!("address {address} belongs to {from}: {name} gets another")));
+    if !moves && !transfer.source.template.publish.is_empty() {
+        lines.push(format!("the published ports stay with {container}"));
+    }
+    lines
+}

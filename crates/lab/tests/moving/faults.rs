@@ -1,0 +1,167 @@
+//! Moves under writes, while parts of the cluster are killed.
+
+use crate::{MEGABYTE, SOON, ended, ok, place, random, script, stored, transfer, tree, volume, words};
+use api::transfer::{TransferState as State, TransferView};
+use lab::{Background, Lab, eventually};
+use nix::sys::signal::Signal;
+use std::{fs, io::Write as _, process::Command, time::Duration};
+
+/// Counts on from its volume, and tells each number to a directory that all servers see. A lost write or a second writer repeats
+/// a number there. It does not end while the test holds it.
+const COUNTER: &str = "trap stop=1 TERM; n=$(tail -n 1 /data/count); while [ -z $stop ] || [ -e /test/Stopping ]; do \
+    n=$((n+1)); echo $n >>/data/count; echo $n >>/test/count; echo >/data/t$n; rm -f /data/t$((n-1)); sleep 0.1; done";
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Victim {
+    Client,
+    Manager,
+    SourceAgent,
+    TargetAgent,
+    Source,
+    Target,
+    Network,
+}
+
+fn points() -> Vec<(State, Victim)> {
+    use {State::*, Victim::*};
+    if !lab::is_long() {
+        return vec![(Copying, TargetAgent), (Stopping, Manager), (Starting, Manager)];
+    }
+    let victims = [Client, Manager, SourceAgent, TargetAgent, Source, Target, Network];
+    [Copying, Stopping, Starting, Cleaning].into_iter().flat_map(|state| victims.map(|victim| (state, victim))).collect()
+}
+
+#[test]
+fn there_is_one_whole_container_whoever_is_killed() {
+    let lab = Lab::with_tiny(3);
+    let line = format!(
+        "run -d --stop-timeout 60 -v data:/data -v {}:/test --health-interval 500ms --health-start-interval 100ms",
+        lab.files().display()
+    );
+    let rest = [
+        "--health-start-period",
+        "2m",
+        "--health-cmd",
+        "test ! -e /test/Starting",
+        "s2:db",
+        "tiny",
+        "--",
+        "/bin/sh",
+        "-c",
+        COUNTER,
+    ];
+    lab.ok(&[&words(&line)[..], &rest].concat());
+    script(&lab, "exec db", "echo mine >/layer");
+    let fixed = |server| volume(&lab, server, "data").join("fixed");
+    tree::fill(&fixed("s2"));
+    fs::write(fixed("s2").join("big"), random(6 * MEGABYTE)).unwrap();
+    let (files, mut servers) = (tree::describe(&fixed("s2")), ["s2", "s3"]);
+    for point in points() {
+        let view = interrupted(&lab, servers, point);
+        eprintln!(
+            "{point:?}: {} interruptions, {} sent after them, down {:?}",
+            view.interruptions, view.progress.sent, view.down
+        );
+        assert_eq!(view.state, State::Done, "{view:?}");
+        assert!(view.down.unwrap().0 < 60_000, "it missed SIGTERM and was killed");
+        assert!(view.interruptions == 0 || point.0 == State::Starting || view.progress.sent.0 < 6 * MEGABYTE, "it began anew");
+        let [from, to] = servers;
+        eventually(SOON, "it serves", || !lab.dig("s1", "db.internal").is_empty());
+        assert_eq!((lab.containers().len(), place(&lab, "db")), (1, format!("{to} running")));
+        assert_eq!((stored(&lab, from), stored(&lab, to).len()), (vec![], 3));
+        assert!(counts(&lab, to) && !counts(&lab, from));
+        assert_eq!((&tree::describe(&fixed(to)), script(&lab, "exec db", "cat /layer").as_str()), (&files, "mine\n"));
+        let told: Vec<u64> = fs::read_to_string(lab.files().join("count")).unwrap().lines().flat_map(str::parse).collect();
+        assert!(told.len() > 2 && told.is_sorted_by(|one, next| one < next), "{told:?}");
+        servers.reverse();
+    }
+    a_lost_target_is_waited_for_until_it_is_deleted(&lab, servers);
+    assert_eq!(tree::describe(&fixed(servers[0])), files);
+}
+
+fn a_lost_target_is_waited_for_until_it_is_deleted(lab: &Lab, [from, to]: [&str; 2]) {
+    let client = held(lab, to, State::Starting);
+    lab.sandbox(&["kill", to]).run().must(0);
+    fs::remove_file(lab.files().join("Starting")).unwrap();
+    assert_eq!(transfer(lab, "the target is lost", |view| view.waiting_for.is_some()).state, State::Starting);
+    assert!(!counts(lab, from));
+    ok(lab, &format!("server delete {to} --force"));
+    client.wait(SOON).must(7);
+    eventually(SOON, "the source runs", || counts(lab, from));
+}
+
+fn counts(lab: &Lab, server: &str) -> bool {
+    lab.processes(server).iter().any(|process| process.argv.contains(&COUNTER.to_owned()))
+}
+
+/// Begins a move, and returns when it is in a state. A file of that state's name keeps it there.
+fn held(lab: &Lab, to: &str, state: State) -> Background {
+    // The source waits in its stop so that only the target fails its health check.
+    let hold = |state: State| lab.files().join(format!("{state:?}"));
+    if matches!(state, State::Stopping | State::Starting) {
+        fs::write(hold(State::Stopping), "").unwrap();
+    }
+    let limit = if state == State::Copying { "4M" } else { "1G" };
+    let client = lab.typed(&["move", "db", to, "--skip-binds", "--bwlimit", limit]).start();
+    if state == State::Starting {
+        transfer(lab, "the source stops", |view| view.state == State::Stopping);
+        fs::rename(hold(State::Stopping), hold(State::Starting)).unwrap();
+    }
+    transfer(lab, "the point is reached", |view| match state {
+        _ if view.to.as_str() != to => false,
+        State::Copying => view.progress.sent.0 > 2 * MEGABYTE,
+        // Cleaning is too short to be hit. From here on, it is all that is left.
+        State::Cleaning => view.down.is_some(),
+        state => view.state == state,
+    });
+    client
+}
+
+fn interrupted(lab: &Lab, [from, to]: [&str; 2], (state, victim): (State, Victim)) -> TransferView {
+    let client = held(lab, to, state);
+    let kill = |server, part| lab.own(server, part).unwrap().signal(Signal::SIGKILL);
+    let reboot = |server| ["kill", "start"].into_iter().for_each(|verb| drop(lab.sandbox(&[verb, server]).run().must(0)));
+    match victim {
+        Victim::Client => client.signal(Signal::SIGKILL),
+        Victim::Manager => kill("s1", "manager"),
+        Victim::SourceAgent => kill(from, "agent"),
+        Victim::TargetAgent => kill(to, "agent"),
+        Victim::Source => reboot(from),
+        Victim::Target => reboot(to),
+        Victim::Network => {
+            lab.sandbox(&["cut", to]).run().must(0);
+            transfer(lab, "the cut is noticed", |view| view.interruptions > 0 || state == State::Cleaning);
+            lab.sandbox(&["heal", to]).run().must(0);
+        }
+    }
+    let _ = fs::remove_file(lab.files().join(format!("{state:?}")));
+    let out = client.wait(SOON);
+    assert!(out.code == 0 || victim == Victim::Client, "{state:?} {victim:?}\n{out}");
+    ended(lab)
+}
+
+/// The worst case: all data is in one file that keeps changing, so the last round reads all of it.
+#[test]
+fn a_large_file_moves_under_writes() {
+    let (lab, megabytes) = (Lab::with_tiny(3), if lab::is_long() { 2048 } else { 24 });
+    // Each write also goes to a twin outside the cluster.
+    let writer = format!(
+        "trap stop=1 TERM; while [ -z $stop ]; do sleep 0.02; [ -e /test/go ] || continue; at=$(((RANDOM*32768+RANDOM)%{})); \
+         for f in /data/big /test/big; do echo $at | dd of=$f bs=4k seek=$at conv=notrunc 2>/dev/null; done; echo >>/test/go; done",
+        megabytes * 256
+    );
+    script(&lab, &format!("run -d -v data:/data -v {}:/test s2:db tiny", lab.files().display()), &writer);
+    let (twin, block) = (lab.files().join("big"), random(MEGABYTE));
+    for path in [&twin, &volume(&lab, "s2", "data").join("big")] {
+        let mut file = fs::File::create(path).unwrap();
+        (0..megabytes).for_each(|_| file.write_all(&block).unwrap());
+    }
+    fs::write(lab.files().join("go"), "").unwrap();
+    let out = lab.typed(&words("move db s3 --skip-binds")).limit(Duration::from_secs(600)).run().must(0);
+    ok(&lab, "stop db");
+    let (view, writes) = (ended(&lab), fs::metadata(lab.files().join("go")).unwrap().len());
+    eprintln!("{}{writes} writes, {} rounds", out.stderr, view.progress.round);
+    assert!(writes > 0 && Command::new("cmp").arg(twin).arg(volume(&lab, "s3", "data").join("big")).status().unwrap().success());
+    assert!(view.progress.sent.0 < megabytes * MEGABYTE + (writes + 8) * (128 << 10), "only changed blocks are sent again");
+    assert!(!lab::is_long() || view.down.unwrap().0 <= 3_000, "{out}");
+}

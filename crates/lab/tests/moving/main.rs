@@ -1,0 +1,73 @@
+//! `move`, `push` and `pull` of containers, and jobs that follow their image.
+
+#![allow(clippy::unwrap_used, reason = "a test")]
+
+mod containers;
+mod faults;
+mod follow;
+mod tree;
+
+use api::transfer::{TransferState, TransferView};
+use lab::{Lab, Output, eventually_some};
+use std::{fs, io::Read as _, path::PathBuf, time::Duration};
+
+/// Longer than anything takes on a loaded machine.
+const SOON: Duration = Duration::from_secs(90);
+const MEGABYTE: u64 = 1 << 20;
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+#[track_caller]
+fn ok(lab: &Lab, line: &str) -> Output {
+    lab.ok(&words(line))
+}
+
+#[track_caller]
+fn refused(lab: &Lab, line: &str, code: i32, says: &str) {
+    let out = lab.refused(&words(line), code);
+    assert!(out.stderr.contains(says), "{out}");
+}
+
+/// Runs a line that ends before a container's command, with a script as that command.
+#[track_caller]
+fn script(lab: &Lab, line: &str, script: &str) -> String {
+    lab.ok(&[&words(line)[..], &["--", "/bin/sh", "-c", script]].concat()).stdout
+}
+
+/// The server and the state of a container: `s2 running`.
+fn place(lab: &Lab, name: &str) -> String {
+    let view = lab.container(name);
+    format!("{} {}", view.server.unwrap(), view.state)
+}
+
+fn volume(lab: &Lab, server: &str, name: &str) -> PathBuf {
+    lab.server_dir(server).join("lib/agent/volumes").join(name)
+}
+
+/// The volumes, writable layers and logs on a server, including hidden ones.
+fn stored(lab: &Lab, server: &str) -> Vec<PathBuf> {
+    let folders = ["agent/volumes", "pods", "pod-logs"].map(|folder| lab.server_dir(server).join("lib").join(folder));
+    let mut all: Vec<_> = folders.iter().flat_map(fs::read_dir).flatten().map(|entry| entry.unwrap().path()).collect();
+    all.sort();
+    all
+}
+
+fn random(bytes: u64) -> Vec<u8> {
+    let mut content = Vec::new();
+    fs::File::open("/dev/urandom").unwrap().take(bytes).read_to_end(&mut content).unwrap();
+    content
+}
+
+/// Waits until the newest transfer is so. The manager may be away meanwhile.
+#[track_caller]
+fn transfer(lab: &Lab, what: &str, is_so: impl Fn(&TransferView) -> bool) -> TransferView {
+    let newest = || serde_json::from_str::<Vec<TransferView>>(&lab.roost(&words("transfer list -o json")).stdout).ok()?.pop();
+    eventually_some(SOON, what, || newest().filter(&is_so))
+}
+
+#[track_caller]
+fn ended(lab: &Lab) -> TransferView {
+    transfer(lab, "the transfer ends", |view| matches!(view.state, TransferState::Done | TransferState::Failed))
+}
