@@ -147,7 +147,8 @@ fn look(control: &Control, started: Timestamp) {
             started,
             last_beat: signs.beat,
             last_probe: signs.probe,
-            last_answer: signs.answer,
+            // The manager's own machine is there, even when it is too busy to answer a probe in time.
+            last_answer: if *name == control.server { Some(now) } else { signs.answer },
             current,
         };
         if !signs.probing && plan::liveness::probe_due(input) {

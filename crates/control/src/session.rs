@@ -63,7 +63,9 @@ impl Session {
     /// Waits until every server has been heard of, or is not going to be: until then names and routes would lack instances that serve,
     /// and an agent told so would cut connections that work.
     async fn informed(&mut self) {
-        let informed = self.worlds.wait_for(|world| plan::informed(&world.snapshot));
+        // An agent that started slowly still counts as away, but its report is about to come.
+        let reported = |world: &World| world.snapshot.reports.contains_key(&self.server);
+        let informed = self.worlds.wait_for(|world| reported(world) && plan::informed(&world.snapshot));
         let _ = tokio::time::timeout(plan::liveness::START_GRACE.duration(), informed).await;
     }
 
@@ -90,6 +92,20 @@ mod tests {
     use super::*;
     use crate::http::sample;
     use futures_util::StreamExt as _;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_agent_is_told_nothing_before_its_first_report() {
+        let control = sample::control().await;
+        let (server, before) = (Name::parse("server", "s1").unwrap(), control.world.now().snapshot);
+        control.world.change(|world| world.snapshot.reports.clear());
+        for name in before.servers.keys() {
+            control.world.liveness(name, api::server::Liveness::AgentAway);
+        }
+        let mut told = Box::pin(assignments(control.clone(), server));
+        assert!(tokio::time::timeout(Duration::from_secs(1), told.next()).await.is_err());
+        control.world.change(|world| world.snapshot.reports = before.reports.clone());
+        assert!(tokio::time::timeout(Duration::from_secs(1), told.next()).await.is_ok());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn what_a_server_has_not_taken_comes_again_under_a_new_number_however_much_happens_elsewhere() {
