@@ -5,6 +5,7 @@
 
 mod args;
 mod command;
+mod complete;
 mod connect;
 mod contexts;
 mod conversation;
@@ -29,6 +30,7 @@ mod terminal;
 mod usage;
 
 pub use args::{HostCommand, JoinArgs, SandboxVerb, UpArgs};
+pub use complete::complete;
 pub use output::print;
 
 use args::{Cli, Command};

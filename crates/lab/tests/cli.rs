@@ -213,14 +213,19 @@ fn every_command_has_a_manual_with_an_example_and_a_completion() {
     let all = commands();
     assert!(all.len() > 45, "{all:?}");
     let complete = |shell: &str| alone(&["completion", shell]).must(0).stdout;
-    let scripts = ["bash", "zsh", "fish"].map(complete);
+    let scripts = ["bash", "elvish", "powershell"].map(complete);
+    let mut offered = std::collections::BTreeMap::new();
     for command in &all {
         let mut words: Vec<&str> = command.iter().map(String::as_str).collect();
         words.push("--help");
         let help = alone(&words).must(0).stdout;
         assert!(help.contains("Example: roost ") && help.contains("Usage: roost "), "{command:?}\n{help}");
-        let last = command.last().unwrap();
-        assert!(scripts.iter().all(|script| script.contains(last.as_str())), "{command:?} in no completion");
+        let (last, above) = command.split_last().unwrap();
+        // bash, zsh and fish ask the binary.
+        let ask = || alone(&[&["__complete", "roost"], &words[..above.len()], &[""]].concat()).must(0).stdout;
+        let lines = offered.entry(above).or_insert_with(ask);
+        assert!(lines.lines().any(|line| line.split('\t').next() == Some(last)), "{command:?} is not offered");
+        assert!(scripts[1..].iter().all(|script| script.contains(last.as_str())), "{command:?} in no completion");
     }
     let mut check = Command::new("bash");
     check.args(["-n", "/dev/stdin"]);

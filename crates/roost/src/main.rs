@@ -11,9 +11,12 @@ fn main() -> ExitCode {
     if let Some(ended) = daemon::internal(&args) {
         return ended;
     }
+    if args.get(1).is_some_and(|word| word == "__complete") {
+        return client(cli::complete(args[2..].to_vec()));
+    }
     match cli::parse(args) {
         Err(said) => said,
-        Ok(Invocation::Client(command)) => client(command),
+        Ok(Invocation::Client(command)) => client(cli::run(command)),
         Ok(Invocation::Host(HostCommand::Completion { shell })) => paper::completion(&shell),
         Ok(Invocation::Host(HostCommand::Man { folder })) => paper::man(&folder),
         Ok(Invocation::Host(command)) => match daemon::run(request(command)) {
@@ -23,10 +26,10 @@ fn main() -> ExitCode {
     }
 }
 
-fn client(command: cli::ClientCommand) -> ExitCode {
+fn client(command: impl Future<Output = ExitCode>) -> ExitCode {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
-            let code = runtime.block_on(cli::run(command));
+            let code = runtime.block_on(command);
             // A read of standard input may still hang in a thread; nobody waits for it.
             runtime.shutdown_background();
             code

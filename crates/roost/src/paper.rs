@@ -1,18 +1,29 @@
 //! Completion scripts and man pages, made from the command table.
 
+use clap_complete::Shell;
 use std::{path::Path, process::ExitCode, str::FromStr};
 
 /// Prints a shell's completion script.
 pub fn completion(shell: &str) -> ExitCode {
-    match clap_complete::Shell::from_str(shell) {
-        Ok(shell) => {
-            let mut script = Vec::new();
-            clap_complete::generate(shell, &mut cli::definition(), "roost", &mut script);
-            cli::print(&String::from_utf8_lossy(&script)).map_or_else(|error| cli::fail(&error), |()| ExitCode::SUCCESS)
-        }
+    match Shell::from_str(shell) {
+        Ok(shell) => cli::print(&script(shell)).map_or_else(|error| cli::fail(&error), |()| ExitCode::SUCCESS),
         Err(_) => {
             let message = format!("{shell:?} is not a shell: use bash, elvish, fish, powershell or zsh");
             cli::fail(&api::Error::usage(message))
+        }
+    }
+}
+
+/// The scripts of bash, zsh and fish ask the binary at each Tab, so they know the cluster's names. The others know only commands and flags.
+fn script(shell: Shell) -> String {
+    match shell {
+        Shell::Bash => include_str!("../../../dist/completion/roost.bash").to_owned(),
+        Shell::Zsh => include_str!("../../../dist/completion/roost.zsh").to_owned(),
+        Shell::Fish => include_str!("../../../dist/completion/roost.fish").to_owned(),
+        _ => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut cli::definition(), "roost", &mut script);
+            String::from_utf8_lossy(&script).into_owned()
         }
     }
 }

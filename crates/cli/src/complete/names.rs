@@ -1,0 +1,68 @@
+//! Which arguments name things of the cluster, and the names that there are.
+
+use api::{
+    noun::Kind,
+    path::{self, APPS, CONTAINERS, IMAGES, JOBS, SERVERS, TOKENS, VOLUMES},
+};
+use clap::Arg;
+use serde::Deserialize;
+use std::collections::BTreeSet;
+use wire::client::Client;
+
+/// The API's lists whose names an argument takes. They follow from its field's name, so most new commands need no entry here.
+pub fn lists(command: &[&str], arg: &Arg) -> Option<Vec<String>> {
+    let id = arg.get_long().unwrap_or(arg.get_id().as_str());
+    let lists: &[&str] = match (command, id) {
+        _ if !arg.is_positional() => return list(id).map(|list| vec![list]),
+        ([.., "add" | "create"], "name") | (["ls" | "ps"] | ["check", "publish"], _) => &[],
+        (["show" | "why" | "inspect" | "stats" | "logs"], _) | (["publish" | "unpublish"], "target") => &[CONTAINERS, JOBS],
+        (["run" | "create"], "words") => &[IMAGES],
+        (["job", "add"], "base") => &[CONTAINERS, IMAGES],
+        (["vip", "add"], "first" | "second") => &[SERVERS],
+        (["rename" | "clone"], "from") | (_, "target" | "targets" | "container" | "instance") => &[CONTAINERS],
+        ([noun, ..], "name" | "names" | "id") => return list(noun).map(|list| vec![list]),
+        _ => return list(id).map(|list| vec![list]),
+    };
+    Some(lists.iter().map(|list| (*list).to_owned()).collect())
+}
+
+fn list(noun: &str) -> Option<String> {
+    let list = match noun {
+        "server" | "servers" => SERVERS,
+        "image" | "images" => IMAGES,
+        "job" => JOBS,
+        "volume" => VOLUMES,
+        "token" => TOKENS,
+        "apps" => APPS,
+        _ => return Kind::ALL.iter().find(|kind| kind.word() == noun).map(|kind| path::nouns(*kind)),
+    };
+    Some(list.to_owned())
+}
+
+#[derive(Deserialize)]
+struct Row {
+    name: Option<String>,
+    id: Option<serde_json::Value>,
+    server: Option<String>,
+}
+
+/// The names in some lists. A list that cannot be read counts as empty.
+pub async fn fetch(client: &Client, lists: &[String], start: &str) -> Vec<String> {
+    let all = futures_util::future::join_all(lists.iter().map(|list| names(client, list, start))).await;
+    // bash inserts candidates without quoting them.
+    let plain = |name: &String| name.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:@".contains(c));
+    all.into_iter().flatten().filter(plain).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+async fn names(client: &Client, list: &str, start: &str) -> Vec<String> {
+    let on_server = start.split_once(':').map(|(_, name)| name);
+    // There may be thousands of containers, so the manager filters them.
+    let query = if list == CONTAINERS { format!("?q={}", path::segment(on_server.unwrap_or(start))) } else { String::new() };
+    let rows: Vec<Row> = client.get(&format!("{list}{query}")).await.unwrap_or_default();
+    let name = |row: Row| match row.server.filter(|_| on_server.is_some()) {
+        Some(server) => Some(format!("{server}:{}", row.name?)),
+        None if list == TOKENS => Some(row.id?.as_str()?.to_owned()),
+        None => row.name,
+    };
+    rows.into_iter().filter_map(name).collect()
+}
