@@ -23,7 +23,7 @@ TESTS ?= $(shell expr $$(nproc) + 1)
 STEP := .ci/step
 
 .DEFAULT_GOAL := help
-.PHONY: help packages vm build test conformance fuzz demo bench install uninstall fmt clean
+.PHONY: help packages vm build test conformance fuzz demo bench deb install uninstall fmt clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -81,6 +81,9 @@ bench: build ## Measure the planner, WireGuard in user space, service discovery,
 	@ROOST=$(RELEASE) bench/network.sh
 	@ROOST=$(RELEASE) bench/managed.sh
 	@ROOST=$(RELEASE) bench/starts.sh
+
+deb: $(if $(BINARY),,build) ## Build the Debian package (BINARY packages that file instead of building one; REVISION)
+	@dist/debian/build "$(or $(BINARY),$(RELEASE))" $(TARGET_DIR)/debian $(REVISION)
 
 install: build ## Install binary, systemd unit, completions and man pages (PREFIX, DESTDIR)
 	install -D -m 755 $(RELEASE) $(DESTDIR)$(PREFIX)/bin/roost

@@ -96,6 +96,7 @@ pub fn run() -> Result<()> {
     children.push(child("agent"));
     let logs = config::state("log");
     config::directory(&logs)?;
+    crate::notify::start(config.manager).map_err(|error| Error::failed(format!("cannot report to systemd: {error}")))?;
     supervisor::supervise(children, &logs).map_err(|error| Error::from_chain(api::Kind::Failed, "the daemon ended", &error))
 }
 

@@ -11,6 +11,7 @@ mod join;
 mod machine;
 mod manager;
 mod names;
+mod notify;
 mod sandboxes;
 mod spoken;
 mod supervisor;

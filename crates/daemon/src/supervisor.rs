@@ -267,6 +267,9 @@ impl Slot {
         // A group of its own, so that Ctrl-C reaches only the supervisor, which then ends everybody in order.
         command.args(args).process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         command.env(HEAPS.0, HEAPS.1);
+        for variable in crate::notify::VARIABLES {
+            command.env_remove(variable);
+        }
         let parent = Pid::this();
         // SAFETY: only system calls that are allowed between fork and exec.
         unsafe { command.pre_exec(move || tie_to(parent)) };

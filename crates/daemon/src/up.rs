@@ -58,9 +58,7 @@ pub fn run(request: Up) -> Result<u8> {
         path::STATE_DIR
     ));
     base::out::note(&format!("  containers get {}, names end in .{}", server.spec.subnet, config.domain));
-    base::out::note(
-        "  next: roost run -d web <image> -p 8080:80        add a server: roost token create, then there: roost join <token>",
-    );
+    base::out::note("  next: roost run -d web <image> -p 8080:80        add a server: roost server add s2 root@<address>");
     Ok(0)
 }
 
@@ -147,12 +145,12 @@ fn specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, Ser
     Ok((cluster, server))
 }
 
-/// The unit that `make install` puts in place.
-const UNIT: &str = "/etc/systemd/system/roost.service";
+/// Where `make install` and `server add` put the unit, and where the Debian package does.
+const UNITS: [&str; 2] = ["/etc/systemd/system/roost.service", "/usr/lib/systemd/system/roost.service"];
 
 /// Starts the daemon in the background: by systemd where it runs and knows us, else by ourselves.
 pub fn start() -> Result<()> {
-    if Path::new("/run/systemd/system").exists() && Path::new(UNIT).exists() {
+    if Path::new("/run/systemd/system").exists() && UNITS.iter().any(|unit| Path::new(unit).exists()) {
         let status = Command::new("systemctl").args(["enable", "--now", "--quiet", "roost"]).status();
         return match status {
             Ok(status) if status.success() => Ok(()),

@@ -1,0 +1,79 @@
+//! Readiness and watchdog messages for systemd (sd_notify(3)).
+//!
+//! Both depend only on this machine's processes. A server must finish booting, and must not be restarted, while its manager is away.
+
+use api::path;
+use nix::sys::signal::{SigSet, SigmaskHow};
+use std::{
+    io::{self, Read as _},
+    net::{Ipv4Addr, Shutdown, TcpStream},
+    os::{
+        linux::net::SocketAddrExt as _,
+        unix::net::{SocketAddr, UnixDatagram},
+    },
+    time::Duration,
+};
+
+/// The variables that systemd sets. Child processes must not inherit them, or they could speak for the service.
+pub const VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
+/// Pause between probes during start-up.
+const STARTING: Duration = Duration::from_millis(20);
+/// Time that a process has to answer a probe.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Probes in one watchdog period, so that a single miss restarts nothing.
+const PROBES: u32 = 4;
+
+/// Starts the thread that reports to systemd, if systemd asks for reports.
+pub fn start(manager: bool) -> io::Result<()> {
+    let [Some(name), period, _] = VARIABLES.map(|name| std::env::var(name).ok()) else { return Ok(()) };
+    let address = name.strip_prefix('@').map_or_else(|| SocketAddr::from_pathname(&name), SocketAddr::from_abstract_name)?;
+    let period = period.and_then(|micros| micros.parse().ok()).filter(|micros| *micros > 0).map(Duration::from_micros);
+    let reporter = Reporter { socket: UnixDatagram::unbound()?, address, manager };
+    // The thread inherits this mask, which leaves all signals to the supervisor.
+    let before = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
+    let spawned = std::thread::Builder::new().name("notify".to_owned()).spawn(move || reporter.run(period));
+    before.thread_set_mask()?;
+    spawned.map(drop)
+}
+
+struct Reporter {
+    socket: UnixDatagram,
+    address: SocketAddr,
+    manager: bool,
+}
+
+impl Reporter {
+    fn run(&self, watchdog: Option<Duration>) {
+        while self.silent().is_some() {
+            std::thread::sleep(STARTING);
+        }
+        self.send("READY=1\nSTATUS=running");
+        let Some(period) = watchdog else { return };
+        loop {
+            std::thread::sleep(period / PROBES);
+            match self.silent() {
+                None => self.send("WATCHDOG=1\nSTATUS=running"),
+                Some(part) => self.send(&format!("STATUS=the {part} does not answer")),
+            }
+        }
+    }
+
+    /// The first process that fails its probe.
+    fn silent(&self) -> Option<&'static str> {
+        let parts = [Some(("agent", path::AGENT_PORT)), self.manager.then_some(("manager", path::MANAGER_PORT))];
+        parts.into_iter().flatten().find(|(_, port)| probe(*port).is_err()).map(|(part, _)| part)
+    }
+
+    fn send(&self, message: &str) {
+        // systemd's own timeouts deal with a lost message.
+        let _ = self.socket.send_to_addr(message.as_bytes(), &self.address);
+    }
+}
+
+/// The kernel accepts connections for a hung process too. Only a process whose event loop runs closes them again.
+fn probe(port: u16) -> io::Result<usize> {
+    let mut stream = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), PATIENCE)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.shutdown(Shutdown::Write)?;
+    stream.read(&mut [0])
+}
