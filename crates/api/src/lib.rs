@@ -14,6 +14,7 @@ pub mod error;
 pub mod event;
 pub mod follow;
 pub mod image;
+pub mod install;
 pub mod ipv6;
 pub mod key;
 pub mod keyring;

@@ -227,7 +227,7 @@ impl FirstNetwork {
 /// Example: roost join roost-1-…
 #[derive(Args, Clone)]
 pub struct JoinArgs {
-    /// The token
+    /// The token, or - to read it from standard input
     pub token: String,
     /// Name of this server; its host name when absent
     #[arg(long)]

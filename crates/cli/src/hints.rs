@@ -184,6 +184,6 @@ fn a_command_ends_where_its_text_goes_on() {
     for (text, expected) in table {
         assert_eq!(commands(text), expected, "{text}");
     }
-    assert!(refused("roost server add").is_some() && refused("roost job set web").is_some() && refused("roost rm a").is_none());
+    assert!(refused("roost server adopt").is_some() && refused("roost job set web").is_some() && refused("roost rm a").is_none());
     assert!(refused("roost logs").is_none() && refused("roost snapshot restore c1").is_some());
 }

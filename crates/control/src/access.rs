@@ -14,7 +14,7 @@ use wire::identity::Who;
 /// through the tunnel, for as long as the server belongs to the cluster. To join takes a token, whoever asks.
 pub fn allowed(snapshot: &Snapshot, who: &Who, path: &str) -> Result<()> {
     match who {
-        _ if path == path::JOIN => Ok(()),
+        _ if path == path::JOIN || path == api::install::BINARY => Ok(()),
         Who::Root | Who::User(_) => Ok(()),
         Who::Server { .. } => member(snapshot, who).map(drop),
         Who::Nobody | Who::Token(_) => Err(Error::not_allowed("a token or a certificate of this cluster is needed")

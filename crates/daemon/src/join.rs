@@ -22,7 +22,7 @@ pub fn run(request: Join) -> Result<u8> {
         return Err(Error::conflict(format!("this machine is server {} of a cluster already", config.name))
             .hint("leave it first: roost leave"));
     }
-    let token: JoinToken = request.token.parse()?;
+    let token = token(&request.token)?;
     let started = base::env::instant();
     let (config, subnet) = up::block_on(join(&request, &token))?;
     up::start()?;
@@ -37,6 +37,16 @@ pub fn run(request: Join) -> Result<u8> {
         facts.os,
     ));
     Ok(0)
+}
+
+/// `-` stands for standard input, which keeps the token out of the process list.
+fn token(word: &str) -> Result<JoinToken> {
+    if word != "-" {
+        return word.parse();
+    }
+    let mut line = String::new();
+    std::io::stdin().read_line(&mut line).map_err(|error| Error::failed(format!("cannot read the token: {error}")))?;
+    line.parse()
 }
 
 async fn join(request: &Join, token: &JoinToken) -> Result<(Config, ipnet::Ipv4Net)> {

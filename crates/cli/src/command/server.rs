@@ -1,4 +1,19 @@
-//! Servers: listed, drained, changed, removed.
+//! Servers: added, listed, drained, changed, removed.
+
+mod add;
+mod check;
+mod cloud_init;
+mod consent;
+mod delete;
+mod destination;
+mod facts;
+mod host_key;
+mod preflight;
+mod remote;
+mod software;
+mod ssh;
+
+pub use cloud_init::user_data;
 
 use super::noun;
 use crate::{
@@ -20,6 +35,8 @@ use wire::client::Client;
 
 #[derive(Subcommand)]
 pub enum ServerCommand {
+    Add(add::AddArgs),
+    Check(check::CheckArgs),
     /// List servers
     ///
     /// Example: roost server list -o wide
@@ -37,7 +54,7 @@ pub enum ServerCommand {
     Set(SetArgs),
     SetSubnet(SetSubnetArgs),
     #[command(visible_alias = "rm")]
-    Delete(DeleteArgs),
+    Delete(delete::DeleteArgs),
 }
 
 /// Show a server
@@ -87,20 +104,6 @@ pub struct SetSubnetArgs {
     pub change: TryArgs,
 }
 
-/// Remove a server from the cluster
-///
-/// Example: roost server delete s3
-#[derive(Args)]
-pub struct DeleteArgs {
-    /// Its name
-    pub name: Name,
-    /// Also when it has containers
-    #[arg(long)]
-    pub force: bool,
-    #[command(flatten)]
-    pub change: TryArgs,
-}
-
 fn state(server: &ServerView) -> String {
     match server.liveness {
         Liveness::Alive if server.spec.draining => "draining",
@@ -121,11 +124,11 @@ const COLUMNS: &[Column<ServerView>] = &[
     column("INSTANCES", |server| server.instances.to_string()),
     column("CORES", |server| server.spec.facts.cpu.to_string()),
     column("MEMORY", |server| format!("{} of {}", server.usage.memory, server.spec.facts.memory)),
+    column("VERSION", |server| server.spec.facts.version.clone()),
     wide("RESERVED", |server| server.reserved_memory.to_string()),
     wide("OS", |server| server.spec.facts.os.clone()),
     wide("KERNEL", |server| server.spec.facts.kernel.clone()),
     wide("CGROUPS", |server| server.spec.facts.cgroups.clone()),
-    wide("VERSION", |server| server.spec.facts.version.clone()),
     wide("LABELS", labels),
     wide("PROBLEMS", |server| or_dash(server.problems.first())),
 ];
@@ -148,10 +151,19 @@ pub async fn run(client: &Client, command: ServerCommand) -> Result<u8> {
         ServerCommand::Undrain(args) => undrain(client, args).await,
         ServerCommand::Set(args) => set(client, args).await,
         ServerCommand::SetSubnet(args) => set_subnet(client, args).await,
-        ServerCommand::Delete(args) => {
-            let path = format!("{}?force={}", one(&args.name), args.force);
-            super::change(client, super::To::delete(&path), &(), args.change.dry_run).await
-        }
+        ServerCommand::Add(args) => resumable(add::run(client, args)).await,
+        ServerCommand::Check(args) => resumable(check::run(client, args)).await,
+        ServerCommand::Delete(args) => resumable(delete::run(client, args)).await,
+    }
+}
+
+/// Drops the work on Ctrl-C, which closes its SSH connection and removes its temporary files.
+async fn resumable(work: impl Future<Output = Result<u8>>) -> Result<u8> {
+    let mut interrupt = crate::interrupt::Interrupt::listen()?;
+    tokio::select! {
+        biased;
+        () = interrupt.wait() => Err(Error::new(api::Kind::Interrupted, "interrupted").hint(consent::RESUME)),
+        done = Box::pin(work) => done,
     }
 }
 

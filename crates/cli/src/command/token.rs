@@ -53,6 +53,9 @@ pub struct CreateArgs {
     /// For the cluster's registry, to pull, push and delete
     #[arg(long, requires = "registry")]
     pub push: bool,
+    /// Print cloud-init user data that installs Roost on a new machine and joins it with this token
+    #[arg(long, conflicts_with = "registry")]
+    pub cloud_init: bool,
     #[command(flatten)]
     pub bearer: bearer::BearerArgs,
     #[command(flatten)]
@@ -84,6 +87,9 @@ pub async fn run(client: &Client, command: TokenCommand) -> Result<u8> {
             let registry = args.registry.then_some(access);
             let grant = serde_json::json!({"valid": args.valid, "uses": args.uses, "registry": registry});
             let token: Token = client.send(Method::POST, path::TOKENS, &grant).await?;
+            if args.cloud_init {
+                return output::print(&super::server::user_data(client, &token.token.unwrap_or_default()).await?).map(|()| 0);
+            }
             output::print(&(token.token.unwrap_or_default() + "\n")).map(|()| 0)
         }
         TokenCommand::List(args) => output::list(client.get::<Vec<Token>>(path::TOKENS).await?, COLUMNS, &args).map(|()| 0),

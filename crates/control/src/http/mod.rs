@@ -11,6 +11,7 @@ mod events;
 mod gate;
 pub mod follow;
 mod images;
+mod install;
 mod jobs;
 mod keyring;
 mod keys;
@@ -81,6 +82,7 @@ fn router(control: Control) -> Router {
         .route("/v1/openapi.json", get(openapi::document))
         .route(path::SETTLED, get(settled))
         .merge(servers::routes())
+        .merge(install::routes())
         .merge(containers::routes())
         .merge(publish::routes())
         .merge(attach::routes())

@@ -69,6 +69,9 @@ const OPERATIONS: &[Operation] = &[
     get("/v1/openapi.json", "describe", "This description").answers::<Map<String, Value>>(),
     get("/metrics", "metrics", "Prometheus metrics").answers_text(),
     post("/v1/join", "join", "Join the cluster with a token").takes::<JoinRequest>().answers::<JoinAnswer>(),
+    get("/v1/join/binary", "download_binary", "The manager's binary; needs credentials, or the header Roost-Join-Secret")
+        .answers_bytes(),
+    get("/v1/installer", "show_installer", "What a new server has to match").answers::<api::install::Installer>(),
     get("/v1/tokens", "list_tokens", "List tokens").answers::<Vec<Token>>(),
     post("/v1/tokens", "create_token", "Make a token").takes::<Grant>().answers::<Token>(),
     delete("/v1/tokens/{id}", "revoke_token", "Revoke a token").query::<Trying>().answers::<Changed>(),

@@ -22,6 +22,7 @@ enum Body {
 enum Answer {
     Json(Type),
     Tar,
+    Bytes,
     Text,
     /// The connection goes on as frames of [`stream`].
     Upgrade,
@@ -83,6 +84,10 @@ impl Operation {
     pub const fn answers_tar(self) -> Self {
         Self { answer: Some(Answer::Tar), ..self }
     }
+    /// An answer that is a file.
+    pub const fn answers_bytes(self) -> Self {
+        Self { answer: Some(Answer::Bytes), ..self }
+    }
     /// An answer of text, in the format of Prometheus.
     pub const fn answers_text(self) -> Self {
         Self { answer: Some(Answer::Text), ..self }
@@ -140,6 +145,7 @@ impl Operation {
         let answer = self.answer.and_then(|answer| match answer {
             Answer::Json(answer) => Some(json_of(answer, generator)),
             Answer::Tar => Some(archive()),
+            Answer::Bytes => Some(("application/octet-stream", json!({}))),
             Answer::Text => Some(("text/plain", json!({"schema": {"type": "string"}}))),
             Answer::Upgrade => None,
         });

@@ -211,9 +211,11 @@ async fn reads(router: &Router, operation: &Operation, field: &str) -> bool {
     let mut request = Request::builder().method(&*method).uri(format!("{path}?{field}=perhaps")).body(Body::empty()).unwrap();
     request.extensions_mut().insert(Who::Root);
     let answer = router.clone().oneshot(request).await.unwrap();
-    let refused = answer.status() == 400;
+    if answer.status() != 400 {
+        return false;
+    }
     let text = axum::body::to_bytes(answer.into_body(), 1 << 20).await.unwrap();
-    refused && String::from_utf8_lossy(&text).contains("true` or `false")
+    String::from_utf8_lossy(&text).contains("true` or `false")
 }
 
 #[tokio::test]

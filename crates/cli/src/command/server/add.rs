@@ -1,0 +1,160 @@
+//! `server add`: installs Roost on a machine over SSH and joins it to the cluster.
+
+use super::{
+    check::{self, Machine, MachineArgs},
+    consent::{self, Consent},
+    one,
+    preflight::Step,
+    software::{STEPS, UNIT, sha256},
+};
+use crate::{ports::PairArg, progress::Line, say};
+use api::{
+    Error, Result, Span,
+    install::BINARY,
+    path,
+    view::{Changed, ServerView, Token},
+};
+use clap::Args;
+use http::Method;
+use serde_json::json;
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+use tokio::io::{AsyncRead, empty};
+use tokio_util::io::InspectReader;
+use wire::client::Client;
+
+/// Lifetime of the join token. The join may have to wait for a step of an interrupted run.
+const TOKEN_LIFE: Span = Span::seconds(15 * 60);
+/// Time that a new server has to send its first report.
+const FIRST_REPORT: Duration = Duration::from_secs(60);
+/// Pause between two looks for that report.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// Install Roost on a machine over SSH and join it to the cluster
+///
+/// This uses your own ssh with its configuration, as root or as a user with sudo. It checks the machine, shows a plan and asks once.
+/// Run it again to finish an interrupted run, or to upgrade the server to the manager's version.
+///
+/// Example: roost server add s2 admin@192.168.1.12
+#[derive(Args)]
+pub struct AddArgs {
+    #[command(flatten)]
+    machine: MachineArgs,
+    /// Address at which other servers reach it; by default the one it connects from
+    #[arg(long, value_name = "IP")]
+    advertise: Option<IpAddr>,
+    /// Labels for constraints
+    #[arg(long, value_name = "KEY=VALUE")]
+    label: Vec<PairArg>,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// `roost server add`.
+pub async fn run(client: &Client, args: AddArgs) -> Result<u8> {
+    let machine = check::examine(client, &args.machine).await?;
+    machine.judge(machine.survey.findings())?;
+    let steps = machine.survey.steps();
+    let plan: Vec<_> = steps.iter().map(|step| machine.survey.describe(step)).collect();
+    let installation = Installation { client, args: &args, machine };
+    match steps[..] {
+        [] if args.consent.change.dry_run => installation.set_labels().await,
+        [] => installation.finish().await.map(|()| 0),
+        _ => args.consent.to(&plan, installation.carry_out(&steps)).await,
+    }
+}
+
+struct Installation<'a> {
+    client: &'a Client,
+    args: &'a AddArgs,
+    machine: Machine,
+}
+
+impl Installation<'_> {
+    async fn carry_out(&self, steps: &[Step]) -> Result<()> {
+        for step in steps {
+            let what = self.machine.survey.describe(step);
+            let line = Line::new(&what);
+            let done = self.take(step, &line).await;
+            let took = line.end();
+            done.map_err(|error| consent::failed(&what, error))?;
+            say::done(&format!("{what}   {:.1} s", took.as_secs_f32()));
+        }
+        self.finish().await
+    }
+
+    async fn take(&self, step: &Step, line: &Line) -> Result<()> {
+        match step {
+            Step::Mask(services) => self.script("mask", services, empty()).await,
+            Step::Packages(names) => self.script("packages", names, empty()).await,
+            Step::Unit => self.script("unit", &[&sha256(UNIT.as_bytes())], UNIT.as_bytes()).await,
+            Step::Binary => self.copy(line).await,
+            Step::Forget => self.client.send::<_, Changed>(Method::DELETE, &one(&self.args.machine.name), &()).await.map(drop),
+            Step::Join => self.join().await,
+            Step::Start => self.script("start", &[], empty()).await,
+        }
+    }
+
+    async fn script(&self, step: &str, args: &[&str], data: impl AsyncRead + Unpin) -> Result<()> {
+        self.machine.remote.run(STEPS, &[&[step], args].concat(), data).await.map(drop)
+    }
+
+    async fn copy(&self, line: &Line) -> Result<()> {
+        let source: Box<dyn AsyncRead + Unpin> = match &self.args.machine.binary {
+            Some(file) => Box::new(tokio::fs::File::open(file).await.map_err(|error| crate::command::unreadable(file, &error))?),
+            None => Box::new(self.client.download(BINARY).await?),
+        };
+        let (binary, mut sent) = (&self.machine.survey.cluster.binary, 0);
+        let counted = InspectReader::new(source, |bytes: &[u8]| {
+            sent += bytes.len() as u64;
+            line.set(sent, binary.size.0, "");
+        });
+        self.script("binary", &[&binary.sha256], counted).await
+    }
+
+    fn labels(&self) -> BTreeMap<String, Option<String>> {
+        let given = self.args.label.iter().map(|PairArg(key, value)| (key.clone(), Some(value.clone())));
+        given.chain(self.machine.login.labels()).collect()
+    }
+
+    async fn set_labels(&self) -> Result<u8> {
+        let (server, settings) = (one(&self.args.machine.name), json!({"labels": self.labels()}));
+        crate::command::change(self.client, crate::command::To::patch(&server), &settings, self.args.consent.change.dry_run).await
+    }
+
+    async fn join(&self) -> Result<()> {
+        let mut flags = vec![format!("--name={}", self.args.machine.name)];
+        flags.extend(self.args.advertise.map(|address| format!("--advertise={address}")));
+        flags.extend(self.labels().into_iter().filter_map(|(key, value)| Some(format!("--label={key}={}", value?))));
+        let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+        let token: Token = self.client.send(Method::POST, path::TOKENS, &json!({"valid": TOKEN_LIFE, "uses": 1})).await?;
+        let joined = self.script("join", &flags, token.token.unwrap_or_default().as_bytes()).await;
+        if joined.is_err() {
+            // It may be used up already, and it expires anyway.
+            let _ = self.client.send::<_, Changed>(Method::DELETE, &format!("{}/{}", path::TOKENS, token.id), &()).await;
+        }
+        joined
+    }
+
+    /// The server counts as added when the manager has its report, whatever the scripts said.
+    async fn finish(&self) -> Result<()> {
+        let name = &self.args.machine.name;
+        let late = Error::unreachable(format!("{name} has joined, but the manager has no report from it"));
+        let late = late.hint(format!("see {}/log/agent.log on that machine", path::STATE_DIR));
+        let ServerView { spec, problems, .. } = tokio::time::timeout(FIRST_REPORT, self.reported()).await.map_err(|_| late)??;
+        self.set_labels().await?;
+        crate::progress::settled(self.client).await;
+        problems.iter().for_each(|problem| say::note(&format!("warning: {problem}")));
+        say::done(&format!("{name} is up   {} · containers {}", spec.address, spec.subnet));
+        Ok(())
+    }
+
+    async fn reported(&self) -> Result<ServerView> {
+        loop {
+            let server = self.client.get(&one(&self.args.machine.name)).await?;
+            if check::reports(&server) {
+                return Ok(server);
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! `server delete`: removes a server from the cluster, and undoes what `server add` did to its machine.
+
+use super::{
+    check,
+    consent::{self, Consent},
+    destination::{Destination, Login, SshArgs},
+    facts::Facts,
+    one,
+    remote::Remote,
+    software::STEPS,
+};
+use crate::{
+    command::{To, change},
+    progress::Line,
+    say,
+};
+use api::{
+    Error, Name, Result,
+    install::{INSTALLER, Installer},
+    path,
+    view::{Changed, ServerView},
+};
+use clap::Args;
+use http::Method;
+use wire::client::Client;
+
+const KEEP: &str = "to remove it from the cluster without touching the machine, add --no-uninstall";
+
+/// Remove a server from the cluster
+///
+/// A server that was added over SSH is also uninstalled: its containers, its data, and the files and packages installed for it.
+///
+/// Example: roost server delete s3
+#[derive(Args)]
+pub struct DeleteArgs {
+    /// Its name
+    name: Name,
+    /// [user@]host to uninstall it through; by default the address it was added with
+    address: Option<Destination>,
+    /// Also when it has containers or volumes
+    #[arg(long)]
+    force: bool,
+    /// Do not connect to the machine: its files and packages stay
+    #[arg(long, conflicts_with = "address")]
+    no_uninstall: bool,
+    #[command(flatten)]
+    ssh: SshArgs,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+/// `roost server delete`.
+pub async fn run(client: &Client, args: DeleteArgs) -> Result<u8> {
+    let server: ServerView = client.get(&one(&args.name)).await?;
+    let removal = |force: bool| format!("{}?force={force}", one(&args.name));
+    let login = if args.no_uninstall { None } else { Login::find(args.address, args.ssh, &server.spec.labels)? };
+    let Some(login) = login else {
+        return change(client, To::delete(&removal(args.force)), &(), args.consent.change.dry_run).await;
+    };
+    let admitted = async || client.send::<_, Changed>(Method::DELETE, &(removal(args.force) + "&dry_run=true"), &()).await;
+    admitted().await?;
+    let remote = Remote::open(&login).await.map_err(|error| if error.hint.is_none() { error.hint(KEEP) } else { error })?;
+    let facts = Facts::gather(&remote, client.get::<Installer>(INSTALLER).await?.manager).await?;
+    may_uninstall(&server, &facts, &login, args.force)?;
+    let work = async {
+        // Containers may have arrived while the question was open.
+        admitted().await?;
+        uninstall(&remote).await?;
+        // The record goes last: the next run needs its address if this one is interrupted.
+        change(client, To::delete(&removal(true)), &(), false).await?;
+        say::done(&format!("{} is uninstalled and removed from the cluster", args.name));
+        Ok(())
+    };
+    args.consent.to(&plan(&args.name, &facts), work).await
+}
+
+fn may_uninstall(server: &ServerView, facts: &Facts, login: &Login, force: bool) -> Result<()> {
+    let name = &server.spec.name;
+    // A machine of no cluster is what an interrupted run leaves, unless the server still reports from elsewhere.
+    if !facts.is(&server.spec) && (facts.has("member") || check::reports(server) && !facts.has("receipt")) {
+        return Err(Error::conflict(format!("the machine at {} is not server {name}", login.destination)).hint(KEEP));
+    }
+    if facts.has("volume") && !force {
+        let error = Error::conflict(format!("server {name} still has volumes: {}", facts.all("volume").join(", ")));
+        return Err(error.hint("add --force to delete them, or --no-uninstall to leave them on the machine"));
+    }
+    Ok(())
+}
+
+fn plan(name: &Name, facts: &Facts) -> Vec<String> {
+    let lists = [
+        ("delete the volumes", facts.all("volume")),
+        ("remove these packages, unless others need them:", [facts.recorded("purge"), facts.recorded("remove")].concat()),
+        ("remove", facts.recorded("file").into_iter().filter(|file| !file.ends_with(".new")).collect()),
+    ];
+    let mut plan = vec![format!("stop Roost and its containers, and delete {}", path::STATE_DIR)];
+    plan.extend(lists.iter().filter(|(_, list)| !list.is_empty()).map(|(verb, list)| format!("{verb} {}", list.join(", "))));
+    plan.push(format!("remove server {name} from the cluster"));
+    plan
+}
+
+async fn uninstall(remote: &Remote) -> Result<()> {
+    let line = Line::new("uninstall");
+    let done = remote.run(STEPS, &["uninstall"], tokio::io::empty()).await;
+    line.end();
+    done.map(drop).map_err(|error| consent::failed("uninstall", error))
+}

@@ -1,0 +1,67 @@
+//! What `facts.sh` found out about a machine.
+
+use super::{
+    remote::Remote,
+    software::{FACTS, PACKAGES},
+};
+use api::{Bytes, Result, error::sentence, server::ServerSpec};
+use ipnet::Ipv4Net;
+use std::net::{Ipv4Addr, SocketAddr};
+
+/// Keys and values. A key may come several times.
+pub struct Facts(Vec<(String, String)>);
+
+impl Facts {
+    /// Runs the script.
+    pub async fn gather(remote: &Remote, manager: SocketAddr) -> Result<Self> {
+        let mut args = vec![manager.ip().to_string(), manager.port().to_string()];
+        args.extend(PACKAGES.iter().map(|package| format!("{}:{}", package.name, package.file)));
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        Ok(Self::parse(&remote.run(FACTS, &args, tokio::io::empty()).await?))
+    }
+
+    /// Skips whatever the login shell printed.
+    pub fn parse(output: &str) -> Self {
+        let pairs = output.lines().filter_map(|line| line.split_once("roost-fact ")?.1.split_once(' '));
+        Self(pairs.map(|(key, value)| (key.to_owned(), sentence(value))).collect())
+    }
+
+    /// All values of a key.
+    pub fn all(&self, key: &str) -> Vec<&str> {
+        self.0.iter().filter(|(found, _)| found == key).map(|(_, value)| value.as_str()).collect()
+    }
+
+    /// Whether the key came at all.
+    pub fn has(&self, key: &str) -> bool {
+        !self.all(key).is_empty()
+    }
+
+    /// The first value of a key, or the empty text.
+    pub fn text(&self, key: &str) -> &str {
+        self.all(key).first().copied().unwrap_or_default()
+    }
+
+    /// A size that the script gave in KiB.
+    pub fn size(&self, key: &str) -> Bytes {
+        Bytes(self.text(key).parse::<u64>().unwrap_or(0).saturating_mul(1024))
+    }
+
+    /// The receipt's entries of one kind: `file`, or packages to `purge` or `remove`.
+    pub fn recorded(&self, kind: &str) -> Vec<&str> {
+        self.all("receipt").into_iter().filter_map(|line| line.strip_prefix(kind)?.strip_prefix(' ')).collect()
+    }
+
+    /// Whether the machine is this server. Names and addresses are reused; keys are not.
+    pub fn is(&self, server: &ServerSpec) -> bool {
+        wire::identity::fingerprint(&self.all("certificate").join("\n")).is_ok_and(|key| key == server.key_fingerprint)
+    }
+
+    /// IPv4 routes with their interfaces. The kernel prints addresses in the byte order of the machine, little-endian on ours.
+    pub fn routes(&self) -> impl Iterator<Item = (&str, Ipv4Net)> {
+        let address = |hex: &str| u32::from_str_radix(hex, 16).ok().map(|number| Ipv4Addr::from(number.to_le_bytes()));
+        self.all("route").into_iter().filter_map(move |line| {
+            let mut words = line.split(' ');
+            Some((words.next()?, Ipv4Net::with_netmask(address(words.next()?)?, address(words.next()?)?).ok()?))
+        })
+    }
+}

@@ -1,0 +1,271 @@
+//! Decides whether a machine can be a server, and which steps make it one. Pure.
+
+use super::{
+    facts::Facts,
+    software::{BINARY_PATH, PACKAGES, Package, UNIT, UNIT_PATH, sha256},
+};
+use api::{Bytes, Name, dataplane, install::Installer, noun::NetworkType, path};
+use serde::Serialize;
+
+/// Oldest kernel that has the system calls Roost needs, and the oldest that is tested.
+const KERNEL_MIN: [u32; 2] = [5, 10];
+const KERNEL_TESTED: [u32; 2] = [6, 1];
+/// Room for the agent and a first container.
+const MEMORY_MIN: Bytes = Bytes(200 << 20);
+const DISK_MIN: Bytes = Bytes(500 << 20);
+/// Clock offsets in seconds: one that confuses logs, and one that shows the clock is not synchronised at all.
+const CLOCK_WARNING: u64 = 2;
+const CLOCK_MAX: u64 = 30;
+
+/// How a machine and a server's name relate to the cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Membership {
+    /// The name is free.
+    New,
+    /// The manager recorded a join, but the machine did not keep the answer.
+    HalfJoined,
+    /// The machine is this server, and its agent is silent.
+    Silent,
+    /// The machine is this server, and it reports.
+    Up,
+    /// Something else has the name.
+    Taken,
+}
+
+/// Everything that the decisions depend on.
+pub struct Survey {
+    pub name: Name,
+    pub cluster: Installer,
+    pub facts: Facts,
+    pub membership: Membership,
+    /// Leave optional packages out.
+    pub minimal: bool,
+}
+
+/// The outcome of the checks.
+#[derive(Default, Serialize)]
+pub struct Findings {
+    /// Each of these stops the installation.
+    pub problems: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+impl Findings {
+    fn problem(&mut self, when: bool, text: String) {
+        self.problems.extend(when.then_some(text));
+    }
+
+    fn warning(&mut self, when: bool, text: &str) {
+        self.warnings.extend(when.then(|| text.to_owned()));
+    }
+}
+
+/// One change of the installation.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Step {
+    Mask(Vec<&'static str>),
+    Packages(Vec<&'static str>),
+    Unit,
+    Binary,
+    Forget,
+    Join,
+    Start,
+}
+
+impl Survey {
+    /// Runs all checks.
+    pub fn findings(&self) -> Findings {
+        let mut found = Findings::default();
+        for check in [Self::kernel, Self::resources, Self::software, Self::cluster, Self::firewalls] {
+            check(self, &mut found);
+        }
+        // On a member, the ports and routes are Roost's own.
+        if !self.facts.has("member") {
+            self.conflicts(&mut found);
+        }
+        found
+    }
+
+    fn kernel(&self, found: &mut Findings) {
+        let (system, release) = (self.facts.text("system"), self.facts.text("kernel"));
+        let mut numbers = release.split(['.', '-']).map(|part| part.parse().unwrap_or(0));
+        let version = [(); 2].map(|()| numbers.next().unwrap_or(0));
+        let [major, minor] = KERNEL_MIN;
+        let unfit = system != "Linux" || version < KERNEL_MIN;
+        found.problem(unfit, format!("the kernel is {system} {release}: Roost needs Linux {major}.{minor} or later"));
+        found
+            .warning(!unfit && version < KERNEL_TESTED, &format!("Linux {release} is older than the kernels Roost is tested on"));
+        for module in self.facts.all("no-module") {
+            found.problems.push(format!("the kernel module {module} is missing: install the kernel's extra modules"));
+        }
+        for controller in ["cpu", "memory", "pids"].into_iter().filter(|one| !self.facts.all("cgroup").contains(one)) {
+            found.problems.push(format!("the cgroup controller {controller} is off: boot with cgroup_enable={controller}"));
+        }
+        found.warning(self.facts.has("selinux"), "SELinux is enforcing, and Roost comes with no policy for it");
+    }
+
+    fn resources(&self, found: &mut Findings) {
+        let binary = if self.needs_binary() { self.cluster.binary.size } else { Bytes(0) };
+        for (key, what, least) in [
+            ("memory", "of memory", MEMORY_MIN),
+            ("free-state", "free for /var/lib/roost", DISK_MIN),
+            ("free-binary", "free in /usr/local/bin", binary),
+        ] {
+            let size = self.facts.size(key);
+            found.problem(size < least, format!("the machine has {size} {what}: Roost needs {least}"));
+        }
+        found
+            .problems
+            .extend(self.facts.all("read-only").iter().map(|folder| format!("{folder} is read-only: Roost writes there")));
+    }
+
+    fn software(&self, found: &mut Findings) {
+        let (arch, built) = (self.facts.text("arch"), &self.cluster.binary.arch);
+        let text = format!("the machine is {arch} and the binary is for {built}: give a build for {arch} with --binary");
+        found.problem(self.needs_binary() && arch != built, text);
+        let (theirs, ours) = (self.facts.text("version"), &self.cluster.version);
+        let text = format!("Roost {theirs} was installed by other means and the manager runs {ours}: upgrade or remove it");
+        found.problem(self.is_foreign("sha256", BINARY_PATH) && theirs != ours, text);
+        for package in self.missing().filter(|_| !self.facts.has("apt")) {
+            let list = if package.is_required(&self.cluster) { &mut found.problems } else { &mut found.warnings };
+            list.push(format!("{} is missing and the machine has no apt: install it yourself", package.name));
+        }
+        found.warning(!self.facts.has("systemd"), "systemd does not run: nothing will start Roost after a reboot or an upgrade");
+    }
+
+    fn cluster(&self, found: &mut Findings) {
+        let (name, manager) = (&self.name, self.cluster.manager);
+        found.problem(self.membership == Membership::Taken, format!("the name {name} is in use in the cluster: choose another"));
+        let elsewhere = self.facts.has("member") && !matches!(self.membership, Membership::Up | Membership::Silent);
+        found.problem(elsewhere, "the machine is another server already; to free it, run there: roost leave".to_owned());
+        let text = format!("the machine cannot connect to the manager at {manager}: check routes and firewalls");
+        found.problem(self.facts.text("manager") == "no", text);
+        found.warning(!self.facts.has("manager"), "the connection to the manager was not tested, because bash is missing");
+        let offset = self.facts.text("clock").parse::<u64>().unwrap_or(0).abs_diff(self.cluster.now.0 / 1000);
+        let text = format!("the clock differs from the manager's by {offset} s: turn on time synchronisation");
+        found.warning(offset > CLOCK_WARNING && offset <= CLOCK_MAX, &text);
+        found.problem(offset > CLOCK_MAX, text);
+    }
+
+    fn firewalls(&self, found: &mut Findings) {
+        for firewall in self.facts.all("firewall") {
+            found.warnings.push(format!("{firewall} manages packet rules here: allow Roost's ports and forwarded traffic"));
+        }
+    }
+
+    fn conflicts(&self, found: &mut Findings) {
+        let mut ports = vec![("tcp", path::AGENT_PORT), ("udp", dataplane::VXLAN_PORT)];
+        ports.extend((self.cluster.network == NetworkType::Wireguard).then_some(("udp", api::wireguard::PORT)));
+        ports.extend((self.cluster.network == NetworkType::Bgp).then_some(("tcp", dataplane::BGP_PORT)));
+        for (protocol, port) in ports {
+            let used = self.facts.all(protocol).contains(&format!("{port:04X}").as_str());
+            found.problem(used, format!("port {port}/{protocol} is in use: stop the program that has it"));
+        }
+        let range = self.cluster.range;
+        // Routes of length 0 and 1 are default routes, the latter those of VPNs.
+        for (interface, route) in self.facts.routes().filter(|(_, route)| route.prefix_len() > 1) {
+            let text = format!("the route {route} on {interface} overlaps the containers' range {range}");
+            found.warning(route != range && route.contains(&range), &text);
+            found.problem(range.contains(&route), text + ": remove it or renumber that network");
+        }
+    }
+
+    /// A package or a person put this file there, so it is not ours to replace.
+    fn is_foreign(&self, fact: &str, file: &str) -> bool {
+        self.facts.has(fact) && !self.facts.recorded("file").contains(&file)
+    }
+
+    fn needs_binary(&self) -> bool {
+        !self.is_foreign("sha256", BINARY_PATH) && self.facts.text("sha256") != self.cluster.binary.sha256
+    }
+
+    fn needs_unit(&self) -> bool {
+        self.facts.has("systemd") && !self.is_foreign("unit", UNIT_PATH) && self.facts.text("unit") != sha256(UNIT.as_bytes())
+    }
+
+    fn missing(&self) -> impl Iterator<Item = &'static Package> {
+        let wanted = PACKAGES.iter().filter(|package| !self.minimal || package.is_required(&self.cluster));
+        wanted.filter(|package| !self.facts.all("package").contains(&package.name))
+    }
+
+    /// The steps that are still to do. They follow from the facts alone, so the next run finishes an interrupted one.
+    pub fn steps(&self) -> Vec<Step> {
+        let missing: Vec<_> = self.missing().filter(|_| self.facts.has("apt")).collect();
+        let services: Vec<_> = missing.iter().flat_map(|package| package.services).copied().collect();
+        let steps = [
+            (!services.is_empty(), Step::Mask(services)),
+            (!missing.is_empty(), Step::Packages(missing.iter().map(|package| package.name).collect())),
+            (self.needs_unit(), Step::Unit),
+            (self.needs_binary(), Step::Binary),
+            (self.membership == Membership::HalfJoined, Step::Forget),
+            (!self.facts.has("member"), Step::Join),
+            (self.membership == Membership::Silent, Step::Start),
+        ];
+        steps.into_iter().filter_map(|(needed, step)| needed.then_some(step)).collect()
+    }
+
+    /// A step as a line of the plan.
+    pub fn describe(&self, step: &Step) -> String {
+        let restart = if self.facts.has("member") && self.facts.has("systemd") { " and restart the agent" } else { "" };
+        match step {
+            Step::Mask(services) => format!("mask {}", services.join(", ")),
+            Step::Packages(names) => format!("install {} with apt", names.join(", ")),
+            Step::Unit => format!("write {UNIT_PATH}"),
+            Step::Binary => format!("copy the binary ({}) to {BINARY_PATH}{restart}", self.cluster.binary.size),
+            Step::Forget => format!("remove the record of {} that an interrupted join left", self.name),
+            Step::Join => format!("join the cluster as {}", self.name),
+            Step::Start => "start the agent".to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::{Timestamp, install::Executable};
+
+    const GOOD: &str = "system Linux;arch x86_64;kernel 6.1.0-9;memory 999999;free-state 999999;free-binary 999;systemd ;\
+                        cgroup cpu;cgroup memory;cgroup pids;manager yes;clock 1000;package nftables;route eth0 00000000 00000000";
+
+    /// A good machine, with these facts in front of its own.
+    fn survey(facts: &str, membership: Membership) -> Survey {
+        let output: String = facts.split(';').chain(GOOD.split(';')).map(|fact| format!("noise roost-fact {fact}\n")).collect();
+        let cluster = Installer {
+            version: "2.0".to_owned(),
+            binary: Executable { arch: "x86_64".to_owned(), sha256: "new".to_owned(), size: Bytes(4096) },
+            manager: "192.0.2.1:7443".parse().unwrap(),
+            authority: String::new(),
+            range: "10.0.0.0/16".parse().unwrap(),
+            network: NetworkType::Vxlan,
+            now: Timestamp(1_000_000),
+        };
+        Survey { name: "s2".parse().unwrap(), cluster, facts: Facts::parse(&output), membership, minimal: true }
+    }
+
+    #[test]
+    fn each_defect_is_one_problem() {
+        for (facts, words) in [
+            ("kernel 5.4.0-1", "5.10 or later"),
+            ("arch aarch64", "--binary"),
+            ("no-module vxlan", "vxlan is missing"),
+            ("free-binary 1", "free in /usr/local/bin"),
+            ("clock 1031", "by 31 s"),
+            ("udp 12B5", "4789/udp"),
+            ("route lxcbr0 0003000A 00FFFFFF", "10.0.3.0/24 on lxcbr0"),
+            ("sha256 old;version 1.0", "by other means"),
+            ("member ", "another server"),
+        ] {
+            let found = survey(facts, Membership::New).findings();
+            assert!(matches!(&found.problems[..], [one] if one.contains(words)), "{facts}: {:?}", found.problems);
+            assert!(found.warnings.is_empty(), "{facts}: {:?}", found.warnings);
+        }
+    }
+
+    #[test]
+    fn only_our_own_files_are_replaced() {
+        let steps = |facts, membership| survey(facts, membership).steps();
+        assert_eq!(steps("", Membership::New), [Step::Unit, Step::Binary, Step::Join]);
+        assert_eq!(steps("sha256 old;unit theirs", Membership::New), [Step::Join]);
+        assert_eq!(steps("member ;sha256 old;unit theirs;receipt file /usr/local/bin/roost", Membership::Up), [Step::Binary]);
+    }
+}

@@ -1,0 +1,95 @@
+//! Runs scripts as root on another machine.
+//!
+//! The login shell sees only constant text that sh, csh and fish read alike. Password, script, arguments and data go by standard input.
+
+use super::{
+    destination::Login,
+    ssh::{Connection, quoting},
+};
+use crate::{command::login::typed, terminal};
+use api::{Error, Result};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
+
+/// Separates what is ours from what comes before: a password that sudo did not read, or the noise of a login shell.
+const MARK: &str = "roost-script";
+/// Reads the mark, the script in base64, and one argument a line up to an empty line. The script gets the rest.
+const LOADER: &str = concat!(
+    r#"/bin/sh -c 'until [ "$mark" = roost-script ]; do read -r mark || exit; done; echo $mark >&2; read -r script; "#,
+    r#"while IFS= read -r word || exit; [ -n "$word" ]; do set -- "$@" "$word"; done; "#,
+    r#"script=$(echo "$script" | base64 -d) && eval "$script"'"#,
+);
+const SUDO: &str = "sudo -n";
+/// `-k`: cached credentials would hide a wrong password until they expire.
+const SUDO_WITH_PASSWORD: &str = "sudo -k -S -p ''";
+/// The exit code of ssh when the connection fails.
+const LOST: i32 = 255;
+
+/// Root's access to a machine.
+pub struct Remote {
+    connection: Connection,
+    name: String,
+    sudo: &'static str,
+    password: String,
+}
+
+impl Remote {
+    /// Logs in and finds the way to become root. Asks for a password at most once.
+    pub async fn open(login: &Login) -> Result<Self> {
+        let (connection, name) = (Connection::open(login).await?, login.destination.to_string());
+        let mut remote = Self { sudo: if connection.is_root { "" } else { SUDO }, connection, name, password: String::new() };
+        if remote.connection.is_root || remote.refusal().await?.is_none() {
+            return Ok(remote);
+        }
+        if !remote.connection.run("/bin/sh -c 'command -v sudo'", tokio::io::empty()).await?.status.success() {
+            return Err(Error::not_allowed(format!("{} is not root and has no sudo", remote.name)).hint("log in as root"));
+        }
+        (remote.sudo, remote.password) = (SUDO_WITH_PASSWORD, password(login).await? + "\n");
+        match remote.refusal().await? {
+            Some(said) => Err(quoting(Error::not_allowed(format!("sudo refuses {}", remote.name)), &said)),
+            None => Ok(remote),
+        }
+    }
+
+    /// What sudo says against us. It gets the password alone, because it would take further lines for further attempts.
+    async fn refusal(&self) -> Result<Option<String>> {
+        let output = self.connection.run(&format!("{} /bin/sh -c :", self.sudo), self.password.as_bytes()).await?;
+        if output.status.code() == Some(LOST) {
+            return Err(self.lost());
+        }
+        Ok((!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned()))
+    }
+
+    fn lost(&self) -> Error {
+        Error::unreachable(format!("the connection to {} was lost", self.name))
+    }
+
+    /// Runs a script and returns its output.
+    pub async fn run(&self, script: &str, args: &[&str], data: impl AsyncRead + Unpin) -> Result<String> {
+        if let Some(odd) = args.iter().find(|arg| arg.is_empty() || arg.contains('\n')) {
+            return Err(Error::usage(format!("{odd:?} cannot be sent to the server: it must be one line")));
+        }
+        let args: String = args.iter().flat_map(|arg| [arg, "\n"]).collect();
+        let head = format!("{}{MARK}\n{}\n{args}\n", self.password, STANDARD.encode(script));
+        let output = self.connection.run(&format!("exec {} {LOADER}", self.sudo), head.as_bytes().chain(data)).await?;
+        let said = String::from_utf8_lossy(&output.stderr);
+        let said = said.split_once(MARK).map_or(&*said, |(_, ours)| ours);
+        match output.status.code() {
+            Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+            Some(LOST) | None => Err(self.lost()),
+            Some(code) => Err(quoting(Error::failed(format!("the script on {} ended with exit code {code}", self.name)), said)),
+        }
+    }
+}
+
+async fn password(login: &Login) -> Result<String> {
+    if login.options.sudo_password_stdin {
+        let line = BufReader::new(tokio::io::stdin()).lines().next_line().await;
+        return line.ok().flatten().ok_or_else(|| Error::usage("standard input holds no password for sudo"));
+    }
+    if !terminal::is_there() {
+        let error = Error::not_allowed(format!("sudo does not let {} in without a password", login.destination));
+        return Err(error.hint("run this at a terminal, or add --sudo-password-stdin"));
+    }
+    typed(&format!("sudo password of {}: ", login.destination), true).await
+}
