@@ -67,7 +67,8 @@ impl Vm {
         out
     }
 
-    fn emulator(&self, run: &Path) -> Command {
+    /// The emulator without arguments, for a test that boots a system of its own.
+    pub fn qemu(&self) -> Command {
         let root = self.parts.join("root");
         let own = root.join("usr/bin/qemu-system-x86_64");
         let share = root.join("usr/share");
@@ -82,7 +83,12 @@ impl Vm {
             }
             false => command.arg("qemu-system-x86_64"),
         };
-        let modules = root.join("lib/modules");
+        command
+    }
+
+    fn emulator(&self, run: &Path) -> Command {
+        let mut command = self.qemu();
+        let modules = self.parts.join("root/lib/modules");
         let (run, modules) = (run.display(), modules.display());
         command.args(["-accel", "tcg,thread=multi", "-smp", "2", "-m", self.memory]);
         command.args(["-nographic", "-no-reboot", "-nodefaults", "-serial", "stdio"]);

@@ -1,0 +1,77 @@
+//! A cluster of s1, and beside it the machine s2 with a real sshd, sudo and apt.
+
+use crate::{SLOW, local, words};
+use lab::{Lab, OUTSIDE, Typed};
+use std::fs;
+
+/// Of the users `asked` and `csh`.
+pub const PASSWORD: &str = r#"it's $(a) \secret"!"#;
+
+pub struct Bed {
+    pub lab: Lab,
+    pub folder: String,
+}
+
+impl Bed {
+    pub fn new() -> Self {
+        let lab = Lab::with_tiny(2);
+        lab.typed_on("s2", &["leave", "-y"]).run().must(0);
+        let bed = Self { folder: lab.files().display().to_string(), lab };
+        let script = format!("cd \"$0\"\n{}", include_str!("machine.sh"));
+        bed.lab.inside("s2", &["sh", "-ec", &script, &bed.folder, &bird(), PASSWORD]).run().must(0);
+        bed.start_sshd();
+        bed
+    }
+
+    /// On both machines. s1 is the jump host, and `jumper` may come only from there.
+    fn start_sshd(&self) {
+        let folder = &self.folder;
+        self.sh("for key in key host; do ssh-keygen -qt ed25519 -N '' -f $key; done; ssh-keygen -qt ecdsa -N '' -f second");
+        let server = format!(
+            "HostKey {folder}/host\nHostKey {folder}/second\nAuthorizedKeysFile /run/authorized\nStrictModes no\nMaxSessions 2\n\
+             AllowUsers root free asked csh fish jumper@10.200.0.1\nKexAlgorithms curve25519-sha256\n\
+             Match User root\nSetEnv HOME=/run\n"
+        );
+        // With settings for interactive use, which break a plain `ssh host command`.
+        let client = format!(
+            "Host behind\nHostName 10.200.0.2\nUser jumper\nProxyJump root@10.200.0.1\n\
+             Host box\nHostName 10.200.0.2\nRemoteCommand tmux\nRequestTTY force\nStrictHostKeyChecking no\n\
+             Host strict\nHostName 10.200.0.2\nHostKeyAlias unknown\nStrictHostKeyChecking yes\n\
+             Host *\nIdentityFile {folder}/key\nUserKnownHostsFile {folder}/known\nStrictHostKeyChecking accept-new\n\
+             Ciphers aes128-gcm@openssh.com\n"
+        );
+        fs::write(format!("{folder}/sshd_config"), server).unwrap();
+        fs::write(format!("{folder}/config"), client).unwrap();
+        let start = "chmod 755 /run; mkdir -p /run/sshd; cp $0/key.pub /run/authorized; /usr/sbin/sshd -f $0/sshd_config -E /run/sshd.log";
+        for server in ["s1", "s2"] {
+            self.lab.inside(server, &["sh", "-ec", start, folder]).run().must(0);
+        }
+    }
+
+    /// Runs a script on s2, in the lab's folder.
+    #[track_caller]
+    pub fn sh(&self, script: &str) -> String {
+        let script = format!("cd \"$0\"\n{script}");
+        self.lab.inside("s2", &["sh", "-ec", &script, &self.folder]).limit(SLOW).run().must(0).text().to_owned()
+    }
+
+    /// `roost server …`, typed on a machine that is no server.
+    pub fn server(&self, line: &str) -> Typed {
+        let line = format!("server {line} -F {}/config --socket {}", self.folder, self.lab.socket("s1").display());
+        self.lab.typed_on(OUTSIDE, &words(&line))
+    }
+
+    /// What was written to /etc and /usr, with times; the packages; the processes except those of logins.
+    pub fn state(&self) -> String {
+        self.sh("find upper/etc upper/usr /var/lib/roost -printf '%p %C@\\n' | sort; md5sum /var/lib/dpkg/status
+                 ps -e -o pid= -o comm= | grep -vE ' (sshd.*|sh.*|ps|grep|exe)$' || true")
+    }
+}
+
+/// Debian's package of BIRD, which has a service. It is downloaded once.
+fn bird() -> String {
+    let script = "cd \"$0\"; [ -e bird2.deb ] || { apt-get -qq download bird2; mv bird2_*.deb bird2.deb; }";
+    let folder = env!("CARGO_TARGET_TMPDIR");
+    local(&["flock", folder, "sh", "-ec", script, folder]).run().must(0);
+    format!("{folder}/bird2.deb")
+}

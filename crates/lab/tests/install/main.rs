@@ -1,0 +1,38 @@
+//! Installing Roost: over SSH, by cloud-init and as a Debian package; and how it fits in with systemd and shells.
+
+#![allow(clippy::unwrap_used, reason = "a test")]
+
+mod bed;
+mod cloud;
+mod shells;
+mod ssh;
+mod systemd;
+mod vm;
+
+use lab::{Output, Typed, Window};
+use std::{process::Command, time::Duration};
+
+/// Longer than anything takes on a loaded machine.
+const SOON: Duration = Duration::from_secs(60);
+/// The same for downloads and emulated machines.
+const SLOW: Duration = Duration::from_secs(900);
+const WINDOW: Window = Window { columns: 200, rows: 50 };
+const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+/// A program on this machine.
+fn local(argv: &[&str]) -> Typed {
+    let mut command = Command::new(argv[0]);
+    command.args(&argv[1..]);
+    Typed::new(command).limit(SLOW)
+}
+
+#[track_caller]
+fn says(out: &Output, texts: &[&str]) {
+    for text in texts {
+        assert!(out.stderr.contains(text) || out.stdout.contains(text), "without {text:?}\n{out}");
+    }
+}
