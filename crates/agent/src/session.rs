@@ -130,7 +130,12 @@ impl Session {
 }
 
 /// Takes assignments as they come.
-async fn follow(engine: &Engine, client: &Client, mut lines: Lines<Assignment>, heard: impl Fn(&Assignment)) -> Result<std::convert::Infallible> {
+async fn follow(
+    engine: &Engine,
+    client: &Client,
+    mut lines: Lines<Assignment>,
+    heard: impl Fn(&Assignment),
+) -> Result<std::convert::Infallible> {
     while let Some(told) = lines.next().await {
         let told = told.inspect(&heard)?;
         crate::keyring::fetch(&engine.0, client, &told).await?;

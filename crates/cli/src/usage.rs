@@ -265,11 +265,12 @@ mod tests {
     fn no_wrong_word_is_answered_with_the_parsers_own_page() {
         let wrong =
             ["--nope", "a b c d e f g h", "--output", "--output=nope", "--dry-run=1", "--dry-run --dry-run", "-\u{fffd}", "--"];
+        let mut parser = crate::definition();
         let mut open = vec![(vec!["roost".to_owned()], crate::definition())];
         while let Some((words, command)) = open.pop() {
             for line in wrong {
                 let line = words.iter().map(String::as_str).chain(line.split(' '));
-                if let Err(error) = crate::definition().try_get_matches_from(line) {
+                if let Err(error) = parser.try_get_matches_from_mut(line) {
                     let said = sentence(&error).map(|ours| ours.message).unwrap_or_default();
                     assert!(!said.contains('\n') && !said.contains("Usage"), "{words:?}: {said}");
                     assert!(!said.is_empty() || error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand, "{words:?}");

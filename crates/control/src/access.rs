@@ -14,12 +14,17 @@ use wire::identity::Who;
 /// through the tunnel, for as long as the server belongs to the cluster. To join takes a token, whoever asks.
 pub fn allowed(snapshot: &Snapshot, who: &Who, path: &str) -> Result<()> {
     match who {
-        _ if path == path::JOIN || path == api::install::BINARY => Ok(()),
+        _ if is_for_joining(path) => Ok(()),
         Who::Root | Who::User(_) => Ok(()),
         Who::Server { .. } => member(snapshot, who).map(drop),
         Who::Nobody | Who::Token(_) => Err(Error::not_allowed("a token or a certificate of this cluster is needed")
             .hint("make a token on a server: roost token create --role read")),
     }
+}
+
+/// Whether the handler of this path checks a join token itself.
+pub fn is_for_joining(path: &str) -> bool {
+    path == path::JOIN || path == api::install::BINARY
 }
 
 /// The server that asks, known by its name and by the key it joined with.

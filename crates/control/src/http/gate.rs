@@ -51,7 +51,7 @@ fn admit(control: &Control, request: &mut Request) -> Result<(), Refusal> {
     let who = request.extensions().get::<Who>().unwrap_or(&Who::Nobody);
     let refusal = if *who == Who::Nobody { Refusal::Unknown } else { Refusal::Denied };
     access::allowed(&world.snapshot, who, request.uri().path()).map_err(refusal)?;
-    if request.uri().path() != path::JOIN {
+    if !access::is_for_joining(request.uri().path()) {
         request.extensions_mut().insert(Actor::ADMIN);
     }
     Ok(())

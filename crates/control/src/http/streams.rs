@@ -160,11 +160,9 @@ async fn kill(
         return Err(Error::usage(format!("{signal} is not a signal: use 1 to 64")).into());
     }
     let stays_down = signal == SIGKILL && stays_down(&control, &target).await?;
-    match pass(&control, &target, request, &format!("signal/{signal}")).await {
-        // Its server was quicker to stop it.
-        Err(_) if stays_down => Ok(Json(()).into_response()),
-        answer => answer,
-    }
+    let answer = pass(&control, &target, request, &format!("signal/{signal}")).await;
+    // The stored spec stops it without grace. If its server was quicker than the signal, the manager or the agent refuses the signal.
+    if stays_down { Ok(Json(()).into_response()) } else { answer }
 }
 
 /// Who kills a container that would be started again means it to stay down, as in docker; and one that is held still would end only once it

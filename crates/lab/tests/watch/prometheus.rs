@@ -4,7 +4,6 @@ use crate::{SOON, base64, kill, ok, put, tool, words};
 use lab::{Background, Lab, OUTSIDE, eventually, is_long};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs};
-use wire::identity::Identity;
 
 const TOP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
@@ -19,10 +18,9 @@ fn file(lab: &Lab, name: &str, text: &str) -> String {
 
 /// How Prometheus authenticates, for discovery and for scrapes.
 fn credentials(lab: &Lab) -> Value {
-    let own = Identity::load(&lab.server_dir("s1").join("lib/identity")).unwrap();
-    let (ca, certificate, key) =
-        (file(lab, "ca", &own.authority), file(lab, "crt", &own.certificate), file(lab, "key", &own.key));
-    json!({"tls_config": {"ca_file": ca, "cert_file": certificate, "key_file": key}})
+    let token = lab.ok(&words("token create --role metrics"));
+    let (ca, token) = (file(lab, "ca", &lab.ok(&words("context ca"))), file(lab, "token", token.trim()));
+    json!({"tls_config": {"ca_file": ca}, "authorization": {"credentials_file": token}})
 }
 
 fn start(lab: &Lab) -> Background {

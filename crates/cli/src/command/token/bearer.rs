@@ -16,7 +16,7 @@ use wire::client::Client;
 #[derive(Args)]
 pub struct BearerArgs {
     /// For the API, with this role: admin, read, metrics or deploy:<job>
-    #[arg(long, conflicts_with_all = ["uses", "registry"])]
+    #[arg(long, conflicts_with_all = ["uses", "registry", "cloud_init"])]
     role: Option<Role>,
     /// Print the link that adds a context, instead of the bare token
     #[arg(long, requires = "role")]
