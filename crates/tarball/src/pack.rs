@@ -10,7 +10,10 @@ use nix::{
     dir::Dir,
     errno::Errno,
     fcntl::{AtFlags, OFlag, openat, readlinkat},
-    sys::stat::{FileStat, Mode, SFlag, fstat, fstatat},
+    sys::{
+        stat::{FileStat, Mode, SFlag, fstat, fstatat},
+        statfs::{PROC_SUPER_MAGIC, SYSFS_MAGIC, fstatfs},
+    },
 };
 use std::{
     collections::HashMap,
@@ -133,6 +136,9 @@ impl<'a, W: Write> Packer<'a, W> {
             return Err(place.failed()(io::Error::other(format!("more than {DEEPEST} directories deep"))));
         }
         let Some(opened) = place.open(OFlag::O_DIRECTORY)? else { return Ok(()) };
+        if place.depth > 0 && is_of_the_kernel(&opened) {
+            return self.empty(place, &fstat(&opened).map_err(place.failed())?);
+        }
         if take == Take::Whole {
             let stat = fstat(&opened).map_err(place.failed())?;
             let mut meta = self.meta(place, &stat);
@@ -209,6 +215,11 @@ impl<'a, W: Write> Packer<'a, W> {
             ..Meta::default()
         }
     }
+}
+
+/// `/proc` and `/sys` hold no files to copy: their sizes are wrong, and many cannot be read.
+fn is_of_the_kernel(directory: &OwnedFd) -> bool {
+    fstatfs(directory).is_ok_and(|found| [PROC_SUPER_MAGIC, SYSFS_MAGIC].contains(&found.filesystem_type()))
 }
 
 impl Place<'_> {

@@ -23,6 +23,7 @@ fn what_a_container_changed_is_told_and_all_it_has_is_written_out() {
     assert_eq!(ok(&lab, "docker diff web"), changes);
     let told: serde_json::Value = serde_json::from_str(&ok(&lab, "docker diff web -o json")).unwrap();
     assert_eq!(told[5], serde_json::json!({ "path": "/stand-in", "kind": "deleted" }));
+    ok(&lab, "docker cp web:/ whole && test -f whole/new/deep/file && rmdir whole/proc whole/sys");
     for state in ["runs", "is stopped"] {
         let names = ok(
             &lab,
