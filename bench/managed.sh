@@ -76,6 +76,7 @@ sites() {
     echo "500 sites: $right show their own certificate; a reload takes $(($(date +%s%3N) - began)) ms"
     began=$(date +%s%3N) && quietly pubapp many two.example backend.app:80
     echo "           pubapp with its check and its reload takes $(($(date +%s%3N) - began)) ms"
+    quietly webserver delete many
 }
 
 # churn_of <name> <port>. Each client pauses between requests: a connection that is idle just then is what a reload endangers.

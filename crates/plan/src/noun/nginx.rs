@@ -12,7 +12,7 @@ use std::{
 };
 
 /// See `apply` in the script.
-const CLOSING: &str = "    if (-f /dev/shm/reloading) {\n        set $closing close;\n    }\n";
+const CLOSING: &str = "    if (!-f /dev/shm/steady) {\n        set $closing close;\n    }\n";
 
 /// One Nginx.
 #[derive(Default)]

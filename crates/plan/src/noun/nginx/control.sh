@@ -9,7 +9,8 @@ case $1 in
 start)
     # A balancer that may move learns its DNS server only here.
     sed -n 's/^nameserver \([0-9.]*\)$/resolver \1 valid=1s ipv6=off;/p' /etc/resolv.conf | head -n 1 > /dev/shm/resolver.conf
-    rm -f /dev/shm/reloading /dev/shm/relay.*
+    rm -f /dev/shm/relay.*
+    : > /dev/shm/steady
     exec nginx -c /etc/roost/nginx.conf -g 'daemon off;'
     ;;
 check)
@@ -19,10 +20,10 @@ check)
     nginx -t -q -e /dev/null -c "$trial/nginx.conf" || exit 78
     ;;
 apply)
-    # Old workers close idle connections, and a client that sends just then loses its request. While this file is there, every answer
-    # asks the client to close the connection itself.
-    trap 'rm -f /dev/shm/reloading' EXIT
-    : > /dev/shm/reloading
+    # Old workers close idle connections, and a client that sends just then loses its request. While this file is missing, every answer
+    # asks the client to close the connection itself. Each request looks for the file, and tmpfs caches only lookups that succeed.
+    trap ': > /dev/shm/steady' EXIT
+    rm -f /dev/shm/steady
     old=$(workers /proc/[0-9]*/cmdline)
     [ -n "$old" ]
     kill -HUP 1
