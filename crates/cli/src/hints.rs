@@ -65,15 +65,20 @@ fn filled(word: &str) -> String {
     out
 }
 
+thread_local! {
+    /// Defining all commands takes far longer than reading a line.
+    static PARSER: std::cell::RefCell<clap::Command> = crate::definition().into();
+}
+
 /// What the real command line says against it. A command may be named without its arguments, as in: see roost logs.
 fn refused(line: &str) -> Option<String> {
     let words = words(line);
     let args = crate::flat::rewrite(words.iter().map(Into::into).collect());
     let bare = {
         let mut names = args.iter().skip(1).map(|word| word.to_string_lossy());
-        names.try_fold(crate::definition(), |command, word| command.find_subcommand(word.as_ref()).cloned()).is_some()
+        PARSER.with_borrow(|all| names.try_fold(all, |command, word| command.find_subcommand(word.as_ref())).is_some())
     };
-    let error = crate::definition().try_get_matches_from(args).err()?;
+    let error = PARSER.with_borrow_mut(|all| all.try_get_matches_from_mut(args)).err()?;
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => None,
         ErrorKind::MissingRequiredArgument if bare => None,

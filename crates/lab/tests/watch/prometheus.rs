@@ -19,7 +19,7 @@ fn file(lab: &Lab, name: &str, text: &str) -> String {
 /// How Prometheus authenticates, for discovery and for scrapes.
 fn credentials(lab: &Lab) -> Value {
     let token = lab.ok(&words("token create --role metrics"));
-    let (ca, token) = (file(lab, "ca", &lab.ok(&words("context ca"))), file(lab, "token", token.trim()));
+    let (ca, token) = (file(lab, "ca", lab.ok(&words("context ca")).text()), file(lab, "token", token.text()));
     json!({"tls_config": {"ca_file": ca}, "authorization": {"credentials_file": token}})
 }
 
