@@ -156,9 +156,18 @@ impl Inner {
 
     /// Whether this server has the instance, or is told of it within so long.
     pub async fn knows(&self, id: InstanceId, patience: Duration) -> bool {
+        self.learns(patience, |state| state.pods.contains_key(&id)).await
+    }
+
+    /// Whether the server with this key belongs to the cluster, or is said to within so long.
+    pub async fn admits(&self, fingerprint: &str, patience: Duration) -> bool {
+        self.learns(patience, |state| state.told.as_ref().is_none_or(|told| told.network.mesh.admits(fingerprint))).await
+    }
+
+    async fn learns(&self, patience: Duration, holds: impl Fn(&State) -> bool) -> bool {
         let mut changes = self.dirty.listen();
         let told = async {
-            while !self.lock().pods.contains_key(&id) {
+            while !holds(&self.lock()) {
                 if changes.changed().await.is_err() {
                     return false;
                 }

@@ -96,12 +96,15 @@ pub fn router(engine: &Engine) -> Router {
         })
         // Bodies are archives and images here; those that are JSON have their limit in `wire::server::Body`.
         .layer(DefaultBodyLimit::disable())
-        .layer(axum::middleware::from_fn(servers_only))
+        .layer(axum::middleware::from_fn_with_state(Arc::clone(&engine.0), servers_only))
         .with_state(Arc::clone(&engine.0))
 }
 
-async fn servers_only(who: Who, request: Request, next: Next) -> Response {
-    match who {
+async fn servers_only(State(inner): Shared, who: Who, request: Request, next: Next) -> Response {
+    match &who {
+        Who::Server { name, fingerprint } if !inner.admits(fingerprint, TOLD).await => {
+            ApiError(Error::not_allowed(format!("server {name} is not in this cluster any more"))).into_response()
+        }
         Who::Root | Who::Server { .. } => next.run(request).await,
         other => ApiError(Error::not_allowed(format!("{other} may not speak with agents: ask the manager"))).into_response(),
     }

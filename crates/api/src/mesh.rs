@@ -67,6 +67,16 @@ pub struct Mesh {
     /// Servers that accept no inbound connection, perhaps this one too. Their agents are reached through the manager.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub outbound_only: BTreeSet<Name>,
+    /// Fingerprints of the TLS keys of all servers, this one included. A manager of an earlier version sends none.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub members: BTreeSet<String>,
+}
+
+impl Mesh {
+    /// Whether the server with this TLS key may use an agent's API. A deleted server's certificate is valid until it expires.
+    pub fn admits(&self, fingerprint: &str) -> bool {
+        self.members.is_empty() || self.members.contains(fingerprint)
+    }
 }
 
 /// A server that forwards packets between servers behind NAT.

@@ -422,13 +422,16 @@ fn expired(lab: &Lab) -> wire::identity::Identity {
 
 /// What the manager answers to somebody elsewhere who has this identity.
 fn asked_with(lab: &Lab, own: &wire::identity::Identity) -> lab::Output {
+    asked_at(lab, own, "https://10.200.0.1:7443/v1/containers")
+}
+
+fn asked_at(lab: &Lab, own: &wire::identity::Identity, url: &str) -> lab::Output {
     let file = |name: &str, text: &str| -> String {
         let path = lab.files().join(name);
         std::fs::write(&path, text).unwrap();
         path.display().to_string()
     };
     let (certificate, key) = (file("certificate.pem", &own.certificate), file("key.pem", &own.key));
-    let url = "https://10.200.0.1:7443/v1/containers";
     lab.inside(OUTSIDE, &["curl", "-sS", "--insecure", "--max-time", "5", "--cert", &certificate, "--key", &key, url]).run()
 }
 
@@ -437,7 +440,10 @@ fn the_certificate_of_a_server_that_was_removed_opens_nothing() {
     let lab = Lab::up(2);
     let own = wire::identity::Identity::load(&lab.server_dir("s2").join("lib/identity")).unwrap();
     assert_eq!(asked_with(&lab, &own).must(0).stdout, "[]");
+    let agent = || asked_at(&lab, &own, "https://10.200.0.1:7444/v1/stats").must(0).stdout;
+    assert_eq!(agent(), "[]");
     lab.ok(&["server", "rm", "s2", "--force"]);
+    eventually(SOON, "agents refuse it", || agent().contains("server s2 is not in this cluster any more"));
     let answer = asked_with(&lab, &own).must(0).stdout;
     assert!(answer.contains("server s2 is not in this cluster any more"), "{answer}");
 }
