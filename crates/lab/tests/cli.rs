@@ -366,6 +366,10 @@ fn the_api_describes_itself() {
     let socket = lab.socket("s1").display().to_string();
     let ask = |method: &str, path: &str| {
         let mut command = Command::new("curl");
+        if path == api::install::BINARY {
+            // The binary contains every sentence of the API.
+            command.args(["-o", "/dev/null"]);
+        }
         let data = ["--max-time", "5", "-X", method, "-H", "content-type: application/json"];
         command.args(["-sS", "--unix-socket", &socket, "-w", "\n%{http_code}"]).args(data).arg(format!("http://roost{path}"));
         let out = Typed::new(command).run();
@@ -385,7 +389,7 @@ fn the_api_describes_itself() {
             let (status, body) = ask(&method.to_uppercase(), &real);
             count += 1;
             assert!(
-                status != 405 && !body.contains("in this API"),
+                status != 405 && !body.contains("in this API") && (status == 200 || real != api::install::BINARY),
                 "{method} {path} is described and not there: {status} {body}"
             );
             assert!(status < 500 || serde_json::from_str::<api::Error>(&body).is_ok(), "{method} {path}: {status} {body}");

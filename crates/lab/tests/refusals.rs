@@ -441,7 +441,7 @@ fn the_certificate_of_a_server_that_was_removed_opens_nothing() {
     let own = wire::identity::Identity::load(&lab.server_dir("s2").join("lib/identity")).unwrap();
     assert_eq!(asked_with(&lab, &own).must(0).stdout, "[]");
     let agent = || asked_at(&lab, &own, "https://10.200.0.1:7444/v1/stats").must(0).stdout;
-    assert_eq!(agent(), "[]");
+    assert_eq!(agent(), "{}");
     lab.ok(&["server", "rm", "s2", "--force"]);
     eventually(SOON, "agents refuse it", || agent().contains("server s2 is not in this cluster any more"));
     let answer = asked_with(&lab, &own).must(0).stdout;

@@ -75,7 +75,8 @@ impl IntoResponse for Page {
     fn into_response(self) -> Response {
         let mut text = String::new();
         match prometheus_text::encode(&mut text, &self.registry) {
-            Ok(()) => (CONTENT_TYPE, text).into_response(),
+            // A comment in this format. Scripts know by it that the answer is whole.
+            Ok(()) => (CONTENT_TYPE, text + "# EOF\n").into_response(),
             Err(error) => ApiError(api::Error::failed(format!("metrics cannot be written: {error}"))).into_response(),
         }
     }

@@ -58,7 +58,8 @@ fn admit(control: &Control, request: &mut Request) -> Result<(), Refusal> {
 }
 
 fn secret(header: &HeaderValue) -> Result<&str> {
-    let parts = header.to_str().ok().and_then(|text| text.split_once(' '));
+    // The service discovery of Prometheus 2.42 sends no scheme unless its configuration names one.
+    let parts = header.to_str().ok().map(str::trim).map(|text| text.split_once(' ').unwrap_or(("bearer", text)));
     let secret = parts.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map(|(_, secret)| secret.trim());
     secret.ok_or_else(|| Error::not_allowed("the Authorization header must be: Bearer <token>"))
 }
