@@ -68,7 +68,7 @@ fn filled(word: &str) -> String {
 /// What the real command line says against it. A command may be named without its arguments, as in: see roost logs.
 fn refused(line: &str) -> Option<String> {
     let words = words(line);
-    let args = crate::flat::rewrite(words.iter().map(Into::into).collect());
+    let args = crate::docker::arrange(crate::flat::rewrite(words.iter().map(Into::into).collect()));
     let bare = {
         let mut names = args.iter().skip(1).map(|word| word.to_string_lossy());
         names.try_fold(crate::definition(), |command, word| command.find_subcommand(word.as_ref()).cloned()).is_some()
@@ -163,9 +163,15 @@ fn manuals() {
 
 #[test]
 fn documents() {
-    let pages =
-        files(&root().join("docs"), "md").into_iter().chain(["README.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
-    all_are_commands(pages.map(|path| (path.display().to_string(), fs::read_to_string(path).unwrap())), 20);
+    let named = ["README.md", "CONTRIBUTING.md", "SECURITY.md", "examples/README.md"].map(|name| root().join(name));
+    // The reference has usage patterns, and `manuals` checks its examples.
+    let pages = files(&root().join("docs"), "md").into_iter().filter(|path| !path.ends_with(crate::reference::PAGE)).chain(named);
+    all_are_commands(pages.map(|path| (path.display().to_string(), visible(&path))), 20);
+}
+
+/// A page without its hidden shell lines, which the test `docs` runs.
+fn visible(page: &Path) -> String {
+    fs::read_to_string(page).unwrap().split_inclusive('\n').filter(|line| !line.starts_with("<!-- test: ")).collect()
 }
 
 #[test]

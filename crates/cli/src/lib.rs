@@ -22,6 +22,8 @@ mod moment;
 mod output;
 mod ports;
 mod progress;
+#[cfg(test)]
+mod reference;
 mod say;
 mod several;
 mod sink;

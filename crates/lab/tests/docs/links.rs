@@ -1,0 +1,48 @@
+//! Relative links lead to a file, and to a heading in it if they name one.
+
+use crate::{OTHERS, PAGES, PROSE, read, source};
+use std::path::Path;
+
+fn without_blocks(page: &str) -> String {
+    page.split("```").step_by(2).collect()
+}
+
+fn targets(path: &str) -> Vec<String> {
+    let text = without_blocks(&read(path));
+    let all = text.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(target, _)| target);
+    all.filter(|target| !target.contains("://")).map(str::to_owned).collect()
+}
+
+/// The anchor that GitHub gives a heading.
+fn anchor(heading: &str) -> String {
+    let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    words.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
+}
+
+fn resolves(page: &str, target: &str) -> bool {
+    let (file, wanted) = target.split_once('#').unwrap_or((target, ""));
+    let file = if file.is_empty() { page.into() } else { Path::new(page).with_file_name(file) };
+    let has_heading = || without_blocks(&read(&file)).lines().any(|line| line.starts_with('#') && anchor(line) == wanted);
+    source(&file).exists() && (wanted.is_empty() || has_heading())
+}
+
+#[test]
+fn none_is_dead() {
+    assert!(!resolves("README.md", "docs/nothing.md") && !resolves("README.md", "docs/jobs.md#nothing"));
+    let pages = [PAGES, PROSE, OTHERS].concat();
+    let links = pages.iter().flat_map(|page| targets(page).into_iter().map(move |target| (page, target)));
+    let dead: Vec<_> = links.filter(|(page, target)| !resolves(page, target)).collect();
+    assert!(dead.is_empty(), "{dead:#?}");
+}
+
+#[test]
+fn the_index_and_this_test_list_the_same_pages() {
+    let mut indexed = targets("docs/README.md");
+    indexed.retain(|target| !target.starts_with("../") && !target.contains('#'));
+    indexed.push("README.md".to_owned());
+    indexed.sort();
+    indexed.dedup();
+    let mut tested: Vec<_> = [PAGES, PROSE, OTHERS].concat().into_iter().filter_map(|page| page.strip_prefix("docs/")).collect();
+    tested.sort_unstable();
+    assert_eq!(indexed, tested);
+}

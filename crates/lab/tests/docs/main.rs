@@ -1,0 +1,82 @@
+//! Runs the commands of the documents, page by page, and resolves their links. CONTRIBUTING.md explains the markers.
+
+#![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
+
+mod links;
+mod page;
+mod reader;
+
+use reader::Start;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+macro_rules! pages {
+    ($($test:ident: $path:literal, $start:expr;)*) => {
+        const PAGES: &[&str] = &[$($path),*];
+        $(#[test]
+        fn $test() {
+            reader::follow($path, $start);
+        })*
+    };
+}
+
+pages! {
+    readme: "README.md", Start::Machines;
+    examples: "examples/README.md", Start::Cluster(1);
+    access: "docs/access.md", Start::Cluster(2);
+    api: "docs/api.md", Start::Cluster(1);
+    apps: "docs/apps.md", Start::Packaged(1, &["nginx", "mariadb"]);
+    balancers: "docs/balancers.md", Start::Packaged(2, &["haproxy", "nginx", "keepalived"]);
+    databases: "docs/databases.md", Start::Packaged(2, &["mariadb"]);
+    discovery: "docs/discovery.md", Start::Cluster(1);
+    encryption: "docs/encryption.md", Start::Cluster(2);
+    errors: "docs/reference/errors.md", Start::Cluster(1);
+    first_cluster: "docs/first-cluster.md", Start::Nothing;
+    images: "docs/images.md", Start::Cluster(1);
+    jobs: "docs/jobs.md", Start::Cluster(2);
+    monitoring: "docs/monitoring.md", Start::Cluster(1);
+    moving: "docs/moving.md", Start::Cluster(3);
+    networks: "docs/networks.md", Start::Cluster(2);
+    ports: "docs/ports.md", Start::Cluster(1);
+    registry: "docs/registry.md", Start::Cluster(1);
+    secrets: "docs/secrets.md", Start::Cluster(1);
+    servers: "docs/servers.md", Start::Cluster(2);
+    system_containers: "docs/system-containers.md", Start::Cluster(1);
+    troubleshooting: "docs/troubleshooting.md", Start::Cluster(2);
+    upgrade: "docs/upgrade.md", Start::Cluster(2);
+}
+
+/// Pages that have nothing to run in a sandbox.
+const PROSE: &[&str] = &[
+    "CHANGELOG.md",
+    "GLOSSARY.md",
+    "SECURITY.md",
+    "docs/README.md",
+    "docs/catalogue.md",
+    "docs/dependencies.md",
+    "docs/docker.md",
+    "docs/install.md",
+    "docs/reference/commands.md",
+    "docs/reference/files.md",
+    "docs/reference/ports.md",
+];
+
+/// Only their links are checked here. The test `docker` replays the tutorial at a terminal.
+const OTHERS: &[&str] = &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/tutorial.md"];
+
+fn source(path: impl AsRef<Path>) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
+}
+
+fn read(path: impl AsRef<Path>) -> String {
+    fs::read_to_string(source(&path)).unwrap_or_else(|error| panic!("{}: {error}", path.as_ref().display()))
+}
+
+#[test]
+fn prose_has_no_commands_that_nobody_runs() {
+    for path in PROSE {
+        assert!(page::steps(path).is_empty(), "{path} has commands: move it to pages!");
+    }
+}
