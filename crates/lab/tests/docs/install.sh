@@ -6,5 +6,5 @@ for folder in /etc /usr/local; do
 done
 ln -sf "$binary" /usr/local/bin/roost
 cp -r "$examples" .
-# An error page must fail the test.
-printf '%s\n' fail silent show-error 'noproxy = *' >.curlrc
+# An error page must fail the test. A container without a health check may not listen yet.
+printf '%s\n' fail silent show-error retry-connrefused 'retry = 3' 'noproxy = *' >.curlrc
