@@ -141,6 +141,20 @@ fn a_restored_container_is_as_it_was_with_its_name_address_and_place() {
 }
 
 #[test]
+fn flags_change_the_settings_of_a_base_container_or_are_refused() {
+    let lab = Lab::with_tiny(1);
+    let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
+    lab.ok(&words("network add back"));
+    lab.ok(&words("run -d --name c1 -e A=1 -e B=1 --cpus 0.1 --stop-timeout 0 tiny /bin/sleep 3600"));
+    assert!(lab.refused(&words("addjob c1 1 --read-only"), 2).stderr.contains("can change only"));
+    lab.ok(&words("addjob c1 1 --name web -n back --network default -p 8080:80 -e B=2 --memory 32M"));
+    assert_eq!(lab.ok(&["exec", "web/1", "/bin/sh", "-c", "echo $A$B"]).text(), "12");
+    let template = lab.job("web").spec.template;
+    assert_eq!((template.publish.len(), template.attachments.len(), template.memory().0), (1, 1, 32 << 20));
+    assert!(template.containers[0].limits.cpu.is_some());
+}
+
+#[test]
 fn a_job_is_of_its_base_as_it_stands_and_upgrades_follow_the_base() {
     let lab = Lab::with_tiny(3);
     changed(&lab, "c1", "s2");

@@ -1,12 +1,13 @@
 //! Jobs: `addjob` and its family.
 
 mod args;
+mod of_container;
 mod set;
 
 pub use args::JobCommand;
 
 use crate::{
-    command::{image, noun},
+    command::{image, noun, template::TemplateArgs},
     flags::ChangeArgs,
     output::{self, Column, Format, ListArgs, column, or_dash, wide},
     ports::PairArg,
@@ -17,8 +18,8 @@ use crate::{
 use api::{
     Error, Kind, Name, Result, path,
     plan::{RolloutState, Wanted},
-    spec::{Limits, PlacementRules, Restart, Strategy, UpdateRules},
-    view::{Changed, ContainerView, JobRequest, JobView, ScaleRequest, UpgradeRequest},
+    spec::{Limits, PlacementRules, PodTemplate, Restart, Strategy, UpdateRules},
+    view::{Changed, ContainerDetail, ContainerView, JobRequest, JobView, ScaleRequest, UpgradeRequest},
 };
 use args::{AddArgs, DeleteArgs, RollbackArgs, ScaleArgs, ShowArgs, StartEmptyArgs, StrategyArg, UpgradeArgs};
 use http::Method;
@@ -83,7 +84,7 @@ fn one(name: &Name) -> String {
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let bases: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     let is_container = bases.iter().any(|container| container.job.is_none() && container.name == args.base);
-    let template = if is_container { None } else { Some(job_template(&args)?) };
+    let template = if is_container { container_template(client, &args).await? } else { Some(job_template(&args)?) };
     let rules = PlacementRules {
         strategy: match args.strategy {
             StrategyArg::Resource => Strategy::Resource,
@@ -127,11 +128,25 @@ fn named(changed: &Changed) -> Result<Name> {
     Name::parse("job", word)
 }
 
-/// Instances of a job come back by themselves, unless told otherwise.
-fn job_template(args: &AddArgs) -> Result<api::spec::PodTemplate> {
+fn flagged(args: &AddArgs) -> Result<PodTemplate> {
     let mut flags = args.template.clone();
     flags.naming.network.extend(args.net.clone());
-    let mut template = flags.template(&args.base, args.command.clone())?;
+    flags.template(&args.base, args.command.clone())
+}
+
+/// The base container's template with the flags applied. None without flags: the manager then takes it as it is.
+async fn container_template(client: &Client, args: &AddArgs) -> Result<Option<PodTemplate>> {
+    let (given, plain) = (flagged(args)?, TemplateArgs::default().template(&args.base, Vec::new())?);
+    if given == plain {
+        return Ok(None);
+    }
+    let detail: ContainerDetail = client.get(&format!("{}/{}/detail", path::CONTAINERS, path::segment(&args.base))).await?;
+    of_container::changed(detail.template.as_ref().clone(), given, &plain).map(Some)
+}
+
+/// Instances of a job come back by themselves, unless told otherwise.
+fn job_template(args: &AddArgs) -> Result<PodTemplate> {
+    let mut template = flagged(args)?;
     if args.template.restart.is_none() {
         for container in &mut template.containers {
             container.restart = Restart::Always;

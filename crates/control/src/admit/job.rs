@@ -71,7 +71,8 @@ fn free(snapshot: &Snapshot, name: &Name, base: &str) -> Result<()> {
 fn base(snapshot: &Snapshot, request: &JobRequest) -> Result<(PodTemplate, Result<Name>)> {
     let lone = snapshot.containers.iter().find(|(name, _)| name.as_str() == request.base).map(|(_, spec)| spec);
     let mut template = match (&request.template, lone) {
-        (Some(template), _) => template.clone(),
+        (Some(template), None) => template.clone(),
+        (Some(template), Some(_)) => of_lone(template),
         (None, Some(spec)) => of_lone(&spec.template),
         (None, None) => return Err(Error::usage("a job of an image needs a template")),
     };
