@@ -36,7 +36,8 @@ vm: packages ## Fetch the parts of the virtual machine that some tests run in
 
 # The binary runs on any server of the same architecture, whatever is installed there: everything is linked into it. It has a fixed
 # place in memory: every command and every container starts this program, and would first spend over a millisecond on moving it.
-build: packages ## Build the static release binary
+build: ## Build the static release binary
+	@.ci/packages packages.txt Building
 	RUSTFLAGS="-C target-feature=+crt-static" cargo rustc --release $(LOCKED) --package roost --bin roost --target $(TRIPLE) -- \
 		-C relocation-model=static
 	@if ldd $(RELEASE) 2>&1 | grep -F '=>'; then echo "$(RELEASE) needs the libraries above: it should be static" >&2 && exit 1; fi
@@ -72,7 +73,7 @@ demo: packages ## Show the main job on a sandbox of three servers, and remove ev
 	cargo build $(LOCKED) --workspace --bins
 	@ROOST=$(DEBUG) demo/run.sh
 
-bench: build ## Measure the planner, WireGuard in user space, service discovery, networks, load balancers, and Roost beside its peers
+bench: packages build ## Measure the planner, WireGuard in user space, service discovery, networks, load balancers, and Roost beside its peers
 	@.ci/packages bench/packages.txt
 	cargo bench $(LOCKED) --package roost-plan
 	cargo bench $(LOCKED) --package roost-net --bench wireguard
@@ -86,6 +87,7 @@ deb: $(if $(BINARY),,build) ## Build the Debian package (BINARY packages that fi
 	@dist/debian/build "$(or $(BINARY),$(RELEASE))" $(TARGET_DIR)/debian $(REVISION)
 
 install: build ## Install binary, systemd unit, completions and man pages (PREFIX, DESTDIR)
+	@.ci/packages packages.txt Running
 	install -D -m 755 $(RELEASE) $(DESTDIR)$(PREFIX)/bin/roost
 	install -d $(DESTDIR)$(UNITS)
 	sed 's|/usr/local/bin/roost|$(PREFIX)/bin/roost|' dist/roost.service >$(DESTDIR)$(UNITS)/roost.service
