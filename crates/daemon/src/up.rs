@@ -97,6 +97,16 @@ fn found(request: &Up) -> Result<Config> {
     Ok(config)
 }
 
+/// The default range is also the default of many clouds' private networks. Containers would take the addresses of other machines.
+fn apart(range: ipnet::Ipv4Net, address: IpAddr) -> Result<()> {
+    if !ipnet::IpNet::V4(range).contains(&address) {
+        return Ok(());
+    }
+    let other = if range.addr().octets()[0] == 10 { "172.20.0.0/16" } else { "10.0.0.0/16" };
+    let error = Error::usage(format!("this machine's address {address} is in {range}, the range for containers"));
+    Err(error.hint(format!("choose a range that your network does not use, for example --range {other}")))
+}
+
 fn specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, ServerSpec)> {
     let range: ipnet::Ipv4Net = request
         .range
@@ -109,6 +119,7 @@ fn specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, Ser
             range.prefix_len() + 1
         )));
     }
+    apart(range, address)?;
     if request.domain.is_empty() || request.domain.split('.').any(|label| Name::parse("domain", label).is_err()) {
         return Err(Error::usage(format!("{:?} is not a domain: use labels of a-z, 0-9 and -, as in internal", request.domain)));
     }

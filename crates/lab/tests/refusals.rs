@@ -203,7 +203,7 @@ fn jobs() {
     assert_snapshot!(no(&lab, "addjob tiny 4 --name big --memory 64G", 6), @r"
     error: cannot place 4 of 4 instances of big
       2 servers: not enough memory (largest free: … on s1; each instance asks for 64G)
-      try a smaller --memory, or add a server: roost token create, and there: roost join <token>
+      try a smaller --memory, or add a server: roost server add <name> <address>
     ");
     assert_snapshot!(no(&lab, "addjob tiny -1", 2), @"error: -1 is not a number of instances: use 0 to 100000");
     assert_snapshot!(no(&lab, "addjob tiny 1000000", 2), @"error: 1000000 is not a number of instances: use 0 to 100000");
@@ -221,13 +221,13 @@ fn jobs() {
     assert_snapshot!(no(&lab, "addjob tiny 9 --name other -r 1", 6), @r"
     error: cannot place 7 of 9 instances of other
       2 servers: at most 1 per server
-      allow more on each server with -r, or add a server: roost token create, and there: roost join <token>
+      allow more on each server with -r, or add a server: roost server add <name> <address>
     ");
     assert_snapshot!(no(&lab, "addjob tiny 1 --name other --on s4", 3), @"error: no server s4 (did you mean s1, s2?)");
     assert_snapshot!(no(&lab, "addjob tiny 1 --name other --require disk=ssd", 6), @r"
     error: cannot place 1 of 1 instances of other
       2 servers: without label disk=ssd
-      give a server the label: roost server set <server> disk=ssd, or add a server: roost token create, and there: roost join <token>
+      give a server the label: roost server set <server> disk=ssd, or add a server: roost server add <name> <address>
     ");
     assert_snapshot!(no(&lab, "scalejob front x", 2), @r#"error: "x" is not a number of instances: write a number, +2 or -2"#);
     assert_snapshot!(no(&lab, "scalejob front -9", 2), @"error: -7 is not a number of instances: use 0 to 100000");
@@ -446,6 +446,18 @@ fn the_certificate_of_a_server_that_was_removed_opens_nothing() {
     eventually(SOON, "agents refuse it", || agent().contains("server s2 is not in this cluster any more"));
     let answer = asked_with(&lab, &own).must(0).stdout;
     assert!(answer.contains("server s2 is not in this cluster any more"), "{answer}");
+}
+
+#[test]
+fn no_server_has_an_address_in_the_range_for_containers() {
+    let lab = Lab::up(2);
+    lab.typed_on("s2", &["leave", "-y"]).run().must(0);
+    let token = lab.ok(&["token", "create"]);
+    lab.inside("s2", &["ip", "address", "add", "10.0.9.9/32", "dev", "lo"]).run().must(0);
+    for line in [["up", "-d", "--range", "10.200.0.0/16"], ["join", token.text(), "--advertise", "10.0.9.9"]] {
+        assert!(lab.typed_on("s2", &line).run().must(2).stderr.contains("the range for containers"), "{line:?}");
+    }
+    assert_eq!(lab.server_views().len(), 1);
 }
 
 #[test]

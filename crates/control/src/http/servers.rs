@@ -240,6 +240,10 @@ fn record(world: &World, request: &JoinRequest, address: IpAddr, key_fingerprint
         return Err(Error::conflict(format!("server {} has the address {address} already", other.name))
             .hint("servers behind one NAT router join with their own addresses: --advertise"));
     }
+    if let Some(cluster) = snapshot.cluster.as_ref().filter(|cluster| ipnet::IpNet::V4(cluster.range).contains(&address)) {
+        return Err(Error::usage(format!("the address {address} is in {}, the range for containers", cluster.range))
+            .hint("join with another address of the machine: --advertise"));
+    }
     let subnet = match request.subnet {
         Some(subnet) => {
             free_subnet(snapshot, &request.name, subnet)?;

@@ -18,7 +18,7 @@ struct Count<'v> {
 }
 
 /// What to do where there is no room.
-pub(crate) const ADD_SERVER: &str = "add a server: roost token create, and there: roost join <token>";
+pub(crate) const ADD_SERVER: &str = "add a server: roost server add <name> <address>";
 
 /// Why nothing fits.
 #[derive(Clone, Default)]

@@ -23,12 +23,12 @@ fn too_large_for_every_server() {
     insta::assert_snapshot!(world.why("big/1"), @r#"
     big/1 is waiting: 3 servers: not enough memory (largest free: 16G on s3; each instance asks for 64G)
       3 servers: not enough memory (largest free: 16G on s3; each instance asks for 64G)
-    fix: try a smaller --memory, or add a server: roost token create, and there: roost join <token>
+    fix: try a smaller --memory, or add a server: roost server add <name> <address>
     "#);
     insta::assert_snapshot!(world.why("big"), @r#"
     big has 0 of 2 instances healthy, on revision 1
       big/1, big/2 waiting: 3 servers: not enough memory (largest free: 16G on s3; each instance asks for 64G)
-    fix: try a smaller --memory, or add a server: roost token create, and there: roost join <token>
+    fix: try a smaller --memory, or add a server: roost server add <name> <address>
     "#);
 }
 
@@ -59,7 +59,7 @@ fn at_most_so_many_per_server() {
     insta::assert_snapshot!(world.why("web/7"), @r#"
     web/7 is waiting: job web asks for 7, at most 2 per server (-r 2), and 3 servers are up
       3 servers: at most 2 per server
-    fix: roost job scale web 7 --per-server 3, or add a server: roost token create, and there: roost join <token>
+    fix: roost job scale web 7 --per-server 3, or add a server: roost server add <name> <address>
     "#);
 }
 
