@@ -14,10 +14,14 @@ use crate::{
 use api::{
     Error, Name, Result,
     chain::{Part, control},
-    noun::{Db, Kind},
+    noun::{
+        Db, Kind,
+        db::{DATA, Engine},
+    },
     path,
+    server::Liveness,
     spec::ImageRef,
-    view::Changed,
+    view::{Changed, ServerView},
 };
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -52,7 +56,13 @@ pub enum Command {
     /// takes writes from its own containers.
     ///
     /// Example: roost db promote mysql1
-    Promote(One),
+    Promote {
+        #[command(flatten)]
+        one: One,
+        /// Promote even if the stopped primary has transactions that the replica lacks. They are lost
+        #[arg(long)]
+        force: bool,
+    },
     /// Go to another minor version: back up every database into this directory, then restart with the image
     ///
     /// An image that does not start is taken back, with exit code 7.
@@ -83,7 +93,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Replica { one, server } => {
             one.set(client, |spec| spec.replica = Some(server.clone()).filter(|server| server.as_str() != "none")).await
         }
-        Command::Promote(one) => one.promote(client).await,
+        Command::Promote { one, force } => one.promote(client, force).await,
         Command::Upgrade { one, image } => one.upgrade(client, ImageRef { name: image, digest: None }).await,
     }
 }
@@ -97,6 +107,28 @@ pub async fn serving(client: &Client, name: &Name) -> Result<()> {
     let at = cell(chain.of(Part::Name).map(|link| &link.name));
     say::done(&format!("{name} running on {}{replica} · {at} · for clients in {}", spec.server, cell(spec.allow)));
     Ok(())
+}
+
+/// Refuses a replica that lacks transactions of the stopped primary. A primary whose server is lost cannot be asked.
+async fn is_level(client: &Client, name: &Name, engine: Engine, server: &Name) -> Result<()> {
+    let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
+    if !servers.iter().any(|view| view.spec.name == *server && view.liveness != Liveness::Lost) {
+        return Ok(());
+    }
+    let behind = || {
+        Error::conflict(format!(
+            "the replica of {name} lacks the primary's last transactions, or the primary did not stop cleanly"
+        ))
+        .hint(format!("let it catch up and stop the primary again, or accept the loss with --force: roost db start {name}"))
+    };
+    let file = match engine {
+        Engine::Mysql => "mysql/changes.state",
+        Engine::Postgresql => "postgresql/global/pg_control",
+    };
+    let position = client.download(&format!("{}/{name}/archive?path={DATA}/{file}", path::CONTAINERS)).await;
+    let position = position.map_err(|error| if error.kind == api::Kind::NotFound { behind() } else { error })?;
+    let stream = stream::open(client, &format!("{name}-replica").parse()?, control(&["is_level"])).await?;
+    exec::run(stream, position, io::sink()).await?.or(behind())
 }
 
 impl One {
@@ -120,7 +152,7 @@ impl One {
             .map(|_| 0)
     }
 
-    async fn promote(&self, client: &Client) -> Result<u8> {
+    async fn promote(&self, client: &Client, force: bool) -> Result<u8> {
         let name = &self.name;
         let (_, mut spec): (_, Db) = noun::get(client, Kind::Db, name).await?;
         let (from, to) = (
@@ -140,6 +172,9 @@ impl One {
         }
         let stream = stream::open(client, &format!("{name}-replica").parse()?, control(&["catch_up"])).await?;
         exec::run(stream, io::empty(), io::sink()).await?.or(Error::failed("the replica cannot apply what it has received"))?;
+        if !force {
+            is_level(client, name, spec.engine, &from).await?;
+        }
         self.set(client, promote).await?;
         say::note(&format!("  {name} has no replica now; for a new one: roost db replica {name} {from}"));
         Ok(0)

@@ -62,7 +62,7 @@ verify | restore | finish)
     [[ $1 == finish ]] || echo 1<> /dev/shm/restores
     "$@"
     ;;
-status | catch_up | dump | drop | shell)
+status | catch_up | is_level | dump | drop | shell)
     "$@"
     ;;
 esac

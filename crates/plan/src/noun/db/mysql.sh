@@ -81,6 +81,13 @@ catch_up() {
     done
 }
 
+# Whether the replica has all that the stopped primary wrote. Standard input is an archive of the GTIDs that a clean shutdown leaves.
+is_level() {
+    local all one
+    all=$(tar -xO)
+    for one in $all; do [[ $(sql -e "SELECT MASTER_GTID_WAIT('${one//[^0-9-]/}', 0)") == 0 ]]; done
+}
+
 dump() { mariadb-dump --single-transaction --routines --events --hex-blob --max-allowed-packet=1G -- "$1"; }
 drop() { sql -e "DROP DATABASE IF EXISTS \`$1\`"; }
 shell() { exec mariadb "$@"; }

@@ -67,6 +67,17 @@ status() {
 # What a replica has received is on its disk, and a promotion applies all of it. A checkpoint now makes that start short.
 catch_up() { sql -c CHECKPOINT; }
 
+# Whether the replica has all that the stopped primary wrote. Standard input is an archive of the primary's pg_control.
+is_level() {
+    local state
+    mkdir -p /dev/shm/primary/global
+    tar -xO > /dev/shm/primary/global/pg_control
+    state=$(LC_ALL=C pg_controldata /dev/shm/primary)
+    grep -qx 'Database cluster state: *shut down' <<< "$state"
+    [[ $(sql -c "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())
+        >= '$(sed -n 's/^Latest checkpoint location: *//p' <<< "$state")'") == t ]]
+}
+
 dump() { "${own[@]}" pg_dump --format=custom --dbname="$1"; }
 drop() { sql -c "DROP DATABASE IF EXISTS \"$1\" WITH (FORCE)"; }
 
