@@ -72,6 +72,8 @@ pub(crate) struct Control {
     pub agents: Arc<agents::Agents>,
     pub beats: Arc<liveness::Beats>,
     pub uses: Arc<tokens::uses::Uses>,
+    /// Held from the decision on a change until the world shows it.
+    pub admitting: Arc<tokio::sync::Mutex<()>>,
     pub cuts: Arc<settled::Cuts>,
     pub getting: Arc<http::apps::through::Under>,
     pub transfers: Arc<http::transfers::Running>,
@@ -123,6 +125,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
         agents: Arc::new(agents),
         beats: Arc::default(),
         uses: Arc::default(),
+        admitting: Arc::default(),
         cuts: Arc::default(),
         getting: Arc::default(),
         transfers: Arc::default(),

@@ -156,6 +156,8 @@ fn unlocked(snapshot: &Snapshot, writes: &[Write]) -> Result<()> {
 pub async fn change(control: &Control, dry_run: bool, decide: impl Fn(&World) -> Result<Decision>) -> Result<Changed> {
     let _ = liveness::settled(control).await;
     for _ in 0..TRIES {
+        // A guard covers only the keys that a change writes. Its checks read others: free subnets and ports, the users of a secret.
+        let _turn = control.admitting.lock().await;
         let world = control.world.now();
         let decision = decide(&world)?;
         decision.writes.iter().try_for_each(|write| unowned(&world.snapshot, write))?;

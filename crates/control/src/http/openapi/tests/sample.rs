@@ -145,6 +145,7 @@ pub async fn control() -> Control {
         beats: Arc::default(),
         coming: Arc::default(),
         uses: Arc::default(),
+        admitting: Arc::default(),
         cuts: Arc::default(),
         getting: Arc::default(),
         transfers: Arc::default(),
