@@ -5,8 +5,8 @@ use crate::admit::image;
 use api::{
     Error, Result, Snapshot,
     access::{ApiGrant, Role},
-    spec::{JobSpec, PodTemplate, Probe},
-    view::UpgradeRequest,
+    spec::{JobSpec, OnChange, PodTemplate, Probe},
+    view::{ServiceView, UpgradeRequest},
 };
 use std::sync::Arc;
 
@@ -57,7 +57,8 @@ impl Actor {
     pub fn may_in(&self, verb: Verb, repository: &str) -> Result<()> {
         self.decide(verb, self.owns(repository)).map_err(|error| match self.repositories.join(", ") {
             own if own.is_empty() => error,
-            own => Error { message: format!("{error}: {repository} does not match {own}"), ..error },
+            own => Error { message: format!("{error}: {repository} does not match {own}"), ..error }
+                .hint("an administrator names a token's repositories with --repository"),
         })
     }
 
@@ -109,7 +110,24 @@ impl Actor {
             let checks = [&mut container.health, &mut probes.startup, &mut probes.readiness, &mut probes.liveness];
             let checked = checks.into_iter().flatten().flat_map(|check| words_of(&mut check.probe));
             let commands = container.entrypoint.iter_mut().chain(&mut container.command).flatten();
-            container.env.values_mut().chain(commands).chain(checked).for_each(|value| HIDDEN.clone_into(value));
+            let told = if let OnChange::Exec(words) = &mut container.on_change { &mut words[..] } else { &mut [] };
+            container.env.values_mut().chain(commands).chain(told).chain(checked).for_each(|value| HIDDEN.clone_into(value));
+        }
+    }
+
+    /// The same for a check.
+    pub fn redact_probe(&self, probe: &mut Probe) {
+        if self.may(Verb::Secrets).is_err() {
+            words_of(probe).into_iter().for_each(|value| HIDDEN.clone_into(value));
+        }
+    }
+
+    /// The same for a row of services. The output of a check may quote its request.
+    pub fn redact_service(&self, row: &mut ServiceView) {
+        row.probe.iter_mut().for_each(|probe| self.redact_probe(probe));
+        if self.may(Verb::Secrets).is_err() {
+            let url = row.address.iter_mut().filter(|address| address.contains(['?', '@']));
+            url.chain(&mut row.output).for_each(|value| HIDDEN.clone_into(value));
         }
     }
 }
@@ -117,7 +135,7 @@ impl Actor {
 fn words_of(probe: &mut Probe) -> Vec<&mut String> {
     match probe {
         Probe::Command(words) => words.iter_mut().collect(),
-        Probe::Http { options, .. } => options.headers.values_mut().collect(),
+        Probe::Http { options, path, .. } => options.headers.values_mut().chain(path.contains('?').then_some(path)).collect(),
         _ => Vec::new(),
     }
 }

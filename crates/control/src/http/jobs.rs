@@ -70,6 +70,7 @@ fn shown(actor: &Actor, snapshot: &api::Snapshot, name: &Name) -> Option<JobView
     let mut job = view::job(snapshot, name)?;
     actor.redact(&mut job.spec.template);
     job.spec.history.iter_mut().for_each(|former| actor.redact(&mut former.template));
+    job.spec.offers.checks.values_mut().for_each(|check| actor.redact_probe(&mut check.probe));
     Some(job)
 }
 

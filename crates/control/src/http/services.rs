@@ -5,7 +5,7 @@ use super::{
     publish::whole_job,
     write::{Decision, Trying, change},
 };
-use crate::Control;
+use crate::{Control, access::Actor};
 use api::{
     Error, Name, Target, key, path,
     report::CheckState,
@@ -13,7 +13,7 @@ use api::{
     view::{Changed, OutsideCheck, PublishRequest, ServiceKind, ServiceView},
 };
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     extract::{Path, Query, State},
     routing::{delete, get, post},
 };
@@ -30,10 +30,11 @@ pub fn routes() -> Router<Control> {
         .route(&format!("{}/{{target}}/offers", path::CONTAINERS), post(offer))
 }
 
-async fn list(State(control): State<Control>) -> Json<Vec<ServiceView>> {
+async fn list(State(control): State<Control>, Extension(actor): Extension<Actor>) -> Json<Vec<ServiceView>> {
     let mut all = plan::services(&control.world.now().snapshot);
     all.extend(registered(&control.discovery.feed().now()));
     all.sort_by(|a, b| (a.kind, &a.name, &a.container).cmp(&(b.kind, &b.name, &b.container)));
+    all.iter_mut().for_each(|row| actor.redact_service(row));
     Json(all)
 }
 

@@ -123,6 +123,9 @@ fn every_role_may_do_what_the_table_says_and_nothing_else() {
     for noun in ["config", "secret"] {
         lab.typed(&[noun, "add", "web", "-"]).stdin(CANARY).run().must(0);
     }
+    ok(&lab, &format!("addjob tiny 1 --name told --secret web --on-change exec:/{CANARY} {sleeper}"));
+    ok(&lab, &format!("addcheck told page http http://x/?key={CANARY} -H Authorization:{CANARY}"));
+    ok(&lab, &format!("addcheck told program command /{CANARY}"));
     let tokens = ROLES.map(|role| add_context(&lab, role.split(':').next().unwrap(), &format!("--role {role}")));
     crate::deploy::a_pipeline_deploys_its_own_job(&lab, &tokens[3], &tokens[0]);
     matrix(&lab, &tokens);
