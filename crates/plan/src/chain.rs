@@ -7,12 +7,7 @@ use crate::noun::{
 use api::{
     Name, Snapshot,
     chain::{Chain, Link, Part, Status, Vrrp},
-    noun::{
-        Backend, Db, Record, Runs, Spec, Vip,
-        https::Front,
-        lb::{Engine, Traffic},
-        webserver::Destination,
-    },
+    noun::{Backend, Db, Record, Runs, Spec, Vip, https::Front, lb::Traffic, webserver::Destination},
     reach::Outcome,
     server::Liveness,
     spec::NetworkMode,
@@ -50,9 +45,9 @@ struct Route {
 }
 
 impl Picture<'_> {
-    /// Backends to connect to. HAProxy checks its own.
+    /// Backends to connect to. HAProxy checks its own too, but takes a new one to be up until its checks have failed.
     pub fn to_probe(&self) -> BTreeSet<SocketAddrV4> {
-        if matches!(&self.record.spec, Spec::Lb(lb) if lb.engine == Engine::Haproxy || lb.protocol == Traffic::Udp) {
+        if matches!(&self.record.spec, Spec::Lb(lb) if lb.protocol == Traffic::Udp) {
             return BTreeSet::new();
         }
         let resolver = Resolver::new(self.snapshot);

@@ -7,13 +7,14 @@ use crate::{names::address, noun};
 use api::{
     Error, Name, Result, Snapshot,
     dataplane::BGP_PORT,
-    noun::NetworkType,
+    noun::{NetworkType, Rule, network::DEFAULT},
     plan::Placement,
     reach::{Attempt, Ends, Hop, Outcome, Trial, WayView},
     server::{Liveness, ServerSpec},
+    spec::{NetworkMode, PodTemplate, Protocol},
     wireguard::PORT,
 };
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
 /// A way that is looked at from one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub struct Way {
     from: String,
     to: String,
     steps: Vec<Step>,
+    /// The steps are alternatives: one that works is enough.
+    any: bool,
     /// What is known without trying.
     known: Option<WayView>,
 }
@@ -104,16 +107,69 @@ impl<'a> End<'a> {
         })
     }
 
+    fn template(&self, snapshot: &'a Snapshot) -> Option<&'a PodTemplate> {
+        let lone = snapshot.containers.get(self.name).map(|spec| spec.template.as_ref());
+        lone.or_else(|| snapshot.jobs.get(self.name).map(|spec| spec.template.as_ref()))
+    }
+
+    /// The container's networks, each with its address there. The cluster's own comes first.
+    fn addresses(&self, snapshot: &'a Snapshot) -> Vec<(&'a str, Ipv4Addr)> {
+        let Some((at, template)) = self.container.zip(self.template(snapshot)) else { return Vec::new() };
+        let first = address(snapshot, template, at).filter(|_| template.network == NetworkMode::Cluster);
+        let further = at.leases.iter().map(|lease| (lease.network.as_str(), lease.address));
+        first.map(|address| (DEFAULT, address)).into_iter().chain(further).collect()
+    }
+
+    /// A database's firewall lets pings through, so no attempt would find it.
+    fn fenced_out(&self, snapshot: &'a Snapshot, to: &End<'a>) -> Option<(Hop, String, String)> {
+        let (allow, own) = (&to.template(snapshot)?.allow, self.addresses(snapshot));
+        let is_admitted = allow.is_empty() || own.iter().any(|(_, address)| allow.iter().any(|range| range.contains(address)));
+        let (_, address) = own.first().filter(|_| !is_admitted)?;
+        let message = format!("{} accepts no connections from {address}, the address of {}", to.name, self.name);
+        Some((Hop::Container, message, format!("name all ranges of its clients: roost db allow {} <range>", to.name)))
+    }
+
+    /// The rules that let this container connect to the other, each with the address that it opens.
+    fn rules_to(&self, snapshot: &'a Snapshot, to: &End<'a>) -> Vec<(&'a Rule, Ipv4Addr)> {
+        let mut all = Vec::new();
+        for (own, _) in self.addresses(snapshot) {
+            for (other, address) in to.addresses(snapshot) {
+                all.extend(noun::rule::allowing(snapshot, own, other).into_iter().map(|rule| (rule, address)));
+            }
+        }
+        all
+    }
+
+    /// The way to a container of another network. None: rules allow only the opposite direction, or only UDP, which cannot be tried.
+    fn across(&self, snapshot: &'a Snapshot, to: &End<'a>, way: Way) -> Option<Way> {
+        let rules = self.rules_to(snapshot, to);
+        if rules.is_empty() && to.rules_to(snapshot, self).is_empty() {
+            let message = format!("{} and {} have no network in common, and no rule connects theirs", self.name, to.name);
+            let hint = format!("roost rule add allow <network> <network>, or roost network join <network> {}", to.name);
+            return Some(Way { known: Some(way.view(Some((Hop::Route, message, hint)))), ..way });
+        }
+        let trials = rules.into_iter().filter_map(|(rule, address)| match rule.port {
+            None => Some(Trial::Ping { to: address, whole: false }),
+            Some(port) => (rule.protocol == Protocol::Tcp).then(|| Trial::Connect(SocketAddrV4::new(address, port))),
+        });
+        let steps = trials.map(|what| Step {
+            attempt: Attempt { from: self.container.map(|own| own.id), what },
+            hop: Hop::Container,
+            message: format!("a rule lets {} connect to {}, but that fails", self.name, to.name),
+            hint: format!("see: roost why {}, roost rule list", to.name),
+            proves: false,
+        });
+        Some(Way { any: true, ..steps.fold(way, Way::step) }).filter(|way| !way.steps.is_empty())
+    }
+
     /// The way between two containers, when both are.
     fn to_container(&self, snapshot: &Snapshot, to: &End<'_>) -> Option<Way> {
         let (own, _) = self.container.zip(to.container)?;
         let way = Way::new(self.server, self.name, to.name);
-        let Some(address) = common(snapshot, self, to) else {
-            let message = format!("{} and {} have no network in common", self.name, to.name);
-            let hint = format!("roost network join <network> {}", to.name);
-            let known = way.view(Some((Hop::Route, message, hint)));
-            return Some(Way { known: Some(known), ..way });
-        };
+        if let Some(fenced) = self.fenced_out(snapshot, to) {
+            return Some(Way { known: Some(way.view(Some(fenced))), ..way });
+        }
+        let Some(address) = common(snapshot, self, to) else { return self.across(snapshot, to, way) };
         let network = noun::network::around(snapshot, address);
         if network.is_some_and(|network| network.kind == NetworkType::Bridge && network.lan.is_none())
             && self.server.name != to.server.name
@@ -151,7 +207,14 @@ impl<'a> End<'a> {
 
 impl Way {
     fn new(server: &ServerSpec, from: &Name, to: &Name) -> Self {
-        Self { server: server.name.clone(), from: from.to_string(), to: to.to_string(), steps: Vec::new(), known: None }
+        Self {
+            server: server.name.clone(),
+            from: from.to_string(),
+            to: to.to_string(),
+            steps: Vec::new(),
+            any: false,
+            known: None,
+        }
     }
 
     /// What people see: which hop is broken, why, and what to do.
@@ -182,6 +245,9 @@ impl Way {
             let hint = format!("start it, or its agent: roost server show {}", self.server);
             return self.view(Some((Hop::Agent, format!("server {} does not answer", self.server), hint)));
         };
+        if self.any && outcomes.contains(&Outcome::Fine) {
+            return self.view(None);
+        }
         let results = self.steps.iter().zip(outcomes);
         let proven = results.clone().rposition(|(step, outcome)| step.proves && *outcome == Outcome::Fine).unwrap_or(0);
         let mut broken = results.skip(proven).filter(|(_, outcome)| **outcome != Outcome::Fine);
@@ -231,16 +297,6 @@ fn between(snapshot: &Snapshot, from: &ServerSpec, to: &ServerSpec) -> Way {
 
 /// The address by which one container reaches another.
 fn common(snapshot: &Snapshot, from: &End<'_>, to: &End<'_>) -> Option<Ipv4Addr> {
-    let (own, at) = from.container.zip(to.container)?;
-    let template = |name: &Name| match (snapshot.containers.get(name), snapshot.jobs.get(name)) {
-        (Some(spec), _) => Some(&spec.template),
-        (None, Some(spec)) => Some(&spec.template),
-        (None, None) => None,
-    };
-    let is_first = |name: &Name| template(name).is_some_and(|template| template.network == api::spec::NetworkMode::Cluster);
-    if is_first(from.name) && is_first(to.name) {
-        return address(snapshot, template(to.name)?, at);
-    }
-    let joined = |network: &Name| own.leases.iter().any(|lease| lease.network == *network);
-    at.leases.iter().find(|lease| joined(&lease.network)).map(|lease| lease.address)
+    let own = from.addresses(snapshot);
+    to.addresses(snapshot).into_iter().find(|(network, _)| own.iter().any(|(own, _)| own == network)).map(|(_, address)| address)
 }

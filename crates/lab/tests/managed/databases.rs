@@ -64,6 +64,9 @@ fn access(lab: &Lab, ann: Login<'_>) {
         let said = ann.client(lab, "s1", "SELECT 1").run().stderr;
         said.contains("no pg_hba.conf entry") || said.contains("init_connect command failed")
     });
+    ok(lab, "run -d --name s1:outsider --stop-timeout 0 tiny /bin/sleep 600");
+    let check = lab.typed_on("s1", &words("network check outsider db")).run().must(1);
+    assert!(check.to_string().contains("accepts no connections"), "{check}");
     ok(lab, "db allow db 10.0.1.0/24");
     assert_eq!(ann.ask(lab, "s1", "SELECT 1"), "1");
     let neighbour =
@@ -144,8 +147,17 @@ fn promotion(lab: &Lab, ann: Login<'_>) {
     if is_long() {
         // The old primary comes back as a replica, and takes over again.
         lab.sandbox(&["start", "s2"]).run().must(0);
+        eventually(SOON, "s2 is back", || lab.server_views().iter().all(|view| view.liveness == api::server::Liveness::Alive));
         ok(lab, "db replica db s2");
+        lab.sandbox(&["cut", "s2"]).run().must(0);
         ann.ask(lab, "s1", "INSERT INTO t VALUES (-2, 'back')");
+        ok(lab, "db stop db");
+        lab.sandbox(&["heal", "s2"]).run().must(0);
+        eventually(SOON, "a replica that is behind is refused", || {
+            lab.refused(&words("db promote db"), 4).stderr.contains("lacks")
+        });
+        ok(lab, "db start db");
+        eventually(SOON, "the replica catches up", || replica.ask(lab, "s1", "SELECT count(*) FROM t WHERE n < 0") == "2");
         ["stop", "promote"].iter().for_each(|verb| drop(ok(lab, &format!("db {verb} db"))));
         assert_eq!(ann.ask(lab, "s1", "SELECT count(*) FROM t WHERE n < 0"), "2");
     }

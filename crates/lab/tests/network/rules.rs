@@ -65,7 +65,10 @@ fn a_rule_can_be_about_one_port_and_refuse_what_another_allows() {
     lab.ok(&["rule", "add", "allow", "vxlan", "routed", "80"]);
     eventually(SOON, "the port is open", || reads(&lab, "vxlan1", &to, "80"));
     assert!(!pings(&lab, "vxlan1", &to), "only the port");
+    let check = || lab.typed_on("s1", &["network", "check", "vxlan1", "routed2"]).run();
+    check().must(0);
     lab.ok(&["rule", "add", "deny", "vxlan", "routed"]);
+    assert!(check().must(1).to_string().contains("no rule connects"));
     eventually(SOON, "it is not any more", || !reads(&lab, "vxlan1", &to, "80"));
     lab.ok(&["rule", "delete", "vxlan-routed"]);
     eventually(SOON, "it is again", || reads(&lab, "vxlan1", &to, "80"));
@@ -89,4 +92,19 @@ fn a_rule_can_be_about_one_port_and_refuse_what_another_allows() {
     ] {
         assert!(lab.refused(&[&["rule", "add"], words].concat(), code).stderr.contains(why), "{words:?}");
     }
+}
+
+#[test]
+fn changes_that_come_at_once_are_checked_against_each_other() {
+    let lab = Lab::up(1);
+    let accepted = |line: &str| {
+        let start = |n: u8| lab.typed(&line.replace('#', &n.to_string()).split(' ').collect::<Vec<_>>()).start();
+        [1, 2, 3, 4, 5, 6].map(start).map(|one| one.wait(SOON).code).iter().filter(|code| **code == 0).count()
+    };
+    assert_eq!(accepted("network add same# --subnet 172.30.0.0/24"), 1);
+    assert_eq!(accepted("addlb l4 -n lb# --port 8000"), 1);
+    assert_eq!(accepted("network add own#"), 6);
+    let listed = lab.ok(&["network", "list"]).stdout;
+    let subnets: std::collections::BTreeSet<_> = listed.split_whitespace().filter(|word| word.starts_with("10.128.")).collect();
+    assert_eq!(subnets.len(), 6, "{listed}");
 }

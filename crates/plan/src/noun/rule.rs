@@ -48,6 +48,16 @@ pub(crate) fn naming<'a>(snapshot: &'a Snapshot, network: &'a Name) -> impl Iter
     all(snapshot).filter(move |(_, rule)| rule.from == *network || rule.to == *network)
 }
 
+/// Rules that let one network connect to another, except those that a `deny` cancels.
+pub(crate) fn allowing<'a>(snapshot: &'a Snapshot, from: &str, to: &str) -> Vec<&'a Rule> {
+    let rules = all(snapshot).map(|(_, rule)| rule).filter(|rule| rule.from.as_str() == from && rule.to.as_str() == to);
+    let (mut allows, denies): (Vec<_>, Vec<_>) = rules.partition(|rule| rule.action == Action::Allow);
+    allows.retain(|allow| {
+        denies.iter().all(|deny| deny.port.is_some() && (deny.port, deny.protocol) != (allow.port, allow.protocol))
+    });
+    allows
+}
+
 /// What a network's parts are told.
 pub(super) fn crossings(snapshot: &Snapshot, network: &Name) -> Vec<Crossing> {
     let crossing = |(_, rule): (&Name, &Rule)| {
