@@ -119,6 +119,7 @@ fn specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, Ser
             range.prefix_len() + 1
         )));
     }
+    api::noun::network::reserved(range).map_or(Ok(()), |why| Err(Error::usage(why)))?;
     apart(range, address)?;
     if request.domain.is_empty() || request.domain.split('.').any(|label| Name::parse("domain", label).is_err()) {
         return Err(Error::usage(format!("{:?} is not a domain: use labels of a-z, 0-9 and -, as in internal", request.domain)));

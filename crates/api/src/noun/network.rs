@@ -147,6 +147,13 @@ impl Network {
     }
 }
 
+/// What stands against giving these addresses to containers: RFC 6890 reserves some of them. A server that routed them would cut itself off.
+pub fn reserved(subnet: Ipv4Net) -> Option<String> {
+    let mut all = ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3"].into_iter().filter_map(|text| text.parse().ok());
+    let found = all.find(|range: &Ipv4Net| range.contains(&subnet) || subnet.contains(range))?;
+    Some(format!("{subnet} overlaps the reserved range {found}: use a private one, as in 172.20.0.0/16"))
+}
+
 impl Noun for Network {
     fn complaints(&self) -> Vec<String> {
         let mut out = Vec::new();
@@ -154,6 +161,8 @@ impl Noun for Network {
             let prefixes = self.kind.prefixes();
             if subnet.trunc() != subnet {
                 out.push(format!("{subnet} is an address and no subnet: did you mean {}?", subnet.trunc()));
+            } else if let Some(complaint) = reserved(subnet) {
+                out.push(complaint);
             } else if !prefixes.contains(&subnet.prefix_len()) {
                 let (from, to) = (prefixes.start(), prefixes.end());
                 out.push(format!("{subnet} does not suit a {} network: use a prefix of {from} to {to}", self.kind));
@@ -200,6 +209,9 @@ mod tests {
             (r#"{"type": "routed", "subnet": "10.9.0.0/16"}"#, 0),
             (r#"{"subnet": "10.9.0.1/24"}"#, 1),
             (r#"{"subnet": "172.28.0.0/16"}"#, 0),
+            (r#"{"subnet": "127.0.0.0/24"}"#, 1),
+            (r#"{"subnet": "224.0.0.0/24"}"#, 1),
+            (r#"{"subnet": "0.0.0.0/24"}"#, 1),
             (r#"{"subnet": "10.0.0.0/8"}"#, 1),
             (r#"{"type": "routed", "subnet": "10.9.0.0/28"}"#, 1),
             (r#"{"type": "wireguard", "subnet": "10.9.0.0/16"}"#, 0),
