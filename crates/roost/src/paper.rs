@@ -28,9 +28,16 @@ fn script(shell: Shell) -> String {
     }
 }
 
+/// The library would also write a page for `help` of every command, at every depth.
+fn pages(command: &clap::Command, folder: &Path) -> std::io::Result<()> {
+    clap_mangen::Man::new(command.clone()).generate_to(folder)?;
+    let mut below = command.get_subcommands().filter(|one| !one.is_hide_set() && one.get_name() != "help");
+    below.try_for_each(|one| pages(one, folder))
+}
+
 /// Writes a man page for each command.
 pub fn man(folder: &Path) -> ExitCode {
-    match std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(cli::definition(), folder)) {
+    match std::fs::create_dir_all(folder).and_then(|()| pages(&cli::definition(), folder)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => cli::fail(&api::Error::failed(format!("cannot write man pages into {}: {error}", folder.display()))),
     }

@@ -22,7 +22,7 @@ impl Debian {
         local(&[&format!("{REPOSITORY}/.ci/vm-debian"), &parts, release]).run().must(0);
         let (lab, tap, mut qemu) = (Lab::with_tiny(1), format!("labvm{}", std::process::id()), Vm::new().qemu());
         let folder = lab.files().display();
-        revisions.iter().for_each(|revision| drop(package(&lab.files().join("given"), revision)));
+        revisions.iter().for_each(|revision| drop(package(&lab.files().join("given"), revision, "none")));
         let pack = "cd $0; mkdir -p given; cp tiny.tar given; mkfs.ext4 -q -d given disk 1G";
         local(&["sh", "-ec", pack, &folder.to_string()]).run().must(0);
         qemu.args(words(&format!(
@@ -65,17 +65,17 @@ impl Debian {
     }
 }
 
-fn package(folder: &std::path::Path, revision: &str) -> String {
+fn package(folder: &std::path::Path, revision: &str, compression: &str) -> String {
     let build =
         local(&[&format!("{REPOSITORY}/dist/debian/build"), binary().to_str().unwrap(), folder.to_str().unwrap(), revision]);
-    build.env("DEB_COMPRESSION", "none").run().must(0).text().to_owned()
+    build.env("DEB_COMPRESSION", compression).run().must(0).text().to_owned()
 }
 
 #[test]
 fn lintian_finds_no_error() {
     if is_long() {
         let folder = tempfile::tempdir().unwrap();
-        eprintln!("{}", local(&["lintian", "--fail-on", "error", &package(folder.path(), "1")]).run().must(0));
+        eprintln!("{}", local(&["lintian", "--fail-on", "error", &package(folder.path(), "1", "gzip")]).run().must(0));
     }
 }
 
