@@ -26,6 +26,7 @@ mod progress;
 mod reference;
 mod say;
 mod several;
+mod shell;
 mod sink;
 mod store;
 mod terminal;

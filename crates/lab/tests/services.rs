@@ -59,7 +59,7 @@ fn checks_look_at_status_and_body_send_headers_speak_tls_and_run_commands() {
         "cd $0; openssl req -x509 -newkey ed25519 -nodes -subj /CN=a -keyout k -out c; exec openssl s_server -www -key k -cert c";
     let _tls = lab.inside("s1", &["sh", "-c", tls, &lab.files().display().to_string()]).start();
     let login = "Authorization: Basic YTpi";
-    let table: [(&str, &[&str], &str); 8] = [
+    let table: [(&str, &[&str], &str); 9] = [
         ("a", &["http", ":8000/"], "critical"),
         ("b", &["http", ":8000/", "--status", "401"], "passing"),
         ("c", &["http", ":8000/", "-H", login, "--body", "hello"], "passing"),
@@ -68,6 +68,7 @@ fn checks_look_at_status_and_body_send_headers_speak_tls_and_run_commands() {
         ("f", &["http", "https://:8000/", "--status", "401"], "critical"),
         ("g", &["command", "grep -q 'hello' /srv/index.html"], "passing"),
         ("h", &["command", "grep -q bye /srv/index.html"], "critical"),
+        ("shell", &["command", "echo fine; false"], "critical"),
     ];
     for (name, words, _) in table {
         lab.ok(&[&["addcheck", "c1", name], words].concat());

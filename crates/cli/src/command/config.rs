@@ -22,6 +22,7 @@ pub enum Command {
     /// Give a config another text. Containers that have it see the new one at once, and are told as their --on-change says
     ///
     /// Example: roost config set nginx nginx.conf
+    #[command(alias = "update")]
     Set(ContentArgs),
     /// List configs
     ///

@@ -24,6 +24,7 @@ pub enum Command {
     /// Give a secret another value. Containers that have it see the new one at once, and are told as their --on-change says
     ///
     /// Example: roost secret set db-password password.txt
+    #[command(alias = "update")]
     Set(ContentArgs),
     /// List secrets; their values are shown to nobody
     ///

@@ -308,9 +308,9 @@ fn probe(kind: CheckKind, what: &str) -> Result<Probe> {
     match kind {
         CheckKind::Tcp => Ok(Probe::Tcp(what.parse::<NumberArg>()?.0)),
         CheckKind::Http => http_probe(what),
-        CheckKind::Command => {
-            shlex::split(what).map(Probe::Command).ok_or_else(|| Error::usage(format!("a quote is not closed in {what:?}")))
-        }
+        CheckKind::Command => crate::shell::command(what)
+            .map(Probe::Command)
+            .ok_or_else(|| Error::usage(format!("a quote is not closed in {what:?}"))),
     }
 }
 

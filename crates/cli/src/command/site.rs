@@ -148,6 +148,11 @@ fn remove(spec: &mut Webserver, url: &str) -> Option<()> {
 
 async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
     let ((host, path), name) = (split(&args.url), &args.webserver);
+    if !path.is_empty() && (args.auth.is_some() || args.rate.is_some() || args.max_body.is_some()) {
+        return Err(Error::usage(format!(
+            "--auth, --rate and --max-body hold for all of {host}: give them without the path {path}"
+        )));
+    }
     let asked = args.site(&host)?;
     let aliases = other_names(client, &asked.backend).await?;
     let secure = std::cell::Cell::new(false);

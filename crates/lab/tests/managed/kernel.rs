@@ -10,7 +10,7 @@ fn connections_are_spread_by_weight_or_source_and_keep_their_address() {
     serve(lab, "run -d --name s2:b tiny");
     ok(lab, &format!("addlb l4 s1 -n k --port 8000 -b {}:80=3 b.app:80", lab.container("a").address.unwrap()));
     let (url, count) = ("http://10.200.0.1:8000/", if is_long() { 10_000 } else { 400 });
-    let all = curl(lab, &format!("{url}?[1-{count}]"));
+    let all: String = (0..count / 400).map(|_| curl(lab, &format!("{url}?[1-400]")) + "\n").collect();
     assert_eq!(["a", "b"].map(|page| all.lines().filter(|line| *line == page).count()), [count / 4 * 3, count / 4]);
     assert_eq!(curl(lab, &format!("{url}cgi-bin/env?[1-4]")).matches(&format!("REMOTE_ADDR={}", outside(lab))).count(), 4);
     assert!(curl(lab, "http://10.200.0.2:8000/").contains("connect"));

@@ -31,6 +31,7 @@ fn sites_have_paths_redirects_limits_and_users() {
         &[
             ("pubapp ws x.example/a;b b.app:80", 2, "is not a path"),
             ("pubapp ws z.example --redirect http://$host", 2, "is not a URL"),
+            ("pubapp ws x.example/open a.app:80 --auth none", 2, "all of x.example"),
             ("pubapp ws z.example a.app:80 --auth /etc/hostname", 2, "USER:HASH"),
             ("pubapp ws *.z.example a.app:80 --acme a@b.example", 2, "add --acme-dns"),
             ("delapp ws x.example/api", 3, "has no site"),

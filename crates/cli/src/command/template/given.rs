@@ -96,7 +96,7 @@ impl FromStr for OnChangeArg {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let command = || shlex::split(text.strip_prefix("exec:")?).filter(|words| !words.is_empty());
+        let command = || crate::shell::command(text.strip_prefix("exec:")?).filter(|words| !words.is_empty());
         match (text.split_once(':'), command()) {
             (None, _) if text == "restart" => Ok(Self(OnChange::Restart)),
             (Some(("signal", name)), _) if base::signals::number(name).is_some() => Ok(Self(OnChange::Signal(name.to_owned()))),
