@@ -191,6 +191,27 @@ tests:
               summary: The manager lacks the key of secrets.
   - interval: 1m
     input_series:
+      - {series: 'roost_backup_failing{name="bad"}', values: '1+0x60'}
+      - {series: 'roost_backup_failing{name="good"}', values: '0+0x60'}
+      - {series: 'roost_backup_saved_timestamp_seconds{name="bad"}', values: '0+0x60'}
+      - {series: 'roost_backup_saved_timestamp_seconds{name="good"}', values: '0+60x60'}
+      - {series: 'roost_backup_interval_seconds{name="bad"}', values: '60+0x60'}
+      - {series: 'roost_backup_interval_seconds{name="good"}', values: '60+0x60'}
+    alert_rule_test:
+      - alertname: RoostBackupFailing
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {name: bad, severity: critical}
+            exp_annotations:
+              summary: Backup bad or its proof fails.
+      - alertname: RoostBackupStale
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {name: bad, severity: warning}
+            exp_annotations:
+              summary: Backup bad has no recent restore point.
+  - interval: 1m
+    input_series:
       - {series: 'roost_webhook_failing{name="bad"}', values: '1+0x60'}
       - {series: 'roost_webhook_failing{name="good"}', values: '0+0x60'}
     alert_rule_test:

@@ -86,6 +86,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The store cannot commit changes.
+      - alert: RoostBackupFailing
+        expr: roost_backup_failing == 1
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: Backup {{ $labels.name }} or its proof fails.
+      - alert: RoostBackupStale
+        expr: time() - roost_backup_saved_timestamp_seconds > 2 * roost_backup_interval_seconds
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Backup {{ $labels.name }} has no recent restore point.
       - alert: RoostKeyringLocked
         expr: roost_keyring_locked == 1
         for: 2m

@@ -59,6 +59,7 @@ impl Engine {
         let engine = Self(Arc::new(Inner::new(setup, ledger, secrets, worker::begin)));
         engine.remember(told, records);
         observe::first(&engine.0).await.map_err(StartError::Other)?;
+        crate::backup::recover(&engine.0);
         deliver::clear(&engine.0.given, &engine.0.lock().pods.keys().copied().collect());
         engine.ready();
         engine.begin(changed);

@@ -9,6 +9,7 @@
 
 mod action;
 mod archive;
+mod backup;
 mod blobs;
 mod boot;
 mod callback;

@@ -62,6 +62,7 @@ pub fn router(engine: &Engine) -> Router {
         .route("/v1/transfers:receive", post(transfers::receive))
         .route("/v1/transfers:keep", post(transfers::keep))
         .route("/v1/transfers:discard", post(transfers::discard))
+        .route(api::backup::session::PATH, post(crate::backup::session))
         .route(FORMER, get(former::find))
         .route(&format!("{FORMER}/{{id}}/logs"), get(former::logs))
         .route(STATS, get(read::stats))

@@ -7,6 +7,7 @@
 pub mod access;
 pub mod app;
 pub mod assignment;
+pub mod backup;
 pub mod build;
 pub mod chain;
 pub mod dataplane;

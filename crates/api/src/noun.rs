@@ -4,6 +4,7 @@
 //! description, events, and what their commands have in common.
 
 pub mod backend;
+pub mod backup;
 mod config;
 pub mod db;
 pub mod endpoint;
@@ -18,6 +19,7 @@ pub mod webhook;
 pub mod webserver;
 
 pub use backend::Backend;
+pub use backup::Backup;
 pub use config::Config;
 pub use db::Db;
 pub use endpoint::{Endpoint, PROGRAM};
@@ -47,6 +49,7 @@ use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 macro_rules! nouns {
     ($then:ident) => {
         $then! {
+            backup: Backup, "backups", "data saved on a schedule, and proven by restoring it";
             config: Config, "configs", "a text that containers see as a file";
             db: Db, "dbs", "a MariaDB or PostgreSQL with its users and databases";
             endpoint: Endpoint, "endpoints", "where services are found, by DNS and as a Consul is asked";

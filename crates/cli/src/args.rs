@@ -133,6 +133,7 @@ pub enum HostCommand {
         yes: bool,
     },
     Join(JoinArgs),
+    Restore(crate::command::backup::RecoveryArgs),
     /// Leave the cluster: remove this server from it, and everything of Roost from this machine
     ///
     /// Example: roost leave -y

@@ -66,7 +66,10 @@ fn on_this_machine(host: HostCommand, global: &flags::Global) -> api::Result<Inv
         let error = api::Error::usage(format!("this command acts on this machine, not on context {name}"));
         return Err(error.hint("if you mean this machine, repeat it with --context local"));
     }
-    if matches!(host, HostCommand::Up(_) | HostCommand::Join(_) | HostCommand::Sandbox(SandboxVerb::Up { .. })) {
+    if matches!(
+        host,
+        HostCommand::Up(_) | HostCommand::Join(_) | HostCommand::Restore(_) | HostCommand::Sandbox(SandboxVerb::Up { .. })
+    ) {
         say::note(&format!("other commands still go to context {name}; to change that: roost context use local"));
     }
     Ok(Invocation::Host(host))

@@ -49,6 +49,15 @@ pub async fn claim(store: &dyn Store, server: &Name) -> Result<Leader, ControlEr
     }
 }
 
+/// Leaders that a restored store skips, beside one for each hour of its age.
+const SKIPPED_EPOCHS: u64 = 10_000;
+
+/// The leader's record for a restored store. Agents refuse generations below those of the leaders that came after the backup.
+pub fn skip_epochs(stored: &[u8], age: api::Span) -> api::Result<bytes::Bytes> {
+    let record: Record = decode(key::LEADER, stored).map_err(|error| api::Error::failed(error.to_string()))?;
+    crate::stored::encode(&Record { epoch: record.epoch + SKIPPED_EPOCHS + age.duration().as_secs() / 3600, ..record })
+}
+
 impl Leader {
     /// The guard that makes a commit the leader's.
     pub fn guard(&self) -> Guard {

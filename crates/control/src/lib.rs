@@ -6,6 +6,7 @@
 mod access;
 pub mod admit;
 mod agents;
+mod backup;
 mod call;
 mod clock;
 mod commits;
@@ -40,6 +41,7 @@ use wire::{
     seal::Keys,
 };
 
+pub use backup::recover;
 pub use tokens::{Grant, grant};
 pub use world::Decode;
 
@@ -83,6 +85,7 @@ pub(crate) struct Control {
     /// Wakes the planner.
     pub look: Signal,
     pub meters: Arc<metrics::Meters>,
+    pub backups: Arc<backup::Board>,
     pub webhooks: Arc<webhooks::Board>,
     pub discovery: discovery::Discovery,
     /// Held for reading while content is here that no record leads to yet, for writing while what none leads to is removed.
@@ -133,6 +136,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
         port: options.listen.port(),
         look: Signal::new(),
         meters,
+        backups: Arc::default(),
         webhooks: Arc::default(),
         discovery: discovery::Discovery::default(),
         coming: Arc::default(),
@@ -146,6 +150,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
     liveness::start(&control, heartbeats);
     call::start(&control);
     reconcile::start(&control);
+    backup::schedule::start(&control);
     webhooks::start(&control);
     let certificate = http::certificate(&control, options.identity).map_err(ControlError::Serve)?;
     http::registry::serve(&control, certificate.clone()).await;

@@ -4,7 +4,7 @@ mod meters;
 
 pub use meters::Meters;
 
-use crate::{Control, keyring, view};
+use crate::{Control, backup, keyring, view};
 use api::{
     Snapshot,
     noun::{https::CertificateView, webhook::WebhookStatus},
@@ -28,6 +28,7 @@ pub fn collect(control: &Control, certificates: &[CertificateView]) -> Page {
     snapshot.jobs.keys().filter_map(|name| view::job(snapshot, name)).for_each(|view| job(page, &view));
     containers(page, snapshot);
     certificates.iter().for_each(|view| certificate(page, view));
+    backup::views(control).iter().for_each(|view| backup::metrics::show(page, view));
     control.webhooks.status(snapshot).iter().for_each(|status| webhook(page, status));
     all
 }

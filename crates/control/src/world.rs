@@ -46,6 +46,8 @@ pub struct World {
     pub registry: RegistrySettings,
     /// The last transfers that have ended, by id.
     pub ended_transfers: OrdMap<String, Arc<api::transfer::TransferView>>,
+    /// How each backup has gone, by name.
+    pub backups: OrdMap<String, Arc<api::backup::Status>>,
     names: Arc<OnceLock<Arc<NameTable>>>,
     expanded: Expanded,
 }
@@ -139,6 +141,8 @@ impl World {
             set(&mut self.registry_tokens, key, hash, value)?;
         } else if let Some(hash) = key.strip_prefix(key::API_TOKENS) {
             set(&mut self.api_tokens, key, hash, value)?;
+        } else if let Some(name) = key.strip_prefix(api::backup::KEYS) {
+            set(&mut self.backups, key, name, value)?;
         } else if key == key::REGISTRY_SETTINGS {
             self.registry = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == key::KEYRING {

@@ -38,6 +38,12 @@ fn findings() -> Vec<Finding> {
             "image bootstrap",
             either(has("bootstrap"), "mmdebstrap is installed", "install the package mmdebstrap"),
         ),
+        finding(
+            machine::program("restic"),
+            false,
+            "backups",
+            either(machine::program("restic"), "restic is installed", "install the package restic"),
+        ),
     ];
     if root {
         let network = agent::network();

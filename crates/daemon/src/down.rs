@@ -113,7 +113,7 @@ fn is_in_our_network(pid: u32) -> bool {
     fs::read_link(format!("/proc/{pid}/ns/net")).ok() == fs::read_link("/proc/self/ns/net").ok()
 }
 
-fn remove(dir: &Path) -> std::result::Result<(), String> {
+pub fn remove(dir: &Path) -> std::result::Result<(), String> {
     unmount_below(dir);
     let gone = if is_mount(dir) { empty(dir) } else { fs::remove_dir_all(dir) };
     match gone {
@@ -123,7 +123,7 @@ fn remove(dir: &Path) -> std::result::Result<(), String> {
 }
 
 /// A directory that is itself a mount (in a sandbox) stays, empty.
-fn empty(dir: &Path) -> std::io::Result<()> {
+pub fn empty(dir: &Path) -> std::io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         if path.is_dir() && !path.is_symlink() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }
@@ -141,7 +141,7 @@ fn is_mount(dir: &Path) -> bool {
 }
 
 /// Nothing of ours is mounted below our directories any more, whatever a crash left; deepest first.
-fn unmount_below(dir: &Path) {
+pub fn unmount_below(dir: &Path) {
     let mut below: Vec<_> =
         mounts().into_iter().filter(|mount| Path::new(mount) != dir && Path::new(mount).starts_with(dir)).collect();
     below.sort_by_key(|mount| std::cmp::Reverse(mount.len()));

@@ -12,6 +12,7 @@ mod machine;
 mod manager;
 mod names;
 mod notify;
+mod restore;
 mod sandboxes;
 mod spoken;
 mod supervisor;
@@ -28,6 +29,8 @@ pub enum Request {
     Down,
     /// Join a cluster.
     Join(Join),
+    /// Restore a cluster from its backup.
+    Restore(api::backup::Recovery),
     /// Leave it.
     Leave,
     /// What can this machine do?
@@ -110,6 +113,10 @@ pub fn run(request: Request) -> Result<u8> {
             root()?;
             join::run(request)
         }
+        Request::Restore(request) => {
+            root()?;
+            restore::run(&request)
+        }
         Request::Down => {
             root()?;
             down::run()
@@ -133,6 +140,7 @@ pub fn internal(args: &[OsString]) -> Option<ExitCode> {
         "daemon" => part(daemon::run()),
         "manager" => part(manager::run()),
         "agent" => part(agent::run()),
+        api::backup::session::WORKER => part(backup::worker::run(rest.first()?.as_ref())),
         "wireguard" => net::wireguard::tunnel::main(&rest),
         "endpoint-serve" => part(endpoint::run(rest)),
         _ => return None,

@@ -26,7 +26,7 @@ use wire::{
 };
 
 /// How long a server's certificate is good for.
-const CERTIFICATE: Duration = Duration::from_secs(365 * 24 * 3600);
+pub const CERTIFICATE: Duration = Duration::from_secs(365 * 24 * 3600);
 /// How long the daemon may take to answer.
 const START: Duration = Duration::from_secs(20);
 /// Time between two looks whether it answers.

@@ -9,6 +9,7 @@
 
 mod address;
 mod assignment;
+pub mod backup;
 mod certificates;
 mod chain;
 mod check;

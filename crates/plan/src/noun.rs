@@ -48,6 +48,7 @@ pub fn expansion(snapshot: &Snapshot, record: &Record) -> Expansion {
 fn expansion_by(resolver: &Resolver<'_>, record: &Record) -> Expansion {
     let snapshot = resolver.snapshot();
     match &record.spec {
+        Spec::Backup(_) => Expansion::default(),
         Spec::Db(spec) => db::expand(snapshot, record, spec),
         Spec::Endpoint(spec) => endpoint::expand(snapshot, record, spec),
         Spec::Lb(spec) => lb::expand(resolver, record, spec),

@@ -19,7 +19,7 @@ fn main() -> ExitCode {
         Ok(Invocation::Client(command)) => client(cli::run(command)),
         Ok(Invocation::Host(HostCommand::Completion { shell })) => paper::completion(&shell),
         Ok(Invocation::Host(HostCommand::Man { folder })) => paper::man(&folder),
-        Ok(Invocation::Host(command)) => match daemon::run(request(command)) {
+        Ok(Invocation::Host(command)) => match request(command).and_then(daemon::run) {
             Ok(code) => ExitCode::from(code),
             Err(error) => cli::fail(&error),
         },
@@ -39,8 +39,9 @@ fn client(command: impl Future<Output = ExitCode>) -> ExitCode {
 }
 
 /// The command line's words in the daemon's.
-fn request(command: HostCommand) -> Request {
-    match command {
+fn request(command: HostCommand) -> api::Result<Request> {
+    Ok(match command {
+        HostCommand::Restore(args) => Request::Restore(args.read()?),
         HostCommand::Up(up) => Request::Up(Up {
             detach: up.detach,
             advertise: up.advertise,
@@ -63,7 +64,7 @@ fn request(command: HostCommand) -> Request {
         HostCommand::Leave { .. } => Request::Leave,
         HostCommand::Doctor | HostCommand::Completion { .. } | HostCommand::Man { .. } => Request::Doctor,
         HostCommand::Sandbox(verb) => Request::Sandbox(sandbox(verb)),
-    }
+    })
 }
 
 fn sandbox(verb: SandboxVerb) -> SandboxRequest {

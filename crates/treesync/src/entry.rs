@@ -101,6 +101,11 @@ impl Meta {
         Ok(Self { mode: stat.mode(), owner: (stat.uid(), stat.gid()), modified: (stat.mtime(), stat.mtime_nsec()), attributes })
     }
 
+    /// The same facts, whatever order the file system lists attributes in.
+    pub fn canonical(&self) -> impl Serialize {
+        (self.mode, self.owner, self.modified, self.attributes.iter().collect::<BTreeSet<_>>())
+    }
+
     /// The owner is set first, because that clears capabilities and the set-user-ID bit.
     pub fn apply(&self, path: &Path) -> io::Result<()> {
         lchown(path, Some(self.owner.0), Some(self.owner.1))?;

@@ -10,11 +10,15 @@ mod blocks;
 mod entry;
 pub mod frame;
 mod inventory;
+mod manifest;
+mod mirror;
 mod receive;
 mod send;
 #[cfg(test)]
 mod tests;
 
+pub use manifest::Manifest;
+pub use mirror::Mirror;
 pub use receive::Receiver;
 pub use send::Sender;
 

@@ -1,6 +1,7 @@
 //! The commands: one file for each noun or family of verbs.
 
 pub mod apps;
+pub mod backup;
 pub mod build;
 pub mod chain;
 pub mod commit;

@@ -71,6 +71,7 @@ const ROUTES: &[(&str, &str, Verb)] = &[
     ("GET", "/v1/dbs|endpoints|lbs|networks|rules|vips|webservers/*", Verb::List),
     ("GET", "/v1/transfers|webhooks|webhooks:status", Verb::List),
     ("GET", "/v1/transfers|webhooks/*", Verb::List),
+    ("GET", "/v1/backups:status", Verb::List),
     ("POST", "/v1/images:outdated", Verb::List),
     ("GET", "/v1/containers/*/logs", Verb::Logs),
     ("GET", "/v1/jobs/{job}", Verb::ShowJob),

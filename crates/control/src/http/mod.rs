@@ -3,6 +3,7 @@
 mod agent;
 pub mod apps;
 mod attach;
+mod backups;
 mod calls;
 mod commits;
 mod containers;
@@ -90,6 +91,7 @@ fn router(control: Control) -> Router {
         .merge(keys::routes())
         .merge(keyring::routes())
         .merge(versions::routes())
+        .merge(backups::routes())
         .merge(webhooks::routes())
         .merge(metrics::routes())
         .merge(commits::routes())

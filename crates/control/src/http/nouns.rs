@@ -140,6 +140,10 @@ async fn replace(
         let snapshot = settled(&control).await;
         managed::try_out(&control, &snapshot, &admitted(&snapshot)?).await?;
     }
+    if kind == Kind::Backup {
+        let snapshot = settled(&control).await;
+        crate::backup::try_out(&control, &snapshot, &admitted(&snapshot)?, query.dry_run).await?;
+    }
     let changed = change(&control, query.dry_run, |world| {
         let snapshot = &world.snapshot;
         if let Spec::Network(network) = &spec

@@ -311,7 +311,7 @@ const PLACES: &[Place] = &[
 
 /// Every operation, those included that all nouns have.
 fn operations() -> impl Iterator<Item = &'static Operation> {
-    OPERATIONS.iter().chain(nouns::OPERATIONS)
+    OPERATIONS.iter().chain(nouns::OPERATIONS).chain(super::backups::OPERATIONS)
 }
 
 /// The name of the operation that a request asks for.

@@ -71,6 +71,8 @@ fn prometheus_finds_the_cluster_and_every_panel_has_data() {
     holds(lab, "sum(up) == 3 and count(up) == 3");
     eprintln!("all targets were up after {:?}", begun.elapsed());
     assert!(!is_long() || begun.elapsed().as_secs() < 15);
+    let (repository, passphrase) = (lab.files().join("backups"), file(lab, "passphrase", "a long passphrase"));
+    ok(lab, &format!("backup add cluster --paused --to {} --passphrase-file {passphrase}", repository.display()));
     names_are_clean_and_documented(lab);
     values_are_true(lab);
     let dashboard: Value = serde_json::from_str(&shipped("dist/grafana/roost.json")).unwrap();

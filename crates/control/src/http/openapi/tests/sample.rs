@@ -153,6 +153,7 @@ pub async fn control() -> Control {
         port: 7443,
         look: Signal::new(),
         meters: Arc::new(crate::metrics::Meters::new("none".into())),
+        backups: Arc::default(),
         webhooks: Arc::default(),
         discovery: crate::discovery::Discovery::default(),
         scope: Scope::new(),

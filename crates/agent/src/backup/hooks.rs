@@ -1,0 +1,60 @@
+//! The commands around a capture. A before hook may lock its program, so the after hook is noted on disk first. It then runs
+//! even if the backup fails, the manager goes away or the agent is killed.
+
+use super::failed;
+use crate::{exec, inner::Inner};
+use api::{
+    Error, InstanceId, Name, Result, Span,
+    backup::session::{Capture, Writer},
+    spec::Power,
+    stream::ExecRequest,
+};
+use driver::runtime::PodState;
+use std::{path::Path, sync::Arc, time::Duration};
+
+/// The capture whose after hooks are due, in the scratch directory.
+const OWED: &str = "hooks.json";
+/// Time between two looks at a frozen pod.
+const LOOK: Duration = Duration::from_millis(50);
+
+pub async fn before(inner: &Arc<Inner>, directory: &Path, capture: &Capture) -> Result<()> {
+    let noted = tokio::fs::write(directory.join(OWED), serde_json::to_vec(capture).map_err(failed)?).await;
+    noted.map_err(|error| Error::failed(format!("cannot write to the scratch directory: {error}")))?;
+    for Writer { id, name, before, .. } in &capture.writers {
+        let ran = run(inner, *id, before.clone(), capture.limit).await;
+        ran.map_err(|why| Error::failed(format!("the before hook of {name} failed: {why}")))?;
+    }
+    Ok(())
+}
+
+/// Runs all after hooks that are due, and returns the first failure.
+pub async fn after(inner: &Arc<Inner>, directory: &Path) -> Result<()> {
+    let (file, mut result) = (directory.join(OWED), Ok(()));
+    let owed: Capture = serde_json::from_slice(&tokio::fs::read(&file).await.unwrap_or_default()).unwrap_or_default();
+    for Writer { id, name, after, .. } in owed.writers {
+        let ran = run(inner, id, after, owed.limit).await;
+        result = result.and(ran.map_err(|why| Error::failed(format!("the after hook of {name} failed: {why}"))));
+    }
+    let _ = tokio::fs::remove_file(file).await;
+    result
+}
+
+/// A container that is stopped, or frozen on purpose, needs no hook.
+async fn run(inner: &Arc<Inner>, id: InstanceId, command: Option<Vec<String>>, limit: Span) -> Result<(), String> {
+    let (Some(command), began) = (command, base::env::timer()) else { return Ok(()) };
+    loop {
+        match main_container(inner, id) {
+            None => return Ok(()),
+            // Another capture, or one that was cut off, still has it frozen.
+            Some((_, false)) if began.elapsed() < limit.duration() => tokio::time::sleep(LOOK).await,
+            Some((name, _)) => return exec::run_to_end(inner, id, ExecRequest::of(name, command), limit.duration()).await,
+        }
+    }
+}
+
+/// The first container of a pod that is up and should run, and whether it does.
+fn main_container(inner: &Inner, id: InstanceId) -> Option<(Name, bool)> {
+    let state = inner.lock();
+    let (told, pod) = state.told(id).zip(state.pods.get(&id)).filter(|(told, pod)| told.pod.power == Power::On && pod.is_up())?;
+    Some((told.template.containers.first()?.name.clone(), pod.seen.as_ref()?.state == PodState::Running))
+}

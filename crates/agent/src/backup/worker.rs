@@ -1,0 +1,43 @@
+//! The worker process of a session. It is killed when this is dropped.
+
+use api::{
+    Error, Result,
+    backup::session::{Access, Reply, Task, WORKER},
+};
+use serde_json::Value;
+use std::{path::Path, process::Stdio};
+use tokio::process::{Child, Command};
+use wire::dialogue::{self, Incoming, Outgoing};
+
+pub struct Worker {
+    _child: Child,
+    replies: Incoming,
+    tasks: Outgoing,
+}
+
+fn ended<E>(_: E) -> Error {
+    Error::failed("the backup worker ended unexpectedly")
+}
+
+impl Worker {
+    pub async fn start(directory: &Path, access: &Access) -> Result<Self> {
+        // The same build as this process, even if the binary has been replaced.
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0("roost").arg(WORKER).arg(directory).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+        let mut child = command.spawn().map_err(|error| Error::failed(format!("cannot start a backup worker: {error}")))?;
+        let (replies, mut tasks) = dialogue::over(child.stdout.take().zip(child.stdin.take()).ok_or_else(|| ended(()))?);
+        tasks.send(access).await.map_err(ended)?;
+        Ok(Self { _child: child, replies, tasks })
+    }
+
+    /// Has a task done, and passes its progress on.
+    pub async fn ask(&mut self, task: &Task, progress: &mut Outgoing) -> Result<Value> {
+        self.tasks.send(task).await.map_err(ended)?;
+        loop {
+            match self.replies.receive().await.map_err(ended)? {
+                Reply::Done(result) => return result,
+                other => progress.send(&other).await?,
+            }
+        }
+    }
+}

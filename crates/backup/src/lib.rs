@@ -1,0 +1,22 @@
+//! Saves trees of files to a restic repository and restores them, with restic as a child process.
+//!
+//! Everything here blocks, and may hang on a dead mount. So the agent runs it in a [`worker`] process, which it can kill.
+//!
+//! *Invariant:* restic reads and writes only a private scratch directory. Restored data leaves it only after it has matched the
+//! manifest that was made when it was saved, whatever restic's exit code said.
+
+mod repository;
+mod restic;
+mod scratch;
+pub mod worker;
+
+pub use repository::Repository;
+pub use scratch::{Index, Scratch};
+
+/// Hears what is being done.
+pub type Progress<'a> = &'a dyn Fn(String);
+
+/// Makes an error of the form "cannot {what}: {cause}".
+pub fn cannot<E: std::fmt::Display>(what: impl std::fmt::Display) -> impl Fn(E) -> api::Error {
+    move |cause| api::Error::failed(api::error::sentence(format!("cannot {what}: {cause}")))
+}

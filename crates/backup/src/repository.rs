@@ -1,0 +1,138 @@
+//! The operations on a repository. Those that only read take no lock, so they work on a read-only or full disk.
+
+use crate::{Progress, cannot, restic::Restic};
+use api::{
+    Bytes, Error, Result,
+    backup::{Location, Saved, session::Access},
+};
+use serde::Deserialize;
+use std::{fs, path::Path};
+
+/// Fewest characters in the passphrase of a new repository.
+const PASSPHRASE_MIN: usize = 12;
+
+/// A restic repository.
+pub struct Repository {
+    restic: Restic,
+    access: Access,
+}
+
+/// A line of `restic backup --json`.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Message {
+    Status { bytes_done: u64, total_bytes: u64 },
+    Summary { snapshot_id: String },
+}
+
+impl Repository {
+    pub(crate) fn new(access: Access, scratch: &Path) -> Result<Self> {
+        Ok(Self { restic: Restic::new(&access, scratch)?, access })
+    }
+
+    fn directory(&self) -> Option<&Path> {
+        match Location::parse(&self.access.repository) {
+            Ok(Location::Directory(path)) => Some(path),
+            _ => None,
+        }
+    }
+
+    fn failure(&self, verb: &str) -> String {
+        format!("cannot {verb} the repository {}", self.access.repository)
+    }
+
+    /// Creates it unless it exists. No run calls this: it would fill the empty mount point of a disk that has vanished.
+    pub(crate) fn create(&self) -> Result<()> {
+        let Err(unopened) = self.list() else { return Ok(()) };
+        match self.directory() {
+            Some(path) if path.join("config").exists() => Err(unopened),
+            Some(path) => self.create_in(path),
+            // restic's exit code does not tell a missing repository from a wrong passphrase. It never overwrites one.
+            None => self.init().map_err(|error| Error { details: [unopened.details, error.details].concat(), ..error }),
+        }
+    }
+
+    fn create_in(&self, path: &Path) -> Result<()> {
+        if let Some(parent) = path.parent().filter(|parent| !parent.is_dir()) {
+            return Err(Error::not_found(format!("there is no directory {}: create or mount it first", parent.display())));
+        }
+        let existed = path.exists();
+        if existed && !fs::read_dir(path).is_ok_and(|all| all.flatten().all(|entry| entry.file_name() == "lost+found")) {
+            return Err(Error::conflict(format!("{} is neither an empty directory nor a restic repository", path.display())));
+        }
+        self.init().inspect_err(|_| {
+            // Only empty directories go: somebody else may have made a repository here meanwhile.
+            let packs = fs::read_dir(path.join("data")).into_iter().flatten().flatten().map(|entry| entry.path());
+            let folders = ["data", "index", "keys", "locks", "snapshots"].map(|name| path.join(name));
+            packs.chain(folders).chain((!existed).then(|| path.to_owned())).for_each(|made| drop(fs::remove_dir(made)));
+        })
+    }
+
+    fn init(&self) -> Result<()> {
+        if self.access.passphrase.trim().chars().count() < PASSPHRASE_MIN {
+            return Err(Error::usage(format!("the passphrase of a new repository needs at least {PASSPHRASE_MIN} characters")));
+        }
+        self.restic.output(&["init"], &self.failure("open or create")).map(drop)
+    }
+
+    /// Its snapshots.
+    pub fn list(&self) -> Result<Vec<Saved>> {
+        if let Some(path) = self.directory().filter(|path| !path.join("config").exists()) {
+            return Err(Error::not_found(format!("there is no repository in {}: is its disk mounted?", path.display())));
+        }
+        let text = self.restic.output(&["snapshots", "--json", "--no-lock"], &self.failure("open"))?;
+        Ok(serde_json::from_slice::<Option<_>>(&text).map_err(cannot("read restic's list of snapshots"))?.unwrap_or_default())
+    }
+
+    /// Runs a command that takes a lock, and once more if a dead process had left one. restic removes only stale locks.
+    fn locked(&self, arguments: &[&str], failure: &str, each: &mut dyn FnMut(&[u8])) -> Result<()> {
+        let Err(error) = self.restic.run(arguments, failure, each) else { return Ok(()) };
+        if self.restic.output(&["list", "locks", "--no-lock", "--quiet"], failure).unwrap_or_default().is_empty() {
+            return Err(error);
+        }
+        self.restic.output(&["unlock"], &self.failure("unlock"))?;
+        self.restic.run(arguments, failure, each)
+    }
+
+    /// Saves the scratch directory. Returns the snapshot's short id.
+    pub(crate) fn save(&self, host: &str, tags: &[String], progress: Progress<'_>) -> Result<String> {
+        let (mut id, failure) = (None, self.failure("write to"));
+        let mut each = |line: &[u8]| match serde_json::from_slice(line) {
+            Ok(Message::Status { bytes_done, total_bytes }) => {
+                progress(format!("saving: {} of {}", Bytes(bytes_done), Bytes(total_bytes)));
+            }
+            Ok(Message::Summary { snapshot_id }) => id = Some(snapshot_id.chars().take(8).collect()),
+            Err(_) => {}
+        };
+        let saved =
+            self.locked(&["backup", "--json", "--force", "--host", host, "--tag", &tags.join(","), "."], &failure, &mut each);
+        match (saved, id) {
+            // restic keeps a snapshot that lacks unreadable files. It must not pass for a restore point.
+            (Err(error), Some(partial)) => self.forget(&[partial]).and(Err(error)),
+            (saved, id) => saved.and(id.ok_or_else(|| Error::failed(failure))),
+        }
+    }
+
+    pub(crate) fn check(&self) -> Result<()> {
+        let failure = format!("the repository {} fails its check", self.access.repository);
+        self.locked(&["check", "--read-data", "--quiet"], &failure, &mut |_| {})
+    }
+
+    /// A file of one line in a snapshot.
+    pub(crate) fn read(&self, snapshot: &str, file: &str) -> Result<Vec<u8>> {
+        self.restic.output(&["dump", "--no-lock", "--quiet", snapshot, &format!("/{file}")], &self.failure("read from"))
+    }
+
+    /// Restores these paths into the scratch directory; all if none is named.
+    pub(crate) fn restore(&self, snapshot: &str, only: &[String]) -> Result<()> {
+        let only: Vec<_> = only.iter().map(|path| format!("--include=/{path}")).collect();
+        let arguments =
+            ["restore", "--no-lock", "--quiet", "--target=.", snapshot].into_iter().chain(only.iter().map(String::as_str));
+        self.restic.output(&arguments.collect::<Vec<_>>(), &self.failure("restore from")).map(drop)
+    }
+
+    pub(crate) fn forget(&self, snapshots: &[String]) -> Result<()> {
+        let arguments = ["forget", "--prune", "--quiet"].into_iter().chain(snapshots.iter().map(String::as_str));
+        self.locked(&arguments.collect::<Vec<_>>(), &self.failure("prune"), &mut |_| {})
+    }
+}

@@ -1,0 +1,119 @@
+//! Runs restic. Secrets reach it as files in memory, never as arguments or variables.
+
+use crate::cannot;
+use api::{
+    Error, Result,
+    backup::{Location, session::Access},
+    error::sentence,
+};
+use nix::sys::{
+    memfd::{MFdFlags, memfd_create},
+    prctl::set_pdeathsig,
+    signal::Signal,
+};
+use std::{
+    fs::{File, Permissions},
+    io::{self, BufRead as _, BufReader, Read, Write as _},
+    os::{
+        fd::AsRawFd as _,
+        unix::{fs::PermissionsExt as _, process::CommandExt as _},
+    },
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
+
+/// Lines of restic's standard error that an error shows.
+const COMPLAINTS: usize = 5;
+/// The variables that restic inherits. Others could name another repository or passphrase.
+const INHERITED: [&str; 7] = ["PATH", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy", "SSL_CERT_FILE", "SSH_AUTH_SOCK"];
+/// ssh asks nobody, and notices a dead server.
+const SSH: &str = "ssh -o BatchMode=yes -o ConnectTimeout=15 -o ServerAliveInterval=15 -o ServerAliveCountMax=8";
+
+/// restic, set up for one repository.
+pub struct Restic {
+    options: Vec<String>,
+    variables: Vec<(&'static str, String)>,
+    secrets: Vec<File>,
+    scratch: PathBuf,
+}
+
+impl Restic {
+    /// The cache is in `scratch`, so no earlier session can hide damage to the repository.
+    pub fn new(access: &Access, scratch: &Path) -> Result<Self> {
+        let mut restic = Self { options: Vec::new(), variables: Vec::new(), secrets: Vec::new(), scratch: scratch.to_owned() };
+        let passphrase = restic.file(&access.passphrase)?;
+        restic.options = vec![format!("--repo={}", access.repository), format!("--password-file={passphrase}")];
+        let credentials = access.credentials.as_ref().map(|text| restic.file(text)).transpose()?;
+        let hosts = access.known_hosts.as_ref().map(|text| restic.file(text)).transpose()?;
+        match Location::parse(&access.repository)? {
+            Location::Directory(_) => {}
+            Location::S3 => restic.variables.extend(credentials.map(|file| ("AWS_SHARED_CREDENTIALS_FILE", file))),
+            Location::Sftp { host, port } => {
+                let key = credentials.map(|file| format!(" -o IdentitiesOnly=yes -i {file}"));
+                let hosts = hosts.map(|file| format!(" -o StrictHostKeyChecking=yes -o UserKnownHostsFile={file}"));
+                let more: String = [key, hosts, port.map(|port| format!(" -p {port}"))].into_iter().flatten().collect();
+                // restic splits this at spaces, without a shell.
+                restic.options.push(format!("--option=sftp.command={SSH}{more} {host} -s sftp"));
+            }
+        }
+        Ok(restic)
+    }
+
+    /// The path of a new file in memory. It leads through this process, because ssh closes the descriptors that it inherits.
+    fn file(&mut self, text: &str) -> Result<String> {
+        let mut file = File::from(memfd_create(c"secret", MFdFlags::MFD_CLOEXEC).map_err(cannot("make a file in memory"))?);
+        let written = file.set_permissions(Permissions::from_mode(0o600)).and_then(|()| writeln!(file, "{text}"));
+        written.map_err(cannot("write a file in memory"))?;
+        let path = format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd());
+        self.secrets.push(file);
+        Ok(path)
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new("restic");
+        command.args(&self.options).args(arguments).current_dir(self.scratch.join(api::backup::session::DATA)).env_clear();
+        command.envs(INHERITED.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+        command.envs(self.variables.iter().cloned()).env("HOME", "/root").env("RESTIC_PROGRESS_FPS", "1");
+        command.env("TMPDIR", &self.scratch).env("RESTIC_CACHE_DIR", &self.scratch);
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        // On SIGINT restic removes its lock before it exits.
+        // SAFETY: prctl is async-signal-safe, and touches no memory.
+        unsafe { command.pre_exec(|| Ok(set_pdeathsig(Signal::SIGINT)?)) };
+        command
+    }
+
+    /// Runs it, and passes on each line of its output. Every exit code but 0 is `failure`, also the 3 of a partly read source.
+    pub fn run(&self, arguments: &[&str], failure: &str, each: &mut dyn FnMut(&[u8])) -> Result<()> {
+        let mut child = self.command(arguments).spawn().map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => Error::failed("restic is not installed").hint("install it: apt install restic"),
+            _ => cannot("start restic")(error),
+        })?;
+        let (output, errors) = (child.stdout.take(), child.stderr.take());
+        let details = std::thread::scope(|scope| {
+            let complaints = scope.spawn(|| complaints(errors));
+            lines(output).for_each(|line| each(&line));
+            complaints.join().unwrap_or_default()
+        });
+        let status = child.wait().map_err(cannot("wait for restic"))?;
+        let details = if details.is_empty() { vec![format!("restic ended with {status}")] } else { details };
+        if status.success() { Ok(()) } else { Err(Error { details, ..Error::failed(failure) }) }
+    }
+
+    /// Runs it, and returns its output without the ends of lines.
+    pub fn output(&self, arguments: &[&str], failure: &str) -> Result<Vec<u8>> {
+        let mut all = Vec::new();
+        self.run(arguments, failure, &mut |line| all.extend(line)).map(|()| all)
+    }
+}
+
+fn lines(pipe: Option<impl Read>) -> impl Iterator<Item = Vec<u8>> {
+    pipe.into_iter().flat_map(|pipe| BufReader::new(pipe).split(b'\n').map_while(io::Result::ok))
+}
+
+/// The first lines. The rest is read too, so that restic never waits.
+fn complaints(pipe: Option<impl Read>) -> Vec<String> {
+    let mut all = lines(pipe).filter(|line| !line.is_empty());
+    let first = all.by_ref().take(COMPLAINTS).map(|line| sentence(String::from_utf8_lossy(&line).trim())).collect();
+    all.for_each(drop);
+    first
+}

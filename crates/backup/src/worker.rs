@@ -1,0 +1,86 @@
+//! The worker process: reads tasks from standard input, and writes replies to standard output.
+
+use crate::{
+    cannot,
+    scratch::{Index, Scratch},
+};
+use api::{
+    Error, Result,
+    backup::{
+        contents::STATE,
+        session::{Reply, Task},
+    },
+};
+use serde::Serialize;
+use serde_json::Value;
+use std::{
+    io::{self, Write as _},
+    path::Path,
+    sync::mpsc,
+};
+use treesync::Mirror;
+
+/// Works until its input ends, which also interrupts a task.
+pub fn run(directory: &Path) -> Result<()> {
+    let (sender, lines) = mpsc::sync_channel(1);
+    std::thread::spawn(move || {
+        io::stdin().lines().map_while(io::Result::ok).for_each(|line| drop(sender.send(line)));
+        std::process::exit(0);
+    });
+    let access = serde_json::from_str(&lines.recv().unwrap_or_default()).map_err(|_| out_of_order())?;
+    let mut worker = Scratch::new(access, directory).map(|scratch| Worker { scratch, mirror: None, index: None });
+    for line in lines {
+        let task = serde_json::from_str(&line).map_err(|_| out_of_order())?;
+        reply(&Reply::Done(worker.as_mut().map_err(|error| error.clone()).and_then(|worker| worker.carry_out(task))));
+    }
+    Ok(())
+}
+
+fn reply(reply: &Reply) {
+    let _ = writeln!(io::stdout(), "{}", serde_json::to_string(reply).unwrap_or_default());
+}
+
+fn progress(text: String) {
+    reply(&Reply::Progress(text));
+}
+
+fn out_of_order() -> Error {
+    Error::failed("the backup worker got an unexpected message")
+}
+
+fn answer(result: Result<impl Serialize>) -> Result<Value> {
+    serde_json::to_value(result?).map_err(cannot("write an answer"))
+}
+
+struct Worker {
+    scratch: Scratch,
+    mirror: Option<Mirror>,
+    index: Option<Index>,
+}
+
+impl Worker {
+    fn carry_out(&mut self, task: Task) -> Result<Value> {
+        let Self { scratch, mirror, index } = self;
+        let uncopied = cannot::<io::Error>("copy to the scratch directory");
+        match task {
+            Task::Create => answer(scratch.repository.create()),
+            Task::List => answer(scratch.repository.list()),
+            Task::Copy(trees) => answer(mirror.insert(scratch.mirror(trees)?).round(false).map_err(uncopied)),
+            Task::CatchUp => answer(mirror.as_mut().ok_or_else(out_of_order)?.round(false).map_err(uncopied)),
+            Task::Finish => answer(mirror.as_mut().ok_or_else(out_of_order)?.round(true).map_err(uncopied)),
+            Task::Save { host, tags, contents, state } => {
+                *mirror = None;
+                state.iter().try_for_each(|state| scratch.write(STATE, state))?;
+                answer(scratch.save(&host, tags, contents, &progress))
+            }
+            Task::Check => answer(scratch.repository.check()),
+            Task::Open(snapshot) => answer(Ok(&index.insert(scratch.open(&snapshot)?).contents)),
+            Task::Fetch(only) => answer(
+                scratch.fetch(index.as_ref().ok_or_else(out_of_order)?, only.as_deref(), &progress).map(|()| &scratch.data),
+            ),
+            Task::State => answer(scratch.state()),
+            Task::Install { item, to, replace } => answer(scratch.install(&item, &to, replace)),
+            Task::Forget(snapshots) => answer(scratch.repository.forget(&snapshots)),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Backups: schedules that save data to a restic repository, and prove that it can be restored.
+
+mod args;
+mod list;
+mod wait;
+
+pub use args::{Command, RecoveryArgs};
+
+use super::{
+    To, change,
+    noun::{self, Which},
+    try_out,
+};
+use crate::{output, say};
+use api::{
+    Error, Name, Result,
+    backup::{BackupRestore, Status, Subject},
+    noun::{Backup, Kind, Noun as _},
+    path,
+    view::{Changed, VolumeView},
+};
+use args::{AddArgs, RestoreArgs, SetArgs, WorkArgs};
+use http::Method;
+use serde::de::IgnoredAny;
+use wire::client::Client;
+
+/// Runs a command about backups.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Add(args) => add(client, args).await,
+        Command::Set(args) => set(client, args).await,
+        Command::List(args) => list::backups(client, &args).await,
+        Command::Show(args) => noun::show(client, Kind::Backup, &args).await,
+        Command::Points { name, output } => {
+            let args = output::ListArgs { output, ..Default::default() };
+            output::list(client.get(&route(&name, "points")).await?, list::POINTS, &args).map(|()| 0)
+        }
+        Command::Run(args) => work(client, &args, "run", &()).await,
+        Command::Prove(args) => work(client, &args, "prove", &()).await,
+        Command::Restore(RestoreArgs { work: args, point, only, from, beside, server, replace }) => {
+            work(client, &args, "restore", &BackupRestore { point, only, from, name: beside, server, replace }).await
+        }
+        Command::Cancel { name, change: args } => change(client, To::post(&route(&name, "cancel")), &(), args.dry_run).await,
+        Command::Delete(args) => noun::delete(client, Kind::Backup, &args).await,
+    }
+}
+
+fn route(name: &Name, verb: &str) -> String {
+    format!("{}/{verb}", noun::one(Kind::Backup, name))
+}
+
+async fn add(client: &Client, args: AddArgs) -> Result<u8> {
+    let subject = subject(client, &args.subject).await?;
+    let name = args.name.map_or_else(|| Name::parse("backup", &api::name::host_label(subject.name())), Ok)?;
+    let mut spec = Backup { paused: args.paused, ..Backup::new(subject, args.to) };
+    args.settings.apply(&mut spec);
+    api::validate::check(spec.complaints())?;
+    args.keys.read(&spec.to)?.or_ask(true).await?.apply(&mut spec);
+    let code = noun::add(client, Which { kind: Kind::Backup, name: &name }, &spec, &args.change).await?;
+    if args.change.dry_run {
+        return Ok(code);
+    }
+    say::done(&format!("added backup {name}; keep its passphrase outside the cluster"));
+    if args.detach || args.paused { Ok(0) } else { wait::outcomes(client, &name, &Status::default(), true).await }
+}
+
+/// A bare name means the database, container or volume that has it.
+async fn subject(client: &Client, text: &str) -> Result<Subject> {
+    if text.contains('/') || text == "cluster" {
+        return text.parse();
+    }
+    let is_volume = client.get::<Vec<VolumeView>>(path::VOLUMES).await?.iter().any(|volume| volume.name == text);
+    let exists = async |list: &str| client.get::<IgnoredAny>(&format!("{list}/{text}")).await.is_ok();
+    let other = match Name::parse("container", text) {
+        Ok(name) if exists(&path::nouns(Kind::Db)).await => Some(Subject::Db(name)),
+        Ok(name) if exists(path::CONTAINERS).await => Some(Subject::Container(name)),
+        _ => None,
+    };
+    match (other, is_volume) {
+        (Some(other), true) => Err(Error::usage(format!("{text} is ambiguous: write {other} or volume/{text}"))),
+        (Some(other), false) => Ok(other),
+        (None, true) => Ok(Subject::Volume(text.to_owned())),
+        (None, false) => Err(Error::not_found(format!("no volume, container or database {text:?}"))),
+    }
+}
+
+async fn set(client: &Client, args: SetArgs) -> Result<u8> {
+    let (_, known) = noun::get::<Backup>(client, Kind::Backup, &args.name).await?;
+    let keys = args.keys.read(&known.to)?;
+    let edit = |spec: &mut Backup| {
+        args.settings.apply(spec);
+        keys.apply(spec);
+        spec.paused = args.pause || spec.paused && !args.resume;
+        Ok(())
+    };
+    noun::edit(client, Which { kind: Kind::Backup, name: &args.name }, edit, &args.change).await
+}
+
+async fn work(client: &Client, args: &WorkArgs, verb: &str, body: &(impl serde::Serialize + Sync)) -> Result<u8> {
+    let path = route(&args.name, verb);
+    if args.change.dry_run {
+        return try_out(client, To::post(&path), body).await;
+    }
+    let before = wait::view(client, &args.name).await?.status;
+    client.send::<_, Changed>(Method::POST, &path, body).await?;
+    if args.detach { Ok(0) } else { wait::outcomes(client, &args.name, &before, false).await }
+}

@@ -1,0 +1,77 @@
+//! The tables of backups and restore points.
+
+use crate::{
+    output::{self, Column, ListArgs, column, or_dash, wide},
+    say,
+};
+use api::{
+    Error, Name, Result, Span, Timestamp,
+    backup::{BackupView, Point, STATUS},
+};
+use std::time::Duration;
+use wire::client::Client;
+
+/// Time between two looks of `--watch`.
+const POLL: Duration = Duration::from_secs(1);
+
+const COLUMNS: &[Column<BackupView>] = &[
+    column("NAME", |view| view.name.to_string()),
+    column("SUBJECT", |view| view.subject.to_string()),
+    column("STATE", |view| state(view).to_owned()),
+    column("SAVED", |view| ago(view.status.saved)),
+    column("PROVEN", |view| ago(view.status.proven)),
+    column("SIZE", |view| or_dash(view.status.size)),
+    column("EVERY", |view| view.every.to_string()),
+    column("KEEP", |view| view.keep.to_string()),
+    column("REPOSITORY", |view| view.to.clone()),
+    wide("NEXT", |view| or_dash(view.next)),
+    wide("ACTIVITY", |view| or_dash(view.activity.as_ref())),
+];
+
+pub const POINTS: &[Column<Point>] = &[
+    column("ID", |point| point.id.clone()),
+    column("TIME", |point| point.time.to_string()),
+    column("SIZE", |point| point.size.to_string()),
+    column("STATE", |point| if point.complete { "complete" } else { "incomplete" }.to_owned()),
+    column("SERVERS", |point| point.parts.keys().map(Name::as_str).collect::<Vec<_>>().join(", ")),
+    column("BACKUP", |point| point.series.backup.clone()),
+    column("CLUSTER-FOUNDED", |point| point.series.cluster.to_string()),
+];
+
+fn ago(time: Option<Timestamp>) -> String {
+    let age = |time| Span::seconds((Timestamp(base::env::now_millis()).since(time).0 / 1000).max(1));
+    time.map_or("never".to_owned(), |time| format!("{} ago", age(time)))
+}
+
+fn state(BackupView { status, activity, next, .. }: &BackupView) -> &'static str {
+    match status.failure() {
+        Some((word, _)) => word,
+        None if activity.is_some() => "running",
+        None if next.is_none() => "paused",
+        None if status.saved.is_none() => "pending",
+        None if status.proven < status.saved => "saved",
+        None => "proven",
+    }
+}
+
+/// Prints the list, and the reason of each failure.
+pub async fn backups(client: &Client, args: &ListArgs) -> Result<u8> {
+    let mut shown = None;
+    loop {
+        let mut all: Vec<BackupView> = client.get(STATUS).await?;
+        output::select(&mut all, COLUMNS, args)?;
+        if shown.replace(all.clone()).as_ref() != Some(&all) {
+            output::list(all.clone(), COLUMNS, args)?;
+        }
+        if !args.watch {
+            let failures: Vec<_> = all.iter().filter_map(failure).collect();
+            failures.iter().for_each(say::error);
+            return Ok(u8::from(!failures.is_empty()));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+fn failure(view: &BackupView) -> Option<Error> {
+    view.status.failure().map(|(_, error)| Error { message: format!("backup {}: {error}", view.name), ..error.clone() })
+}

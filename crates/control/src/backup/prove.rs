@@ -1,0 +1,139 @@
+//! Proves the newest restore point: checks the repository, restores everything, and runs each check in a throw-away container.
+
+use super::{Job, instance, recover::Recovered, session::Session};
+use crate::{clock, proxy};
+use api::{
+    Error, Name, Result,
+    backup::{
+        Point, Subject,
+        contents::{Check, Contents, Workload},
+        session::{Order, Task},
+    },
+    image::ImageRecord,
+    path,
+    plan::Placement,
+    reach::{Attempt, Outcome, Trial},
+    report::Phase,
+    spec::{ContainerSpec, PodTemplate, Power, Source},
+    stream::ExecRequest,
+};
+use plan::backup::copy;
+use std::{
+    net::{Ipv4Addr, SocketAddrV4},
+    time::Duration,
+};
+
+/// Time between two tries of a check.
+const PAUSE: Duration = Duration::from_millis(300);
+
+pub async fn run(job: &Job) -> Result<String> {
+    let point = newest(job).await?;
+    let mut checked = Vec::new();
+    // The lead's part comes first, because it has the images.
+    let mut parts: Vec<_> = point.parts.clone().into_iter().collect();
+    parts.sort_by_key(|(server, _)| *server != point.lead);
+    for (server, snapshot) in parts {
+        let has_state = server == point.lead && job.spec.subject == Subject::Cluster;
+        let mut session = Session::open(job, &job.living([server])).await?;
+        checked.extend(part(&mut session, snapshot, has_state).await?);
+        session.close().await;
+    }
+    job.record(|status| (status.proven, status.proven_point) = (Some(clock::now()), Some(point.id.clone()))).await?;
+    let checks = if checked.is_empty() { "no check to run".to_owned() } else { format!("checked {}", checked.join(", ")) };
+    Ok(format!("proved {}: restored and verified {}, {checks}", point.id, point.size))
+}
+
+/// The newest complete restore point of an undamaged repository.
+async fn newest(job: &Job) -> Result<Point> {
+    let (mut session, series) = (Session::open(job, &job.reader()).await?, job.series());
+    let points = Point::all(&session.list().await?);
+    session.say("checking the repository");
+    session.task::<()>(Task::Check).await?;
+    match (points.into_iter().rfind(|point| point.series == series && point.complete), job.status().saved) {
+        (Some(point), saved) if Some(point.time) >= saved => Ok(point),
+        (_, Some(saved)) => Err(Error::failed(format!("the restore point of {saved} is missing from {}", job.spec.to))),
+        (_, None) => Err(Error::not_found(format!("backup {} has no complete restore point yet", job.name))),
+    }
+}
+
+/// Returns the names of the instances that were checked.
+async fn part(session: &mut Session<'_>, snapshot: String, has_state: bool) -> Result<Vec<String>> {
+    let (job, contents): (_, Contents) = (session.job, session.task(Task::Open(snapshot)).await?);
+    let directory: String = session.task(Task::Fetch(None)).await?;
+    if has_state {
+        Recovered::read(&session.task(Task::State).await?)?;
+    }
+    for digest in contents.images {
+        session.order::<ImageRecord>(Order::Import(digest)).await?;
+    }
+    let checked: Vec<_> = contents.workloads.into_iter().filter(|workload| !workload.checks.is_empty()).collect();
+    for workload in &checked {
+        let tried =
+            start_and_check(session, workload, copy::isolated(&workload.template, &job.name, &contents.volumes, &directory))
+                .await;
+        instance::remove_proofs(&job.control, |backup| backup == job.name.as_str()).await?;
+        tried?;
+    }
+    Ok(checked.into_iter().map(|workload| workload.name).collect())
+}
+
+async fn start_and_check(session: &mut Session<'_>, original: &Workload, mut template: PodTemplate) -> Result<()> {
+    let (job, rendered) = (session.job, session.job.snapshot().rendered);
+    session.say(&format!("checking a copy of {}", original.name));
+    // A database may have lost a user since, and with it a file.
+    for member in &mut template.containers {
+        member.files.retain(|file| !matches!(&file.from, Source::Rendered(key) if !rendered.contains_key(key)));
+    }
+    let name = Name::parse("container", &format!("proof-{}", hex::encode(base::env::random_bytes::<6>())))?;
+    let spec = copy::stopped(name, template, &session.server, clock::now());
+    let at = instance::create(session, &spec, original).await?;
+    instance::put(&job.control, &ContainerSpec { power: Power::On, ..spec }).await?;
+    for check in &original.checks {
+        pass(job, &at, check).await.map_err(|why| Error {
+            details: why.details,
+            ..Error::failed(format!("the restored copy of {} fails its check: {}", original.name, why.message))
+        })?;
+    }
+    Ok(())
+}
+
+/// Tries a check until it passes, because the program may need time to start.
+async fn pass(job: &Job, at: &Placement, check: &Check) -> Result<()> {
+    let mut last = Error::failed(format!("it did not end within {}", job.spec.hook_timeout));
+    let tries = async {
+        while let Err(error) = attempt(job, at, check).await {
+            last = error;
+            tokio::time::sleep(PAUSE).await;
+            is_alive(job, at)?;
+        }
+        Ok(())
+    };
+    let ended = tokio::time::timeout(job.spec.hook_timeout.duration(), tries).await;
+    ended.unwrap_or(Err(last))
+}
+
+fn is_alive(job: &Job, at: &Placement) -> Result<()> {
+    let report = job.snapshot().report_of(at).cloned();
+    let ended = report.filter(|report| report.phase == Phase::Failed || report.phase == Phase::Exited && report.has_run());
+    let Some(report) = ended else { return Ok(()) };
+    let why = report.message.unwrap_or_else(|| format!("its program exited with code {}", report.exit_code.unwrap_or_default()));
+    Err(Error { details: report.last_lines, ..Error::failed(why) })
+}
+
+async fn attempt(job: &Job, at: &Placement, check: &Check) -> Result<()> {
+    let agent = proxy::agent(&job.control, &job.snapshot(), &at.server)?;
+    match check {
+        Check::Command(command) => {
+            let request = ExecRequest { container: None, stdin: true, ..ExecRequest::of(job.name.clone(), command.clone()) };
+            let stream = agent.upgrade(&format!("{}/{}/exec", path::INSTANCES, at.id), &request).await?;
+            let ended = wire::exec::run(stream, tokio::io::empty(), tokio::io::sink()).await?;
+            let failure = Error::failed(format!("the command exited with code {}", ended.code));
+            ended.or(failure)
+        }
+        Check::Port(port) => {
+            let attempt = Attempt { from: Some(at.id), what: Trial::Connect(SocketAddrV4::new(Ipv4Addr::LOCALHOST, *port)) };
+            let outcomes: Vec<Outcome> = agent.send(http::Method::POST, path::REACH, &[attempt]).await?;
+            (outcomes == [Outcome::Fine]).then_some(()).ok_or_else(|| Error::failed(format!("port {port} accepts no connection")))
+        }
+    }
+}

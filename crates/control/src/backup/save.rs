@@ -1,0 +1,136 @@
+//! Makes a restore point, and removes those that have expired.
+
+use super::{Job, session::Session};
+use crate::{Control, clock, keyring, stored::failed};
+use api::{
+    Error, Name, Result, Snapshot,
+    backup::{
+        Point, Subject,
+        contents::{ClusterState, Contents},
+        session::{Order, Task},
+    },
+};
+use futures_util::future::join_all;
+use plan::backup::survey::{self, Part};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Servers that write to the repository at the same time.
+const TOGETHER: usize = 4;
+
+/// A server or image that cannot be saved fails the run, but everything else is still saved. `has_written` then says so.
+pub async fn run(job: &Job, has_written: &mut bool) -> Result<String> {
+    let (subject, time) = (&job.spec.subject, clock::now());
+    let state = if *subject == Subject::Cluster { Some(state(&job.control).await?) } else { None };
+    let snapshot = at_rest(job)?;
+    let servers = survey::servers(&snapshot, subject)?;
+    let mut parts: BTreeMap<_, _> =
+        servers.iter().map(|server| (server.clone(), survey::part(&snapshot, &job.spec, server))).collect();
+    let (lead, images, mut tags) = (job.lead(&servers), survey::images(&snapshot, subject, &parts), job.series().tags(time));
+    let own = parts.remove(&lead).ok_or_else(|| Error::unreachable(format!("no server of {subject} answers")))?;
+    let mut session = capture(job, &lead, &own).await?;
+    let (images, mut missing) = export(&mut session, images).await;
+    // A missing image counts as a missing part.
+    let closing = Point::closing_tag(servers.len() + missing.len());
+    missing.extend(others(job, parts.into_iter().collect(), &tags).await);
+    tags.push(closing);
+    let contents = Contents { images, ..own.contents };
+    let id: String = session.task(Task::Save { host: lead.to_string(), tags, contents, state }).await?;
+    *has_written = true;
+    let point = Point::choose(&Point::all(&session.list().await?), Some(&id))?;
+    session.close().await;
+    if !point.complete || !missing.is_empty() {
+        return Err(incomplete(&id, missing));
+    }
+    job.record(|status| (status.saved, status.size, status.server) = (Some(time), Some(point.size), Some(lead.clone()))).await?;
+    Ok(format!("saved {subject} as {id} ({})", point.size))
+}
+
+/// The cluster, unless the subject is being moved. Its data would be on two servers, and whole on neither.
+fn at_rest(job: &Job) -> Result<Snapshot> {
+    let snapshot = job.snapshot();
+    match &job.spec.subject {
+        Subject::Cluster if !snapshot.transfers.is_empty() => {
+            Err(Error::conflict("a container is being moved: try again afterwards"))
+        }
+        Subject::Container(name) => crate::admit::transfer::unlocked(&snapshot, name.as_str()).map(|()| snapshot),
+        _ => Ok(snapshot),
+    }
+}
+
+fn incomplete(id: &str, missing: Vec<Error>) -> Error {
+    let mut lines = missing.into_iter().flat_map(|error| [error.message].into_iter().chain(error.details));
+    let why = lines.next().unwrap_or_else(|| "the servers do not all see the same repository".to_owned());
+    Error { details: lines.collect(), ..Error::failed(format!("restore point {id} is incomplete: {why}")) }
+}
+
+async fn state(control: &Control) -> Result<ClusterState> {
+    keyring::key(control)?;
+    // A rotation may add or delete a key while the store is read.
+    let keys = || control.secrets.export(&control.secrets.ids());
+    let (before, (_, entries)) = (keys(), control.store.read("").await.map_err(failed)?);
+    let text = |entry: store::Entry| String::from_utf8(entry.value.into()).map(|value| (entry.key, value));
+    let store =
+        entries.into_iter().map(text).collect::<Result<_, _>>().map_err(|_| Error::failed("a stored value is not JSON"))?;
+    let authority = &control.authority;
+    Ok(ClusterState {
+        store,
+        keys: before + &keys(),
+        authority: authority.certificate_pem().to_owned(),
+        authority_key: authority.key_pem(),
+    })
+}
+
+async fn capture<'a>(job: &'a Job, server: &Name, part: &Part) -> Result<Session<'a>> {
+    let mut session = Session::open(job, server).await?;
+    session.list().await?;
+    for capture in &part.captures {
+        let names: Vec<_> =
+            capture.writers.iter().filter(|one| one.files).map(|one| &one.name).chain(&capture.volumes).cloned().collect();
+        session.say(&format!("copying {}", names.join(", ")));
+        session.order::<()>(Order::Capture(capture.clone())).await?;
+    }
+    if job.spec.subject == Subject::Cluster {
+        session.order::<()>(Order::Identity).await?;
+    }
+    Ok(session)
+}
+
+async fn export(session: &mut Session<'_>, images: BTreeSet<String>) -> (BTreeSet<String>, Vec<Error>) {
+    let (mut exported, mut missing) = (BTreeSet::new(), Vec::new());
+    for digest in images {
+        session.say("copying images");
+        match session.order(Order::Export(digest.clone())).await {
+            Ok(()) => exported.extend([digest]),
+            Err(error) => missing.push(error),
+        }
+    }
+    (exported, missing)
+}
+
+async fn others(job: &Job, parts: Vec<(Name, Part)>, tags: &[String]) -> Vec<Error> {
+    let mut missing = Vec::new();
+    for some in parts.chunks(TOGETHER) {
+        let saved = join_all(some.iter().map(|(server, part)| other(job, server, part, tags.to_vec()))).await;
+        missing.extend(saved.into_iter().filter_map(Result::err));
+    }
+    missing
+}
+
+async fn other(job: &Job, server: &Name, part: &Part, tags: Vec<String>) -> Result<()> {
+    let mut session = capture(job, server, part).await?;
+    session.task::<String>(Task::Save { host: server.to_string(), tags, contents: part.contents.clone(), state: None }).await?;
+    session.close().await;
+    Ok(())
+}
+
+pub async fn expire(job: &Job) -> Result<String> {
+    let mut session = Session::open(job, &job.reader()).await?;
+    let (saved, keep) = (session.list().await?, job.current()?.spec.keep);
+    let expired = plan::backup::expired(&saved, &job.series(), keep, job.status().proven_point.as_deref());
+    if expired.is_empty() {
+        return Ok(String::new());
+    }
+    session.say("removing expired restore points");
+    session.task::<()>(Task::Forget(expired)).await?;
+    Ok("removed expired restore points".to_owned())
+}

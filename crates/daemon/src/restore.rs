@@ -1,0 +1,203 @@
+//! `roost restore`: this bare machine becomes a server of a cluster's backup, with that server's name and key.
+//!
+//! The file that makes it a server is written last. A restore that fails removes what it has written, and the next one does so
+//! for one that was killed.
+
+mod data;
+
+use crate::{
+    config::{self, Config},
+    down, machine, manager, say, show, up,
+};
+use api::{
+    Error, Kind, Name, Result, Snapshot, Timestamp,
+    backup::{Point, Recovery, Subject, contents},
+    path,
+    server::ServerSpec,
+};
+use backup::{Index, Scratch, cannot};
+use control::recover::{Parts, Recovered};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    net::{SocketAddr, TcpStream},
+    path::Path,
+    time::Duration,
+};
+use store::embedded::Embedded;
+use wire::{
+    identity::{self, Identity},
+    seal::Keys,
+};
+
+/// Holds the scratch directories. While it exists, everything in the state directory belongs to an unfinished restore.
+const SCRATCH: &str = "restoring";
+/// Longest wait for an old server to accept a connection.
+const PROBE: Duration = Duration::from_secs(1);
+/// The exit code of a dry run that would change something.
+const WOULD_CHANGE: u8 = 2;
+
+/// Runs it.
+pub fn run(request: &Recovery) -> Result<u8> {
+    let lock = claim()?;
+    let restored = Restoration::read(request).and_then(Restoration::carry_out);
+    let Ok(Some((config, notes))) = restored else {
+        down::remove(Path::new(path::STATE_DIR)).map_err(cannot("remove the unfinished restore"))?;
+        return restored.map(|_| WOULD_CHANGE);
+    };
+    fs::remove_dir_all(config::state(SCRATCH)).map_err(cannot("remove the scratch directory"))?;
+    drop(lock);
+    notes.iter().for_each(|note| base::out::note(&format!("note: {note}")));
+    up::start()?;
+    up::block_on(up::wait(&config))?;
+    say(&format!("server {} is restored at {}, and starts its containers", config.name, config.address));
+    Ok(0)
+}
+
+/// Makes sure that this machine has nothing to lose, and that no other restore runs.
+fn claim() -> Result<File> {
+    let (state, hint) = (Path::new(path::STATE_DIR), "to delete all of Roost on this machine: roost down");
+    if let Some(config) = config::load()? {
+        let error = Error::conflict(format!("this machine is server {}, and a cluster is restored on a bare one", config.name));
+        return Err(error.hint("for a volume, container or database: roost backup restore <name>"));
+    }
+    config::directory(state)?;
+    let lock = File::open(state).map_err(cannot("open the state directory"))?;
+    lock.try_lock().map_err(|_| Error::conflict("another restore is running on this machine"))?;
+    if config::state(SCRATCH).exists() {
+        down::unmount_below(state);
+        down::empty(state).map_err(cannot("remove the unfinished restore"))?;
+    }
+    let mut entries = fs::read_dir(state).map_err(cannot("read the state directory"))?.flatten();
+    if entries.any(|entry| entry.file_name() != "lost+found" && entry.file_name() != "log") {
+        return Err(Error::conflict(format!("{} is not empty", path::STATE_DIR)).hint(hint));
+    }
+    Ok(lock)
+}
+
+fn scratch(request: &Recovery, name: &str) -> Result<Scratch> {
+    Scratch::new(request.access.clone(), &config::state(SCRATCH).join(name))
+}
+
+struct Restoration<'a> {
+    request: &'a Recovery,
+    point: Point,
+    indexes: BTreeMap<Name, Index>,
+    state: Recovered,
+    keys: String,
+}
+
+impl<'a> Restoration<'a> {
+    fn read(request: &'a Recovery) -> Result<Self> {
+        let scratch = scratch(request, ".state")?;
+        let mut points = Point::all(&scratch.repository.list()?);
+        points.retain(|point| point.series.subject == Subject::Cluster.to_string());
+        if points.is_empty() {
+            return Err(Error::not_found(format!("{} holds no backup of a cluster", request.access.repository)));
+        }
+        if request.dry_run {
+            points.iter().for_each(|point| base::out::note(&point.line()));
+        }
+        let point = Point::choose(&points, request.point.as_deref())?;
+        let indexes = point.parts.iter().map(|(server, id)| Ok((server.clone(), scratch.open(id)?)));
+        let indexes = indexes.collect::<Result<BTreeMap<_, _>>>()?;
+        scratch.fetch(&indexes[&point.lead], Some(&[contents::STATE.to_owned()]), &drop)?;
+        let state = scratch.state()?;
+        Ok(Self { request, point, indexes, state: Recovered::read(&state)?, keys: state.keys })
+    }
+
+    /// None after a dry run.
+    fn carry_out(mut self) -> Result<Option<(Config, Vec<String>)>> {
+        let (server, gathers) = (self.server()?, self.request.server.is_none());
+        if gathers && !self.request.all {
+            no_survivor(&self.state.snapshot)?;
+        }
+        let config = self.config(&server)?;
+        let mut parts: Parts = self.indexes.iter().map(|(name, index)| (name.clone(), index.contents.clone())).collect();
+        let notes = if config.manager { self.state.adapt(&server, &parts, gathers)? } else { Vec::new() };
+        parts.retain(|name, _| gathers || *name == server.name);
+        let names = parts.keys().map(Name::as_str).collect::<Vec<_>>().join(", ");
+        let plan = format!("restore {names} from {} of {} as server {}", self.point.id, self.point.time, server.name);
+        if self.request.dry_run {
+            return show(&([vec![plan], notes].concat().join("\n") + "\n")).map(|()| None);
+        }
+        base::out::note(&plan);
+        self.fetch(&server, &parts)?;
+        if config.manager {
+            self.write_store()?;
+        }
+        config::save(&config).map(|()| Some((config, notes)))
+    }
+
+    /// The server that this machine becomes.
+    fn server(&self) -> Result<ServerSpec> {
+        let name = self.request.server.as_ref().unwrap_or(&self.point.lead);
+        let saved = self.state.snapshot.servers.get(name).filter(|_| self.indexes.contains_key(name));
+        let saved = saved.ok_or_else(|| Error::not_found(format!("restore point {} has no server {name}", self.point.id)))?;
+        let old = Some(saved.address).filter(|address| ::agent::is_own(*address));
+        Ok(ServerSpec {
+            address: self.request.advertise.or(old).unwrap_or_else(machine::own_address),
+            ..ServerSpec::clone(saved)
+        })
+    }
+
+    fn config(&self, server: &ServerSpec) -> Result<Config> {
+        let Snapshot { cluster, servers, .. } = &self.state.snapshot;
+        let found = cluster.as_ref().zip(servers.get(&self.point.lead));
+        let (cluster, lead) = found.ok_or_else(|| Error::failed("the saved state has no cluster"))?;
+        let manager = server.name == lead.name;
+        let address = if manager { server.address } else { self.request.manager.unwrap_or(lead.address) };
+        let control = SocketAddr::new(address, path::MANAGER_PORT);
+        if !manager && TcpStream::connect_timeout(&control, PROBE).is_err() {
+            return Err(Error::unreachable(format!(
+                "no manager answers at {address}: restore {} first, or give --manager",
+                lead.name
+            )));
+        }
+        let (name, address, domain) = (server.name.clone(), server.address, cluster.domain.clone());
+        Ok(Config { format: api::FORMAT_VERSION, name, address, translated: !::agent::is_own(address), manager, control, domain })
+    }
+
+    fn fetch(&self, server: &ServerSpec, parts: &Parts) -> Result<()> {
+        for (name, contents) in parts {
+            let scratch = scratch(self.request, name.as_str())?;
+            scratch.fetch(&self.indexes[name], None, &|text| base::out::note(&format!("{name}: {text}")))?;
+            data::volumes(&scratch, name, parts, &self.state.snapshot)?;
+            data::containers(&scratch, contents)?;
+            data::images(&scratch, contents)?;
+            if *name == server.name {
+                self.renew(Identity::load(&scratch.at(contents::IDENTITY)?)?, server)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The key stays, because the other servers know this one by it. The certificate may have expired.
+    fn renew(&self, saved: Identity, server: &ServerSpec) -> Result<()> {
+        let (request, subject) = (identity::request_for(&saved.key)?, identity::Subject::Server(server.name.clone()));
+        let certificate = self.state.authority.sign(&request, &subject, up::CERTIFICATE, &[server.address])?;
+        Identity { certificate, ..saved }.save(&config::identity())
+    }
+
+    fn write_store(self) -> Result<()> {
+        manager::save_authority(&self.state.authority)?;
+        Keys::empty(&config::state("secrets.key")).add(&self.keys)?;
+        let opened = Embedded::open(&manager::store_file());
+        let store = opened.map_err(|error| Error::from_chain(Kind::Failed, "the cluster's store cannot be made", &error))?;
+        up::block_on(self.state.write(&store, Timestamp(base::env::now_millis()).since(self.point.time)))
+    }
+}
+
+/// Gathering removes the other servers from the cluster. One that still runs has newer data than the backup.
+fn no_survivor(snapshot: &Snapshot) -> Result<()> {
+    let answers =
+        |server: &ServerSpec| TcpStream::connect_timeout(&SocketAddr::new(server.address, path::AGENT_PORT), PROBE).is_ok();
+    let survivor = std::thread::scope(|scope| {
+        let probes: Vec<_> =
+            snapshot.servers.values().map(|one| scope.spawn(move || answers(one).then_some(&one.name))).collect();
+        probes.into_iter().find_map(|probe| probe.join().ok()?)
+    });
+    let refusal =
+        |name| format!("server {name} still answers: name the lost server with --server, or restore a copy of all with --all");
+    survivor.map_or(Ok(()), |name| Err(Error::conflict(refusal(name))))
+}

@@ -1,0 +1,67 @@
+//! Backups, with Debian's restic.
+
+mod cluster;
+mod containers;
+mod long;
+mod volumes;
+
+use crate::{SOON, ok, script, words};
+use api::backup::{BackupView, Point};
+use lab::{Lab, OUTSIDE, Output, eventually};
+use std::fs;
+
+const PASSPHRASE: &str = "correct horse battery";
+
+fn file(lab: &Lab, name: &str) -> String {
+    lab.files().join(name).display().to_string()
+}
+
+/// Runs a script on a server, in the lab's folder.
+#[track_caller]
+fn sh(lab: &Lab, server: &str, script: &str) -> Output {
+    lab.inside(server, &["sh", "-ec", &format!("cd \"$0\"\n{script}"), &file(lab, "")]).limit(SOON * 20).run().must(0)
+}
+
+/// A repository's location, followed by the flag for its passphrase.
+fn with_key(lab: &Lab, location: &str) -> String {
+    fs::write(file(lab, "passphrase"), PASSPHRASE).unwrap();
+    format!("{location} --passphrase-file {}", file(lab, "passphrase"))
+}
+
+/// An empty repository whose key has the least scrypt cost. With restic's own, every call would spend half a second on the key.
+fn repository(lab: &Lab) -> String {
+    sh(lab, OUTSIDE, concat!("cp -r ", env!("CARGO_MANIFEST_DIR"), "/tests/storage/backup/repository ."));
+    with_key(lab, &file(lab, "repository"))
+}
+
+/// restic alone, on that repository.
+const RESTIC: &str = "restic --no-cache --quiet -r repository -p passphrase";
+
+fn view(lab: &Lab, name: &str) -> BackupView {
+    let all: Vec<BackupView> = serde_json::from_str(&lab.roost(&words("backup list -o json")).stdout).unwrap();
+    all.into_iter().find(|view| view.name.as_str() == name).unwrap()
+}
+
+fn points(lab: &Lab, name: &str) -> Vec<Point> {
+    lab.get(&["backup", "points", name])
+}
+
+/// Starts a container that writes nothing by itself, and runs a script in it.
+fn idle(lab: &Lab, name: &str, flags: &str, then: &str) {
+    ok(lab, &format!("run -d --stop-timeout 0 --name {name} {flags} tiny /bin/sleep 3000"));
+    script(lab, &format!("exec {name}"), then);
+}
+
+fn await_volumes(lab: &Lab, count: usize) {
+    eventually(SOON, "the volumes are reported", || lab.json(&words("volume list")).as_array().unwrap().len() >= count);
+}
+
+#[track_caller]
+fn nothing_is_left(lab: &Lab, server: &str) {
+    let scratch = lab.server_dir(server).join("lib/agent/backups");
+    eventually(SOON, "no scratch directory, worker or throw-away container", || {
+        let works =
+            lab.processes(server).iter().any(|one| one.argv.iter().any(|word| word == "backup-worker" || word == "restic"));
+        !works && fs::read_dir(&scratch).unwrap().count() == 0 && !ok(lab, "ls").stdout.contains("proof-")
+    });
+}

@@ -1,0 +1,87 @@
+//! `roost restore` on bare servers.
+
+use super::{await_volumes, file, idle, points, repository, sh, view};
+use crate::{SOON, ok, refused, tree, volume, words};
+use lab::{Lab, Output, eventually};
+
+fn on(lab: &Lab, server: &str, line: &str) -> Output {
+    lab.typed_on(server, &words(line)).run()
+}
+
+#[track_caller]
+fn reads(lab: &Lab, server: &str, container: &str, files: &str, text: &str) {
+    eventually(SOON, &format!("{container} has {text}"), || {
+        on(lab, server, &format!("exec {container} cat {files}")).stdout == text
+    });
+}
+
+#[track_caller]
+fn all_is_there(lab: &Lab, server: &str) {
+    reads(lab, server, "one", "/own /same/file", "1\none\n");
+    reads(lab, server, "two", "/own /same/file", "2\ntwo\n");
+    reads(lab, server, "web/1", "/run/secrets/word /web/file", "sesame-web\n");
+}
+
+#[test]
+fn a_cluster_comes_back_with_the_passphrase_alone() {
+    let lab = &Lab::with_tiny(2);
+    let from = repository(lab);
+    lab.typed(&words("secret add word -")).stdin("sesame-").run().must(0);
+    idle(lab, "s1:one", "-v same:/same -p 8080:80", "echo 1 > /own; echo one > /same/file");
+    idle(
+        lab,
+        "s2:two",
+        "-v same:/same -v tree:/tree -p 8080:80 -l roost.backup.check=true",
+        "echo 2 > /own; echo two > /same/file",
+    );
+    ok(lab, "addjob tiny 1 --name web --server s2 --stop-timeout 0 --secret word -v web:/web -- /bin/sleep 3000");
+    crate::script(lab, "exec web/1", "echo web > /web/file");
+    tree::fill(&volume(lab, "s2", "tree"));
+    let fixture = tree::describe(&volume(lab, "s2", "tree"));
+    await_volumes(lab, 4);
+    assert!(ok(lab, &format!("backup add cluster --to {from}")).stderr.contains("checked two"));
+    refused(lab, "backup restore cluster --only volume/same --as x", 2, "--from");
+    assert!(on(lab, "s1", &format!("restore {from}")).must(4).stderr.contains("bare"));
+    lost_manager(lab, &from);
+    let from = lost_server(lab, &from);
+
+    // Everything is lost, and the one new machine does not have the manager's address.
+    lab.sandbox(&["kill", "s1"]).run().must(0);
+    on(lab, "s2", "down -y").must(0);
+    let out = on(lab, "s2", &format!("restore {from} --advertise 10.200.0.2")).must(0);
+    let began = base::env::instant();
+    all_is_there(lab, "s2");
+    eprintln!("{out}everything ran {:?} later", began.elapsed());
+    assert!(out.stderr.contains("is now same.s2") && out.stderr.contains("two no longer publishes port 8080"));
+    assert_eq!(tree::describe(&volume(lab, "s2", "tree")), fixture);
+    assert_eq!(on(lab, "s2", "server list -q").text(), "s1");
+}
+
+fn lost_manager(lab: &Lab, from: &str) {
+    let survivor = || ok(lab, "inspect two --format {{.State.Pid}}").stdout;
+    let before = survivor();
+    on(lab, "s1", "down -y").must(0);
+    let wrong = lab.typed_on("s1", &["restore", &file(lab, "repository"), "--passphrase-file", "-"]).stdin("wrong").run();
+    assert!(wrong.must(1).stderr.contains("wrong password"));
+    assert!(on(lab, "s1", &format!("restore {from}")).must(4).stderr.contains("s2 still answers"));
+    on(lab, "s1", &format!("restore {from} --server s1 --dry-run")).must(2);
+    assert_eq!(sh(lab, "s1", "ls -A /var/lib/roost").stdout, "");
+    // As a restore leaves it that was killed.
+    sh(lab, "s1", "mkdir -p /var/lib/roost/restoring /var/lib/roost/agent/volumes/same");
+    on(lab, "s1", &format!("restore {from} --server s1")).must(0);
+    all_is_there(lab, "s1");
+    eventually(SOON, "the survivor's container still runs", || survivor() == before);
+    assert_eq!(view(lab, "cluster").next, None, "a restored backup is paused");
+    idle(lab, "s2:later", "--rm", "true");
+}
+
+/// Returns the arguments for the complete restore point.
+fn lost_server(lab: &Lab, from: &str) -> String {
+    on(lab, "s2", "down -y").must(0);
+    refused(lab, "backup run cluster", 1, "is incomplete");
+    assert!(on(lab, "s2", &format!("restore {from} --server s2")).must(2).stderr.contains("--point"));
+    let from = format!("{from} --point {}", points(lab, "cluster")[0].id);
+    on(lab, "s2", &format!("restore {from} --server s2")).must(0);
+    all_is_there(lab, "s1");
+    from
+}

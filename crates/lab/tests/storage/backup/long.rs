@@ -1,0 +1,66 @@
+//! With `ROOST_LONG=1`: S3 against moto, and figures beside restic alone.
+
+use super::{await_volumes, file, idle, sh, view, with_key};
+use crate::{SOON, ok, tree, volume, words};
+use lab::{Lab, Typed, eventually, is_long};
+use std::{fs, process::Command};
+
+fn with_volume() -> Lab {
+    let lab = Lab::with_tiny(1);
+    idle(&lab, "user", "-v data:/data", "true");
+    await_volumes(&lab, 1);
+    lab
+}
+
+#[test]
+fn a_bucket_is_a_repository() {
+    if !is_long() {
+        return;
+    }
+    let (tools, mut install) = (concat!(env!("CARGO_TARGET_TMPDIR"), "/moto"), Command::new("sh"));
+    install.args([
+        "-ec",
+        "[ -e $0/bin/moto_server ] || { python3 -m venv $0; $0/bin/pip -q install 'moto[s3]' flask flask-cors; }",
+        tools,
+    ]);
+    Typed::new(install).limit(SOON * 5).run().must(0);
+    let lab = &with_volume();
+    let _server = lab.inside("s1", &[&format!("{tools}/bin/moto_server"), "-p", "9000"]).start();
+    let anonymous =
+        |path| lab.inside("s1", &words(&format!("curl -so /dev/null -w %{{http_code}} http://127.0.0.1:9000/{path}"))).run();
+    eventually(SOON, "moto listens", || anonymous("").code == 0);
+    tree::fill(&volume(lab, "s1", "data"));
+    fs::write(file(lab, "aws"), "[default]\naws_access_key_id = roost\naws_secret_access_key = secret\n").unwrap();
+    let to = with_key(lab, "s3:http://127.0.0.1:9000/bucket/roost");
+    ok(lab, &format!("backup add data --to {to} --s3-credentials {}", file(lab, "aws")));
+    assert_eq!(anonymous("bucket/roost/config").stdout, "403", "so restic has used the credentials");
+    ok(lab, "backup restore data --as back");
+    assert_eq!(tree::describe(&volume(lab, "s1", "back")), tree::describe(&volume(lab, "s1", "data")));
+}
+
+/// `ROOST_FILES` sets another number than a million.
+#[test]
+fn many_small_files_beside_restic_alone() {
+    if !is_long() {
+        return;
+    }
+    let (lab, count) = (&with_volume(), std::env::var("ROOST_FILES").map_or(1_000_000, |text| text.parse().unwrap()));
+    let data = volume(lab, "s1", "data");
+    (0..=count / 1000).for_each(|folder| fs::create_dir(data.join(folder.to_string())).unwrap());
+    let restic = |line: &str| sh(lab, "s1", &format!("restic -q --cache-dir cache -r alone -p passphrase {line}")).took;
+    ok(lab, &format!("backup add data --paused --prove-every 1d --to {}", with_key(lab, &file(lab, "ours"))));
+    restic("init");
+    for (what, step) in [("all", 1), ("1 %", 100)] {
+        (0..count)
+            .step_by(step)
+            .for_each(|n| fs::write(data.join(format!("{}/{n}", n / 1000)), format!("{n}{what}").repeat(20)).unwrap());
+        sh(lab, "s1", "sync -f /var/lib/roost");
+        let alone = restic("backup /var/lib/roost/agent/volumes/data");
+        lab.typed(&words("backup run data")).limit(SOON * 40).run().must(0);
+        let ours = view(lab, "data").status.run.unwrap().took.duration();
+        eprintln!("{what} of {count} files written: roost {ours:.1?}, restic alone {alone:.1?}");
+    }
+    let (ours, alone) =
+        (view(lab, "data").status.proof.unwrap().took, restic("check --read-data") + restic("restore latest --verify -t back"));
+    eprintln!("proof: roost {:.1?}, restic's check and verified restore {alone:.1?}", ours.duration());
+}

@@ -1,0 +1,153 @@
+//! Turns a restored cluster into one whose only server is the manager, which gets the data of all others.
+
+use api::{
+    Error, Name, Result, Snapshot,
+    backup::contents::Contents,
+    noun::{Record, Spec},
+    server::ServerSpec,
+    spec::{ContainerSpec, JobSpec, Power},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+    sync::Arc,
+};
+
+/// The saved contents of each server.
+pub type Parts = BTreeMap<Name, Contents>;
+
+/// The name of a server's volume afterwards. Of several volumes with one name, the first keeps it.
+pub fn volume_name(parts: &Parts, server: &Name, volume: &str) -> String {
+    let is_taken = parts.iter().any(|(other, contents)| other < server && contents.volumes.contains(volume));
+    if is_taken { format!("{volume}.{server}") } else { volume.to_owned() }
+}
+
+/// Rewrites a snapshot whose records are not expanded. Returns what the administrator has to look at.
+pub fn gather(snapshot: &mut Snapshot, manager: &ServerSpec, parts: &Parts) -> Result<Vec<String>> {
+    let before = snapshot.clone();
+    let asked = before.containers.values().filter_map(|spec| spec.address);
+    let taken = before.placements().map(|(_, at)| at.address).chain(asked).chain([manager.gateway()]).collect();
+    let mut gathering = Gathering { manager, parts, taken, ports: BTreeSet::new(), notes: renamed(parts) };
+    snapshot.servers =
+        [(manager.name.clone(), Arc::new(ServerSpec { draining: false, ..manager.clone() }))].into_iter().collect();
+    // Managed services keep nothing in their containers, and are placed anew.
+    snapshot.container_plans =
+        before.container_plans.clone().into_iter().filter(|(name, _)| before.containers.contains_key(name)).collect();
+    before.containers.values().try_for_each(|spec| gathering.container(snapshot, ContainerSpec::clone(spec)))?;
+    before.jobs.values().for_each(|spec| gathering.job(snapshot, JobSpec::clone(spec)));
+    for record in before.records.all() {
+        snapshot.records.insert(Arc::new(gathering.record(&before, Record::clone(record))?));
+    }
+    for mut app in before.apps.values().map(|app| api::app::AppRecord::clone(app)) {
+        app.parts.iter_mut().flat_map(|part| &mut part.server).for_each(|server| server.clone_from(&manager.name));
+        snapshot.apps.insert(app.name.clone(), Arc::new(app));
+    }
+    Ok(gathering.notes)
+}
+
+fn renamed(parts: &Parts) -> Vec<String> {
+    let all =
+        parts.iter().flat_map(|(server, own)| own.volumes.iter().map(move |old| (server, old, volume_name(parts, server, old))));
+    all.filter(|(_, old, new)| *old != new).map(|(server, old, new)| format!("volume {old} of {server} is now {new}")).collect()
+}
+
+struct Gathering<'a> {
+    manager: &'a ServerSpec,
+    parts: &'a Parts,
+    taken: BTreeSet<Ipv4Addr>,
+    ports: BTreeSet<String>,
+    notes: Vec<String>,
+}
+
+impl Gathering<'_> {
+    fn address(&mut self) -> Result<Ipv4Addr> {
+        let (subnet, hint) = (self.manager.subnet, "restore each server by itself, with --server");
+        let free = subnet.hosts().find(|address| self.taken.insert(*address));
+        free.ok_or_else(|| Error::conflict(format!("the containers do not fit into the subnet {subnet}")).hint(hint))
+    }
+
+    /// The instance keeps its id, because its files are restored under that.
+    fn container(&mut self, snapshot: &mut Snapshot, mut spec: ContainerSpec) -> Result<()> {
+        let home = &self.manager.name;
+        if let Some(at) = snapshot.container_plans.get_mut(&spec.name).and_then(|plan| Arc::make_mut(plan).placement.as_mut()) {
+            self.follow_data(&mut spec, &at.server);
+            if at.server != *home {
+                (at.server, at.address, at.leases) = (home.clone(), self.address()?, Vec::new());
+                self.notes.extend(spec.address.take().map(|old| format!("{} no longer has the address {old}", spec.name)));
+            }
+        }
+        let publish = &mut Arc::make_mut(&mut spec.template).publish;
+        for port in publish.extract_if(.., |port| self.ports.contains(&port.protocol.port(port.host))) {
+            self.notes.push(format!("{} no longer publishes port {}, which another container has", spec.name, port.host));
+        }
+        self.ports.extend(publish.iter().map(|port| port.protocol.port(port.host)));
+        spec.server = spec.server.map(|_| home.clone());
+        snapshot.containers.insert(spec.name.clone(), Arc::new(spec));
+        Ok(())
+    }
+
+    fn follow_data(&mut self, spec: &mut ContainerSpec, server: &Name) {
+        let saved = self.parts.get(server);
+        let mounts = Arc::make_mut(&mut spec.template).containers.iter_mut().flat_map(|member| &mut member.mounts);
+        for mount in mounts.filter(|mount| saved.is_some_and(|own| own.volumes.contains(&mount.source))) {
+            mount.source = volume_name(self.parts, server, &mount.source);
+        }
+        if saved.is_none() {
+            spec.power = Power::Off;
+            self.notes.push(format!("{} is stopped, because the restore point lacks its server {server}", spec.name));
+        }
+    }
+
+    /// All instances of a job mount the same name. So a job whose data is missing, or has another name now, must not run.
+    fn job(&mut self, snapshot: &mut Snapshot, mut spec: JobSpec) {
+        let is_intact = |server: &Name| {
+            self.parts.contains_key(server) && spec.template.volumes().all(|name| volume_name(self.parts, server, name) == name)
+        };
+        if let Some(plan) = snapshot.job_plans.get_mut(&spec.name).map(Arc::make_mut) {
+            if !plan.homes.iter().all(|home| is_intact(&home.server)) {
+                let (name, count) = (&spec.name, std::mem::take(&mut spec.count));
+                self.notes
+                    .push(format!("job {name} is scaled from {count} to 0, because some of its volumes are renamed or missing"));
+            }
+            plan.placements.clear();
+            plan.homes.iter_mut().for_each(|home| home.server = self.manager.name.clone());
+        }
+        self.only_manager(&mut spec.placement.servers);
+        snapshot.jobs.insert(spec.name.clone(), Arc::new(spec));
+    }
+
+    fn only_manager(&self, servers: &mut Vec<Name>) {
+        servers.truncate(1);
+        servers.fill(self.manager.name.clone());
+    }
+
+    fn record(&mut self, before: &Snapshot, mut record: Record) -> Result<Record> {
+        let (home, name) = (self.manager.name.clone(), &record.name);
+        if record.spec.floating().is_some() {
+            self.notes.push(format!("the floating IP of {name} still names its old servers"));
+            return Ok(record);
+        }
+        match &mut record.spec {
+            Spec::Db(db) if !self.parts.contains_key(&db.server) => {
+                db.stopped = true;
+                self.notes.push(format!("db {name} is stopped, because the restore point lacks its server {}", db.server));
+            }
+            Spec::Db(db) => {
+                let moved = db.allow.iter_mut().filter(|range| before.servers.values().any(|server| server.subnet == **range));
+                moved.for_each(|range| *range = self.manager.subnet);
+                db.allow = BTreeSet::from_iter(db.allow.drain(..)).into_iter().collect();
+                self.notes.extend(db.replica.take().map(|_| format!("db {name} no longer has a replica")));
+                db.server = home;
+            }
+            Spec::Endpoint(endpoint) if endpoint.server != home => {
+                (endpoint.server, endpoint.address) = (home, self.address()?);
+                self.notes.push(format!("endpoint {name} is now at {}", endpoint.address));
+            }
+            Spec::Webserver(webserver) => webserver.server = home,
+            Spec::Lb(lb) => self.only_manager(&mut lb.servers),
+            Spec::Network(network) => self.only_manager(&mut network.servers),
+            _ => {}
+        }
+        Ok(record)
+    }
+}

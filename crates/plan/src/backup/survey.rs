@@ -1,0 +1,203 @@
+//! What a backup saves on each server, with which hooks, and how it is checked.
+
+use crate::template::template_of;
+use api::{
+    Error, Name, Result, Snapshot,
+    backup::{
+        PROOF_LABEL, Subject,
+        contents::{Check, Contents, Workload},
+        session::{Capture, Writer},
+    },
+    chain::control,
+    noun::{Backup, Db, Kind, Spec, backup::Hooks, db},
+    plan::{Owner, Placement, Wanted},
+    report::Phase,
+    spec::{ContainerSpec, PodTemplate, Power, Probe},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The share of one server.
+pub struct Part {
+    /// What its snapshot will hold, without images.
+    pub contents: Contents,
+    /// Its data in groups that have no writer in common, so that each container is frozen only for its own.
+    pub captures: Vec<Capture>,
+}
+
+/// The servers that have data of a subject.
+pub fn servers(snapshot: &Snapshot, subject: &Subject) -> Result<Vec<Name>> {
+    let all = snapshot.servers.keys().cloned();
+    let found: Vec<_> = match subject {
+        Subject::Cluster => all.collect(),
+        Subject::Container(name) if snapshot.owners.contains_key(name) => {
+            return Err(Error::usage(format!(
+                "{name} is a managed service: back up a database as db/NAME, others with the cluster"
+            )));
+        }
+        Subject::Container(name) => {
+            let plan = snapshot.container_plans.get(name).filter(|_| snapshot.containers.contains_key(name));
+            plan.iter().flat_map(|plan| &plan.placement).map(|at| at.server.clone()).collect()
+        }
+        Subject::Db(name) => database(snapshot, name).map(|db| db.server.clone()).into_iter().collect(),
+        Subject::Volume(name) => all.filter(|server| volumes(snapshot, server).contains(name)).collect(),
+    };
+    if found.is_empty() { Err(Error::not_found(format!("there is no {subject} on any server"))) } else { Ok(found) }
+}
+
+/// The managed database of this name.
+pub fn database<'a>(snapshot: &'a Snapshot, name: &Name) -> Option<&'a Db> {
+    match &snapshot.records.get(Kind::Db, name)?.spec {
+        Spec::Db(db) => Some(db),
+        _ => None,
+    }
+}
+
+/// The volumes that a server saves. A database's replica is left out, because it is rebuilt from the primary.
+fn volumes(snapshot: &Snapshot, server: &Name) -> BTreeSet<String> {
+    let mut all = snapshot.reports.get(server).map(|report| report.usage.volumes.clone()).unwrap_or_default();
+    for record in snapshot.records.of(Kind::Db).filter(|record| matches!(&record.spec, Spec::Db(db) if db.server != *server)) {
+        all.remove(&db::volume(&record.name));
+    }
+    all
+}
+
+/// The template of an instance.
+pub fn template<'a>(snapshot: &'a Snapshot, owner: Owner<'_>, at: &Placement) -> Option<&'a Arc<PodTemplate>> {
+    match owner {
+        Owner::Container(name) => snapshot.containers.get(name).map(|spec| &spec.template),
+        Owner::Job(name) => template_of(snapshot.jobs.get(name)?, at.revision),
+    }
+}
+
+/// The digests of a template's images.
+pub fn digests(template: &PodTemplate) -> impl Iterator<Item = String> {
+    template.containers.iter().filter_map(|member| member.image.digest.clone())
+}
+
+/// The images that a restore or a proof needs.
+pub fn images(snapshot: &Snapshot, subject: &Subject, parts: &BTreeMap<Name, Part>) -> BTreeSet<String> {
+    if *subject != Subject::Cluster {
+        let all = parts.values().flat_map(|part| &part.contents.workloads);
+        return all.filter(|one| one.spec.is_some() || !one.checks.is_empty()).flat_map(|one| digests(&one.template)).collect();
+    }
+    let jobs = snapshot.jobs.values().flat_map(|job| job.history.iter().map(|old| &old.template).chain([&job.template]));
+    let used = snapshot.containers.values().map(|spec| &spec.template).chain(jobs).flat_map(|template| digests(template));
+    snapshot.images.values().filter(|image| image.unusable.is_none()).map(|image| image.digest.clone()).chain(used).collect()
+}
+
+/// The share of a server.
+pub fn part(snapshot: &Snapshot, backup: &Backup, server: &Name) -> Part {
+    let mut volumes = volumes(snapshot, server);
+    match &backup.subject {
+        Subject::Cluster => {}
+        Subject::Container(name) => {
+            volumes.retain(|volume| {
+                snapshot.containers.get(name).is_some_and(|spec| spec.template.volumes().any(|own| own == volume))
+            });
+        }
+        other => volumes = other.volume().into_iter().collect(),
+    }
+    let survey = Survey { snapshot, backup, volumes: &volumes };
+    let here = snapshot.placements().filter(|(_, at)| at.server == *server && at.wanted == Wanted::Run);
+    let found: Vec<_> = here.filter_map(|(owner, at)| survey.instance(owner, at)).collect();
+    let captures = survey.captures(&found);
+    let workloads = found.into_iter().map(|(workload, _)| workload).collect();
+    Part { contents: Contents { volumes, workloads, images: BTreeSet::new() }, captures }
+}
+
+struct Survey<'a> {
+    snapshot: &'a Snapshot,
+    backup: &'a Backup,
+    volumes: &'a BTreeSet<String>,
+}
+
+impl Survey<'_> {
+    fn instance(&self, owner: Owner<'_>, at: &Placement) -> Option<(Workload, Writer)> {
+        let template = template(self.snapshot, owner, at).filter(|template| !template.labels.contains_key(PROOF_LABEL))?;
+        let spec = self.own_spec(owner, at);
+        let mut mounts = template.containers.iter().flat_map(|member| &member.mounts);
+        if spec.is_none() && !mounts.any(|mount| !mount.read_only && self.volumes.contains(&mount.source)) {
+            return None;
+        }
+        // Another container that shares a volume with the subject is only frozen, with its own hooks.
+        let is_meant = spec.is_some() || !matches!(self.backup.subject, Subject::Container(_));
+        let Hooks { before, after, check } = self.hooks(template, is_meant);
+        let checks = if is_meant { self.checks(owner, template, check.as_deref()) } else { Vec::new() };
+        let (name, [before, after]) = (owner.instance(at), [before, after].map(|hook| Hooks::arguments(&hook?)));
+        let writer = Writer { id: at.id, name: name.clone(), files: spec.is_some(), before, after };
+        Some((Workload { name, id: at.id, template: Arc::clone(template), spec, checks }, writer))
+    }
+
+    /// The spec of a container whose own files are saved. One that has ended must not run again after a restore.
+    fn own_spec(&self, owner: Owner<'_>, at: &Placement) -> Option<ContainerSpec> {
+        let Owner::Container(name) = owner else { return None };
+        let spec = self.snapshot.containers.get(name).filter(|spec| match &self.backup.subject {
+            Subject::Cluster => !spec.remove_on_exit && !self.snapshot.owners.contains_key(name),
+            subject => *subject == Subject::Container(name.clone()),
+        })?;
+        let has_ended = self.snapshot.report_of(at).is_some_and(|report| report.phase == Phase::Exited);
+        Some(ContainerSpec { power: if has_ended { Power::Off } else { spec.power }, ..ContainerSpec::clone(spec) })
+    }
+
+    /// Those of the backup, else of the container's labels, else of its image's.
+    fn hooks(&self, template: &PodTemplate, is_meant: bool) -> Hooks {
+        let image =
+            digests(template).next().and_then(|digest| self.snapshot.images.values().find(|image| image.digest == digest));
+        let hook = |given: &Option<String>, label: &str| {
+            given
+                .as_ref()
+                .filter(|_| is_meant)
+                .or(template.labels.get(label))
+                .or_else(|| image?.config.labels.get(label))
+                .cloned()
+        };
+        let Hooks { before, after, check } = &self.backup.hooks;
+        Hooks {
+            before: hook(before, "roost.backup.before"),
+            after: hook(after, "roost.backup.after"),
+            check: hook(check, "roost.backup.check"),
+        }
+    }
+
+    fn checks(&self, owner: Owner<'_>, template: &PodTemplate, given: Option<&str>) -> Vec<Check> {
+        let Some(given) = given.map(Hooks::arguments) else {
+            return self.database_checks(owner).unwrap_or_else(|| self.health_check(template).into_iter().collect());
+        };
+        let with = |command| self.database_checks(owner).into_iter().flatten().chain([Check::Command(command)]).collect();
+        given.map(with).unwrap_or_default()
+    }
+
+    /// The engine starts, and reads every row.
+    fn database_checks(&self, owner: Owner<'_>) -> Option<Vec<Check>> {
+        let dumps = database(self.snapshot, owner.name())?.databases.iter().map(|name| control(&["dump", name]));
+        Some([control(&["ready"])].into_iter().chain(dumps).map(Check::Command).collect())
+    }
+
+    /// Many programs cannot become healthy without a network, and would keep a whole cluster's proof red.
+    fn health_check(&self, template: &PodTemplate) -> Option<Check> {
+        let is_whole = template.powers().is_empty() && template.volumes().all(|volume| self.volumes.contains(volume));
+        let main = template.containers.first().filter(|_| is_whole && self.backup.subject != Subject::Cluster)?;
+        match &main.checks().next()?.probe {
+            Probe::Command(command) => Some(Check::Command(command.clone())),
+            Probe::Tcp(port) | Probe::Http { port, .. } | Probe::Grpc { port, .. } => Some(Check::Port(*port)),
+            Probe::Off => None,
+        }
+    }
+
+    fn captures(&self, found: &[(Workload, Writer)]) -> Vec<Capture> {
+        let empty = || Capture { limit: self.backup.hook_timeout, ..Capture::default() };
+        let mut all: Vec<_> = self.volumes.iter().map(|name| Capture { volumes: [name.clone()].into(), ..empty() }).collect();
+        for (workload, writer) in found {
+            let mut joined = Capture { writers: vec![writer.clone()], ..empty() };
+            for other in all.extract_if(.., |other| workload.template.volumes().any(|name| other.volumes.contains(name))) {
+                joined.volumes.extend(other.volumes);
+                joined.writers.extend(other.writers);
+            }
+            all.push(joined);
+        }
+        all
+    }
+}

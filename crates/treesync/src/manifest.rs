@@ -1,0 +1,171 @@
+//! Checks and completes a copy that another program has made, of a tree that nobody uses.
+
+use crate::{
+    blocks::{self, BLOCK, Hashes},
+    entry::{Directory, FileName, Meta, located, open_file, unless_gone},
+};
+use nix::sys::stat::{Mode, SFlag, mknod};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use std::{
+    collections::HashMap,
+    ffi::OsStr,
+    fs::{self, Metadata},
+    io,
+    os::unix::{
+        ffi::{OsStrExt as _, OsStringExt as _},
+        fs::{FileExt as _, MetadataExt as _, symlink},
+    },
+    path::{Path, PathBuf},
+};
+
+/// A digest of a tree, and the entries that archivers tend to lose. Backups store it, so the digest's input must not change.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Manifest {
+    /// SHA-256 of all names, content, hard links and metadata.
+    pub digest: Vec<u8>,
+    /// Bytes of all files, holes included.
+    pub bytes: u64,
+    fragile: Vec<(Vec<FileName>, Meta, Fragile)>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Fragile {
+    Sparse,
+    Symlink(Vec<u8>),
+    /// A device, FIFO or socket.
+    Special(u64),
+    /// A further name of something that is no regular file.
+    Link(Vec<FileName>),
+}
+
+impl Manifest {
+    /// Reads a directory or file.
+    pub fn of(top: &Path) -> io::Result<Self> {
+        let mut walk = Walk::default();
+        walk.visit(top).map_err(|error| located(&walk.path, &error))?;
+        Ok(Self { digest: walk.hash.finalize().to_vec(), ..walk.manifest })
+    }
+
+    /// Makes the fragile entries of a copy anew.
+    pub fn repair(&self, top: &Path) -> io::Result<()> {
+        self.fragile
+            .iter()
+            .try_for_each(|(names, meta, kind)| repair(top, names, meta, kind).map_err(|error| located(names, &error)))
+    }
+}
+
+#[derive(Default)]
+struct Walk {
+    manifest: Manifest,
+    hash: Sha256,
+    path: Vec<FileName>,
+    /// The first path of each inode that has several.
+    links: HashMap<u64, Vec<FileName>>,
+}
+
+impl Walk {
+    fn visit(&mut self, path: &Path) -> io::Result<()> {
+        let stat = fs::symlink_metadata(path)?;
+        let meta = Meta::read(path, &stat)?;
+        self.note(&(self.path.len(), self.path.last().cloned(), meta.canonical()))?;
+        if stat.is_dir() {
+            return self.directory(path);
+        }
+        let fragile = self.leaf(path, &stat)?;
+        if !stat.is_file() {
+            self.note(&fragile)?;
+        }
+        self.manifest.fragile.extend(fragile.filter(|_| !self.path.is_empty()).map(|kind| (self.path.clone(), meta, kind)));
+        Ok(())
+    }
+
+    fn directory(&mut self, path: &Path) -> io::Result<()> {
+        let directory = Directory::open(path, self.path.len())?;
+        for name in directory.names()? {
+            let path = directory.at(&name)?;
+            self.path.push(name);
+            self.visit(&path)?;
+            self.path.pop();
+        }
+        Ok(())
+    }
+
+    fn leaf(&mut self, path: &Path, stat: &Metadata) -> io::Result<Option<Fragile>> {
+        if let Some(first) = self.links.get(&stat.ino()).cloned() {
+            return self.note(&first).map(|()| (!stat.is_file()).then_some(Fragile::Link(first)));
+        }
+        self.links.extend((stat.nlink() > 1).then(|| (stat.ino(), self.path.clone())));
+        if stat.is_symlink() {
+            return Ok(Some(Fragile::Symlink(fs::read_link(path)?.into_os_string().into_vec())));
+        }
+        if !stat.is_file() {
+            return Ok(Some(Fragile::Special(stat.rdev())));
+        }
+        self.manifest.bytes += stat.len();
+        self.note(&[stat.len()])?;
+        blocks::scan(&open_file(path, false)?, stat.len(), &Hashes::new(), |block| self.note(&(block.number, block.hash)))?;
+        Ok((stat.blocks() * 512 < stat.len()).then_some(Fragile::Sparse))
+    }
+
+    fn note(&mut self, fact: &impl Serialize) -> io::Result<()> {
+        self.hash.update(serde_json::to_vec(fact)?);
+        Ok(())
+    }
+}
+
+/// An entry's path, and the open directory that keeps it valid. No link is followed.
+fn reach(top: &Path, names: &[FileName]) -> io::Result<(Directory, PathBuf)> {
+    let (name, above) = names.split_last().ok_or(io::ErrorKind::InvalidData)?;
+    let parent = above.iter().try_fold(Directory::open(top, 0)?, |directory, name| Directory::open(&directory.at(name)?, 0))?;
+    parent.at(name).map(|path| (parent, path))
+}
+
+fn repair(top: &Path, names: &[FileName], meta: &Meta, kind: &Fragile) -> io::Result<()> {
+    let (parent, path) = reach(top, names)?;
+    let modified = parent.0.metadata()?.modified()?;
+    if !matches!(kind, Fragile::Sparse) {
+        unless_gone(fs::remove_file(&path))?;
+    }
+    match kind {
+        Fragile::Sparse => punch_holes(&path)?,
+        Fragile::Symlink(to) => symlink(OsStr::from_bytes(to), &path)?,
+        Fragile::Special(device) => mknod(&path, SFlag::from_bits_truncate(meta.mode & libc::S_IFMT), Mode::empty(), *device)?,
+        Fragile::Link(first) => reach(top, first).and_then(|(_open, first)| fs::hard_link(first, &path))?,
+    }
+    meta.apply(&path)?;
+    parent.0.set_modified(modified)
+}
+
+fn punch_holes(path: &Path) -> io::Result<()> {
+    let (file, mut buffer) = (open_file(path, true)?, vec![0; BLOCK as usize]);
+    let size = file.metadata()?.len();
+    (0..size).step_by(BLOCK as usize).try_for_each(|offset| {
+        let block = &mut buffer[..BLOCK.min(size - offset) as usize];
+        file.read_exact_at(block, offset)?;
+        blocks::write(&file, offset, block)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{fs::File, os::unix::fs::PermissionsExt as _, time::UNIX_EPOCH};
+
+    #[test]
+    fn the_digest_sees_changes_that_keep_size_and_time() {
+        let top = tempfile::tempdir().unwrap();
+        let at = |name: &str| top.path().join(name);
+        let mut seen = std::collections::BTreeSet::new();
+        let mut is_new = |change: io::Result<()>| {
+            change.unwrap();
+            ["", "a", "b"].iter().for_each(|name| File::open(at(name)).unwrap().set_modified(UNIX_EPOCH).unwrap());
+            seen.insert(Manifest::of(top.path()).unwrap().digest)
+        };
+        assert!(is_new(fs::write(at("a"), "1").and(fs::write(at("b"), "2"))));
+        assert!(!is_new(fs::write(at("a"), "1")));
+        assert!(is_new(fs::write(at("a"), "2")));
+        assert!(is_new(fs::remove_file(at("b")).and(fs::hard_link(at("a"), at("b")))));
+        assert!(is_new(fs::set_permissions(at("a"), fs::Permissions::from_mode(0o751))));
+    }
+}

@@ -1,0 +1,50 @@
+//! Values in both directions of a stream, a line of JSON each.
+
+use api::{Error, Result};
+use futures_util::StreamExt as _;
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio_util::codec::{FramedRead, LinesCodec};
+
+/// Longest line in bytes. One may hold a cluster's whole store.
+const LINE_MAX: usize = 1 << 30;
+
+/// The receiving half.
+pub struct Incoming(FramedRead<Box<dyn AsyncRead + Send + Unpin>, LinesCodec>);
+
+/// The sending half.
+pub struct Outgoing(Box<dyn AsyncWrite + Send + Unpin>);
+
+/// Both halves of a dialogue.
+pub fn over(
+    (from, to): (impl AsyncRead + Send + Unpin + 'static, impl AsyncWrite + Send + Unpin + 'static),
+) -> (Incoming, Outgoing) {
+    (Incoming(FramedRead::new(Box::new(from), LinesCodec::new_with_max_length(LINE_MAX))), Outgoing(Box::new(to)))
+}
+
+fn broken<E>(_: E) -> Error {
+    Error::unreachable("the connection broke off")
+}
+
+impl Incoming {
+    /// The next value. The end of the stream is an error. Cancelling this loses nothing.
+    pub async fn receive<T: DeserializeOwned>(&mut self) -> Result<T> {
+        let line = self.0.next().await.ok_or_else(|| broken(()))?.map_err(broken)?;
+        serde_json::from_str(&line)
+            .map_err(|_| Error::failed("a message is not understood: do all servers run the same version?"))
+    }
+}
+
+impl Outgoing {
+    /// Sends a value.
+    pub async fn send(&mut self, value: &(impl Serialize + Sync)) -> Result<()> {
+        let line = serde_json::to_string(value).map_err(|error| Error::failed(error.to_string()))? + "\n";
+        self.0.write_all(line.as_bytes()).await.map_err(broken)?;
+        self.0.flush().await.map_err(broken)
+    }
+
+    /// Tells the other side that nothing follows.
+    pub async fn close(&mut self) {
+        let _ = self.0.shutdown().await;
+    }
+}
