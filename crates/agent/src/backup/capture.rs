@@ -41,7 +41,7 @@ async fn finish(session: &mut Session<'_>, capture: &Capture) -> Result<()> {
     };
     let frozen = blocking(inner, freeze).await?;
     let copied = tokio::time::timeout(limit.duration(), session.ask(Task::Finish)).await;
-    blocking(inner, move |_| Ok(frozen).map(drop)).await?;
+    base::supervise::Scope::blocking(move || drop(frozen)).await.map_err(Error::failed)?;
     copied.map_err(|_| Error::failed(format!("the last changes were not copied within {limit}: raise --hook-timeout")))?.map(drop)
 }
 
