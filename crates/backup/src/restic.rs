@@ -74,7 +74,7 @@ impl Restic {
         command.args(&self.options).args(arguments).current_dir(self.scratch.join(api::backup::session::DATA)).env_clear();
         command.envs(INHERITED.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
         command.envs(self.variables.iter().cloned()).env("HOME", "/root").env("RESTIC_PROGRESS_FPS", "1");
-        command.env("TMPDIR", &self.scratch).env("RESTIC_CACHE_DIR", &self.scratch);
+        command.env("TMPDIR", &self.scratch).env("RESTIC_CACHE_DIR", self.scratch.join("cache"));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // On SIGINT restic removes its lock before it exits.
         // SAFETY: prctl is async-signal-safe, and touches no memory.

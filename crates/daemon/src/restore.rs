@@ -174,7 +174,7 @@ impl<'a> Restoration<'a> {
 
     /// The key stays, because the other servers know this one by it. The certificate may have expired.
     fn renew(&self, saved: Identity, server: &ServerSpec) -> Result<()> {
-        let (request, subject) = (identity::request_for(&saved.key)?, identity::Subject::Server(server.name.clone()));
+        let (request, subject) = (wire::authority::request_for(&saved.key)?, identity::Subject::Server(server.name.clone()));
         let certificate = self.state.authority.sign(&request, &subject, up::CERTIFICATE, &[server.address])?;
         Identity { certificate, ..saved }.save(&config::identity())
     }

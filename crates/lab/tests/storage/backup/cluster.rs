@@ -34,7 +34,7 @@ fn a_cluster_comes_back_with_the_passphrase_alone() {
         "-v same:/same -v tree:/tree -p 8080:80 -l roost.backup.check=true",
         "echo 2 > /own; echo two > /same/file",
     );
-    ok(lab, "addjob tiny 1 --name web --server s2 --stop-timeout 0 --secret word -v web:/web -- /bin/sleep 3000");
+    ok(lab, "addjob tiny 1 --name web --on s2 --stop-timeout 0 --secret word -v web:/web -- /bin/sleep 3000");
     crate::script(lab, "exec web/1", "echo web > /web/file");
     tree::fill(&volume(lab, "s2", "tree"));
     let fixture = tree::describe(&volume(lab, "s2", "tree"));
