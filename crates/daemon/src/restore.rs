@@ -62,7 +62,9 @@ fn claim() -> Result<File> {
         return Err(error.hint("for a volume, container or database: roost backup restore <name>"));
     }
     config::directory(state)?;
-    let lock = File::open(state).map_err(cannot("open the state directory"))?;
+    // The store locks the state directory itself.
+    config::directory(Path::new(path::RUN_DIR))?;
+    let lock = File::open(path::RUN_DIR).map_err(cannot("open the run directory"))?;
     lock.try_lock().map_err(|_| Error::conflict("another restore is running on this machine"))?;
     if config::state(SCRATCH).exists() {
         down::unmount_below(state);
