@@ -46,7 +46,7 @@ pub async fn session(State(inner): State<Arc<Inner>>, parts: Parts, Body(access)
     let (response, stream) = wire::server::upgrade(parts);
     inner.scope.clone().job(async move {
         // The connection stays open until all is cleaned up, so the manager can wait for that.
-        let mut halves = stream.await.map(tokio::io::split).map(dialogue::over);
+        let mut halves = stream.await.map(dialogue::over);
         if let Ok((orders, replies)) = &mut halves {
             let ended = Session { inner: &inner, directory: &directory, worker, replies }.serve(orders).await;
             tracing::debug!(?ended, "a backup session ended");

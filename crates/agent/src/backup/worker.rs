@@ -25,7 +25,8 @@ impl Worker {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("roost").arg(WORKER).arg(directory).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().map_err(|error| Error::failed(format!("cannot start a backup worker: {error}")))?;
-        let (replies, mut tasks) = dialogue::over(child.stdout.take().zip(child.stdin.take()).ok_or_else(|| ended(()))?);
+        let (from, to) = child.stdout.take().zip(child.stdin.take()).ok_or_else(|| ended(()))?;
+        let (replies, mut tasks) = dialogue::over(tokio::io::join(from, to));
         tasks.send(access).await.map_err(ended)?;
         Ok(Self { _child: child, replies, tasks })
     }

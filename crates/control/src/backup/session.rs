@@ -31,7 +31,7 @@ impl<'a> Session<'a> {
         let snapshot = job.snapshot();
         admit::container::present(&snapshot, server)?;
         let stream = proxy::agent(&job.control, &snapshot, server)?.upgrade(PATH, access).await;
-        let (replies, orders) = dialogue::over(tokio::io::split(stream.map_err(|error| explain(server, error))?));
+        let (replies, orders) = dialogue::over(stream.map_err(|error| explain(server, error))?);
         Ok(Self { job, server: server.clone(), replies, orders })
     }
 
