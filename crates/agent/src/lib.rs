@@ -126,6 +126,8 @@ pub struct Drivers {
     pub images: Arc<dyn Images>,
     /// The same, as registries see it.
     pub content: Arc<dyn Content>,
+    /// Storage drivers.
+    pub volumes: Vec<Arc<dyn driver::volume::Volumes>>,
     /// Makes new images.
     pub builder: Arc<dyn Builder>,
     /// Given the assignment whose names are to be answered for, at the start and when they or the subnet change.

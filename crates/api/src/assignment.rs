@@ -13,6 +13,7 @@ use crate::{
     quantity::Span,
     segment::{Segment, Speaker},
     spec::{HealthCheck, PodTemplate, Power, Protocol, Spread},
+    volume::AssignedVolume,
     wireguard::PublicKey,
 };
 use schemars::JsonSchema;
@@ -42,6 +43,9 @@ pub struct Assignment {
     pub replaced: bool,
     /// Templates the pods refer to, by digest, so that a hundred instances carry one.
     pub templates: BTreeMap<String, Arc<PodTemplate>>,
+    /// Volumes with a record that this server has a part in, or that its pods mount.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub volumes: BTreeMap<String, AssignedVolume>,
     /// What files of the pods are made of: `config/nginx`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub given: BTreeMap<String, Given>,

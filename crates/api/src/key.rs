@@ -28,6 +28,12 @@ pub const CONTAINER_PLANS: &str = "plan/container/";
 pub const IMAGES: &str = "image/";
 /// [`crate::app::AppRecord`] by name.
 pub const APPS: &str = "app/";
+/// [`crate::volume::Volume`] by name.
+pub const VOLUMES: &str = "volume/";
+/// Written with every renewal of a server's volume leases, by server. Only its revision counts.
+pub const RENEWALS: &str = "renewal/";
+/// [`crate::volume::request::ContainerSchedule`] by container.
+pub const SCHEDULES: &str = "schedule/";
 /// [`crate::transfer::Transfer`] by id: the transfers under way.
 pub const TRANSFERS: &str = "transfer/open/";
 /// [`crate::transfer::TransferView`] by id: the last transfers that have ended.

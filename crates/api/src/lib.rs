@@ -36,6 +36,7 @@ pub mod system;
 pub mod transfer;
 pub mod validate;
 pub mod view;
+pub mod volume;
 pub mod wireguard;
 
 pub use error::{Error, Kind, Result};

@@ -12,6 +12,7 @@ use crate::{
     server::{Liveness, ServerSpec},
     spec::{ClusterSpec, ContainerSpec, JobSpec},
     transfer::Transfer,
+    volume::Volume,
 };
 use imbl::{OrdMap, OrdSet};
 use std::{collections::BTreeSet, net::SocketAddrV4, sync::Arc};
@@ -42,6 +43,8 @@ pub struct Snapshot {
     pub images: OrdMap<String, Arc<ImageRecord>>,
     /// Apps of the store that were got.
     pub apps: OrdMap<Name, Arc<AppRecord>>,
+    /// Volumes that have a record.
+    pub volumes: OrdMap<String, Arc<Volume>>,
     /// Moves and copies of containers that are under way, by id.
     pub transfers: OrdMap<String, Arc<Transfer>>,
     /// Everything that is in the list of [`crate::noun`].

@@ -204,7 +204,7 @@ fn mount(text: &str, source: &str, target: &str, read_only: bool) -> Result<Moun
         return Err(not_a_mount(text, why));
     }
     let create = source.starts_with('/');
-    Ok(MountArg(Volume::Mount(Mount { source, target: target.to_owned(), read_only, create })))
+    Ok(MountArg(Volume::Mount(Mount { source, target: target.to_owned(), read_only, create, ..Default::default() })))
 }
 
 /// A path from this directory on, without dots.

@@ -120,6 +120,8 @@ impl World {
             set(&mut s.images, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(key::APPS) {
             return entry(&mut s.apps, key, name, value);
+        } else if let Some(name) = key.strip_prefix(key::VOLUMES) {
+            set(&mut s.volumes, key, name, value)?;
         } else if let Some(id) = key.strip_prefix(key::TRANSFERS) {
             set(&mut s.transfers, key, id, value)?;
         } else if let Some(id) = key.strip_prefix(key::ENDED_TRANSFERS) {

@@ -174,7 +174,8 @@ pub fn run() -> Result<()> {
         let ports = Arc::new(net::ServerPorts::default());
         let reach = Arc::clone(&network) as Arc<dyn driver::Reach>;
         let keys = Arc::new(network.keys().clone());
-        let drivers = Drivers { runtimes, inspect, network, reach, keys, ports, images, content, builder, names };
+        let volumes = storage::local();
+        let drivers = Drivers { runtimes, volumes, inspect, network, reach, keys, ports, images, content, builder, names };
         let ended = agent::run(options, drivers, receiver, scope).await;
         ended.map_err(|error| Error::from_chain(Kind::Failed, "the agent ended", &error))
     })

@@ -14,6 +14,7 @@ pub mod meter;
 pub mod network;
 pub mod runtime;
 pub mod suite;
+pub mod volume;
 
 pub use build::{Builder, Layers, WayOut};
 pub use content::{Content, Registries, Uploads};

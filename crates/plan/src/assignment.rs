@@ -178,6 +178,7 @@ impl Parts {
             network,
             networks: noun::segment::segments(snapshot, server, joined),
             pods: self.pods,
+            volumes: BTreeMap::new(),
             replaced: snapshot.strays.contains(&server.name),
             given: given::of(snapshot, self.templates.values()),
             keyring: snapshot.keyring.keys.clone(),

@@ -38,6 +38,7 @@ mod services;
 mod subnet;
 mod template;
 mod vip;
+pub mod volume;
 mod ways;
 mod why;
 mod workload;

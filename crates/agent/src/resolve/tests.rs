@@ -95,7 +95,8 @@ fn user_and_working_directory_come_from_the_template_first() {
 
 #[test]
 fn a_mount_is_a_path_of_the_server_or_a_volume() {
-    let mount = |source: &str| Mount { source: source.to_owned(), target: "/data".to_owned(), read_only: true, create: false };
+    let mount =
+        |source: &str| Mount { source: source.to_owned(), target: "/data".to_owned(), read_only: true, ..Default::default() };
     assert_eq!(mount_run(&mount("/srv/x"), Path::new("/v")).source, Path::new("/srv/x"));
     assert_eq!(mount_run(&mount("db"), Path::new("/v")).source, Path::new("/v/db"));
 }

@@ -312,7 +312,7 @@ pub struct ImageRef {
 }
 
 /// A directory or volume inside the container.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Mount {
     /// Absolute path on the server, or a volume's name: letters, digits and `._-`.
     pub source: String,
@@ -324,6 +324,12 @@ pub struct Mount {
     /// A path on the server that is not there is made a directory, as docker's `-v` does it; else the container does not start.
     #[serde(default, skip_serializing_if = "unsaid")]
     pub create: bool,
+    /// Mount only this path of the volume. It is created as a directory if it is missing.
+    #[serde(default, skip_serializing_if = "unsaid")]
+    pub subpath: Option<String>,
+    /// Do not fill a new volume with what the image has at the target.
+    #[serde(default, skip_serializing_if = "unsaid")]
+    pub no_copy: bool,
 }
 
 /// What happens when a container's program ends.

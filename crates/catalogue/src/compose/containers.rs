@@ -80,7 +80,7 @@ fn template(one: &Furnished) -> Result<ContainerTemplate> {
     let instance = &one.instance;
     let volumes = one.remembered.volumes.iter();
     let mounts =
-        volumes.map(|(name, path)| Mount { source: name.clone(), target: path.clone(), read_only: false, create: false });
+        volumes.map(|(name, path)| Mount { source: name.clone(), target: path.clone(), read_only: false, ..Default::default() });
     let image = ImageRef { name: one.part.image(), digest: None };
     Ok(ContainerTemplate {
         command: instance.command.clone().filter(|command| !command.is_empty()),

@@ -149,7 +149,8 @@ fn host_names_are_given_once_and_not_in_the_clusters_domain() {
 #[test]
 fn a_volume_has_a_name() {
     let mounted = |source: &str| {
-        let mount = api::spec::Mount { source: source.to_owned(), target: "/data".to_owned(), read_only: false, create: false };
+        let mount =
+            api::spec::Mount { source: source.to_owned(), target: "/data".to_owned(), read_only: false, ..Default::default() };
         lone("a", template("web", |t| t.containers[0].mounts.push(mount)))
     };
     assert!(container::create(&cluster(), mounted("blog.data"), NOW).is_ok());

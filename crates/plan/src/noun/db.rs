@@ -136,7 +136,7 @@ fn folder(snapshot: &Snapshot, name: &Name, spec: &Db, server: &Name) -> Folder 
 }
 
 fn tuned(mut main: ContainerTemplate, name: &Name, engine: Engine) -> ContainerTemplate {
-    main.mounts.push(Mount { source: volume(name), target: DATA.to_owned(), read_only: false, create: false });
+    main.mounts.push(Mount { source: volume(name), target: DATA.to_owned(), read_only: false, ..Default::default() });
     main.health = Some(HealthCheck {
         start_period: START,
         start_interval: Some(Span::millis(300)),

@@ -27,7 +27,7 @@ pub fn expand(snapshot: &Snapshot, record: &Record, spec: &Endpoint) -> Expansio
     command.extend(spec.access.server_name.iter().flat_map(|name| ["--consul-name".to_owned(), name.clone()]));
     command.extend(files(&spec.access).flat_map(|(flag, file)| [flag, file.path]));
     let folder =
-        Mount { source: DISCOVERY_FOLDER.to_owned(), target: DISCOVERY_FOLDER.to_owned(), read_only: true, create: false };
+        Mount { source: DISCOVERY_FOLDER.to_owned(), target: DISCOVERY_FOLDER.to_owned(), read_only: true, ..Default::default() };
     let main = ContainerTemplate {
         entrypoint: Some(Vec::new()),
         command: Some(command),

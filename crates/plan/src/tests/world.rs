@@ -75,7 +75,7 @@ pub fn world(commands: &str) -> World {
 }
 
 fn mount(volume: &str) -> Mount {
-    Mount { source: volume.to_owned(), target: format!("/{volume}"), read_only: false, create: false }
+    Mount { source: volume.to_owned(), target: format!("/{volume}"), read_only: false, ..Default::default() }
 }
 
 /// `blue`, `blue:10.9.0.5`.

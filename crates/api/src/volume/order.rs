@@ -1,0 +1,75 @@
+//! What the manager and the agents ask each other about volumes: `POST /v1/volumes:<verb>` on an agent.
+
+use super::{Storage, VolumeSnapshot};
+use crate::{Bytes, Name, Span, transfer::InstanceFiles};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// `create` and `grow`. `create` leaves a volume that exists as it is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Create {
+    pub name: String,
+    pub storage: Storage,
+    /// What it is a clone of.
+    pub from: Option<Origin>,
+}
+
+/// A volume on the same server, or one of its snapshots.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    pub volume: String,
+    pub snapshot: Option<String>,
+}
+
+/// `snapshot`, `restore` and `forget`: a snapshot of the same name, and of the same moment, in each of these volumes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Snapshots {
+    pub volumes: BTreeSet<String>,
+    pub name: String,
+    /// How long a new one is kept.
+    pub expire: Option<Span>,
+}
+
+/// The answer to `inspect`, which takes a volume's name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inspected {
+    pub storage: Storage,
+    /// Where the data is reached on the server.
+    pub path: String,
+    /// Room that is left for it.
+    pub free: Option<Bytes>,
+    /// Oldest first.
+    pub snapshots: Vec<VolumeSnapshot>,
+    /// Snapshots that a move has brought so far.
+    pub arrived: Vec<VolumeSnapshot>,
+    /// The epoch in which this server holds the data.
+    pub held: Option<u64>,
+    /// It has a complete copy.
+    pub has_copy: bool,
+    /// Milliseconds until its promise not to take over ends. Negative: since it ended.
+    pub promised: i64,
+    pub problem: Option<String>,
+}
+
+/// `send` and `receive`: both sides of a session of `treesync`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shipment {
+    pub volumes: Epochs,
+    pub to: Name,
+    pub cargo: Cargo,
+}
+
+/// What a session carries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cargo {
+    /// Each round is a new consistent state of the volume.
+    Copy,
+    /// A snapshot, ahead of a move.
+    Snapshot(VolumeSnapshot),
+    /// The data, and the files of the containers that mount it. The last round waits for this pause.
+    Move { pause: u64, containers: Vec<InstanceFiles> },
+}
+
+/// Epochs by volume. A holder sends them to renew its leases, and the answer has those that were granted.
+pub type Epochs = BTreeMap<String, u64>;

@@ -1,0 +1,11 @@
+//! Storage drivers: where the data of volumes is kept.
+//!
+//! *Invariant:* a driver never puts an empty directory in the place of data that it cannot reach.
+
+use driver::volume::Volumes;
+use std::sync::Arc;
+
+/// The drivers for a server's own disks.
+pub fn local() -> Vec<Arc<dyn Volumes>> {
+    Vec::new()
+}
