@@ -100,7 +100,9 @@ impl Action {
     fn run(inner: &Inner, state: &State, id: InstanceId, pod: &Pod) -> Result<Self, DriverError> {
         let netns = pod.netns.clone().ok_or_else(untold)?;
         let told = state.told(id).ok_or_else(untold)?;
-        let (run, runtime) = pod_run(inner, state, id, netns)?;
+        let (mut run, runtime) = pod_run(inner, state, id, netns)?;
+        let leases = state.leases(id);
+        run.leases = leases.iter().map(|lease| volumes::leases::directory(inner).join(lease)).collect();
         let asked = pod.record.halted || pod.record.asked.is_none_or(|asked| told.pod.restarts > asked);
         let record = Record {
             display: told.pod.display.clone(),
@@ -116,6 +118,8 @@ impl Action {
             failed: None,
             limits: Some(resolve::limits(told.template)),
             given: Some(given::versions(told.template, told.given)),
+            volumes: told.template.volumes().map(str::to_owned).collect(),
+            leases,
         };
         Ok(Self::Run(Box::new(run), runtime, record))
     }
@@ -152,7 +156,7 @@ impl Action {
                 };
                 delivery.write(&inner.secrets)?;
                 volumes::make_directories(&asked, &run, inner.drivers.inspect.as_ref())?;
-                volumes::make(&run, &inner.volumes, inner.drivers.builder.as_ref())?;
+                volumes::make(inner, &run)?;
                 Done::Status(runtime.ensure(&run)?)
             }
             Self::Stop(runtime, grace) => Done::Status(runtime.stop(id, grace)?),

@@ -107,11 +107,14 @@ fn told(inner: &Inner) -> Vec<Told> {
     let running = state.pods.iter().filter(|(_, pod)| pod.record.failed.is_none());
     let told = running.filter_map(|(id, _)| Some((*id, state.told(*id).filter(|told| told.pod.wanted == Wanted::Run)?)));
     let containers = told.flat_map(|(id, told)| told.template.containers.iter().map(move |container| (id, container)));
-    containers.map(|(id, container)| told_of(inner, id, container)).collect()
+    containers.map(|(id, container)| told_of(inner, &state, id, container)).collect()
 }
 
-fn told_of(inner: &Inner, id: InstanceId, container: &ContainerTemplate) -> Told {
+fn told_of(inner: &Inner, state: &crate::state::State, id: InstanceId, container: &ContainerTemplate) -> Told {
     let named = container.mounts.iter().filter(|mount| !mount.read_only && !mount.source.starts_with('/'));
+    // A shared volume, or one with a size, cannot fill this server's disk.
+    let is_apart = |storage: &api::volume::Storage| storage.driver.capabilities().shared || storage.size.is_some();
+    let named = named.filter(|mount| state.volume(&mount.source).is_none_or(|told| !is_apart(&told.storage)));
     Told {
         holder: Holder { key: (id, container.name.clone()), limit: container.limits.disk.map(|disk| disk.0) },
         volumes: named.map(|mount| inner.volumes.join(&mount.source)).collect(),

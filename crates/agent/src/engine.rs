@@ -88,6 +88,7 @@ impl Engine {
         let empty = self.0.lock().told.as_ref().map(|told| Assignment {
             generation: 0,
             pods: Default::default(),
+            volumes: Default::default(),
             routes: Arc::default(),
             names: Arc::default(),
             ..Assignment::clone(told)
@@ -147,6 +148,7 @@ impl Engine {
         scope.component("samples", usage::sample(inner()));
         scope.component("uploads", uploads(Arc::clone(&self.0.drivers.content)));
         scope.component("disk", disk::run(inner()));
+        scope.component("volumes", volumes::keeper::run(inner()));
         scope.component("checks", checks::run(inner()));
     }
 
@@ -157,6 +159,9 @@ impl Engine {
         if state.told.as_ref().is_some_and(|old| versions(old) != versions(&told)) {
             // A program that could not be told of the texts before is given the new ones now.
             state.pods.values_mut().filter(|pod| pod.is_retrying()).for_each(Pod::try_again_now);
+        }
+        if state.told.as_ref().is_none_or(|old| old.volumes != told.volumes) {
+            self.0.storage.wake();
         }
         state.told = Some(Arc::clone(&told));
         state.expect();

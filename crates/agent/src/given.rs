@@ -36,7 +36,8 @@ pub fn to_tell<'a>(template: &'a PodTemplate, had: &Versions, has: &Versions) ->
 pub fn mounts(container: &ContainerTemplate, directory: &Path) -> Vec<MountRun> {
     let own = directory.join(container.name.as_str());
     let alone = container.files.iter().map(|file| file.path.as_str()).filter(|path| folder(container, path).is_none());
-    let mount = |path: &str| MountRun { source: own.join(segment(path)), target: path.to_owned(), read_only: true };
+    let mount =
+        |path: &str| MountRun { subpath: None, source: own.join(segment(path)), target: path.to_owned(), read_only: true };
     container.folders.iter().map(String::as_str).chain(alone).map(mount).collect()
 }
 

@@ -3,9 +3,7 @@
 //!
 //! *Invariant:* one worker per pod at a time; the lock on the state is never held across a driver's call.
 
-use crate::{
-    Drivers, copies::Copies, ledger::Ledger, logs, pod::Pod, samples::Samples, state::State, steps::Step, turns::Turns, volumes,
-};
+use crate::{Drivers, copies::Copies, ledger::Ledger, logs, pod::Pod, samples::Samples, state::State, steps::Step, turns::Turns};
 use api::{
     assignment::Assignment,
     name::{InstanceId, Name},
@@ -82,6 +80,8 @@ pub struct Inner {
     pub dirty: Signal,
     /// The dataplane may have to change.
     pub network: Signal,
+    /// Volumes may have to change.
+    pub storage: Signal,
     /// Bounds work on pods.
     pub heavy: Semaphore,
     /// Bounds fetching.
@@ -117,7 +117,7 @@ impl Inner {
         let usable = runtimes.filter(|(info, _)| info.unavailable.is_none());
         Self {
             server: setup.server,
-            volumes: setup.state_dir.join(volumes::DIRECTORY),
+            volumes: setup.state_dir.join(driver::volume::DIRECTORY),
             given: setup.given,
             state_dir: setup.state_dir,
             runtimes: usable.map(|(info, runtime)| (info.kind, Arc::clone(runtime))).collect(),
@@ -127,6 +127,7 @@ impl Inner {
             sources: setup.sources,
             dirty: Signal::new(),
             network: Signal::new(),
+            storage: Signal::new(),
             heavy: Semaphore::new(setup.parallel.max(1)),
             pulls: Semaphore::new(PULLS),
             stops: Semaphore::new(STOPS),

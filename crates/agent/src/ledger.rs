@@ -15,7 +15,7 @@ use api::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, Write as _},
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
@@ -110,6 +110,12 @@ pub struct Record {
     /// Limits it is held to, of each container; None when nobody knows, and then what is told counts as held.
     #[serde(default)]
     pub limits: Option<Vec<Limits>>,
+    /// The volumes that it was last started with.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub volumes: BTreeSet<String>,
+    /// The leases that it was last started under.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub leases: BTreeSet<String>,
 }
 
 impl Record {
@@ -135,6 +141,8 @@ impl Record {
             failed: None,
             limits: None,
             given: None,
+            volumes: BTreeSet::new(),
+            leases: BTreeSet::new(),
         }
     }
 }

@@ -22,6 +22,7 @@ mod disk;
 mod engine;
 mod exec;
 mod former;
+mod gate;
 mod given;
 mod health;
 mod hold;
@@ -172,6 +173,12 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
     let manager = Arc::new(moved::Manager::new(options.manager, Arc::clone(&options.follow)));
     let router = serve::router(&engine).layer(axum::Extension(Arc::clone(&manager)));
     let router = router.layer(axum::Extension(serve::metrics::Expiry(options.identity.expires()?)));
+    let grantors = volumes::leases::Grantors {
+        manager: Client::tls(options.manager, &options.identity)?,
+        identity: options.identity.clone(),
+    };
+    scope.component("leases", grantors.clone().run(Arc::clone(&engine.0)));
+    let router = router.layer(axum::Extension(grantors));
     let serve = wire::server::serve_tls_on(router, listener, options.identity.clone(), scope.clone());
     scope.component("agent's API", async move { serve.await.map_err(|error| error.message) });
     tunnel(&options, &scope);

@@ -19,7 +19,12 @@ pub fn report(server: &Name, state: &State, now: Instant) -> Report {
         instances: present.map(|(id, pod)| (*id, instance(state, *id, pod, now))).collect(),
         images: state.images.keys().cloned().collect(),
         usage: state.usage.clone(),
-        problems: state.problems.values().cloned().collect(),
+        problems: state
+            .problems
+            .values()
+            .chain(state.gate.volumes.values().filter_map(|volume| volume.failure.as_ref()))
+            .cloned()
+            .collect(),
         ports: state.ports.clone(),
         keys: keys(state),
     }
@@ -35,10 +40,15 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
     let phase = state.phase(id, pod, now);
     let status = pod.seen.as_ref();
     let failure = pod.record.failed.as_ref().filter(|_| phase == Phase::Failed);
+    let barred = || state.bar(id, now).filter(|_| phase == Phase::Pending).map(|(_, why)| why);
     InstanceReport {
         phase,
         health: pod.health(),
-        message: failure.map(|failure| failure.message.clone()).or_else(|| message(pod)).or_else(|| spent(state, id, pod, phase)),
+        message: failure
+            .map(|failure| failure.message.clone())
+            .or_else(barred)
+            .or_else(|| message(pod))
+            .or_else(|| spent(state, id, pod, phase)),
         last_lines: failure.map(|failure| failure.last_lines.clone()).unwrap_or_else(|| lines(pod)),
         pid: status.and_then(|status| status.pid),
         started: status.and_then(|status| status.started),

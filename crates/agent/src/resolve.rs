@@ -51,6 +51,7 @@ pub fn pod_run(template: &PodTemplate, images: &LocalImages, place: &Place<'_>) 
     let containers = template.containers.iter().map(|container| container_run(container, images, place, &hostname));
     Ok(PodRun {
         id: place.id,
+        leases: Vec::new(),
         netns: place.netns.clone(),
         address: surroundings::address(template, place.pod.address, place.network),
         resolv_conf: surroundings::resolv_conf(&template.naming, place.network),
@@ -209,7 +210,12 @@ fn workdir(template: &ContainerTemplate, config: &ImageConfig) -> String {
 /// A source that is no path is the name of a volume, which is a directory of ours.
 pub fn mount_run(mount: &Mount, volumes: &Path) -> MountRun {
     let source = if mount.source.starts_with('/') { PathBuf::from(&mount.source) } else { volumes.join(&mount.source) };
-    MountRun { source, target: mount.target.clone(), read_only: mount.read_only }
+    MountRun {
+        subpath: mount.subpath.as_ref().map(base::root::relative),
+        source,
+        target: mount.target.clone(),
+        read_only: mount.read_only,
+    }
 }
 
 #[cfg(test)]

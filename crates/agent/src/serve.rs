@@ -21,7 +21,7 @@ use crate::{engine::Engine, exec, inner::Inner, moved::Manager};
 use api::{
     error::Error,
     name::{InstanceId, Name},
-    path::{BLOBS, FORMER, INSTANCES, MANAGER, MANIFESTS, PORTS, REACH, STATS, UPLOADS, VOLUMES},
+    path::{BLOBS, FORMER, INSTANCES, MANAGER, MANIFESTS, PORTS, REACH, STATS, UPLOADS},
     stream::CALLER,
 };
 use axum::{
@@ -76,7 +76,7 @@ pub fn router(engine: &Engine) -> Router {
             get(content::received).patch(content::append).put(content::finish).delete(content::cancel),
         )
         .route(MANIFESTS, post(content::hold))
-        .route(&format!("{VOLUMES}/{{volume}}"), delete(volumes::delete))
+        .merge(volumes::routes())
         .route("/v1/images:import", post(images::import))
         .route("/v1/images:load", post(images::load))
         .route("/v1/images:pull", post(images::pull))

@@ -48,6 +48,11 @@ impl Staging {
         self.path.join(volume).join("data")
     }
 
+    /// Where its snapshots are received.
+    pub fn snapshots(&self, volume: &str) -> PathBuf {
+        self.path.join(volume).join("snapshots")
+    }
+
     fn marker(&self, volume: &str) -> PathBuf {
         self.path.join(volume).join("complete")
     }

@@ -2,7 +2,9 @@
 
 use crate::{
     boot::{self, Ahead, Place},
-    dataplane, given, health,
+    dataplane,
+    gate::{self, Bar, Gate},
+    given, health,
     ledger::Record,
     offered::Offered,
     pod::Pod,
@@ -19,9 +21,14 @@ use api::{
     plan::{Lease, Wanted},
     report::{HeldPort, Phase, ServerUsage},
     spec::ContainerKind,
+    volume::AssignedVolume,
 };
 use driver::runtime::PodState;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// Everything.
@@ -53,6 +60,8 @@ pub struct State {
     pub boot: Vec<Place>,
     /// Checks of what pods offer to others.
     pub offered: Offered,
+    /// What is known about volumes.
+    pub gate: Gate,
 }
 
 impl State {
@@ -155,7 +164,7 @@ impl State {
         if pod.held.is_some() {
             return Step::Rest;
         }
-        let step = steps::next(self.told(id), &self.seen(id, pod, now));
+        let step = self.gated(id, pod, steps::next(self.told(id), &self.seen(id, pod, now)), now);
         // A stopped pod keeps its interfaces, and must not keep an address that others may get.
         let is_stale = step == Step::Rest && self.link(id, pod) != pod.link() && self.bridges(id);
         let step = if is_stale { Step::Link } else { step };
@@ -163,6 +172,35 @@ impl State {
             Some(left) => Step::Wait(left),
             None if step == Step::Run && pod.run == 0 => self.boot_turn(id, now).map_or(Step::Run, Step::Wait),
             None => step,
+        }
+    }
+
+    /// What the control plane says of a volume.
+    pub fn volume(&self, name: &str) -> Option<&AssignedVolume> {
+        self.told.as_ref()?.volumes.get(name)
+    }
+
+    /// What its volumes do not let a pod do, and why.
+    pub fn bar(&self, id: InstanceId, now: Instant) -> Option<(Bar, String)> {
+        self.gate.bar(self.told.as_ref()?, self.told(id)?.template, now)
+    }
+
+    /// The leases that a pod needs.
+    pub fn leases(&self, id: InstanceId) -> BTreeSet<String> {
+        self.told.as_ref().zip(self.told(id)).map(|(all, told)| gate::leases(all, told.template)).unwrap_or_default()
+    }
+
+    /// The step that its volumes allow instead.
+    fn gated(&self, id: InstanceId, pod: &Pod, step: Step, now: Instant) -> Step {
+        let Some(told) = self.told(id).filter(|told| told.template.volumes().next().is_some()) else { return step };
+        let bar = self.bar(id, now).map(|(bar, _)| bar);
+        let has_to_stop = bar == Some(Bar::Run) || self.leases(id) != pod.record.leases;
+        match (step, pod.seen.as_ref().map(|status| status.state)) {
+            (Step::Run, _) if bar.is_some() => Step::Rest,
+            (step @ Step::Stop(_), _) => step,
+            (_, Some(PodState::Frozen)) if has_to_stop => Step::Freeze(false),
+            (_, Some(PodState::Running)) if has_to_stop => Step::Revive(told.grace()),
+            (step, _) => step,
         }
     }
 
@@ -208,6 +246,9 @@ impl State {
     pub fn phase(&self, id: InstanceId, pod: &Pod, now: Instant) -> Phase {
         if pod.acting && pod.record.failed.is_some() {
             // It was judged while it was being started: only when that has been ended as well, it has failed and stays so.
+            return Phase::Stopping;
+        }
+        if matches!(self.gated(id, pod, Step::Rest, now), Step::Revive(_)) {
             return Phase::Stopping;
         }
         steps::phase(self.told(id), &self.seen(id, pod, now), pod.turn)

@@ -45,6 +45,7 @@ pub fn pod(display: &str, host: u8) -> PodAssignment {
 pub fn assignment(generation: u64) -> Assignment {
     Assignment {
         replaced: false,
+        volumes: Default::default(),
         keyring: Vec::new(),
         generation,
         server: name("s1"),

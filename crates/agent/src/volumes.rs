@@ -1,12 +1,25 @@
 //! Named volumes: made when they are first mounted, as users of docker know it. A new volume begins with what the image has at that
 //! place, owners and permissions included, so that a program which is not root can write to its own.
 
+mod disk;
+pub mod keeper;
+pub mod leases;
+pub mod life;
+mod quiet;
+pub mod shipping;
+pub mod snapshots;
+
+pub use driver::volume::DIRECTORY;
+
+use crate::inner::Inner;
 use api::{
     name::Name,
     spec::{Mount, PodTemplate},
+    volume::Role,
 };
+use disk::Disk;
 use driver::{
-    Builder, DriverError,
+    DriverError,
     runtime::{Inspect, PodRun},
 };
 use nix::{
@@ -25,26 +38,74 @@ use std::{
 /// What is not complete yet begins so. No volume's own name begins with a dot.
 const HIDDEN: &str = ".new-";
 
-/// Below the state directory.
-pub const DIRECTORY: &str = "volumes";
-
 /// The volumes that are there.
 pub fn names(volumes: &Path) -> BTreeSet<String> {
     let entries = fs::read_dir(volumes).into_iter().flatten().filter_map(Result::ok);
     entries.filter_map(|entry| entry.file_name().into_string().ok()).filter(|name| api::validate::is_volume(name)).collect()
 }
 
-/// Makes the volumes below this directory that a pod mounts, and that are not there yet.
-pub fn make(run: &PodRun, volumes: &Path, builder: &dyn Builder) -> Result<(), DriverError> {
-    for container in &run.containers {
-        for mount in container.mounts.iter().filter(|mount| mount.source.starts_with(volumes)) {
-            if !mount.source.exists() {
-                make_one(&mount.source, |new| builder.copy_out(&container.layers, &mount.target, new))
-                    .map_err(|error| DriverError::retryable(format!("volume {}: {error}", mount.source.display())))?;
-            }
+/// Reports the volumes that are there now.
+pub fn report(inner: &Inner) {
+    let names = names(&inner.volumes);
+    inner.lock().usage.volumes = names;
+    inner.dirty.wake();
+    inner.storage.wake();
+}
+
+/// Makes sure that this server still knows its assignment after a power cut.
+fn flush_assignment(inner: &Inner) -> io::Result<()> {
+    if inner.lock().unwritten {
+        return Err(io::Error::other("the server cannot write its assignment to its disk"));
+    }
+    inner.ledger.flush().map_err(io::Error::other)
+}
+
+/// The directory of a volume's snapshots.
+pub fn snapshots_of(inner: &Inner, name: &str) -> PathBuf {
+    disk::plain(inner, name).trees().join(disk::SNAPSHOTS)
+}
+
+/// Takes over such a directory that has arrived with a container.
+pub fn adopt_snapshots(inner: &Inner, name: &str, arrived: &Path) -> api::Result<()> {
+    if !arrived.exists() {
+        return Ok(());
+    }
+    let adopted =
+        Disk::find(inner, name).and_then(|disk| disk.provide()).and_then(|()| fs::rename(arrived, snapshots_of(inner, name)));
+    inner.storage.wake();
+    adopted.map_err(disk::failed(inner, name))
+}
+
+/// Gets the volumes of a pod ready. One that has a record is never created here.
+pub fn make(inner: &Inner, run: &PodRun) -> Result<(), DriverError> {
+    let mounts = |template: &PodTemplate| template.containers.iter().map(|one| one.mounts.clone()).collect::<Vec<_>>();
+    let mounts = inner.lock().told(run.id).map(|told| mounts(told.template)).unwrap_or_default();
+    for (container, mounts) in run.containers.iter().zip(mounts) {
+        for mount in mounts.iter().filter(|mount| !mount.source.starts_with('/')) {
+            let copies = !mount.no_copy && mount.subpath.is_none();
+            let fill =
+                |new: &Path| if copies { inner.drivers.builder.copy_out(&container.layers, &mount.target, new) } else { Ok(()) };
+            get_ready(inner, &mount.source, fill).map_err(|error| {
+                inner.storage.wake();
+                DriverError::retryable(disk::failed(inner, &mount.source)(error).message)
+            })?;
         }
     }
     Ok(())
+}
+
+fn get_ready(inner: &Inner, name: &str, fill: impl FnOnce(&Path) -> Result<(), DriverError>) -> io::Result<()> {
+    let (told, site) = (inner.lock().volume(name).cloned(), disk::plain(inner, name));
+    match told {
+        Some(told) if told.role == Role::Shared => {
+            Disk::new(inner, name, told.storage).and_then(|disk| disk.driver.attach(&disk.site))
+        }
+        _ if told.is_some() || site.home().join(disk::STORAGE).exists() && site.path().symlink_metadata().is_ok() => {
+            life::mount(inner, name, |new| fill(new).map_err(io::Error::other))
+        }
+        _ if site.path().exists() => Ok(()),
+        _ => make_one(&site.path(), fill).map_err(io::Error::other),
+    }
 }
 
 /// Directories of the server that a pod mounts, each with its container, and that are made when they are missing.

@@ -123,6 +123,7 @@ fn decide(inner: &Arc<Inner>, id: InstanceId, held: Option<Pool>) -> Next {
 /// Everything the step needs, taken under the lock.
 fn prepare(inner: &Arc<Inner>, state: &mut State, id: InstanceId, step: Step) -> Next {
     let action = Action::of(inner, state, id, &step);
+    let is_barred = state.bar(id, base::env::timer()).is_some();
     let Some(pod) = state.pods.get_mut(&id) else { return Next::End };
     pod.turn |= matches!(step, Step::Pull(_) | Step::Link | Step::Run);
     pod.acting = matches!(step, Step::Run | Step::Stop(_) | Step::Revive(_) | Step::Freeze(_) | Step::Proceed(_) | Step::Remove);
@@ -133,6 +134,9 @@ fn prepare(inner: &Arc<Inner>, state: &mut State, id: InstanceId, step: Step) ->
         }
         Ok(Action::Revive(runtime, grace, record)) => {
             pod.reviving(&record);
+            if is_barred {
+                pod.end_on_purpose();
+            }
             Next::Act(step, Action::Revive(runtime, grace, record))
         }
         Ok(action) => {

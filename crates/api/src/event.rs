@@ -33,6 +33,8 @@ pub enum Noun {
     Container,
     /// An image.
     Image,
+    /// A volume.
+    Volume,
     /// Something in the list of [`crate::noun`].
     #[serde(untagged)]
     Other(Kind),
@@ -41,7 +43,7 @@ pub enum Noun {
 impl Noun {
     /// All of them.
     pub fn all() -> impl Iterator<Item = Self> {
-        [Self::Cluster, Self::Server, Self::Job, Self::Container, Self::Image]
+        [Self::Cluster, Self::Server, Self::Job, Self::Container, Self::Image, Self::Volume]
             .into_iter()
             .chain(Kind::ALL.iter().copied().map(Self::Other))
     }
@@ -54,6 +56,7 @@ impl Noun {
             Self::Job => "job",
             Self::Container => "container",
             Self::Image => "image",
+            Self::Volume => "volume",
             Self::Other(kind) => kind.word(),
         }
     }

@@ -116,8 +116,12 @@ pub struct LocalImage {
 pub const COMMIT_LABEL: &str = "roost.commit";
 /// Label of an image that is a snapshot of a container: the snapshot's name.
 pub const SNAPSHOT_LABEL: &str = "roost.snapshot";
+/// Label of a snapshot: the volumes that were taken with it, separated by commas.
+pub const VOLUMES_LABEL: &str = "roost.snapshot.volumes";
+/// Label of a snapshot: how long it is kept, in milliseconds.
+pub const EXPIRE_LABEL: &str = "roost.snapshot.expire";
 /// Labels that begin so tell how one image came to be; images made of it do not inherit them.
-pub const ORIGIN_LABELS: [&str; 2] = [COMMIT_LABEL, SNAPSHOT_LABEL];
+pub const ORIGIN_LABELS: [&str; 4] = [COMMIT_LABEL, SNAPSHOT_LABEL, VOLUMES_LABEL, EXPIRE_LABEL];
 
 impl ImageRecord {
     /// The container it was made of, if it was.

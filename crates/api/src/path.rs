@@ -128,6 +128,8 @@ pub const IMAGES: &str = "/v1/images";
 pub const APPS: &str = "/v1/apps";
 /// Services that containers and jobs offer, and their checks.
 pub const SERVICES: &str = "/v1/services";
+/// An agent renews the leases of its volumes.
+pub const AGENT_LEASES: &str = "/v1/agent/leases";
 /// Named volumes.
 pub const VOLUMES: &str = "/v1/volumes";
 /// Moves and copies of containers.

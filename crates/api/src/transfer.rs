@@ -156,6 +156,9 @@ pub struct Transfer {
     pub stopped: Option<Timestamp>,
     /// When the target was seen to run.
     pub up: Option<Timestamp>,
+    /// Its volumes that both servers reach. They are not copied.
+    #[serde(default)]
+    pub shared: Vec<String>,
 }
 
 impl Transfer {
@@ -178,7 +181,12 @@ impl Transfer {
     fn files(&self, id: InstanceId, spec: &ContainerSpec) -> InstanceFiles {
         let containers = spec.template.containers.iter().map(|container| (container.name.clone(), container.kind)).collect();
         let volumes = self.source.template.volumes().map(str::to_owned).zip(spec.template.volumes().map(str::to_owned));
-        InstanceFiles { id, containers, volumes: volumes.collect(), moves: self.view.moves }
+        InstanceFiles {
+            id,
+            containers,
+            volumes: volumes.filter(|(name, _)| !self.shared.contains(name)).collect(),
+            moves: self.view.moves,
+        }
     }
 }
 

@@ -129,6 +129,11 @@ fn container_complaints(container: &ContainerTemplate) -> Vec<String> {
             let source = &mount.source;
             out.push(format!("{source:?} of container {name} is not a volume's name: use 1 to 200 letters, digits and ._-"));
         }
+        if let Some(subpath) = &mount.subpath
+            && (mount.source.starts_with('/') || subpath.starts_with('/') || subpath.split('/').any(|part| part == ".."))
+        {
+            out.push(format!("subpath {subpath:?} of container {name} must be a relative path inside a named volume"));
+        }
         let absolute = mount.target.starts_with('/') && !mount.target.split('/').any(|part| part == "..");
         if !absolute || mount.target == "/" {
             out.push(format!("mount target {:?} of container {name} must be an absolute path below /", mount.target));

@@ -381,10 +381,13 @@ pub struct Changed {
 pub struct VolumeView {
     /// Its name.
     pub name: String,
-    /// Where it is.
-    pub server: Name,
-    /// Containers and jobs there that mount it, also those that are stopped.
+    /// Where it is. Absent for a shared volume, and for one that waits for its first container.
+    pub server: Option<Name>,
+    /// Containers and jobs that mount it, also those that are stopped.
     pub used_by: Vec<Name>,
+    /// Absent for a volume that a first mount has made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<crate::volume::Volume>,
 }
 
 /// Use of one instance with its name.

@@ -3,6 +3,7 @@
 //! A volume that a first `-v name:/path` has made has no record, and several servers may each have one of that name. A volume with a
 //! record exists once in the cluster. `volume add`, `volume set` and `volume move` write the record.
 
+pub mod lease;
 pub mod order;
 pub mod request;
 
@@ -170,6 +171,16 @@ pub struct Schedule {
     pub expire: Span,
 }
 
+impl Schedule {
+    /// So many snapshots are kept by default.
+    const KEPT: u64 = 7;
+
+    /// With the default expiry, unless one is given.
+    pub fn new(every: Span, expire: Option<Span>) -> Self {
+        Self { every, expire: expire.unwrap_or(Span(every.0.saturating_mul(Self::KEPT))) }
+    }
+}
+
 /// How a volume is copied to other servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "VolumeReplication")]
@@ -222,6 +233,8 @@ pub struct AssignedVolume {
     pub failed_over: bool,
     /// The volume was moved away from this server, so its data here is not the only copy of anything.
     pub moved_away: bool,
+    /// A move is under way, so no snapshot is taken or expires.
+    pub moving: bool,
     /// Pods that mount it are stopped for this attempt of a move.
     pub pause: Option<u64>,
     /// Pods that mount it run only under a lease of this length.

@@ -26,6 +26,12 @@ pub fn steady_millis() -> u64 {
     millis.saturating_add(u64::try_from(begin.elapsed().as_millis()).unwrap_or(u64::MAX))
 }
 
+/// Milliseconds since the machine started, including suspension. All processes read the same, and nobody can set it.
+pub fn boot_millis() -> u64 {
+    let since = nix::time::ClockId::CLOCK_BOOTTIME.now().map_or(Duration::ZERO, Duration::from);
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// A monotonic point in time, for measuring how long something took.
 #[allow(clippy::disallowed_methods, reason = "this is the door")]
 pub fn instant() -> Instant {

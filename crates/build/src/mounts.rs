@@ -50,7 +50,7 @@ pub struct Prepared {
 
 impl Prepared {
     fn add(&mut self, source: PathBuf, target: &str, read_only: bool) {
-        self.mounts.push(MountRun { source, target: target.to_owned(), read_only });
+        self.mounts.push(MountRun { subpath: None, source, target: target.to_owned(), read_only });
     }
 }
 

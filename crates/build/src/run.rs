@@ -146,7 +146,17 @@ fn pod_run(pod: &Pod<'_>, way: Way, command: &Command<'_>, prepared: &Prepared) 
     let (hostname, address) = (NAME.to_owned(), way.address);
     let hosts = commands.hosts.iter().map(|host| (host.name.clone(), host.address.unwrap_or(IpAddr::V4(way.server)))).collect();
     let shared = Shared::default();
-    Ok(PodRun { id, hostname, netns: way.path, address, resolv_conf, hosts, shared, containers: vec![container] })
+    Ok(PodRun {
+        id,
+        leases: Vec::new(),
+        hostname,
+        netns: way.path,
+        address,
+        resolv_conf,
+        hosts,
+        shared,
+        containers: vec![container],
+    })
 }
 
 /// Whom commands ask for names: whom the server asks. A resolver of its own on a loopback address is not reached from

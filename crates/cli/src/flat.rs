@@ -4,7 +4,7 @@ use api::noun::Kind;
 use std::ffi::OsString;
 
 /// Nouns that a verb may be glued to: `addjob`, `listjobs`.
-const NOUNS: &[&str] = &["job", "server", "image", "registry", "token", "pub", "snapshot", "service", "check"];
+const NOUNS: &[&str] = &["job", "server", "image", "registry", "token", "pub", "snapshot", "service", "check", "volume"];
 /// Verbs that may be glued in front, and what they are called in the canonical form.
 const VERBS: &[(&str, &str)] = &[
     ("add", "add"),

@@ -169,28 +169,30 @@ impl FromStr for MountArg {
         let parts: Vec<_> = text.split(':').collect();
         match parts.as_slice() {
             [target] if target.starts_with('/') => Ok(Self(Volume::Unnamed((*target).to_owned()))),
-            [source, target] => mount(text, source, target, false),
-            [source, target, options] => mount(text, source, target, is_read_only(text, options)?),
+            [source, target] => mount(text, source, target, Mount::default()),
+            [source, target, options] => mount(text, source, target, mount_options(text, options)?),
             _ => Err(not_a_mount(text, "write volume:/in/container or /on/server:/in/container, and :ro behind it")),
         }
     }
 }
 
-/// Of docker's options, those about labels, caches and copies change nothing here.
-fn is_read_only(text: &str, options: &str) -> Result<bool> {
-    const IDLE: [&str; 10] = ["rw", "z", "Z", "cached", "delegated", "consistent", "nocopy", "private", "rprivate", ""];
-    let mut read_only = false;
+/// Of docker's options, those about labels and caches change nothing here.
+fn mount_options(text: &str, options: &str) -> Result<Mount> {
+    const IDLE: [&str; 9] = ["rw", "z", "Z", "cached", "delegated", "consistent", "private", "rprivate", ""];
+    let mut mount = Mount::default();
     for option in options.split(',') {
         match option {
-            "ro" | "readonly" => read_only = true,
+            "ro" | "readonly" => mount.read_only = true,
+            "nocopy" => mount.no_copy = true,
+            option if option.starts_with("subpath=") => mount.subpath = option.strip_prefix("subpath=").map(str::to_owned),
             option if IDLE.contains(&option) => {}
-            _ => return Err(not_a_mount(text, "the only option behind it is ro")),
+            _ => return Err(not_a_mount(text, "its options are ro, nocopy and subpath=PATH")),
         }
     }
-    Ok(read_only)
+    Ok(mount)
 }
 
-fn mount(text: &str, source: &str, target: &str, read_only: bool) -> Result<MountArg> {
+fn mount(text: &str, source: &str, target: &str, options: Mount) -> Result<MountArg> {
     if !target.starts_with('/') {
         return Err(not_a_mount(text, "the path in the container begins with /, as in data:/data"));
     }
@@ -204,7 +206,7 @@ fn mount(text: &str, source: &str, target: &str, read_only: bool) -> Result<Moun
         return Err(not_a_mount(text, why));
     }
     let create = source.starts_with('/');
-    Ok(MountArg(Volume::Mount(Mount { source, target: target.to_owned(), read_only, create, ..Default::default() })))
+    Ok(MountArg(Volume::Mount(Mount { source, target: target.to_owned(), create, ..options })))
 }
 
 /// A path from this directory on, without dots.
@@ -224,17 +226,19 @@ fn absolute(path: &str) -> Result<String> {
 impl MountArg {
     /// `type=bind,source=/on/server,target=/in/container,readonly`.
     pub fn from_words(text: &str) -> Result<Self> {
-        let (mut kind, mut source, mut target, mut read_only, mut memory) = ("volume", "", "", false, Vec::new());
+        let (mut kind, mut source, mut target, mut options, mut memory) = ("volume", "", "", Mount::default(), Vec::new());
         for word in text.split(',') {
             let (key, value) = word.split_once('=').unwrap_or((word, "true"));
             match key {
                 "type" => kind = value,
                 "source" | "src" => source = value,
                 "target" | "dst" | "destination" => target = value,
-                "readonly" | "ro" => read_only = !matches!(value, "false" | "0"),
+                "readonly" | "ro" => options.read_only = !matches!(value, "false" | "0"),
+                "volume-nocopy" => options.no_copy = !matches!(value, "false" | "0"),
+                "volume-subpath" | "subpath" => options.subpath = Some(value.to_owned()),
                 "tmpfs-size" => memory.push(format!("size={value}")),
                 "tmpfs-mode" => memory.push(format!("mode={value}")),
-                "bind-propagation" | "consistency" | "volume-nocopy" | "volume-driver" | "bind-nonrecursive" => {}
+                "bind-propagation" | "consistency" | "relabel" | "volume-driver" | "bind-nonrecursive" => {}
                 _ => {
                     return Err(not_a_mount(text, &format!("{key} is not a part of one: use type, source, target and readonly")));
                 }
@@ -244,7 +248,7 @@ impl MountArg {
             "tmpfs" if target.starts_with('/') => Ok(Self(Volume::Memory(target.to_owned(), memory.join(",")))),
             "volume" if source.is_empty() && target.starts_with('/') => Ok(Self(Volume::Unnamed(target.to_owned()))),
             "bind" if !source.starts_with(['/', '.']) => Err(not_a_mount(text, "the source of a bind is a path on the server")),
-            "bind" | "volume" => match mount(text, source, target, read_only)? {
+            "bind" | "volume" => match mount(text, source, target, options)? {
                 // In words, a directory that is not there is a mistake, as in docker.
                 Self(Volume::Mount(mount)) => Ok(Self(Volume::Mount(Mount { create: false, ..mount }))),
                 other => Ok(other),

@@ -24,7 +24,8 @@ fn latest(snapshot: &Snapshot) -> Timestamp {
     let failed = plans().flat_map(|plan| plan.failures.iter().map(|failures| failures.last));
     let rolled = plans().filter_map(|plan| plan.rollout.as_ref()).map(|rollout| rollout.last_batch.max(rollout.started));
     let placed = snapshot.placements().map(|(_, placement)| placement.placed);
-    asked.chain(failed).chain(rolled).chain(placed).max().unwrap_or_default()
+    let copied = snapshot.volumes.values().flat_map(|volume| volume.copies.values().flatten().copied());
+    asked.chain(failed).chain(copied).chain(rolled).chain(placed).max().unwrap_or_default()
 }
 
 #[cfg(test)]

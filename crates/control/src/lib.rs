@@ -28,6 +28,7 @@ mod settled;
 mod stored;
 mod tokens;
 mod view;
+mod volumes;
 mod webhooks;
 mod world;
 
@@ -75,6 +76,7 @@ pub(crate) struct Control {
     pub cuts: Arc<settled::Cuts>,
     pub getting: Arc<http::apps::through::Under>,
     pub transfers: Arc<http::transfers::Running>,
+    pub volumes: Arc<volumes::Board>,
     pub authority: Arc<Authority>,
     pub secrets: Keys,
     pub server: api::Name,
@@ -126,6 +128,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
         cuts: Arc::default(),
         getting: Arc::default(),
         transfers: Arc::default(),
+        volumes: Arc::default(),
         authority: Arc::new(options.authority),
         secrets: options.secrets,
         server: options.server,

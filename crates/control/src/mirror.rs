@@ -29,7 +29,7 @@ async fn step(control: &Control, watch: &mut Watch) -> Result<(), ControlError> 
 
 /// What service discovery and deliveries to webhooks write is no part of the world, and wakes nobody: it may be thousands of times a second.
 fn is_apart(key: &str) -> bool {
-    key.starts_with(api::key::DISCOVERY) || key.starts_with(api::key::WEBHOOKS)
+    key.starts_with(api::key::DISCOVERY) || key.starts_with(api::key::WEBHOOKS) || key.starts_with(api::key::RENEWALS)
 }
 
 fn is_all_apart(event: &Event) -> bool {

@@ -66,7 +66,8 @@ impl<F: FnMut(TransferProgress)> Relay<F> {
         self.round(true, None).await
     }
 
-    async fn round(&mut self, last: bool, bandwidth: Option<Bytes>) -> Result<()> {
+    /// Runs one round, and waits until the target has it on disk.
+    pub async fn round(&mut self, last: bool, bandwidth: Option<Bytes>) -> Result<()> {
         let Self { source, target, progress, report } = self;
         (progress.round, progress.done) = (progress.round + 1, Bytes(0));
         let mut order = Vec::new();

@@ -46,6 +46,8 @@ pub struct World {
     pub registry: RegistrySettings,
     /// The last transfers that have ended, by id.
     pub ended_transfers: OrdMap<String, Arc<api::transfer::TransferView>>,
+    /// Scheduled snapshots, by container.
+    pub schedules: OrdMap<Name, Arc<api::volume::request::ContainerSchedule>>,
     names: Arc<OnceLock<Arc<NameTable>>>,
     expanded: Expanded,
 }
@@ -120,6 +122,8 @@ impl World {
             set(&mut s.images, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(key::APPS) {
             return entry(&mut s.apps, key, name, value);
+        } else if let Some(name) = key.strip_prefix(key::SCHEDULES) {
+            return entry(&mut self.schedules, key, name, value);
         } else if let Some(name) = key.strip_prefix(key::VOLUMES) {
             set(&mut s.volumes, key, name, value)?;
         } else if let Some(id) = key.strip_prefix(key::TRANSFERS) {

@@ -24,6 +24,9 @@ use std::{
 pub struct PodRun {
     /// Whose.
     pub id: InstanceId,
+    /// Files that each hold a deadline in milliseconds of the boot clock. The pod is killed when one of them passes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub leases: Vec<PathBuf>,
     /// Host name inside.
     pub hostname: String,
     /// Network namespace to run in, made by [`crate::Network`].
@@ -122,6 +125,9 @@ pub fn is_init(argv: &[String]) -> bool {
 pub struct MountRun {
     /// On the host.
     pub source: PathBuf,
+    /// Only this path inside the source is mounted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subpath: Option<PathBuf>,
     /// In the container, absolute.
     pub target: String,
     /// Cannot be written.

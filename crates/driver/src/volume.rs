@@ -7,6 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The volumes, below the agent's state directory.
+pub const DIRECTORY: &str = "volumes";
 /// Beside the volumes, so that it is on their file system. No volume's name begins with a dot.
 pub const STORE: &str = ".store";
 

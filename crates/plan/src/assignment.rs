@@ -178,7 +178,7 @@ impl Parts {
             network,
             networks: noun::segment::segments(snapshot, server, joined),
             pods: self.pods,
-            volumes: BTreeMap::new(),
+            volumes: crate::volume::assigned(snapshot, &server.name, self.templates.values()),
             replaced: snapshot.strays.contains(&server.name),
             given: given::of(snapshot, self.templates.values()),
             keyring: snapshot.keyring.keys.clone(),

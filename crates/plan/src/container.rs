@@ -141,6 +141,7 @@ fn request<'r>(look: &Look<'_>, spec: &'r ContainerSpec, rules: &'r PlacementRul
         who: &spec.name,
         room: Room::of(&spec.template),
         volumes: spec.template.volumes().collect(),
+        ties: crate::volume::ties(look.snapshot, &spec.template),
         rules,
         listed: lease::common(listed(look, spec), lease::servers(look, &spec.template)),
         anchor: None,

@@ -129,7 +129,10 @@ fn waiting(look: &Look<'_>, job @ Job { spec, plan }: Job<'_>, slot: u32) -> Why
     let NoPlace { reasons, fix } = no_place(look, job, slot);
     if let Some(home) = plan.homes.iter().find(|home| home.slot == slot).filter(|home| !look.is_up(&home.server)) {
         let server = &home.server;
-        let fix = format!("bring {server} back, or give that data up: roost job start-empty {display}");
+        let fix = match crate::volume::local(look.snapshot, template).find(|name| look.snapshot.volumes.contains_key(*name)) {
+            Some(volume) => format!("bring {server} back, or see: roost volume show {volume}"),
+            None => format!("bring {server} back, or give that data up: roost job start-empty {display}"),
+        };
         let answer = format!("{display} is waiting for {server}, which has its data: {}", summary(&reasons));
         return Why { answer, facts: [reasons, facts].concat(), fix: Some(fix) };
     }
@@ -323,6 +326,12 @@ fn lone(look: &Look<'_>, spec: &ContainerSpec, one: Option<&Placement>) -> Why {
     let mut why = placed(look, name.as_str(), one);
     let moved = look.server(&one.server).is_some_and(|server| server.spec.draining || server.liveness == Liveness::Lost);
     if moved {
+        why.facts.extend(
+            crate::volume::local(look.snapshot, &spec.template).map(|volume| format!("volume {volume} is on {}", one.server)),
+        );
+    }
+    let has_copies = |name| look.snapshot.volumes.get(name).is_some_and(|volume| volume.replication.is_some());
+    if moved && !spec.template.volumes().any(has_copies) {
         why.facts.push(format!("{name} is a container of its own: it keeps its place and its files, and is not moved by itself"));
         let lost = look.server(&one.server).is_some_and(|server| server.liveness == Liveness::Lost);
         why.fix = Some(match lost {

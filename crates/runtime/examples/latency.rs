@@ -93,6 +93,7 @@ fn memory(run_dir: &Path) {
 fn pod(id: InstanceId, layer: &Path) -> Result<PodRun, Box<dyn Error>> {
     Ok(PodRun {
         id,
+        leases: Vec::new(),
         hostname: "c".to_owned(),
         netns: "/proc/self/ns/net".into(),
         address: [127, 0, 0, 1].into(),

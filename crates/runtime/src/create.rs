@@ -11,7 +11,7 @@ use crate::{
     described, devices, disks,
     enter::{self, Entered},
     error::Refusal,
-    idmap,
+    fence, idmap,
     launch::{FirstProgram, Program, TERMINAL_SIZE},
     limits, mount_points,
     paths::{ContainerPaths, close, make_private},
@@ -19,11 +19,11 @@ use crate::{
     rootfs::{self, Root},
     shortage,
     spec::{self, Facts},
-    sys, tuning,
+    subpath, sys, tuning,
     user::{self, User},
 };
 use api::spec::DeviceRule;
-use driver::runtime::{ContainerRun, MountRun};
+use driver::runtime::{ContainerRun, MountRun, is_init};
 use libcontainer::{
     container::{Container, builder::ContainerBuilder},
     syscall::syscall::SyscallType,
@@ -128,6 +128,7 @@ impl Making<'_> {
         let etc = write_etc(&paths, &self.order.pod, owner)?;
         let mut mounts = mount_points::data_directories(directory.as_fd(), container, owner, &user)?;
         mounts.extend(volumes(container)?);
+        subpath::pin(&mut mounts, &paths.subpaths())?;
         mount_points::follow(directory.as_fd(), &mut mounts)?;
         mount_points::fit(directory.as_fd(), &mounts)?;
         let mut places = Places { root, etc, mounts };
@@ -171,9 +172,11 @@ impl Making<'_> {
         let env = spec::environment(&container.env, &user, hostname, container.terminal);
         let size = container.size.unwrap_or(TERMINAL_SIZE);
         let user = bounds.filter_first().then_some(user);
+        let deadline = fence::deadline(&self.order.pod.leases);
+        let init = container.tuning.init || deadline.is_some() && !is_init(&container.argv);
         Ok((
             config,
-            Program { argv: container.argv.clone(), env, terminal: None, size, bounds, user, init: container.tuning.init },
+            Program { argv: container.argv.clone(), env, terminal: None, size, bounds, user, init, deadline },
             devices::allowed(&container.rights, &nodes),
         ))
     }

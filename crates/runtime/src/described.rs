@@ -178,7 +178,12 @@ fn give(container: &mut ContainerRun, edits: Edits) {
     for mount in edits.mounts {
         if !container.mounts.iter().any(|known| known.target == mount.container_path) {
             let read_only = mount.options.iter().any(|option| option == "ro");
-            container.mounts.push(MountRun { source: mount.host_path.into(), target: mount.container_path, read_only });
+            container.mounts.push(MountRun {
+                subpath: None,
+                source: mount.host_path.into(),
+                target: mount.container_path,
+                read_only,
+            });
         }
     }
     container.rights.groups.extend(edits.additional_gids.iter().map(u32::to_string));

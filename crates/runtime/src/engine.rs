@@ -341,6 +341,12 @@ impl Inner {
         if let Err(error) = self.shape.kill(&path).and_then(|()| self.shape.remove(&path)) {
             tracing::warn!(%id, %error, "could not clean up behind a shim");
         }
+        // A pod that its lease has ended has no exit code, as after a power cut. It starts again whatever its restart policy.
+        let order = self.paths(id).order();
+        if read_json::<Order>(&order).ok().flatten().is_some_and(|order| !order.pod.leases.is_empty()) {
+            let _ = fs::remove_file(order);
+            return self.record(id);
+        }
         let record = ExitRecord {
             started: None,
             ended: Timestamp(base::env::now_millis()),

@@ -150,6 +150,7 @@ fn prepare(order: &Enter, group: &Group) -> Result<Entry> {
             bounds: Bounds::of(&rights, caps::own()?)?,
             user: Some(user),
             init: false,
+            deadline: None,
         },
         workdir: workdir.into(),
         user_namespace: container.user_namespace,

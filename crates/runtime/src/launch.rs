@@ -30,6 +30,8 @@ pub struct Program {
     pub user: Option<User>,
     /// The caller stays behind as its init.
     pub init: bool,
+    /// It runs under a lease, which is known to last until then.
+    pub deadline: Option<u64>,
 }
 
 /// Size of a terminal until somebody says another.
@@ -59,6 +61,7 @@ impl Program {
         if !first {
             self.bounds.filter()?;
         }
+        self.deadline.map_or(Ok(()), crate::fence::tie)?;
         if self.init { init::stay_behind() } else { Ok(()) }
     }
 

@@ -31,13 +31,14 @@ pub fn data_directories(root: BorrowedFd<'_>, container: &ContainerRun, first: u
                 // Where it really is: a link of the image leads to places inside only.
                 let place = format!("/proc/self/fd/{}", made.as_raw_fd());
                 let source = fs::read_link(&place).map_err(|e| Error::io("look up", &path, e))?;
-                own.push(MountRun { source, target: path.display().to_string(), read_only: false });
+                own.push(MountRun { subpath: None, source, target: path.display().to_string(), read_only: false });
             }
             continue;
         };
         if let Ok(inside) = path.strip_prefix(&mount.target)
             && !inside.as_os_str().is_empty()
             && !mount.read_only
+            && mount.subpath.is_none()
             && mount.source.is_dir()
         {
             data_directory(sys::open_directory(&mount.source)?.as_fd(), inside, first, user)?;
@@ -226,7 +227,7 @@ mod tests {
         fs::create_dir(&volume).unwrap();
         fs::write(root.join("file"), "").unwrap();
         symlink("/run", root.join("link")).unwrap();
-        let mounts = vec![MountRun { source: volume.clone(), target: "/srv".to_owned(), read_only: false }];
+        let mounts = vec![MountRun { subpath: None, source: volume.clone(), target: "/srv".to_owned(), read_only: false }];
         let declared = ["/link/data", "far/../away/from", "/file", "/", "/proc/x", "/srv", "/srv/below"];
         let own = nix::unistd::geteuid().as_raw();
         let directory = sys::open_directory(&root).unwrap();
@@ -257,8 +258,12 @@ mod tests {
         fs::write(root.path().join("file"), "").unwrap();
         let directory = sys::open_directory(root.path()).unwrap();
         let (folder, file) = (root.path().join("folder"), root.path().join("file"));
-        let mount =
-            |source: &Path, target: &str| MountRun { source: source.to_owned(), target: target.to_owned(), read_only: true };
+        let mount = |source: &Path, target: &str| MountRun {
+            subpath: None,
+            source: source.to_owned(),
+            target: target.to_owned(),
+            read_only: true,
+        };
         for (mounts, fits) in [
             (vec![mount(&folder, "/folder"), mount(&file, "/file"), mount(&folder, "/new")], true),
             (vec![mount(&folder, "/file")], false),
@@ -297,7 +302,7 @@ mod tests {
         link("/etc", "found");
         let directory = sys::open_directory(top.path()).unwrap();
         let led = |target: &str| {
-            let mut mounts = [MountRun { source: "/x".into(), target: target.to_owned(), read_only: true }];
+            let mut mounts = [MountRun { subpath: None, source: "/x".into(), target: target.to_owned(), read_only: true }];
             follow(directory.as_fd(), &mut mounts).map(|()| mounts[0].target.clone()).map_err(|error| error.to_string())
         };
         for (target, place) in [
@@ -316,8 +321,12 @@ mod tests {
     fn a_system_is_given_what_it_is_mounted_on() {
         let root = tempfile::tempdir().unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
-        let mount =
-            |source: &Path, target: &str| MountRun { source: source.to_owned(), target: target.to_owned(), read_only: true };
+        let mount = |source: &Path, target: &str| MountRun {
+            subpath: None,
+            source: source.to_owned(),
+            target: target.to_owned(),
+            read_only: true,
+        };
         let mounts = [mount(root.path(), "/a/folder"), mount(file.path(), "/b/file"), mount(file.path(), "/dev/own")];
         let directory = sys::open_directory(root.path()).unwrap();
         for _ in 0..2 {

@@ -80,6 +80,11 @@ pub struct ContainerPaths {
 }
 
 impl ContainerPaths {
+    /// Where parts of volumes are mounted first.
+    pub fn subpaths(&self) -> PathBuf {
+        self.run.join("subpaths")
+    }
+
     /// Holds `config.json`.
     pub fn bundle(&self) -> PathBuf {
         self.run.join("bundle")

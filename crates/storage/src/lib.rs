@@ -2,10 +2,13 @@
 //!
 //! *Invariant:* a driver never puts an empty directory in the place of data that it cannot reach.
 
+mod btrfs;
+mod dir;
+
 use driver::volume::Volumes;
 use std::sync::Arc;
 
 /// The drivers for a server's own disks.
 pub fn local() -> Vec<Arc<dyn Volumes>> {
-    Vec::new()
+    vec![Arc::new(dir::Dir), Arc::new(btrfs::Btrfs)]
 }

@@ -39,14 +39,15 @@ pub enum Content {
 /// Changes whenever an entry does. Programs can set the modification time, but not the change time.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Stamp {
-    inode: (u64, u64),
+    /// Without the device, which is another in each btrfs snapshot.
+    inode: u64,
     size: u64,
     changed: (i64, i64),
 }
 
 impl Stamp {
     pub fn of(stat: &Metadata) -> Self {
-        Self { inode: (stat.dev(), stat.ino()), size: stat.len(), changed: (stat.ctime(), stat.ctime_nsec()) }
+        Self { inode: stat.ino(), size: stat.len(), changed: (stat.ctime(), stat.ctime_nsec()) }
     }
 }
 

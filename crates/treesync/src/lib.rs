@@ -10,11 +10,14 @@ mod blocks;
 mod entry;
 pub mod frame;
 mod inventory;
+mod local;
 mod receive;
 mod send;
+mod sink;
 #[cfg(test)]
 mod tests;
 
+pub use local::LocalCopy;
 pub use receive::Receiver;
 pub use send::Sender;
 

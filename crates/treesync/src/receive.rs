@@ -6,6 +6,7 @@ use crate::{
     entry::{Directory, FileName, Meta, located, open_file, unless_gone},
     frame::{self, Change, Frame, Signal, unexpected},
     inventory,
+    sink::Sink,
 };
 use nix::sys::{
     stat::{Mode, SFlag, mknod},
@@ -15,6 +16,7 @@ use std::{
     ffi::OsStr,
     fs::{self, File},
     io::{self, Read, Write},
+    os::fd::AsRawFd as _,
     os::unix::{
         ffi::OsStrExt as _,
         fs::{DirBuilderExt as _, symlink},
@@ -138,11 +140,36 @@ impl Receiver {
         Ok(())
     }
 
-    fn flush(&mut self) -> io::Result<()> {
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
         let mut parents = self.trees.values().filter_map(|path| path.parent()).map(File::open);
         match self.changed.replace(Vec::new()) {
             Some(changed) => changed.into_iter().map(Ok).chain(parents).try_for_each(|file| file?.sync_all()),
             None => parents.try_for_each(|parent| Ok(nix::unistd::syncfs(parent?)?)),
+        }
+    }
+}
+
+impl Sink for Receiver {
+    fn change(&mut self, change: Change) -> io::Result<()> {
+        self.apply(change)
+    }
+
+    fn data(&mut self, number: u64, content: &[u8]) -> io::Result<()> {
+        self.block(number, content)
+    }
+
+    fn reflink(&mut self, source: &File) -> io::Result<bool> {
+        let (_, file, _) = self.file.as_ref().ok_or_else(unexpected)?;
+        // SAFETY: both descriptors are open, and the call takes no pointers.
+        if unsafe { libc::ioctl(file.as_raw_fd(), libc::FICLONE, source.as_raw_fd()) } == 0 {
+            return Ok(true);
+        }
+        let error = io::Error::last_os_error();
+        // These are refusals that have changed nothing.
+        if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EXDEV | libc::EINVAL | libc::ENOTTY)) {
+            Ok(false)
+        } else {
+            Err(error)
         }
     }
 }

@@ -6,8 +6,9 @@ use crate::{
     Trees,
     blocks::{self, BLOCK, Hashes},
     entry::{Directory, FileName, Meta, located, open_file, unless_gone},
-    frame::{self, Change, Signal},
+    frame::{Change, Signal},
     inventory::{self, Content, Entries, Node, Stamp},
+    sink::Sink,
 };
 use std::{
     collections::HashMap,
@@ -26,20 +27,36 @@ pub struct Sender {
     known: Entries,
     serial: u64,
     total: u64,
+    as_of: Option<u64>,
 }
 
 impl Sender {
     /// Reads the receiver's inventory.
     pub fn new(trees: Trees, from: &mut dyn Read) -> io::Result<Self> {
         let total = trees.values().filter_map(|path| estimate(&path.canonicalize().ok()?, 0).ok()).sum();
+        Ok(Self { total, ..Self::unmeasured(trees, from)? })
+    }
+
+    /// The same without the walk that only the progress needs.
+    pub(crate) fn unmeasured(trees: Trees, from: &mut dyn Read) -> io::Result<Self> {
         let (known, serial) = inventory::read(from)?;
-        Ok(Self { trees, known, serial, total })
+        Ok(Self { trees, known, serial, total: 0, as_of: None })
+    }
+
+    /// The trees are a snapshot from this time, in milliseconds since 1970. Later snapshots may take their place between rounds.
+    pub const fn as_of(&mut self, taken: u64) {
+        self.as_of = Some(taken);
     }
 
     /// Sends one round. `last`: none follows, and the caller has stopped all writers.
-    pub fn round(&mut self, to: &mut dyn Write, last: bool) -> io::Result<()> {
+    pub fn round(&mut self, mut to: &mut dyn Write, last: bool) -> io::Result<()> {
+        self.walk(&mut to, last)
+    }
+
+    pub(crate) fn walk(&mut self, to: &mut dyn Sink, last: bool) -> io::Result<()> {
         let (serial, total) = (&mut self.serial, self.total);
-        let mut walk = Walk { to, last, path: Vec::new(), entered: 0, links: HashMap::new(), serial, done: 0, total };
+        let mut walk =
+            Walk { to, last, as_of: self.as_of, path: Vec::new(), entered: 0, links: HashMap::new(), serial, done: 0, total };
         for (label, path) in &self.trees {
             // The top of a tree is the caller's own path, and may be a link to another disk.
             let path = unless_gone(path.canonicalize())?.unwrap_or_else(|| path.clone());
@@ -48,8 +65,8 @@ impl Sender {
             walk.visit(label.clone().into_bytes(), &path, &mut self.known).map_err(|error| located(&walk.path, &error))?;
         }
         self.total = walk.done;
-        Signal::Progress { done: self.total, total: self.total }.write(to)?;
-        Signal::End { last }.write(to)
+        to.signal(Signal::Progress { done: self.total, total: self.total })?;
+        to.signal(Signal::End { last })
     }
 }
 
@@ -71,8 +88,9 @@ fn estimate(path: &Path, depth: usize) -> io::Result<u64> {
 /// One round. Its methods take the receiver's entry out of `old` when they reuse or remove it, and return None for an entry that has
 /// vanished.
 struct Walk<'a> {
-    to: &'a mut dyn Write,
+    to: &'a mut dyn Sink,
     last: bool,
+    as_of: Option<u64>,
     /// The path of the entry being visited.
     path: Vec<FileName>,
     /// How many directories of that path the receiver has entered. It enters only those in which something changed.
@@ -100,7 +118,7 @@ impl Walk<'_> {
     }
 
     fn directory(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
-        let (stamp, depth) = (stamps::settled(stat), self.path.len());
+        let (stamp, depth) = (stamps::settled(stat, self.as_of), self.path.len());
         let opened = Directory::open(path, depth - 1).and_then(|open| Ok((open.names()?, Meta::read(path, stat)?, open)));
         let Some((names, meta, directory)) = unless_gone(opened)? else { return Ok(None) };
         let (before, mut entries) = match old.take() {
@@ -115,7 +133,7 @@ impl Walk<'_> {
         }
         if self.entered == depth || before != Some(Stamp::of(stat)) {
             self.enter(depth)?;
-            frame::message(self.to, &Change::Leave(meta))?;
+            self.to.change(Change::Leave(meta))?;
             self.entered -= 1;
         }
         Ok(Some(self.node(stamp, Content::Directory(entries))))
@@ -149,32 +167,33 @@ impl Walk<'_> {
     fn file(&mut self, path: &Path, old: &mut Option<Node>) -> io::Result<Option<Node>> {
         let Some(file) = unless_gone(open_file(path, false))? else { return Ok(None) };
         let stat = file.metadata()?;
-        let stamp = stamps::settled(&stat).filter(|_| !self.last && stamps::watch(&file));
+        let stamp = stamps::settled(&stat, self.as_of).filter(|_| !self.last && stamps::watch(&file));
         let Some(meta) = unless_gone(Meta::read(path, &stat))? else { return Ok(None) };
         let (serial, known) = match old.take() {
             Some(Node { serial, content: Content::File(hashes), .. }) => (serial, hashes),
             mut other => self.remove(&mut other).map(|()| (self.next_serial(), Hashes::new()))?,
         };
         self.change(|name| Change::Open { name, size: stat.len() })?;
-        let hashes = self.blocks(&file, &stat, &known)?;
-        frame::message(self.to, &Change::Close(meta))?;
-        Ok(Some(Node { stamp, serial, content: Content::File(hashes) }))
+        // A reflink has no hashes, and is replaced when it changes.
+        let content = if self.to.reflink(&file)? { Content::Other } else { Content::File(self.blocks(&file, &stat, &known)?) };
+        self.to.change(Change::Close(meta))?;
+        Ok(Some(Node { stamp, serial, content }))
     }
 
     fn blocks(&mut self, file: &fs::File, stat: &Metadata, known: &Hashes) -> io::Result<Hashes> {
         let (mut hashes, end) = (Hashes::new(), self.done + weight(stat));
         blocks::scan(file, stat.len(), known, |block| {
             hashes.insert(block.number, block.hash);
-            block.changed.map_or(Ok(()), |content| frame::data(self.to, block.number, &content))?;
+            block.changed.map_or(Ok(()), |content| self.to.data(block.number, &content))?;
             self.progress(end.min(self.done + BLOCK))
         })?;
         let mut cleared = known.range(..stat.len().div_ceil(BLOCK)).filter(|(number, _)| !hashes.contains_key(number));
-        cleared.try_for_each(|(number, _)| frame::message(self.to, &Change::Clear(*number)))?;
+        cleared.try_for_each(|(number, _)| self.to.change(Change::Clear(*number)))?;
         Ok(hashes)
     }
 
     fn special(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
-        let stamp = stamps::settled(stat);
+        let stamp = stamps::settled(stat, self.as_of);
         let read = match stat.is_symlink().then(|| fs::read_link(path)).transpose() {
             // It is no link any more.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => None,
@@ -206,18 +225,18 @@ impl Walk<'_> {
     fn change(&mut self, of: impl FnOnce(FileName) -> Change) -> io::Result<()> {
         let depth = self.path.len() - 1;
         self.enter(depth)?;
-        frame::message(self.to, &of(self.path[depth].clone()))
+        self.to.change(of(self.path[depth].clone()))
     }
 
     fn enter(&mut self, depth: usize) -> io::Result<()> {
         let missing = &self.path[std::mem::replace(&mut self.entered, depth)..depth];
-        missing.iter().try_for_each(|name| frame::message(self.to, &Change::Enter(name.clone())))
+        missing.iter().try_for_each(|name| self.to.change(Change::Enter(name.clone())))
     }
 
     fn progress(&mut self, done: u64) -> io::Result<()> {
         if std::mem::replace(&mut self.done, done) / PROGRESS == done / PROGRESS {
             return Ok(());
         }
-        Signal::Progress { done, total: self.total.max(done) }.write(self.to)
+        self.to.signal(Signal::Progress { done, total: self.total.max(done) })
     }
 }

@@ -1,12 +1,13 @@
 //! A container as it stands: an image of it, and what it changed of the one it was made of.
 
 use super::{Asked, Instance, Shared, images};
-use crate::{exec, hold::Hold, inner::Inner};
+use crate::{exec, hold::Hold, inner::Inner, volumes::snapshots};
 use api::{
     error::{Error, Result},
     name::{InstanceId, Name},
     stream::{ContainerQuery, FileChange},
     view::CommitOrder,
+    volume::order::Snapshots,
 };
 use axum::{Json, extract::State, response::Response};
 use base::{root::relative, supervise::Scope};
@@ -26,12 +27,18 @@ pub async fn commit(State(inner): Shared, Instance(id): Instance, Body(order): B
         // One that was never started may have its image elsewhere.
         images.ensure(&base, source.as_ref(), progress)?;
         let failed = |error: Error| DriverError::retryable(error.message);
+        let commit = || {
+            let upper = engine.drivers.inspect.writable_layer(id, Some(&container))?;
+            images.commit(&base, upper.as_ref(), &order.change, progress)
+        };
+        if let Some(volumes) = Snapshots::of(&order.change.labels) {
+            return snapshots::take_with(&engine, &volumes, || commit().map_err(std::io::Error::other)).map_err(failed);
+        }
         let mut hold = Hold::take(&engine, id).map_err(failed)?;
         if order.pause {
             hold.still().map_err(failed)?;
         }
-        let upper = engine.drivers.inspect.writable_layer(id, Some(&container))?;
-        images.commit(&base, upper.as_ref(), &order.change, progress)
+        commit()
     })
 }
 

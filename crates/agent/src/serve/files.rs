@@ -137,6 +137,7 @@ fn mounted(mounts: &[MountRun], path: &str) -> Option<(PathBuf, String)> {
     let (mount, inside) = found.min_by_key(|(_, inside)| inside.components().count())?;
     // What a slash behind a link means is to stay.
     let end = if path.ends_with('/') || path.ends_with("/.") { "/." } else { "" };
+    let inside: PathBuf = mount.subpath.iter().flatten().chain(&inside).collect();
     Some((mount.source.clone(), format!("/{}{end}", inside.display())))
 }
 
@@ -214,7 +215,7 @@ mod tests {
         let top = tempfile::tempdir().unwrap();
         let mount = |source: &str, target: &str| {
             std::fs::create_dir_all(top.path().join(source)).unwrap();
-            MountRun { source: top.path().join(source), target: target.to_owned(), read_only: false }
+            MountRun { subpath: None, source: top.path().join(source), target: target.to_owned(), read_only: false }
         };
         let mounts = [mount("outer", "/srv"), mount("inner", "/srv/data/"), mount("other", "/opt")];
         for (path, place) in [

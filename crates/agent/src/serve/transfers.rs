@@ -21,17 +21,17 @@ pub async fn send(State(inner): Shared, parts: Parts, Body(files): Body<Instance
     if !inner.knows(files.id, super::TOLD).await {
         return Err(exec::absent(files.id).into());
     }
-    let trees = trees_of(&inner, &files, |volume| inner.volumes.join(volume))?;
+    let trees = trees_of(&inner, &files, |volume| [inner.volumes.join(volume), volumes::snapshots_of(&inner, volume)])?;
     Ok(trees::send(&inner.scope.clone(), parts, trees, move || quiet(&inner, &files).map_err(io::Error::other)))
 }
 
 /// `POST /v1/transfers:receive`. Writable layers and logs go straight to their place: runtimes ignore them until the instance is made.
 pub async fn receive(State(inner): Shared, parts: Parts, Body(files): Body<InstanceFiles>) -> Result<Response, ApiError> {
     let staging = withdrawn(&inner, &files).await?;
-    let trees = trees_of(&inner, &files, |volume| staging.data(volume))?;
+    let trees = trees_of(&inner, &files, |volume| [staging.data(volume), staging.snapshots(volume)])?;
     Ok(trees::receive(&inner.scope.clone(), parts, trees, move || {
         files.volumes.values().try_for_each(|volume| staging.publish(volume))?;
-        report_volumes(&inner);
+        volumes::report(&inner);
         Ok(())
     }))
 }
@@ -43,7 +43,12 @@ pub async fn prepare(State(inner): Shared, Instance(id): Instance) -> Result<Jso
 
 /// `POST /v1/transfers:keep`: the transfer has succeeded.
 pub async fn keep(State(inner): Shared, Body(files): Body<InstanceFiles>) -> Result<Json<()>, ApiError> {
-    Ok(Json(Staging::lock(&inner.volumes, files.id).await?.remove().map_err(not_removed)?))
+    check(&files)?;
+    let staging = Staging::lock(&inner.volumes, files.id).await?;
+    for volume in files.volumes.values() {
+        volumes::adopt_snapshots(&inner, volume, &staging.snapshots(volume))?;
+    }
+    Ok(Json(staging.remove().map_err(not_removed)?))
 }
 
 /// `POST /v1/transfers:discard`: removes everything that has arrived.
@@ -78,18 +83,23 @@ async fn withdrawn(inner: &Inner, files: &InstanceFiles) -> Result<Staging> {
         told.iter().flat_map(|told| told.templates.values()).flat_map(|template| template.volumes()).collect();
     let mut unused = files.volumes.values().filter(|volume| !mounted.contains(&volume.as_str()));
     unused.try_for_each(|volume| staging.withdraw(volume)).map_err(not_removed)?;
-    report_volumes(inner);
+    volumes::report(inner);
     Ok(staging)
 }
 
-fn report_volumes(inner: &Inner) {
-    let names = volumes::names(&inner.volumes);
-    inner.lock().usage.volumes = names;
-    inner.dirty.wake();
+fn trees_of(inner: &Inner, files: &InstanceFiles, places: impl Fn(&str) -> [PathBuf; 2]) -> Result<Trees> {
+    let mut trees = own_trees(inner, files)?;
+    for (label, name) in &files.volumes {
+        let [data, snapshots] = places(name);
+        trees.insert(format!("volume {label}"), data);
+        trees.extend(files.moves.then(|| (format!("snapshots of {label}"), snapshots)));
+    }
+    Ok(trees)
 }
 
-fn trees_of(inner: &Inner, files: &InstanceFiles, volume: impl Fn(&str) -> PathBuf) -> Result<Trees> {
-    let mut trees: Trees = files.volumes.iter().map(|(label, name)| (format!("volume {label}"), volume(name))).collect();
+/// The files of an instance without its volumes.
+pub fn own_trees(inner: &Inner, files: &InstanceFiles) -> Result<Trees> {
+    let mut trees = Trees::new();
     for (container, kind) in &files.containers {
         let runtime = inner.runtime(*kind).ok_or_else(|| Error::failed(crate::action::unavailable(inner, *kind).message))?;
         let own = runtime.own_files(files.id, container).into_iter();

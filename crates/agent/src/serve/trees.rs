@@ -51,7 +51,8 @@ pub fn receive(
     })
 }
 
-fn session<F>(scope: &Scope, parts: Parts, work: F) -> Response
+/// Runs any side of a session. Its error is sent to the other side.
+pub fn session<F>(scope: &Scope, parts: Parts, work: F) -> Response
 where
     F: FnOnce(&mut dyn Read, &mut dyn Write) -> io::Result<()> + Send + 'static,
 {

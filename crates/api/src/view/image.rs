@@ -151,6 +151,12 @@ pub struct CloneRequest {
 /// Keep a container's files as they are now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SnapshotRequest {
+    /// Also take a snapshot of its volumes, at the same moment.
+    #[serde(default)]
+    pub volumes: bool,
+    /// How long it is kept. Default: until it is deleted.
+    #[serde(default)]
+    pub expire: Option<crate::Span>,
     /// Name of the snapshot; `snap0`, `snap1`… when absent.
     #[serde(default)]
     pub name: Option<String>,

@@ -1,11 +1,15 @@
 //! What the manager and the agents ask each other about volumes: `POST /v1/volumes:<verb>` on an agent.
 
 use super::{Storage, VolumeSnapshot};
-use crate::{Bytes, Name, Span, transfer::InstanceFiles};
+use crate::{
+    Bytes, Name, Span,
+    image::{COMMIT_LABEL, SNAPSHOT_LABEL, VOLUMES_LABEL},
+    transfer::InstanceFiles,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// `create` and `grow`. `create` leaves a volume that exists as it is.
+/// `create`, `grow` and `destroy`. `create` leaves a volume that exists as it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Create {
     pub name: String,
@@ -28,6 +32,15 @@ pub struct Snapshots {
     pub name: String,
     /// How long a new one is kept.
     pub expire: Option<Span>,
+}
+
+impl Snapshots {
+    /// Those that belong to a container's snapshot with these labels. They are deleted with it.
+    pub fn of(labels: &BTreeMap<String, String>) -> Option<Self> {
+        let name = format!("{}.{}", labels.get(COMMIT_LABEL)?, labels.get(SNAPSHOT_LABEL)?);
+
+        Some(Self { volumes: labels.get(VOLUMES_LABEL)?.split(',').map(str::to_owned).collect(), name, expire: None })
+    }
 }
 
 /// The answer to `inspect`, which takes a volume's name.

@@ -1,5 +1,7 @@
 //! Containers as they stand, as images, as other containers, and as snapshots to go back to.
 
+mod schedule;
+
 use super::{build, image, run};
 use crate::{
     flags::{ChangeArgs, TryArgs},
@@ -91,6 +93,8 @@ pub struct SnapshotArgs {
     /// Name of the snapshot; snap0, snap1… when absent
     pub name: Option<String>,
     #[command(flatten)]
+    pub keeping: schedule::Keeping,
+    #[command(flatten)]
     pub pause: PauseArgs,
     #[command(flatten)]
     pub change: TryArgs,
@@ -106,6 +110,8 @@ pub struct AddArgs {
     /// Name of the snapshot; snap0, snap1… when absent
     pub name: Option<String>,
     #[command(flatten)]
+    pub keeping: schedule::Keeping,
+    #[command(flatten)]
     pub pause: PauseArgs,
     #[command(flatten)]
     pub change: TryArgs,
@@ -118,6 +124,7 @@ pub enum SnapshotCommand {
     #[command(visible_alias = "ls")]
     List(SnapshotListArgs),
     Restore(RestoreArgs),
+    Schedule(schedule::ScheduleArgs),
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
@@ -245,19 +252,23 @@ pub async fn snapshot(client: &Client, args: SnapshotArgs) -> Result<u8> {
     match (args.command, args.target) {
         (Some(SnapshotCommand::Add(args)), _) => add(client, args).await,
         (Some(SnapshotCommand::List(args)), _) => list(client, args).await.map(|()| 0),
+        (Some(SnapshotCommand::Schedule(args)), _) => schedule::run(client, args).await,
         (Some(SnapshotCommand::Restore(args)), _) => restore(client, args).await,
         (Some(SnapshotCommand::Delete(args)), _) => {
             let path = format!("{}/snapshots/{}", one(&args.target), path::segment(&args.name));
             super::change(client, super::To::delete(&path), &(), args.change.dry_run).await
         }
-        (None, Some(target)) => add(client, AddArgs { target, name: args.name, pause: args.pause, change: args.change }).await,
+        (None, Some(target)) => {
+            add(client, AddArgs { target, keeping: args.keeping, name: args.name, pause: args.pause, change: args.change }).await
+        }
         (None, None) => Err(Error::usage("a snapshot needs a container").hint("as in: roost snapshot c1 before")),
     }
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let path = format!("{}/snapshots", one(&args.target));
-    let request = SnapshotRequest { name: args.name, pause: args.pause.pause, dry_run: args.change.dry_run };
+    let schedule::Keeping { volumes, expire } = args.keeping;
+    let request = SnapshotRequest { volumes, expire, name: args.name, pause: args.pause.pause, dry_run: args.change.dry_run };
     if request.dry_run {
         return super::dry(&client.send(Method::POST, &path, &request).await?);
     }
@@ -278,6 +289,7 @@ const COLUMNS: &[Column<ImageRecord>] = &[
     column("SIZE", |image| image.size.to_string()),
     column("AGE", |image| Timestamp(base::env::now_millis()).since(image.created).to_string()),
     column("IMAGE", |image| image.name.clone()),
+    output::wide("VOLUMES", |image| output::or_dash(image.config.labels.get(api::image::VOLUMES_LABEL))),
 ];
 
 async fn list(client: &Client, args: SnapshotListArgs) -> Result<()> {
@@ -298,7 +310,7 @@ async fn restore(client: &Client, args: RestoreArgs) -> Result<u8> {
     if args.change.dry_run {
         return super::try_out(client, super::To::post(&path), &()).await;
     }
-    client.send::<_, Changed>(Method::POST, &path, &()).await?;
+    client.clone().within(super::volume::PATIENCE).send::<_, Changed>(Method::POST, &path, &()).await?;
     if args.change.detach {
         return Ok(0);
     }

@@ -201,7 +201,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
 async fn finds_its_data(client: &Client, name: &Name, server: &Name) -> Result<()> {
     let all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
     let homes: Vec<Name> =
-        all.into_iter().filter(|one| one.name == volume(name) && one.used_by.is_empty()).map(|one| one.server).collect();
+        all.into_iter().filter(|one| one.name == volume(name) && one.used_by.is_empty()).filter_map(|one| one.server).collect();
     if homes.contains(server) {
         say::note(&format!("  {name} takes over the data in volume {}", volume(name)));
     } else if !homes.is_empty() {

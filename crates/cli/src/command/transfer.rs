@@ -2,7 +2,7 @@
 
 mod wait;
 
-use super::{image, noun};
+use super::{image, noun, volume::moving};
 use crate::{
     flags::TryArgs,
     output::{Column, ListArgs, column, or_dash, wide},
@@ -231,7 +231,22 @@ async fn transfer(client: &Client, source: &Target, to: TransferRequest, CopyFla
     let How { start, skip_binds, bwlimit: bandwidth, stop_timeout: grace, detach, timeout } = how;
     let request = TransferRequest { moves, start, skip_binds, bandwidth, grace, ..to };
     let path = format!("{}/{}/transfer", path::CONTAINERS, path::segment(&source.to_string()));
-    let TransferAccepted { id, summary } = client.send(Method::POST, &path, &request).await?;
+    let answer: Result<TransferAccepted> = client.send(Method::POST, &path, &request).await;
+    // A container with a recorded volume is moved by moving that volume.
+    let is_plain = moves && !start && grace.is_none() && request.name.is_none() && request.server.is_some();
+    if is_plain
+        && answer.as_ref().is_err_and(|error| error.kind == Kind::Conflict)
+        && let Some(volume) = moving::carrier(client, &source.name).await?
+    {
+        let waiting =
+            moving::Waiting { detach, timeout: timeout.unwrap_or(TIMEOUT), change: TryArgs { dry_run: request.dry_run } };
+        return moving::run(
+            client,
+            moving::MoveArgs { volume, server: request.server, cancel: false, bwlimit: bandwidth, skip_binds, waiting },
+        )
+        .await;
+    }
+    let TransferAccepted { id, summary } = answer?;
     if request.dry_run {
         return super::dry(&Changed { revision: 0, unchanged: id.is_none(), summary });
     }

@@ -1,83 +1,151 @@
 //! Named volumes.
 
-use crate::{
-    flags::TryArgs,
-    output::{self, Column, ListArgs, column},
-    say,
-    several::Several,
+mod args;
+pub mod moving;
+mod show;
+mod snapshots;
+
+pub use args::VolumeCommand;
+
+use super::To;
+use crate::{filter, flags::TryArgs, output, ports::PairArg, progress::Line, say, several::Several};
+use api::{
+    Error, Name, Result, path,
+    view::{Changed, VolumeView},
+    volume::{
+        Driver, Storage,
+        request::{NewVolume, VolumeDetails, VolumeSettings},
+    },
 };
-use api::{Name, Result, path, view::VolumeView};
-use clap::{Args, Subcommand};
+use args::{AddArgs, DeleteArgs, PruneArgs};
+use serde::{Serialize, de::DeserializeOwned};
+use std::time::Duration;
 use wire::client::Client;
 
-#[derive(Subcommand)]
-pub enum VolumeCommand {
-    /// List volumes, the server that each is on, and who uses it
-    ///
-    /// Example: roost volume list
-    #[command(visible_alias = "ls")]
-    List(ListArgs),
-    Delete(DeleteArgs),
-    Create(CreateArgs),
-}
-
-/// Delete volumes that nobody uses, with what is in them
-///
-/// Example: roost volume delete data
-#[derive(Args)]
-#[command(visible_alias = "rm")]
-pub struct DeleteArgs {
-    /// Their names
-    #[arg(required = true)]
-    pub names: Vec<String>,
-    /// Which server's, when several have a volume of this name
-    #[arg(long)]
-    pub server: Option<Name>,
-    #[command(flatten)]
-    pub change: TryArgs,
-}
-
-/// Change nothing: a volume is made when a container first uses it. For notes written for docker
-///
-/// Example: roost volume create data
-#[derive(Args)]
-pub struct CreateArgs {
-    /// Its name
-    pub name: Name,
-}
-
-const COLUMNS: &[Column<VolumeView>] = &[
-    column("NAME", |row| row.name.clone()),
-    column("SERVER", |row| row.server.to_string()),
-    column("USED-BY", |row| {
-        let all: Vec<&str> = row.used_by.iter().map(Name::as_str).collect();
-        if all.is_empty() { "-".to_owned() } else { all.join(", ") }
-    }),
-];
+/// Longest wait for a server that copies a volume.
+pub const PATIENCE: Duration = Duration::from_secs(86_400);
 
 /// Runs a command about volumes.
 pub async fn run(client: &Client, command: VolumeCommand) -> Result<u8> {
     match command {
-        VolumeCommand::List(args) => {
-            output::list(client.get::<Vec<VolumeView>>(path::VOLUMES).await?, COLUMNS, &args).map(|()| 0)
+        VolumeCommand::Add(args) => add(client, *args).await,
+        VolumeCommand::List(args) => show::list(client, args).await,
+        VolumeCommand::Show(args) => show::show(client, &args).await,
+        VolumeCommand::Inspect(args) => show::inspect(client, &args).await,
+        VolumeCommand::Set(args) => moving::set(client, args).await,
+        VolumeCommand::Grow(args) => {
+            let settings = VolumeSettings { size: Some(args.size), ..VolumeSettings::default() };
+            Ok(change(client, To::patch(&one(&args.volume, "", None)), &settings, &args.change).await?.unwrap_or_default())
         }
+        VolumeCommand::Move(args) => moving::run(client, args).await,
+        VolumeCommand::Snapshot(args) => snapshots::take(client, args).await,
+        VolumeCommand::Snapshots(args) => snapshots::list(client, &args).await,
+        VolumeCommand::Restore(args) => snapshots::restore(client, args).await,
+        VolumeCommand::Clone(args) => snapshots::clone(client, &args.volume, args.new, &args.on).await,
+        VolumeCommand::Copies(args) => show::copies(client, &args).await,
+        VolumeCommand::Failover(args) => moving::fail_over(client, args).await,
         VolumeCommand::Delete(args) => delete(client, args).await,
-        VolumeCommand::Create(args) => {
-            say::note(&format!(
-                "volume {} is made when a container first uses it, as in roost run -v {0}:/data web nginx",
-                args.name
-            ));
-            output::print(&format!("{}\n", args.name)).map(|()| 0)
+        VolumeCommand::Prune(args) => prune(client, args).await,
+    }
+}
+
+/// The path of a volume, or of something below it.
+fn one(name: &str, rest: &str, server: Option<&Name>) -> String {
+    format!(
+        "{}/{}{rest}{}",
+        path::VOLUMES,
+        path::segment(name),
+        server.map(|server| format!("?server={server}")).unwrap_or_default()
+    )
+}
+
+async fn details(client: &Client, name: &str, server: Option<&Name>) -> Result<VolumeDetails> {
+    client.get(&one(name, "", server)).await
+}
+
+/// Asks for work that may take long, and shows for how long it has run.
+async fn work<T: DeserializeOwned>(client: &Client, To { method, path }: To<'_>, body: &(impl Serialize + Sync)) -> Result<T> {
+    let (line, client) = (Line::new("volume"), client.clone().within(PATIENCE));
+    let mut answer = std::pin::pin!(client.send(method, path, body));
+    loop {
+        line.set(0, 1, "working");
+        if let Ok(answer) = tokio::time::timeout(Duration::from_secs(1), &mut answer).await {
+            line.end();
+            return answer;
         }
+    }
+}
+
+/// Makes a change and mentions its side effects. A dry run returns its exit code.
+async fn change(client: &Client, to: To<'_>, body: &(impl Serialize + Sync), trying: &TryArgs) -> Result<Option<u8>> {
+    if trying.dry_run {
+        return super::try_out(client, to, body).await.map(Some);
+    }
+    work::<Changed>(client, to, body).await?.summary.iter().skip(1).for_each(|line| say::note(line));
+    Ok(None)
+}
+
+async fn add(client: &Client, args: AddArgs) -> Result<u8> {
+    let mut size = args.size;
+    for PairArg(key, value) in &args.opt {
+        let unknown =
+            || Error::usage(format!("the option {key} is not supported: use --size, or mount a path of the server with -v"));
+        size = Some((key == "size").then(|| value.parse()).ok_or_else(unknown)??);
+    }
+    let driver = args.driver.unwrap_or(if size.is_some() { Driver::Btrfs } else { Driver::Dir });
+    let (uid, gid) = args.owner.map_or((None, None), |(uid, gid)| (Some(uid), gid));
+    let label = |text: &String| {
+        text.split_once('=').map_or((text.clone(), String::new()), |(key, value)| (key.to_owned(), value.to_owned()))
+    };
+    let new = NewVolume {
+        name: args.new.or(args.name).unwrap_or_else(|| format!("{:016x}", base::env::seed())),
+        server: args.server,
+        storage: Storage { driver, source: args.source, size, uid, gid, mode: args.mode },
+        labels: args.label.iter().map(label).collect(),
+        settings: args.settings.into(),
+    };
+    match change(client, To::post(path::VOLUMES), &new, &args.change).await? {
+        Some(code) => Ok(code),
+        None => output::print(&format!("{}\n", new.name)).map(|()| 0),
     }
 }
 
 async fn delete(client: &Client, args: DeleteArgs) -> Result<u8> {
     let mut all = Several::default();
-    let server = args.server.map(|server| format!("&server={server}")).unwrap_or_default();
     for name in &args.names {
-        let path = format!("{}/{}?dry_run={}{server}", path::VOLUMES, path::segment(name), args.change.dry_run);
-        all.done(super::change(client, super::To::delete(&path), &(), args.change.dry_run).await)?;
+        let (volume, snapshot) = snapshots::split(name);
+        let rest = snapshot.map(|name| snapshots::below(name, "")).transpose()?.unwrap_or_default();
+        match change(client, To::delete(&one(volume, &rest, args.on.server.as_ref())), &(), &args.on.change).await {
+            Err(error) if args.force && error.kind == api::Kind::NotFound => {}
+            outcome => all.done(outcome.map(Option::unwrap_or_default))?,
+        }
+    }
+    Ok(all.code())
+}
+
+fn is_labelled(view: &VolumeView, asked: &str) -> bool {
+    view.record.as_ref().is_some_and(|record| filter::is_labelled(&record.labels, asked))
+}
+
+/// As in docker, named volumes go only with `--all`. The manager checks again that each is unused when it deletes it.
+async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
+    if let Some(PairArg(key, _)) = args.filter.iter().find(|filter| filter.0 != "label") {
+        return Err(Error::usage(format!("volumes cannot be pruned by {key}: use label=key, or label=key=value")));
+    }
+    if !args.all {
+        say::note("unnamed volumes are deleted with their containers; add --all to delete named volumes that nothing uses");
+        return Ok(0);
+    }
+    let mut unused: Vec<VolumeView> = client.get(path::VOLUMES).await?;
+    unused.retain(|view| view.used_by.is_empty() && args.filter.iter().all(|filter| is_labelled(view, &filter.1)));
+    if !args.force && !args.change.dry_run && !unused.is_empty() {
+        let names = unused.iter().map(|view| view.name.as_str()).collect::<Vec<_>>().join(", ");
+        return Err(Error::usage(format!("this deletes {names} with all data and snapshots")).hint("to do it, add --force"));
+    }
+    let mut all = Several::default();
+    for VolumeView { name, server, .. } in &unused {
+        let outcome = change(client, To::delete(&one(name, "", server.as_ref())), &(), &args.change).await;
+        all.done(outcome.and_then(|dry| dry.map_or_else(|| output::print(&format!("{name}\n")).map(|()| 0), Ok)))?;
     }
     Ok(all.code())
 }

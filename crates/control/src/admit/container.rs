@@ -49,7 +49,10 @@ pub fn create(snapshot: &Snapshot, mut spec: ContainerSpec, now: Timestamp) -> R
 /// meant of that one. What it publishes is looked for there too (`curl localhost:8080`), so it goes there if it can.
 pub fn create_near(snapshot: &Snapshot, spec: &ContainerSpec, here: Option<&Name>, now: Timestamp) -> Result<ContainerSpec> {
     references::asked(&spec.template)?;
-    let is_held = |volume| snapshot.reports.values().any(|report| report.usage.volumes.contains(volume));
+    let is_held = |volume| match snapshot.volumes.get(volume) {
+        Some(record) => record.holder.is_some(),
+        None => snapshot.reports.values().any(|report| report.usage.volumes.contains(volume)),
+    };
     let open = spec.server.is_none() && spec.address.is_none() && !spec.template.volumes().any(is_held);
     let Some(here) = here.filter(|_| open) else {
         return create(snapshot, spec.clone(), now);

@@ -5,6 +5,7 @@ pub mod attach;
 pub mod container;
 pub mod image;
 pub mod job;
+mod mounts;
 pub mod noun;
 pub mod publish;
 pub mod references;
@@ -14,5 +15,6 @@ pub mod snapshot;
 mod tests;
 pub mod transfer;
 mod trial;
+pub mod volume;
 
 pub use trial::{place, places};

@@ -39,6 +39,7 @@ pub fn check(snapshot: &Snapshot, template: &PodTemplate) -> Result<()> {
     if let Some((kind, name)) = plan::missing(snapshot, template) {
         return Err(absent(snapshot, kind, name));
     }
+    super::mounts::mountable(snapshot, template)?;
     let signals = template.containers.iter().filter_map(|container| match &container.on_change {
         OnChange::Signal(signal) => Some(signal),
         _ => None,

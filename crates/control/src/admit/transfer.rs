@@ -52,18 +52,32 @@ pub fn draft(snapshot: &Snapshot, source: &ContainerSpec, request: &TransferRequ
         waiting_for: None,
         error: None,
     };
-    let (request, source, target) = (request.clone(), source.clone(), if request.moves { target } else { copy(target, now) });
-    Ok(Transfer { view, request, source, placement, target, activity: Activity::Stopped, parked: None, stopped: None, up: None })
+    let shared: Vec<_> =
+        source.template.volumes().filter(|name| plan::volume::is_shared(snapshot, name)).map(str::to_owned).collect();
+    let (request, source, target) =
+        (request.clone(), source.clone(), if request.moves { target } else { copy(target, &shared, now) });
+    Ok(Transfer {
+        view,
+        request,
+        source,
+        placement,
+        target,
+        activity: Activity::Stopped,
+        parked: None,
+        stopped: None,
+        up: None,
+        shared,
+    })
 }
 
 /// A copy takes no clients from its source. Its volumes get names of their own, because containers are placed by those names.
-fn copy(mut spec: ContainerSpec, created: Timestamp) -> ContainerSpec {
+fn copy(mut spec: ContainerSpec, shared: &[String], created: Timestamp) -> ContainerSpec {
     let template = Arc::make_mut(&mut spec.template);
     template.publish.clear();
     template.naming.aliases.clear();
     attach::unaddressed(template);
     let mounts = template.containers.iter_mut().flat_map(|container| &mut container.mounts);
-    for mount in mounts.filter(|mount| !mount.source.starts_with('/')) {
+    for mount in mounts.filter(|mount| !mount.source.starts_with('/') && !shared.contains(&mount.source)) {
         mount.source = format!("{}-{}", spec.name, mount.source);
     }
     ContainerSpec { hosts: Vec::new(), avoid: Vec::new(), offers: Offers::default(), remove_on_exit: false, created, ..spec }
@@ -77,9 +91,8 @@ pub fn check(snapshot: &Snapshot, transfer: &Transfer, now: Timestamp) -> Result
     if snapshot.transfers.values().filter(|other| other.view.state == TransferState::Copying).count() >= COPYING_MAX {
         return Err(Error::conflict(format!("{COPYING_MAX} transfers are under way: wait until one has ended")));
     }
-    if transfer.request.bandwidth.is_some_and(|bandwidth| bandwidth < BANDWIDTH_MIN) {
-        return Err(Error::usage(format!("the bandwidth is too low: use at least {BANDWIDTH_MIN}")));
-    }
+    enough(transfer.request.bandwidth)?;
+    unrecorded(snapshot, transfer)?;
     validate::check(validate::pod(&transfer.target.template))?;
     portable(snapshot, transfer)?;
     if view.moves {
@@ -99,7 +112,27 @@ pub fn unlocked(snapshot: &Snapshot, name: &str) -> Result<()> {
         .hint(format!("wait, or: roost transfer cancel {}", view.container)))
 }
 
-fn portable(snapshot: &Snapshot, Transfer { view, target, request, .. }: &Transfer) -> Result<()> {
+/// Refuses a bandwidth that is too low.
+pub fn enough(bandwidth: Option<Bytes>) -> Result<()> {
+    if bandwidth.is_some_and(|bandwidth| bandwidth < BANDWIDTH_MIN) {
+        return Err(Error::usage(format!("the bandwidth is too low: use at least {BANDWIDTH_MIN}")));
+    }
+    Ok(())
+}
+
+/// Only the move of a volume changes the holder in its record.
+fn unrecorded(snapshot: &Snapshot, Transfer { view, target, .. }: &Transfer) -> Result<()> {
+    let TransferView { container, to, moves, .. } = view;
+    match plan::volume::local(snapshot, &target.template).find(|name| snapshot.volumes.contains_key(*name)) {
+        Some(volume) if *moves => Err(Error::conflict(format!("{container} follows its volume {volume}"))
+            .hint(format!("use: roost volume move {volume} {to}"))),
+        Some(volume) => Err(Error::conflict(format!("volume {volume} exists already: choose another name for the copy"))),
+        None => Ok(()),
+    }
+}
+
+/// Refuses a container that depends on its present server.
+pub fn portable(snapshot: &Snapshot, Transfer { view, target, request, .. }: &Transfer) -> Result<()> {
     let TransferView { container, from, to, .. } = view;
     let [here, there] = [from, to].map(|server| snapshot.servers.get(server).map_or("", |server| &server.facts.arch));
     if here != there {
@@ -139,7 +172,7 @@ fn movable(snapshot: &Snapshot, Transfer { view, source, .. }: &Transfer) -> Res
 /// Nothing on the target is overwritten, and no other transfer is about to create or remove one of these volumes.
 fn volumes_free(snapshot: &Snapshot, transfer: &Transfer) -> Result<()> {
     let to = &transfer.view.to;
-    for volume in transfer.target.template.volumes() {
+    for volume in plan::volume::local(snapshot, &transfer.target.template) {
         let has = |server: &Name, spec: &ContainerSpec| server == to && spec.template.volumes().any(|own| own == volume);
         if snapshot.transfers.values().any(|other| has(&other.view.to, &other.target) || has(&other.view.from, &other.source)) {
             return Err(
@@ -161,7 +194,9 @@ fn unshared(snapshot: &Snapshot, server: &Name, template: &PodTemplate) -> Resul
             Owner::Container(name) => snapshot.containers.get(name).map(|spec| &spec.template),
             Owner::Job(name) => snapshot.jobs.get(name).and_then(|job| plan::template_of(job, placement.revision)),
         };
-        if let Some(volume) = theirs.and_then(|theirs| theirs.volumes().find(|one| template.volumes().any(|own| own == *one))) {
+        if let Some(volume) =
+            theirs.and_then(|theirs| plan::volume::local(snapshot, theirs).find(|one| template.volumes().any(|own| own == *one)))
+        {
             let other = owner.instance(placement);
             return Err(Error::conflict(format!("volume {volume} on {server} is also used by {other}: remove that first")));
         }

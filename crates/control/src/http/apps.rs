@@ -211,6 +211,10 @@ async fn remove_volumes(control: &Control, snapshot: &Snapshot, record: &AppReco
         let server = &server;
         let agent = proxy::agent(control, snapshot, server)?;
         for volume in part.volumes.keys() {
+            if control.world.now().snapshot.volumes.contains_key(volume) {
+                super::volumes::delete_volume(control, volume, None, false).await?;
+                continue;
+            }
             let path = format!("{}/{}", path::VOLUMES, path::segment(volume));
             let gone = agent.send::<(), ()>(Method::DELETE, &path, &()).await;
             gone.map_err(|error| Error { message: format!("volume {volume} on {server}: {}", error.message), ..error })?;

@@ -1,5 +1,9 @@
 //! Images, clones and snapshots of containers as they stand.
 
+mod snapshots;
+
+pub use snapshots::{Taking, discard};
+
 use super::{
     Answer,
     containers::lone,
@@ -18,6 +22,7 @@ use api::{
     key, path,
     spec::{ContainerSpec, Offers, Power},
     view::{Changed, CloneRequest, CommitRequest, SnapshotRequest},
+    volume::order::Snapshots,
 };
 use axum::{
     Json, Router,
@@ -33,6 +38,7 @@ pub fn routes() -> Router<Control> {
     Router::new()
         .route(&format!("{one}/commit"), post(commit))
         .route(&format!("{one}/clone"), post(clone))
+        .route(&format!("{one}/schedule"), get(snapshots::schedule).put(snapshots::set_schedule))
         .route(&format!("{one}/snapshots"), get(list).post(add))
         .route(&format!("{one}/snapshots/{{name}}"), delete(remove))
         .route(&format!("{one}/snapshots/{{name}}/restore"), post(restore))
@@ -140,25 +146,11 @@ async fn add(
     Path(target): Path<String>,
     Body(request): Body<SnapshotRequest>,
 ) -> Result<Response, ApiError> {
-    let world = control.world.now();
-    let target: Target = target.parse()?;
-    let container = lone(&world, &target)?.name.clone();
-    let name = admit::snapshot::name(&world.snapshot, &container, request.name.as_deref())?;
-    let subject = commits::subject(&world.snapshot, &target)?;
+    let taking = Taking::admit(&control.world.now(), &target.parse()?, &request)?;
     if request.dry_run {
-        return Ok(would(format!("make snapshot {name} of {container}")));
+        return Ok(would(format!("make snapshot {} of {}", taking.name, taking.container)));
     }
-    Ok(lines(&control.clone(), |progress| async move {
-        let _coming = images::coming(&control).await;
-        let order = commits::order(&subject, Some(name.as_str()), request.pause);
-        let image = commits::commit(&control, &subject, &order, &progress).await?;
-        let image = ImageRecord { name: commits::snapshot_name(&container, name.as_str()), ..image };
-        let written = change(&control, false, |world| {
-            admit::snapshot::name(&world.snapshot, &container, Some(name.as_str()))?;
-            Decision::saying(format!("make snapshot {name} of {container}")).put(world, image_key(&image), &image)
-        });
-        written.await.map(|_| image.clone())
-    }))
+    Ok(lines(&control.clone(), |progress| async move { taking.take(&control, &progress).await }))
 }
 
 async fn remove(
@@ -168,7 +160,7 @@ async fn remove(
 ) -> Answer<Changed> {
     let target: Target = target.parse()?;
     let record = admit::snapshot::find(&control.world.now().snapshot, &target.name, &name)?.as_ref().clone();
-    images::delete(&control, &record, trying).await
+    Ok(Json(discard(&control, &record, trying).await?))
 }
 
 async fn restore(
@@ -177,9 +169,15 @@ async fn restore(
     Query(trying): Query<Trying>,
 ) -> Answer<Changed> {
     let target: Target = target.parse()?;
-    let changed =
-        change(&control, trying.dry_run, |world: &World| {
+    let world = control.world.now();
+    let before = lone(&world, &target)?;
+    let volumes =
+        Snapshots::of(&admit::snapshot::find(&world.snapshot, &before.name, &name)?.config.labels).filter(|_| !trying.dry_run);
+    let power = volumes.as_ref().map(|_| before.power);
+    let decide =
+        move |world: &World| {
             let spec = lone(world, &target)?;
+            let spec = ContainerSpec { power: power.unwrap_or(spec.power), ..spec.as_ref().clone() };
             let found = admit::snapshot::find(&world.snapshot, &spec.name, &name)?;
             // A name of its own for the same content, so that the snapshot can be deleted while the container lives on it.
             let image = ImageRecord { name: commits::name_of(spec.name.as_str(), &found.digest), ..found.as_ref().clone() };
@@ -187,8 +185,16 @@ async fn restore(
             Decision::saying(format!("restore container {target} as it was at {name}"))
                 .put(world, image_key(&image), &image)?
                 .put(world, key::of(key::CONTAINERS, &spec.name), &fresh)
-        });
-    Ok(Json(changed.await?))
+        };
+    let own = control.clone();
+    let work = async move {
+        if let Some(volumes) = volumes {
+            change(&own, true, &decide).await?;
+            snapshots::restore_volumes(&own, &before, &volumes).await?;
+        }
+        change(&own, trying.dry_run, &decide).await
+    };
+    Ok(Json(crate::volumes::detached(&control, work).await?))
 }
 
 /// The cluster as it would be with the job's base committed: what the job is then made of is the base as it stands.

@@ -44,5 +44,5 @@ async fn events(State(control): State<Control>, Query(query): Query<Following>) 
 async fn why(State(control): State<Control>, Path(target): Path<String>) -> Answer<Why> {
     let target: Target = target.parse()?;
     let snapshot = control.world.now().snapshot;
-    Ok(Json(plan::why(&snapshot, &target, clock::now())?))
+    Ok(Json(super::volumes::explain(&control, &snapshot, &target, plan::why(&snapshot, &target, clock::now())?)))
 }

@@ -4,7 +4,7 @@ mod agent;
 pub mod apps;
 mod attach;
 mod calls;
-mod commits;
+pub mod commits;
 mod containers;
 mod discovery;
 mod events;

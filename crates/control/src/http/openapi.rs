@@ -24,7 +24,7 @@ use super::{
     stats::Looking,
     streams::Kill,
     versions::RollingBack,
-    volumes::Removing,
+    volumes,
     write::{Removal, Trying},
 };
 use crate::tokens::Grant;
@@ -54,8 +54,9 @@ use api::{
         BootstrapRequest, Changed, CloneRequest, CommitRequest, ContainerDetail, ContainerRequest, ContainerView, JobRequest,
         JobView, JoinAnswer, JoinRequest, LimitsRequest, LoginRequest, Pruned, PublishRequest, PullRequest, PushRequest,
         ScaleRequest, ServerView, ServiceView, Settled, SizeView, SnapshotRequest, StatsView, Token, UpgradeRequest, Version,
-        VolumeView, Why,
+        Why,
     },
+    volume::request::ContainerSchedule,
 };
 use axum::Json;
 use discovery::{Batch, Command, Outcome};
@@ -142,6 +143,11 @@ const OPERATIONS: &[Operation] = &[
         .takes::<CloneRequest>()
         .answers::<Changed>()
         .lines::<ImageProgress>(),
+    get("/v1/containers/{target}/schedule", "show_schedule", "Show its snapshot schedule").answers::<ContainerSchedule>(),
+    put("/v1/containers/{target}/schedule", "set_schedule", "Set its snapshot schedule")
+        .query::<Trying>()
+        .takes::<ContainerSchedule>()
+        .answers::<Changed>(),
     get("/v1/containers/{target}/snapshots", "list_snapshots", "List its snapshots").answers::<Vec<ImageRecord>>(),
     post("/v1/containers/{target}/snapshots", "take_snapshot", "Keep its files as they are")
         .takes::<SnapshotRequest>()
@@ -159,8 +165,6 @@ const OPERATIONS: &[Operation] = &[
     get("/v1/transfers", "list_transfers", "List moves and copies of containers").watched::<Vec<TransferView>>(),
     get("/v1/transfers/{id}", "show_transfer", "Show a move or copy").watched::<TransferView>(),
     delete("/v1/transfers/{id}", "cancel_transfer", "Cancel a move or copy").query::<Trying>().answers::<Changed>(),
-    get("/v1/volumes", "list_volumes", "List named volumes, and who uses them").answers::<Vec<VolumeView>>(),
-    delete("/v1/volumes/{volume}", "delete_volume", "Delete a volume that nobody uses").query::<Removing>().answers::<Changed>(),
     get("/v1/stats", "stats", "Use of resources of every instance, now and lately")
         .query::<Looking>()
         .answers::<Vec<StatsView>>(),
@@ -299,6 +303,7 @@ const PLACES: &[Place] = &[
     Place::new::<Name>("/v1/jobs/{name}", "The job."),
     Place::new::<api::InstanceId>("/v1/transfers/{id}", "The transfer."),
     Place::new::<String>("/v1/volumes/{volume}", "The volume."),
+    Place::new::<String>("/v1/volumes/{volume}/snapshots/{name}", "The snapshot."),
     Place::new::<Name>("/v1/services/{name}", "The service or check."),
     Place::new::<String>("/v1/images/{name}", "The image, with its tag or without. `/` and `:` are written `%2F` and `%3A`."),
     Place::new::<String>("/v1/agent/holders/{digest}", "The image's manifest. Its `:` is written `%3A`."),
@@ -311,7 +316,7 @@ const PLACES: &[Place] = &[
 
 /// Every operation, those included that all nouns have.
 fn operations() -> impl Iterator<Item = &'static Operation> {
-    OPERATIONS.iter().chain(nouns::OPERATIONS)
+    OPERATIONS.iter().chain(volumes::OPERATIONS).chain(nouns::OPERATIONS)
 }
 
 /// The name of the operation that a request asks for.

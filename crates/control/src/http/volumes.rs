@@ -1,35 +1,108 @@
-//! Named volumes: each is on the server where a container first used it.
+//! Volumes: their routes, and how they are listed and shown.
 
-use super::{Answer, write::settled};
-use crate::{Control, agents::explain, proxy, world::World};
+mod changes;
+mod snapshots;
+
+pub use changes::delete as delete_volume;
+
+use super::{
+    Answer,
+    openapi::operation::{self as op, Operation},
+    write::{Trying, heard, settled},
+};
+use crate::{
+    Control, access,
+    admit::volume as admit,
+    volumes::{self, failover},
+};
 use api::{
-    Error, Name, Result, Snapshot, path,
-    server::Liveness,
-    spec::PodTemplate,
-    view::{Changed, VolumeView},
+    Name, Snapshot, Target, path,
+    view::{Changed, VolumeView, Why},
+    volume::{
+        VolumeSnapshot,
+        order::Epochs,
+        request::{
+            CloneVolume, FailOver, MoveVolume, NewVolume, NewVolumeSnapshot, SnapshotOnServer, VolumeDetails, VolumeSettings,
+        },
+    },
 };
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     extract::{Path, Query, State},
-    http::Method,
-    routing::{delete, get},
+    routing::{delete, get, post},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use std::{sync::Arc, time::Duration};
-use tokio::time::timeout;
+use wire::{identity::Who, server::Body};
 
-/// Longest wait for a server to say that what was deleted is gone.
-const SAID: Duration = Duration::from_secs(5);
+/// Rows of the API's description.
+pub const OPERATIONS: &[Operation] = &[
+    op::get("/v1/volumes", "list_volumes", "List named volumes, and who uses them").answers::<Vec<VolumeView>>(),
+    op::post("/v1/volumes", "create_volume", "Create a volume").query::<Trying>().takes::<NewVolume>().answers::<Changed>(),
+    op::get("/v1/volumes/{volume}", "show_volume", "Show a volume with its snapshots and copies")
+        .query::<On>()
+        .answers::<VolumeDetails>(),
+    op::patch("/v1/volumes/{volume}", "set_volume", "Change its size, copies or schedule")
+        .query::<Trying>()
+        .takes::<VolumeSettings>()
+        .answers::<Changed>(),
+    op::delete("/v1/volumes/{volume}", "delete_volume", "Delete a volume that nobody uses")
+        .query::<TryingOn>()
+        .answers::<Changed>(),
+    op::post("/v1/volumes/{volume}/move", "move_volume", "Begin to move it")
+        .query::<Trying>()
+        .takes::<MoveVolume>()
+        .answers::<Changed>(),
+    op::delete("/v1/volumes/{volume}/move", "cancel_volume_move", "Cancel its move").query::<Trying>().answers::<Changed>(),
+    op::post("/v1/volumes/{volume}/failover", "fail_volume_over", "Fail over to an old copy")
+        .query::<Trying>()
+        .takes::<FailOver>()
+        .answers::<Changed>(),
+    op::post("/v1/volumes/{volume}/clone", "clone_volume", "Clone it or a snapshot")
+        .query::<TryingOn>()
+        .takes::<CloneVolume>()
+        .answers::<Changed>(),
+    op::post("/v1/volumes/{volume}/snapshots", "take_volume_snapshot", "Take a snapshot")
+        .query::<TryingOn>()
+        .takes::<NewVolumeSnapshot>()
+        .answers::<VolumeSnapshot>(),
+    op::delete("/v1/volumes/{volume}/snapshots/{name}", "delete_volume_snapshot", "Delete a snapshot")
+        .query::<TryingOn>()
+        .answers::<Changed>(),
+    op::post("/v1/volumes/{volume}/snapshots/{name}/restore", "restore_volume", "Restore a snapshot in place")
+        .query::<TryingOn>()
+        .answers::<Changed>(),
+    op::post("/v1/agent/leases", "agent_leases", "Renew the leases of the asking server's volumes")
+        .takes::<Epochs>()
+        .answers::<Epochs>(),
+];
 
 pub fn routes() -> Router<Control> {
-    Router::new().route(path::VOLUMES, get(list)).route(&format!("{}/{{volume}}", path::VOLUMES), delete(remove))
+    let one = |rest: &str| format!("{}/{{volume}}{rest}", path::VOLUMES);
+    Router::new()
+        .route(path::VOLUMES, get(list).post(changes::add))
+        .route(&one(""), get(show).patch(changes::set).delete(changes::remove))
+        .route(&one("/move"), post(changes::begin_move).delete(changes::cancel_move))
+        .route(&one("/failover"), post(changes::fail_over))
+        .route(&one("/clone"), post(snapshots::clone))
+        .route(&one("/snapshots"), post(snapshots::take))
+        .route(&one("/snapshots/{name}"), delete(snapshots::remove))
+        .route(&one("/snapshots/{name}/restore"), post(snapshots::restore))
+        .route(path::AGENT_LEASES, post(renew))
 }
 
-/// Query of a removal.
+/// Query that chooses among volumes of one name.
 #[derive(Deserialize, JsonSchema)]
-pub struct Removing {
+pub struct On {
     /// On which server, when several have a volume of this name.
+    #[serde(default)]
+    server: Option<Name>,
+}
+
+/// The same for a change.
+#[derive(Deserialize, JsonSchema)]
+pub struct TryingOn {
+    /// On which server, when several have a volume or a snapshot of this name.
     #[serde(default)]
     server: Option<Name>,
     /// Only say what would be done.
@@ -37,71 +110,73 @@ pub struct Removing {
     dry_run: bool,
 }
 
+/// The cluster once its servers have reported their volumes.
+async fn known(control: &Control) -> Snapshot {
+    heard(control).await;
+    settled(control).await
+}
+
+fn saying(line: String) -> Changed {
+    Changed { revision: 0, unchanged: false, summary: vec![line] }
+}
+
 async fn list(State(control): State<Control>) -> Json<Vec<VolumeView>> {
-    Json(volumes(&settled(&control).await))
+    Json(admit::views(&known(&control).await))
 }
 
-/// Every volume that a server has, as far as servers have said.
-fn volumes(snapshot: &Snapshot) -> Vec<VolumeView> {
-    let there = snapshot.reports.values().flat_map(|report| report.usage.volumes.iter().map(move |volume| (volume, report)));
-    let mut all: Vec<VolumeView> = there
-        .filter(|(_, report)| snapshot.servers.contains_key(&report.server))
-        .map(|(volume, report)| VolumeView {
-            name: volume.clone(),
-            server: report.server.clone(),
-            used_by: users(snapshot, volume, &report.server),
-        })
-        .collect();
-    all.sort_by(|one, other| (&one.name, &one.server).cmp(&(&other.name, &other.server)));
-    all
+async fn show(State(control): State<Control>, Path(name): Path<String>, Query(on): Query<On>) -> Answer<VolumeDetails> {
+    let snapshot = known(&control).await;
+    Ok(Json(details(&control, &snapshot, admit::find(&snapshot, &name, on.server.as_ref())?).await))
 }
 
-/// Containers on this server, and jobs with an instance there, that mount the volume; also those that are stopped.
-fn users(snapshot: &Snapshot, volume: &str, server: &Name) -> Vec<Name> {
-    let placed = |name: &Name| {
-        let lone = snapshot.container_plans.get(name).and_then(|plan| plan.placement.as_ref());
-        let of_job = snapshot.job_plans.get(name).into_iter().flat_map(|plan| &plan.placements);
-        lone.into_iter().chain(of_job).any(|placement| placement.server == *server)
+/// The servers of the cluster that may have files of a volume. The holder comes last.
+fn servers(snapshot: &Snapshot, view: &VolumeView) -> Vec<Name> {
+    let others = view.record.iter().flat_map(|record| record.servers()).filter(|server| Some(*server) != view.server.as_ref());
+    others.chain(&view.server).filter(|server| snapshot.servers.contains_key(*server)).cloned().collect()
+}
+
+async fn details(control: &Control, snapshot: &Snapshot, view: VolumeView) -> VolumeDetails {
+    let (name, record) = (view.name.clone(), view.record.clone().unwrap_or_default());
+    let troubles = control.volumes.troubles(&name).into_iter().flat_map(|error| [error.message].into_iter().chain(error.hint));
+    let mut details = VolumeDetails {
+        capabilities: record.capabilities(),
+        path: None,
+        free: None,
+        ready: view.server.is_none(),
+        snapshots: Vec::new(),
+        progress: record.moving.as_ref().and_then(|_| control.volumes.with(&name, |notes| notes.progress)),
+        problems: troubles.chain(failover::weaknesses(snapshot, &record)).collect(),
+        view,
     };
-    let lone = snapshot.containers.iter().map(|(name, spec)| (name, &spec.template));
-    let jobs = snapshot.jobs.iter().map(|(name, spec)| (name, &spec.template));
-    let mounts = |(_, template): &(&Name, &Arc<PodTemplate>)| template.volumes().any(|own| own == volume);
-    lone.chain(jobs).filter(mounts).map(|(name, _)| name.clone()).filter(placed).collect()
+    for server in servers(snapshot, &details.view) {
+        let is_holder = details.view.server.as_ref() == Some(&server);
+        let seen = volumes::inspect(control, &server, &name).await;
+        let Ok(seen) = seen.map_err(|error| details.problems.extend(is_holder.then_some(error.message))) else { continue };
+        if is_holder {
+            details.ready = details.view.record.is_none() || seen.held == Some(record.epoch);
+            (details.path, details.free) = (Some(seen.path), seen.free);
+        }
+        details.problems.extend(seen.problem);
+        details
+            .snapshots
+            .extend(seen.snapshots.into_iter().map(|snapshot| SnapshotOnServer { snapshot, server: server.clone() }));
+    }
+    details.snapshots.sort_by_key(|one| one.snapshot.taken);
+    details
 }
 
-async fn remove(State(control): State<Control>, Path(volume): Path<String>, Query(asked): Query<Removing>) -> Answer<Changed> {
-    let snapshot = settled(&control).await;
-    let found = find(&snapshot, &volume, asked.server.as_ref())?;
-    let summary = vec![format!("delete volume {volume} on {}", found.server)];
-    if !asked.dry_run {
-        let agent = proxy::agent(&control, &snapshot, &found.server)?;
-        let path = format!("{}/{}", path::VOLUMES, path::segment(&volume));
-        agent.send::<(), ()>(Method::DELETE, &path, &()).await.map_err(|error| explain(&found.server, error))?;
-        let said = |world: &World| {
-            world.snapshot.reports.get(&found.server).is_none_or(|report| !report.usage.volumes.contains(&volume))
-        };
-        let _ = timeout(SAID, control.world.listen().wait_for(said)).await;
-    }
-    Ok(Json(Changed { revision: 0, unchanged: false, summary }))
+async fn renew(State(control): State<Control>, Extension(who): Extension<Who>, Body(asked): Body<Epochs>) -> Answer<Epochs> {
+    let server = access::member(&control.world.now().snapshot, &who)?.name.clone();
+    Ok(Json(failover::renew(&control, &server, asked).await?))
 }
 
-/// The one volume that is meant, which nobody uses.
-fn find(snapshot: &Snapshot, volume: &str, server: Option<&Name>) -> Result<VolumeView> {
-    let named = volumes(snapshot).into_iter().filter(|one| one.name == volume);
-    let mut found: Vec<VolumeView> = named.filter(|one| server.is_none_or(|server| one.server == *server)).collect();
-    let Some(one) = found.pop() else {
-        let on = server.map(|server| format!(" on {server}")).unwrap_or_default();
-        return Err(Error::not_found(format!("no volume {volume}{on}")).hint("see: roost volume list"));
-    };
-    if let Some(other) = found.first() {
-        let error = format!("{} and {} both have a volume {volume}", other.server, one.server);
-        return Err(Error::usage(error).hint(format!("say which: roost volume delete {volume} --server {}", one.server)));
+/// Adds what goes wrong with the volumes of a container or job.
+pub fn explain(control: &Control, snapshot: &Snapshot, target: &Target, mut why: Why) -> Why {
+    let job = snapshot.jobs.get(&target.name).map(|job| &job.template);
+    let template = job.or(snapshot.containers.get(&target.name).map(|spec| &spec.template));
+    for trouble in template.into_iter().flat_map(|template| template.volumes()).flat_map(|name| control.volumes.troubles(name)) {
+        why.facts.push(trouble.message);
+        why.fix = trouble.hint.or(why.fix);
     }
-    if let Some(user) = one.used_by.first() {
-        return Err(Error::conflict(format!("volume {volume} is used by {user}")).hint(format!("see: roost show {user}")));
-    }
-    if snapshot.liveness(&one.server) == Liveness::Lost {
-        return Err(Error::unreachable(format!("server {} does not answer, and volume {volume} is on it", one.server)));
-    }
-    Ok(one)
+    why
 }

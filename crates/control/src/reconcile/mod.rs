@@ -10,8 +10,10 @@ mod keys;
 mod placements;
 mod registered;
 mod services;
+mod snapshots;
 mod tokens;
 mod transfers;
+mod volumes;
 
 use crate::Control;
 
@@ -22,6 +24,8 @@ pub fn start(control: &Control) {
     commits::start(control);
     copies::start(control);
     transfers::start(control);
+    volumes::start(control);
+    snapshots::start(control);
     follow::start(control);
     keys::start(control);
     tokens::start(control);

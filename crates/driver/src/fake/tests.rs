@@ -44,6 +44,7 @@ fn pod(id: InstanceId) -> PodRun {
     };
     PodRun {
         id,
+        leases: Vec::new(),
         hostname: "web-1".to_owned(),
         netns: "/run/netns/web".into(),
         address: Ipv4Addr::new(10, 70, 1, 2),

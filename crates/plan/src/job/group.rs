@@ -53,6 +53,7 @@ impl Groups {
         let listed = listed(look, &rules);
         let request = Request {
             volumes: BTreeSet::new(),
+            ties: Vec::new(),
             who: &spec.name,
             room: whole.room,
             rules: &rules,

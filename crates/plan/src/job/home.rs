@@ -38,12 +38,16 @@ fn counts(spec: &JobSpec, slot: u32, since: api::Timestamp) -> bool {
 
 /// Has this instance written to volumes, as far as anybody knows? One that a living server never started has not.
 fn makes_home(look: &Look<'_>, spec: &JobSpec, placement: &Placement) -> bool {
-    let mounts = template_of(spec, placement.revision).is_some_and(|template| template.volumes().next().is_some());
+    let mounts = template_of(spec, placement.revision).is_some_and(|template| look.has_local_data(template));
     let ran = || match look.server(&placement.server) {
         Some(server) if server.liveness == Liveness::Alive => look.report(placement).is_some_and(|report| report.has_run()),
         known => known.is_some(),
     };
-    mounts && placement.wanted == Wanted::Run && counts(spec, placement.slot, placement.placed) && ran()
+    // It cannot start before each of its volumes has a holder.
+    let waits =
+        |name| look.snapshot.volumes.get(name).is_some_and(|volume| crate::volume::reach(look.snapshot, volume).is_none());
+    let could_run = || template_of(spec, placement.revision).is_some_and(|template| !template.volumes().any(waits));
+    mounts && could_run() && placement.wanted == Wanted::Run && counts(spec, placement.slot, placement.placed) && ran()
 }
 
 /// Is a home noted for every instance that has one?
@@ -55,7 +59,7 @@ pub(super) fn are_noted(look: &Look<'_>, spec: &JobSpec, plan: &JobPlan) -> bool
 /// The servers that have the data of a slot, if it has any. A job of one instance that has not run yet finds the volumes that its
 /// predecessor, or whoever else, has left.
 pub(crate) fn homes(look: &Look<'_>, Job { spec, plan }: Job<'_>, slot: u32, revision: u32) -> Vec<usize> {
-    let Some(template) = template_of(spec, revision).filter(|template| template.volumes().next().is_some()) else {
+    let Some(template) = template_of(spec, revision).filter(|template| look.has_local_data(template)) else {
         return Vec::new();
     };
     match plan.homes.iter().find(|home| home.slot == slot) {

@@ -95,6 +95,7 @@ pub(crate) fn request_of<'r>(look: &Look<'_>, groups: &Groups, spec: &'r JobSpec
         who: &spec.name,
         room: Room::of(template),
         volumes: template.volumes().collect(),
+        ties: crate::volume::ties(look.snapshot, template),
         rules: &spec.placement,
         listed: lease::common(listed(look, &spec.placement), lease::servers(look, template)),
         anchor: groups.anchor(spec.placement.group.as_ref()),
@@ -114,7 +115,7 @@ pub(crate) fn crowd_of(look: &Look<'_>, Job { spec, plan }: Job<'_>, target: u32
             crowd.add(server);
         }
     }
-    if template_of(spec, target).is_some_and(|template| template.volumes().next().is_some()) {
+    if template_of(spec, target).is_some_and(|template| look.has_local_data(template)) {
         for home in plan.homes.iter().filter(|home| home.slot <= spec.count) {
             if let Some(server) = look.index(&home.server).filter(|server| seen.insert((home.slot, *server))) {
                 crowd.add(server);

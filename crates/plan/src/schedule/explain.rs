@@ -57,6 +57,7 @@ fn fix(view: View<'_, '_>, counts: &[Count<'_>]) -> String {
         Reason::Data(home) if host(home).closed.is_some_and(|closed| closed != Closed::Draining) => {
             Some((0, format!("start {} again, which has its data", host(home).spec.name)))
         }
+        Reason::Volume(tie) => Some((0, format!("see: roost volume show {}", tie.volume))),
         Reason::Memory => Some((1, format!("try a smaller --memory, or {ADD_SERVER}"))),
         Reason::Cpu => Some((2, format!("try a smaller --cpu, or {ADD_SERVER}"))),
         Reason::Closed(Closed::Draining) => {
@@ -98,6 +99,7 @@ fn words(view: View<'_, '_>, count: &Count<'_>) -> String {
         Reason::Closed(Closed::Unknown) => "not heard of yet".to_owned(),
         Reason::Closed(Closed::Draining) => "draining".to_owned(),
         Reason::NotListed => "not among the servers asked for".to_owned(),
+        Reason::Volume(tie) => tie.to_string(),
         Reason::Data(home) => {
             let volumes = &view.request.volumes;
             let (noun, verb) = if volumes.len() == 1 { ("volume", "is") } else { ("volumes", "are") };

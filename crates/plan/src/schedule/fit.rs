@@ -1,7 +1,7 @@
 //! The filters: may this go there, and if not, why not.
 
 use super::{Slot, View};
-use crate::{address::is_usable, fleet::Closed};
+use crate::{address::is_usable, fleet::Closed, volume::Tie};
 use api::{
     Name,
     spec::{Protocol, PublishedPort},
@@ -15,6 +15,8 @@ pub(crate) enum Reason<'r> {
     NotListed,
     /// Its volumes are on that server.
     Data(usize),
+    /// It does not reach this volume.
+    Volume(&'r Tie<'r>),
     /// It lacks a label.
     Label(&'r str, &'r str),
     /// Its group is on that server.
@@ -56,6 +58,9 @@ fn rules<'v>(view: View<'v, '_>, server: usize, slot: &Slot) -> Result<(), Reaso
     let (fleet, request) = (view.fleet, view.request);
     if request.listed.as_ref().is_some_and(|listed| !listed.contains(&server)) {
         return Err(Reason::NotListed);
+    }
+    if let Some(tie) = request.ties.iter().find(|tie| !tie.servers.contains(&fleet.hosts[server].spec.name)) {
+        return Err(Reason::Volume(tie));
     }
     if let Some(home) = slot.homes.first().filter(|_| !slot.homes.contains(&server)) {
         return Err(Reason::Data(*home));

@@ -25,6 +25,8 @@ pub(crate) struct Request<'r> {
     pub room: Room,
     /// Names of the volumes it mounts.
     pub volumes: BTreeSet<&'r str>,
+    /// Those of them that only some servers can mount.
+    pub ties: Vec<crate::volume::Tie<'r>>,
     /// The job's rules; a lone container has the default ones.
     pub rules: &'r PlacementRules,
     /// Only these servers.

@@ -160,7 +160,7 @@ mod tests {
             env: vec!["LANG=C".to_owned()],
             user: String::new(),
             workdir: "/".to_owned(),
-            mounts: vec![MountRun { source: "/srv/my data".into(), target: "/data".to_owned(), read_only: true }],
+            mounts: vec![MountRun { subpath: None, source: "/srv/my data".into(), target: "/data".to_owned(), read_only: true }],
             volumes: Vec::new(),
             limits: Limits { memory: Some(Bytes(256 << 20)), cpu: Some(Cpu(500)), pids: Some(200), ..Limits::default() },
             stop_signal: 37,

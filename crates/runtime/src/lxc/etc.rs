@@ -147,6 +147,7 @@ mod tests {
     fn pod(hostname: &str, address: [u8; 4]) -> PodRun {
         PodRun {
             id: api::InstanceId(7),
+            leases: Vec::new(),
             hostname: hostname.to_owned(),
             netns: "/run/netns/x".into(),
             address: address.into(),

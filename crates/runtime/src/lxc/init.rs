@@ -253,7 +253,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("bin")).unwrap();
         fs::write(root.path().join("bin/data"), "text").unwrap();
-        let volumes = [MountRun { source: "/srv".into(), target: "/opt/app".to_owned(), read_only: true }];
+        let volumes = [MountRun { subpath: None, source: "/srv".into(), target: "/opt/app".to_owned(), read_only: true }];
         let check = |word: &str| check_program(root.path(), &[word.to_owned()], &["PATH=/sbin:/bin".to_owned()], &volumes);
         assert_eq!(check("none").unwrap_err().code, 127);
         assert!(check("/bin/none").unwrap_err().message.contains("does not exist in the container"));

@@ -78,6 +78,7 @@ fn keeper(making: &Making<'_>, streams: &Streams, program: &Sealed) -> Result<Co
     etc::write(directory.as_fd(), &making.order.pod, owner, &paths.given_name())?;
     let mut mounts = mount_points::data_directories(directory.as_fd(), container, owner, &user)?;
     mounts.extend(create::volumes(container)?);
+    crate::subpath::pin(&mut mounts, &paths.subpaths())?;
     mount_points::fit(directory.as_fd(), &mounts)?;
     mount_points::mount_points(directory.as_fd(), &mounts, owner)?;
     drop(directory);

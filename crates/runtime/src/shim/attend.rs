@@ -13,6 +13,7 @@ use crate::{
     Error, Result,
     cgroup::Shape,
     error::Refusal,
+    fence::{self, Fence},
     lxc,
     record::{Order, Running},
     sys,
@@ -89,6 +90,8 @@ pub struct Attending<'a> {
     killed: bool,
     /// Until when systems that boot are waited for.
     booting: Option<Instant>,
+    /// The timer of the leases of its volumes.
+    pub fence: Option<Fence>,
 }
 
 impl<'a> Attending<'a> {
@@ -109,6 +112,7 @@ impl<'a> Attending<'a> {
             stopping: false,
             killed: false,
             booting: None,
+            fence: None,
         };
         new.listen_to_programs();
         new
@@ -201,7 +205,8 @@ impl<'a> Attending<'a> {
         let mut all = vec![(Source::Signals, self.signals.as_fd(), reads), (Source::Listener, self.listener.as_fd(), reads)];
         let unfinished = self.outputs.iter().filter_map(|output| output.lines.due()).min();
         let unfinished = unfinished.map(|due| now + Duration::from_millis(due.0.saturating_sub(super::now().0).min(MOST_PAUSE)));
-        let mut next = [self.ask_at, self.kill_at, self.silent_at, self.booting, unfinished].into_iter().flatten().min();
+        let lease = self.fence.as_ref().map(|_| now + fence::LOOK);
+        let mut next = [self.ask_at, lease, self.kill_at, self.silent_at, self.booting, unfinished].into_iter().flatten().min();
         let booting = self.pod.containers.iter().enumerate().filter_map(|(index, c)| Some((index, c.ready.as_ref()?)));
         all.extend(booting.map(|(index, fd)| (Source::Ready(index), fd.as_fd(), reads)));
         for (index, output) in self.outputs.iter().enumerate() {
@@ -340,6 +345,9 @@ impl<'a> Attending<'a> {
     }
 
     fn stop_if_due(&mut self) {
+        if let Some(fence) = &mut self.fence {
+            fence.follow(self.order);
+        }
         if self.ask_at.is_some_and(|at| base::env::instant() >= at) {
             self.ask_to_stop(true);
         }

@@ -16,6 +16,7 @@ mod turns;
 use crate::{
     Error, Result,
     error::Refusal,
+    fence::Fence,
     paths::{SOCKET, socket_in},
     program,
     record::{ExitRecord, Order, Started, read_json},
@@ -75,9 +76,9 @@ fn run(directory: &Path) -> u8 {
 
 /// The life of a shim, from birth to exit record.
 fn live(order: &Order) -> Result<()> {
-    let begun = detach().and_then(|signals| Ok((signals, listen(order)?)));
-    let (signals, listener) = match begun {
-        Ok(both) => both,
+    let begun = detach().and_then(|signals| Ok((signals, Fence::raise(order)?, listen(order)?)));
+    let (signals, fence, listener) = match begun {
+        Ok(all) => all,
         Err(error) => {
             refuse(&error.into());
             return Ok(());
@@ -88,6 +89,7 @@ fn live(order: &Order) -> Result<()> {
     match start::first(order, listener.as_fd()) {
         Ok(pod) => {
             let mut attending = attend::Attending::new(order, pod, listener, signals);
+            attending.fence = fence;
             say(&Started::Running(attending.until_up()?));
             silence()?;
             attending.until_ended()

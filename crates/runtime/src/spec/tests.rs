@@ -47,7 +47,7 @@ fn rendered(container: &ContainerRun, shape: &Shape, leader: Option<i32>) -> Val
         root: Path::new("/run/roost/pods/7/c/main/root"),
         leader,
         etc: &[(PathBuf::from("/var/lib/roost/pods/7/c/main/etc/hosts"), "/etc/hosts")],
-        mounts: &[MountRun { source: "/srv/data".into(), target: "/data".to_owned(), read_only: true }],
+        mounts: &[MountRun { subpath: None, source: "/srv/data".into(), target: "/data".to_owned(), read_only: true }],
         user: &user,
         devices: &[],
         cgroup: "roost/7/main",
@@ -86,6 +86,7 @@ fn what_the_image_says_goes_before_defaults() {
 fn hosts_know_the_pod_by_long_and_short_name() {
     let pod = PodRun {
         id: api::InstanceId(7),
+        leases: Vec::new(),
         hostname: "web-1.example".to_owned(),
         netns: "/run/netns/x".into(),
         address: [10, 1, 2, 3].into(),

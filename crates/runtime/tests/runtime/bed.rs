@@ -84,6 +84,7 @@ impl Bed {
         self.next.set(self.next.get() + 1);
         PodRun {
             id,
+            leases: Vec::new(),
             hostname: "c1".to_owned(),
             netns: self.netns.path().to_owned(),
             address: "10.9.8.7".parse().unwrap(),

@@ -126,7 +126,7 @@ pub fn mounts_show_what_they_should(bed: &mut Bed) {
     std::fs::create_dir(&data).unwrap();
     std::fs::write(data.join("in"), "from outside\n").unwrap();
     let mut pod = bed.pod("cat /data/in; echo x > /data/out && echo written; echo x > /fixed/out || echo refused; echo done");
-    let mount = |target: &str, read_only| MountRun { source: data.clone(), target: target.to_owned(), read_only };
+    let mount = |target: &str, read_only| MountRun { subpath: None, source: data.clone(), target: target.to_owned(), read_only };
     pod.containers[0].mounts = vec![mount("/data", false), mount("/fixed", true)];
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "done");
@@ -171,8 +171,12 @@ pub fn nothing_below_a_read_only_mount_can_be_written(bed: &mut Bed) {
     std::fs::write(data.join("file"), "").unwrap();
     for user_namespace in [false, true] {
         let mut pod = bed.pod("for f in /all/x /all/below/x /one; do echo x >$f || echo refused; done; echo x >/rw/x; echo done");
-        let mount =
-            |name: &str, target: &str, read_only| MountRun { source: data.join(name), target: target.to_owned(), read_only };
+        let mount = |name: &str, target: &str, read_only| MountRun {
+            subpath: None,
+            source: data.join(name),
+            target: target.to_owned(),
+            read_only,
+        };
         pod.containers[0].mounts = vec![mount("", "/all", true), mount("file", "/one", true), mount("below", "/rw", false)];
         pod.containers[0].user_namespace = user_namespace;
         bed.rt().ensure(&pod).unwrap();
@@ -196,6 +200,7 @@ pub fn mounts_within_mounts_are_seen(bed: &mut Bed) {
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
         let mut pod = bed.pod("cat /a/name /a/b/name /a/b/c/name; echo done");
         let mount = |(target, source): &(&str, std::path::PathBuf)| MountRun {
+            subpath: None,
             source: source.clone(),
             target: (*target).to_owned(),
             read_only: false,
@@ -261,7 +266,7 @@ fn containers_of_a_pod_share_network_names_and_end_together() {
     let mut pod = bed.pod(&format!("{own}; until [ -e /both/side ]; do sleep 0.05; done; exit 3"));
     let side = format!("{own}; trap 'exit 0' TERM; touch /both/side; while :; do sleep 0.05; done");
     pod.containers.push(bed.container("side", &side));
-    let both = MountRun { source: bed.dir.path().to_owned(), target: "/both".to_owned(), read_only: false };
+    let both = MountRun { subpath: None, source: bed.dir.path().to_owned(), target: "/both".to_owned(), read_only: false };
     pod.containers.iter_mut().for_each(|container| container.mounts = vec![both.clone()]);
     let (code, message) = bed.run(&pod);
     assert_eq!(code, Some(3));
@@ -314,7 +319,7 @@ fn init_containers_run_to_their_end_before_the_others_start() {
     let bed = &mut Bed::app();
     let shared = bed.dir.path().join("shared");
     std::fs::create_dir(&shared).unwrap();
-    let mount = || MountRun { source: shared.clone(), target: "/shared".to_owned(), read_only: false };
+    let mount = || MountRun { subpath: None, source: shared.clone(), target: "/shared".to_owned(), read_only: false };
     let with = |name: &str, script: &str, init_container| ContainerRun {
         mounts: vec![mount()],
         init_container,

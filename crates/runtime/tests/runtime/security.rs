@@ -86,7 +86,7 @@ fn with_perl(bed: &Bed, script: &str) -> driver::runtime::PodRun {
     let mut pod = bed.pod("echo ready; sleep 600");
     pod.containers[0].argv = ["/usr/bin/perl", "-e", script].map(str::to_owned).to_vec();
     pod.containers[0].mounts =
-        vec![driver::runtime::MountRun { source: "/usr".into(), target: "/usr".to_owned(), read_only: true }];
+        vec![driver::runtime::MountRun { subpath: None, source: "/usr".into(), target: "/usr".to_owned(), read_only: true }];
     pod
 }
 

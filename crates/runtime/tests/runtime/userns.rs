@@ -11,7 +11,8 @@ pub fn root_inside_is_nobody_outside_and_files_follow(bed: &mut Bed) {
         "id -u; cat /proc/self/uid_map; stat -c %u /bin/busybox; touch /made /data/made && echo made; echo ready; sleep 600",
     );
     pod.containers[0].user_namespace = true;
-    pod.containers[0].mounts = vec![MountRun { source: data.clone(), target: "/data".to_owned(), read_only: false }];
+    pod.containers[0].mounts =
+        vec![MountRun { subpath: None, source: data.clone(), target: "/data".to_owned(), read_only: false }];
     let pid = bed.rt().ensure(&pod).unwrap().pid.unwrap();
     bed.until_logged(pod.id, "ready");
     let log = bed.log(pod.id, "main");

@@ -11,8 +11,9 @@ use std::{
 const RECENT: i64 = 2;
 
 /// The stamp of an entry that is about to be read, unless it changed too recently.
-pub fn settled(stat: &Metadata) -> Option<Stamp> {
-    ((base::env::now_millis() / 1000).cast_signed().saturating_sub(stat.ctime()) >= RECENT).then(|| Stamp::of(stat))
+pub fn settled(stat: &Metadata, as_of: Option<u64>) -> Option<Stamp> {
+    ((as_of.unwrap_or_else(base::env::now_millis) / 1000).cast_signed().saturating_sub(stat.ctime()) >= RECENT)
+        .then(|| Stamp::of(stat))
 }
 
 /// Makes sure that the next write to a file updates its change time. Returns false if it cannot.

@@ -79,7 +79,9 @@ impl Task {
 
     /// Waits until a server no longer reports a container's volumes, which would refuse the next transfer to it.
     async fn unlisted(&self, server: &Name, spec: &ContainerSpec) {
-        let lists = |now: &Snapshot, volume| now.reports.get(server).is_some_and(|report| report.usage.volumes.contains(volume));
-        let _ = timeout(REPORTED, self.until(|now| !spec.template.volumes().any(|volume| lists(now, volume)))).await;
+        let lists =
+            |now: &Snapshot, volume: &str| now.reports.get(server).is_some_and(|report| report.usage.volumes.contains(volume));
+        let _ =
+            timeout(REPORTED, self.until(|now| !plan::volume::local(now, &spec.template).any(|volume| lists(now, volume)))).await;
     }
 }

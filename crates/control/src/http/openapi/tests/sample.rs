@@ -148,6 +148,7 @@ pub async fn control() -> Control {
         cuts: Arc::default(),
         getting: Arc::default(),
         transfers: Arc::default(),
+        volumes: Arc::default(),
         authority: Arc::new(authority),
         server: name("s1"),
         port: 7443,

@@ -1,0 +1,96 @@
+//! Whether its volumes let a pod run. Pure.
+
+use api::{
+    Span,
+    assignment::Assignment,
+    spec::PodTemplate,
+    volume::{
+        AssignedVolume, Role,
+        lease::{Tenure, Wait},
+    },
+};
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::Instant;
+
+/// What this server knows about its volumes.
+#[derive(Default)]
+pub struct Gate {
+    pub volumes: BTreeMap<String, VolumeState>,
+    /// The leases that it holds, by [`lease_name`], and until when a pod may start under each.
+    pub tenures: BTreeMap<String, (Tenure, Instant)>,
+    /// Volumes and trees that somebody works on.
+    pub claims: BTreeSet<String>,
+}
+
+#[derive(Default)]
+pub struct VolumeState {
+    /// The assignment that the files on disk agree with.
+    pub settled: Option<AssignedVolume>,
+    /// Why they do not.
+    pub failure: Option<String>,
+    /// Why the last scheduled snapshot failed.
+    pub warning: Option<String>,
+    /// Set during a snapshot or a restore.
+    pub bar: Option<Bar>,
+    promise: Option<Wait>,
+}
+
+impl VolumeState {
+    /// This server's promise not to take the volume over.
+    pub fn promise(&mut self, now: u64, lease: Span) -> &mut Wait {
+        self.promise.get_or_insert(Wait::new(now, lease))
+    }
+
+    /// The epoch in which this server has the data in place.
+    pub fn held(&self) -> Option<u64> {
+        self.settled.as_ref().filter(|settled| settled.role == Role::Holder).map(|settled| settled.epoch)
+    }
+}
+
+/// What a pod may not do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Bar {
+    /// It may go on running.
+    Start,
+    /// It is stopped, and started again later.
+    Run,
+}
+
+/// Names a lease. A pod that was started under other leases than it needs now is restarted.
+pub fn lease_name(name: &str, volume: &AssignedVolume) -> Option<String> {
+    volume.lease.map(|lease| format!("{name}@{}-{}", volume.epoch, lease.0))
+}
+
+/// The leases that a pod needs.
+pub fn leases(told: &Assignment, template: &PodTemplate) -> BTreeSet<String> {
+    template.volumes().filter_map(|name| lease_name(name, told.volumes.get(name)?)).collect()
+}
+
+impl Gate {
+    pub fn of(&mut self, name: &str) -> &mut VolumeState {
+        self.volumes.entry(name.to_owned()).or_default()
+    }
+
+    /// The strictest bar on a pod, and its reason.
+    pub fn bar(&self, told: &Assignment, template: &PodTemplate, now: Instant) -> Option<(Bar, String)> {
+        template.volumes().filter_map(|name| self.bar_of(name, told.volumes.get(name), now)).max()
+    }
+
+    fn bar_of(&self, name: &str, told: Option<&AssignedVolume>, now: Instant) -> Option<(Bar, String)> {
+        let state = self.volumes.get(name);
+        let because = |bar, why: &str| Some((bar, format!("volume {name} {why}")));
+        let is_valid = |lease: String| self.tenures.get(&lease).is_some_and(|(_, until)| now < *until);
+        match (told.filter(|told| told.role != Role::Shared), state.and_then(|state| state.bar)) {
+            (_, Some(Bar::Run)) => because(Bar::Run, "is being restored"),
+            (Some(told), _) if told.role != Role::Holder => because(Bar::Run, "is not on this server"),
+            (Some(told), _) if told.pause.is_some() => because(Bar::Run, "is being moved"),
+            (_, Some(Bar::Start)) => because(Bar::Start, "is being copied"),
+            (Some(told), _) if state.and_then(VolumeState::held) != Some(told.epoch) => {
+                let failure = state.and_then(|state| state.failure.clone());
+                failure.map(|why| (Bar::Start, why)).or_else(|| because(Bar::Start, "is not ready yet"))
+            }
+            (Some(told), _) if !lease_name(name, told).is_none_or(is_valid) => because(Bar::Start, "waits for its lease"),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Scheduled snapshots of a container.
+
+use super::super::{To, change};
+use crate::{
+    flags::TryArgs,
+    output::{self, Format},
+};
+use api::{
+    Result, Span,
+    volume::{Schedule, request::ContainerSchedule},
+};
+use clap::Args;
+use wire::client::Client;
+
+#[derive(Args)]
+pub struct Keeping {
+    /// Include its volumes; a restore then puts them back too
+    #[arg(long)]
+    pub volumes: bool,
+    /// Delete the snapshot after this time
+    #[arg(long, value_name = "DURATION")]
+    pub expire: Option<Span>,
+}
+
+/// Take snapshots of a container on a schedule, or show its schedule
+///
+/// They expire after 7 intervals by default.
+///
+/// Example: roost snapshot schedule c1 --every 6h --expire 7d --volumes
+#[derive(Args)]
+#[command(mut_arg("volumes", |arg| arg.requires("every")), mut_arg("expire", |arg| arg.requires("every")))]
+pub struct ScheduleArgs {
+    /// [server:]container
+    target: String,
+    /// Take one so often; 0 ends the schedule
+    #[arg(long, value_name = "DURATION")]
+    every: Option<Span>,
+    #[command(flatten)]
+    keeping: Keeping,
+    /// How to show it
+    #[arg(short, long, default_value = "yaml", value_parser = output::only(output::WHOLE))]
+    output: Format,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+pub async fn run(client: &Client, args: ScheduleArgs) -> Result<u8> {
+    let path = format!("{}/schedule", super::one(&args.target));
+    let Some(every) = args.every else {
+        return output::one(client.get::<ContainerSchedule>(&path).await?, &[], args.output).map(|()| 0);
+    };
+    let plan = ContainerSchedule { schedule: Some(Schedule::new(every, args.keeping.expire)), volumes: args.keeping.volumes };
+    change(client, To::put(&path), &plan, args.change.dry_run).await
+}

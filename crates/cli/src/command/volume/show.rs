@@ -1,0 +1,172 @@
+//! Lists and details of volumes.
+
+use super::{
+    args::{InspectArgs, PartsArgs, ShowArgs, VolumeListArgs},
+    details, is_labelled,
+};
+use crate::{
+    format::Template,
+    output::{self, Column, Format, column, or_dash},
+    ports::PairArg,
+    say,
+    several::Several,
+};
+use api::{
+    Name, Result, Span, Timestamp, path,
+    view::VolumeView,
+    volume::{Driver, SnapshotCost, Storage, request::VolumeDetails},
+};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use wire::client::Client;
+
+pub fn age(of: Timestamp) -> Span {
+    Timestamp(base::env::now_millis()).since(of)
+}
+
+fn storage(view: &VolumeView) -> Storage {
+    view.record.as_ref().map(|record| record.storage.clone()).unwrap_or_default()
+}
+
+fn users(view: &VolumeView) -> String {
+    or_dash(Some(view.used_by.iter().map(Name::as_str).collect::<Vec<_>>().join(", ")).filter(|all| !all.is_empty()))
+}
+
+fn server(view: &VolumeView) -> String {
+    let target = view.record.as_ref().and_then(|record| record.moving.as_ref()).map(|moving| format!(" → {}", moving.to));
+    or_dash(view.server.as_ref()) + &target.unwrap_or_default()
+}
+
+/// Complete copies and wanted ones, including the holder's.
+fn count(view: &VolumeView) -> Option<String> {
+    let record = view.record.as_ref()?;
+    Some(format!("{}/{}", record.copies.values().flatten().count() + 1, record.replication?.copies))
+}
+
+const COLUMNS: &[Column<VolumeView>] = &[
+    column("NAME", |row| row.name.clone()),
+    column("SERVER", server),
+    column("DRIVER", |row| storage(row).driver.word().to_owned()),
+    column("SIZE", |row| or_dash(storage(row).size)),
+    column("COPIES", |row| or_dash(count(row))),
+    column("USED-BY", users),
+];
+
+pub async fn list(client: &Client, VolumeListArgs { format, mut list }: VolumeListArgs) -> Result<u8> {
+    let mut rows: Vec<VolumeView> = client.get(path::VOLUMES).await?;
+    for PairArg(key, value) in std::mem::take(&mut list.filter) {
+        match (key.as_str(), value.as_str()) {
+            ("dangling", "true" | "1") => rows.retain(|row| row.used_by.is_empty()),
+            ("dangling", "false" | "0") => rows.retain(|row| !row.used_by.is_empty()),
+            ("label", asked) => rows.retain(|row| is_labelled(row, asked)),
+            ("driver", "local") => rows.retain(|row| storage(row).driver == Driver::Dir),
+            _ => list.filter.push(PairArg(key, value)),
+        }
+    }
+    let Some(template) = Template::asked(format.as_deref())? else { return output::list(rows, COLUMNS, &list).map(|()| 0) };
+    output::select(&mut rows, COLUMNS, &list)?;
+    let rows: Vec<_> = rows.into_iter().map(|view| Docker::of(view, None)).collect();
+    output::print(&template.list(&rows, &[("Name", "VOLUME NAME"), ("Driver", "DRIVER"), ("Scope", "SCOPE")])?).map(|()| 0)
+}
+
+pub async fn show(client: &Client, args: &ShowArgs) -> Result<u8> {
+    let details = details(client, &args.volume, args.server.as_ref()).await?;
+    if args.output == Format::Table { output::print(&text(&details)) } else { output::one(details, &[], args.output) }.map(|()| 0)
+}
+
+fn text(details: &VolumeDetails) -> String {
+    let (view, can, record) = (&details.view, details.capabilities, details.view.record.clone().unwrap_or_default());
+    let unlimited = if can.quota { "no limit" } else { "no limit: this driver cannot enforce one" };
+    let cost = match can.snapshots {
+        SnapshotCost::Unsupported => "this driver takes none",
+        SnapshotCost::Copy => "each is a full copy, unless the file system has reflinks",
+        SnapshotCost::Instant => "they share unchanged data",
+    };
+    let lines = [
+        ("name", Some(view.name.clone())),
+        ("driver", Some(record.storage.driver.word().to_owned())),
+        ("source", record.storage.source.as_ref().map(Name::to_string)),
+        (
+            "server",
+            (!can.shared).then(|| if view.server.is_some() { server(view) } else { "that of its first container".to_owned() }),
+        ),
+        ("path", details.path.clone()),
+        ("size", Some(record.storage.size.map_or(unlimited.to_owned(), |size| size.to_string()))),
+        ("free", details.free.map(|free| free.to_string())),
+        ("used by", Some(users(view))),
+        ("snapshots", Some(format!("{} ({cost})", details.snapshots.len()))),
+        ("schedule", record.schedule.map(|schedule| format!("every {}, kept for {}", schedule.every, schedule.expire))),
+        (
+            "copies",
+            count(view)
+                .zip(record.replication)
+                .map(|(count, wanted)| format!("{count}, rpo {}, lease {}", wanted.rpo, wanted.lease)),
+        ),
+        ("last move", record.move_error.map(|error| error.message)),
+    ];
+    let problems = details.problems.iter().map(|problem| ("problem", Some(problem.clone())));
+    lines.into_iter().chain(problems).filter_map(|(key, value)| Some(format!("{key:<11}{}\n", value?))).collect()
+}
+
+/// A volume with docker's field names.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Docker {
+    created_at: String,
+    driver: &'static str,
+    labels: BTreeMap<String, String>,
+    mountpoint: String,
+    name: String,
+    options: BTreeMap<&'static str, String>,
+    scope: &'static str,
+}
+
+impl Docker {
+    fn of(view: VolumeView, path: Option<String>) -> Self {
+        let Storage { driver, size, .. } = storage(&view);
+        let (created_at, labels) = view.record.map(|record| (record.created.to_string(), record.labels)).unwrap_or_default();
+        Self {
+            created_at,
+            driver: if driver == Driver::Dir { "local" } else { driver.word() },
+            labels,
+            mountpoint: path.unwrap_or_default(),
+            name: view.name,
+            options: size.map(|size| ("size", size.to_string())).into_iter().collect(),
+            scope: if driver.capabilities().shared { "global" } else { "local" },
+        }
+    }
+}
+
+pub async fn inspect(client: &Client, args: &InspectArgs) -> Result<u8> {
+    let (template, mut all, mut found) = (Template::asked(args.format.as_deref())?, Several::default(), Vec::new());
+    for name in &args.names {
+        found.extend(all.one(details(client, name, args.server.as_ref()).await)?.map(|one| Docker::of(one.view, one.path)));
+    }
+    output::print(&template.map_or_else(|| output::json(&found), |template| template.list(&found, &[]))?).map(|()| all.code())
+}
+
+#[derive(Serialize)]
+struct CopyRow {
+    server: Name,
+    state: &'static str,
+    taken: Option<Timestamp>,
+}
+
+const COPIES: &[Column<CopyRow>] = &[
+    column("SERVER", |row| row.server.to_string()),
+    column("STATE", |row| row.state.to_owned()),
+    column("AGE", |row| or_dash(row.taken.map(age))),
+];
+
+pub async fn copies(client: &Client, args: &PartsArgs) -> Result<u8> {
+    let VolumeDetails { view, problems, .. } = details(client, &args.volume, args.server.as_ref()).await?;
+    let record = view.record.unwrap_or_default();
+    let freshness = record.replication.map(|wanted| wanted.freshness()).unwrap_or_default();
+    let state =
+        |taken: Option<Timestamp>| taken.map_or("copying", |taken| if age(taken) <= freshness { "fresh" } else { "late" });
+    let copies = record.copies.into_iter().map(|(server, taken)| CopyRow { server, state: state(taken), taken });
+    let holder = view.server.map(|server| CopyRow { server, state: "holder", taken: None });
+    output::list(holder.into_iter().chain(copies).collect(), COPIES, &args.list)?;
+    problems.iter().for_each(|problem| say::note(problem));
+    Ok(u8::from(!problems.is_empty()))
+}

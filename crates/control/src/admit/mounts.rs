@@ -1,0 +1,39 @@
+//! Which templates can mount a volume.
+
+use api::{
+    Error, Result, Snapshot,
+    spec::{ContainerKind, ContainerTemplate, PodTemplate},
+    volume::Volume,
+};
+
+/// Refuses a template that cannot mount one of its volumes.
+pub fn mountable(snapshot: &Snapshot, template: &PodTemplate) -> Result<()> {
+    template.volumes().filter_map(|name| snapshot.volumes.get(name)).try_for_each(|volume| suits(volume, template))
+}
+
+/// The same for one volume.
+pub fn suits(volume: &Volume, template: &PodTemplate) -> Result<()> {
+    let name = &volume.name;
+    let is_shifted = |one: &ContainerTemplate| {
+        one.user_namespace || one.kind == ContainerKind::System && !one.system.privileged && !one.rights.privileged
+    };
+    if !volume.capabilities().idmap && template.containers.iter().any(is_shifted) {
+        let word = volume.storage.driver.word();
+        return Err(Error::usage(format!(
+            "volume {name} has the driver {word}, which a container with a user namespace cannot mount"
+        )));
+    }
+    if volume.replication.is_some() && template.shared.pid {
+        return Err(Error::usage(format!(
+            "volume {name} cannot have both copies and a container with --pid host, which no lease can stop"
+        )));
+    }
+    undeleted(volume)
+}
+
+/// Refuses a volume whose deletion has begun.
+pub fn undeleted(Volume { name, deleting, .. }: &Volume) -> Result<()> {
+    let error =
+        || Error::conflict(format!("volume {name} is being deleted")).hint(format!("finish that: roost volume delete {name}"));
+    if *deleting { Err(error()) } else { Ok(()) }
+}

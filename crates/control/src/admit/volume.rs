@@ -1,0 +1,173 @@
+//! Admission of volumes: finding the one that is meant, new ones, and their settings.
+
+pub mod moves;
+pub mod settings;
+
+use super::{container, mounts::undeleted};
+use api::{
+    Bytes, Error, Name, Result, Snapshot, Timestamp,
+    server::Liveness,
+    view::VolumeView,
+    volume::{SnapshotCost, Storage, Volume, request::NewVolume},
+};
+use plan::volume::{mounting, servers_of};
+use std::collections::BTreeSet;
+
+/// The smallest size. A smaller file system has no room beside its own structures.
+const SIZE_MIN: Bytes = Bytes(32 << 20);
+
+/// Every volume that has a record, or that a server has reported.
+pub fn views(snapshot: &Snapshot) -> Vec<VolumeView> {
+    let names: BTreeSet<&String> =
+        snapshot.reports.values().flat_map(|report| &report.usage.volumes).chain(snapshot.volumes.keys()).collect();
+    names.into_iter().flat_map(|name| named(snapshot, name)).collect()
+}
+
+/// The volumes of one name. The one with a record comes first.
+pub fn named(snapshot: &Snapshot, name: &str) -> Vec<VolumeView> {
+    let record = snapshot.volumes.get(name).map(AsRef::as_ref);
+    let view = |server: Option<&Name>, record: Option<&Volume>| {
+        let is_there =
+            |servers: BTreeSet<&Name>| record.is_some() || servers.is_empty() || server.is_some_and(|own| servers.contains(own));
+        let users = mounting(snapshot, name).filter(|(owner, _)| is_there(servers_of(snapshot, *owner)));
+        let used_by = BTreeSet::from_iter(users.map(|(owner, _)| owner.name().clone())).into_iter().collect();
+        VolumeView { name: name.to_owned(), server: server.cloned(), used_by, record: record.cloned() }
+    };
+    let is_recorded = |server| record.is_some_and(|record| record.holder.is_none() || record.servers().contains(server));
+    let reported = snapshot.reports.values().filter(|report| report.usage.volumes.contains(name)).map(|report| &report.server);
+    let others = reported.filter(|server| snapshot.servers.contains_key(*server) && !is_recorded(*server));
+    record
+        .map(|record| view(record.holder.as_ref(), Some(record)))
+        .into_iter()
+        .chain(others.map(|server| view(Some(server), None)))
+        .collect()
+}
+
+/// The one volume that is meant.
+pub fn find(snapshot: &Snapshot, name: &str, server: Option<&Name>) -> Result<VolumeView> {
+    let is_on = |one: &VolumeView, server| {
+        one.server.as_ref() == Some(server) || one.record.iter().any(|own| own.servers().contains(server))
+    };
+    let mut found = named(snapshot, name).into_iter().filter(|one| server.is_none_or(|server| is_on(one, server)));
+    let on = server.map(|server| format!(" on {server}")).unwrap_or_default();
+    let one = found
+        .next()
+        .ok_or_else(|| Error::not_found(api::error::sentence(format!("no volume {name}{on}"))).hint("see: roost volume list"))?;
+    match (&one.server, found.next().and_then(|other| other.server)) {
+        (Some(first), Some(second)) if one.record.is_none() => {
+            Err(Error::usage(format!("{first} and {second} both have a volume {name}"))
+                .hint(format!("say which, as in --server {first}")))
+        }
+        _ => Ok(one),
+    }
+}
+
+/// Refuses a server that has files of a volume and does not answer.
+pub fn reachable(snapshot: &Snapshot, name: &str, server: &Name) -> Result<()> {
+    match snapshot.liveness(server) {
+        Liveness::Lost => Err(Error::unreachable(format!("server {server} does not answer, and volume {name} is on it"))),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a volume that is being moved or deleted.
+pub fn at_rest(snapshot: &Snapshot, name: &str) -> Result<()> {
+    let record = snapshot.volumes.get(name);
+    if let Some(moving) = record.and_then(|volume| volume.moving.as_ref()) {
+        return Err(Error::conflict(format!("volume {name} is being moved to {}", moving.to))
+            .hint(format!("wait, or: roost volume move {name} --cancel")));
+    }
+    if snapshot.transfers.values().any(|one| one.target.template.volumes().any(|own| own == name)) {
+        return Err(
+            Error::conflict(format!("volume {name} is being transferred with its container")).hint("see: roost transfer list")
+        );
+    }
+    record.map_or(Ok(()), |volume| undeleted(volume))
+}
+
+/// The server that can take a snapshot of a volume now.
+pub fn snapshot_server(snapshot: &Snapshot, view: &VolumeView) -> Result<Name> {
+    let name = &view.name;
+    view.record.iter().try_for_each(has_snapshots)?;
+    at_rest(snapshot, name)?;
+    let server =
+        view.server.clone().ok_or_else(|| Error::conflict(format!("volume {name} has no data until a container mounts it")))?;
+    reachable(snapshot, name, &server).map(|()| server)
+}
+
+fn has_snapshots(volume: &Volume) -> Result<()> {
+    match volume.capabilities().snapshots {
+        SnapshotCost::Unsupported => Err(Error::usage(format!(
+            "volume {} has the driver {}, which takes no snapshots",
+            volume.name,
+            volume.storage.driver.word()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// The record of a volume. One that a first mount has made gets a record now, if its name means the same data everywhere.
+pub fn recorded(snapshot: &Snapshot, name: &str, now: Timestamp) -> Result<Volume> {
+    at_rest(snapshot, name)?;
+    if let Some(volume) = snapshot.volumes.get(name) {
+        return Ok(volume.as_ref().clone());
+    }
+    let used = mounting(snapshot, name).flat_map(|(owner, _)| servers_of(snapshot, owner)).cloned();
+    let servers: BTreeSet<Name> = named(snapshot, name).into_iter().filter_map(|view| view.server).chain(used).collect();
+    if let [first, second, ..] = &Vec::from_iter(servers)[..] {
+        return Err(Error::conflict(format!(
+            "{first} and {second} both have a volume {name}, and this needs a name that only one has"
+        )));
+    }
+    Ok(Volume { name: name.to_owned(), created: now, holder: find(snapshot, name, None)?.server, epoch: 1, ..Volume::default() })
+}
+
+/// Refuses what cannot name a volume or a snapshot.
+pub fn valid_name(what: &str, name: &str) -> Result<()> {
+    let wrong =
+        || Error::usage(api::error::sentence(format!("{name:?} is not a {what}'s name: use 1 to 200 letters, digits and ._-")));
+    api::validate::is_volume(name).then_some(()).ok_or_else(wrong)
+}
+
+/// The record of a new volume. A plain directory without a server waits for its first container.
+pub fn new(snapshot: &Snapshot, asked: &NewVolume, now: Timestamp) -> Result<Volume> {
+    let NewVolume { name, server, storage, labels, settings } = asked.clone();
+    valid_name("volume", &name)?;
+    valid_storage(&storage)?;
+    at_rest(snapshot, &name)?;
+    if !named(snapshot, &name).is_empty() || mounting(snapshot, &name).next().is_some() {
+        return Err(Error::conflict(format!("volume {name} exists already")).hint("see: roost volume list"));
+    }
+    server.iter().try_for_each(|server| container::present(snapshot, server))?;
+    let mut volume = Volume { name, created: now, storage, labels, epoch: 1, ..Volume::default() };
+    if volume.capabilities().shared && server.is_some() {
+        return Err(Error::usage("a shared volume is on no single server: leave out --server"));
+    }
+    let needs_room = !volume.capabilities().shared
+        && (volume.capabilities().quota || settings.copies > Some(1) || !settings.copy_on.is_empty());
+    let best = plan::volume::copy_servers(snapshot, &volume).into_iter().find(|server| !settings.copy_on.contains(server));
+    volume.holder = server.or(best.filter(|_| needs_room).cloned());
+    settings::apply(snapshot, volume, &settings)
+}
+
+fn valid_storage(storage: &Storage) -> Result<()> {
+    let (can, word) = (storage.driver.capabilities(), storage.driver.word());
+    let complaints = [
+        (storage.size.is_some() && !can.quota, format!("the driver {word} cannot limit a volume's size: use --driver btrfs")),
+        (storage.size.is_some_and(|size| size < SIZE_MIN), format!("the size is too small: use at least {SIZE_MIN}")),
+        (can.shared && storage.source.is_none(), format!("the driver {word} needs a share or pool: give --source")),
+        (!can.shared && storage.source.is_some(), format!("the driver {word} uses no share or pool: leave out --source")),
+        (storage.mode.is_some_and(|mode| mode > 0o7777), "the mode is too large: use octal digits, as in 0750".to_owned()),
+    ];
+    complaints.into_iter().find(|(is_wrong, _)| *is_wrong).map_or(Ok(()), |(_, why)| Err(Error::usage(why)))
+}
+
+/// The server that creates, grows or deletes a volume's data. None: it has no data yet.
+pub fn worker(snapshot: &Snapshot, volume: &Volume) -> Result<Option<Name>> {
+    let Some(source) = &volume.storage.source else { return Ok(volume.holder.clone()) };
+    let servers = plan::volume::reach(snapshot, volume).unwrap_or_default();
+    let chosen = servers.into_iter().min_by_key(|server| snapshot.liveness(server) != Liveness::Alive);
+    chosen.map(Some).ok_or_else(|| {
+        Error::not_found(format!("no server reaches a share or pool {source} with the driver {}", volume.storage.driver.word()))
+    })
+}

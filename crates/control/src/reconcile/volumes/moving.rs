@@ -1,0 +1,176 @@
+//! Carries out the move of a group of volumes. One commit changes the holder and the plans. Until then the source is the holder, and
+//! its containers run again after any failure.
+
+use super::Task;
+use crate::{
+    admit::volume::moves,
+    clock,
+    http::write::change,
+    proxy,
+    reconcile::copies,
+    volumes::{self, inspect, moves_with},
+};
+use api::{
+    Error, Kind, Name, Result, Snapshot, path,
+    transfer::{InstanceFiles, TransferProgress},
+    volume::{
+        Move, Volume,
+        order::{Cargo, Epochs, Shipment, Snapshots},
+    },
+};
+use axum::http::Method;
+use plan::{ImageCopy, volume::Group};
+use std::time::Duration;
+
+/// Longest wait for a server that only tidies up.
+const TIDY: Duration = Duration::from_secs(60);
+
+/// One try.
+struct Attempt<'a> {
+    task: &'a Task,
+    lead: &'a Volume,
+    from: &'a Name,
+    moving: &'a Move,
+    epochs: Epochs,
+    containers: Vec<InstanceFiles>,
+    pause: u64,
+}
+
+impl Task {
+    /// A server that does not answer interrupts the move. Any other error ends it.
+    pub(super) async fn carry(&self, lead: &Volume) -> Result<()> {
+        let (Some(from), Some(moving), snapshot) = (&lead.holder, &lead.moving, self.now()) else { return Ok(()) };
+        let epochs: Epochs =
+            snapshot.volumes.values().filter(|one| moves_with(one, lead)).map(|one| (one.name.clone(), one.epoch)).collect();
+        let containers = moves::containers(&snapshot, &epochs.keys().cloned().collect());
+        let attempt = Attempt { task: self, lead, from, moving, epochs, containers, pause: self.control.leader.generation() };
+        attempt.set_pause(None).await?;
+        match attempt.run().await {
+            Err(error) if error.kind == Kind::Unreachable => attempt.set_pause(None).await.and(Err(error)),
+            Err(error) => {
+                volumes::abort(&self.control, lead, &error).await?;
+                attempt.discard().await;
+                Ok(())
+            }
+            Ok(()) => Ok(()),
+        }
+    }
+}
+
+impl Attempt<'_> {
+    async fn run(&self) -> Result<()> {
+        let (control, to) = (&self.task.control, &self.moving.to);
+        let carried = self.task.between([self.from, to], self.copy()).await?;
+        let switch = change(control, false, |world| {
+            let paused = self.task.due(&world.snapshot).and_then(|lead| lead.moving.as_ref()?.pause);
+            paused.filter(|pause| *pause == self.pause).ok_or_else(|| Error::conflict("the move was cancelled"))?;
+            volumes::difference(control, world, &self.switched(&world.snapshot)?)
+        });
+        switch.await?;
+        self.epochs.keys().for_each(|name| volumes::note(control, name, format!("moved from {} to {to}", self.from)));
+        // A container that is not started takes over its files now. The others refuse.
+        for files in &self.containers {
+            self.tell(&format!("{}/{}/prepare", path::INSTANCES, files.id), files).await;
+        }
+        for order in carried {
+            let _ = volumes::call::<()>(control, self.from, "forget", &order).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the snapshots that the target has too.
+    async fn copy(&self) -> Result<Vec<Snapshots>> {
+        let mut carried = Vec::new();
+        for (name, epoch) in &self.epochs {
+            carried.extend(self.snapshots(name, *epoch).await?);
+        }
+        self.images().await?;
+        let cargo = Cargo::Move { pause: self.pause, containers: self.containers.clone() };
+        let order = Shipment { volumes: self.epochs.clone(), to: self.moving.to.clone(), cargo };
+        let mut relay = self.task.open(self.from, &order, |progress| self.show(progress)).await?;
+        relay.converge(self.moving.bandwidth).await?;
+        self.switched(&self.task.now())?;
+        self.set_pause(Some(self.pause)).await?;
+        relay.finish().await.map(|()| carried)
+    }
+
+    /// Oldest first and over each other, so that only their differences are sent, and they share blocks on the target as well.
+    async fn snapshots(&self, name: &str, epoch: u64) -> Result<Vec<Snapshots>> {
+        let (control, to, mut carried) = (&self.task.control, &self.moving.to, Vec::new());
+        let there = inspect(control, to, name).await?;
+        for snapshot in inspect(control, self.from, name).await?.snapshots {
+            let forget = Snapshots { volumes: [name.to_owned()].into(), name: snapshot.name.clone(), expire: None };
+            match there.snapshots.iter().chain(&there.arrived).find(|other| other.name == snapshot.name) {
+                Some(other) if *other != snapshot => continue,
+                Some(_) => {}
+                None if snapshot.name.starts_with("moved-") => continue,
+                None => {
+                    let order =
+                        Shipment { volumes: [(name.to_owned(), epoch)].into(), to: to.clone(), cargo: Cargo::Snapshot(snapshot) };
+                    self.task
+                        .open(self.from, &order, |progress| self.show(progress))
+                        .await?
+                        .round(true, self.moving.bandwidth)
+                        .await?;
+                }
+            }
+            carried.push(forget);
+        }
+        Ok(carried)
+    }
+
+    async fn images(&self) -> Result<()> {
+        let (snapshot, server) = (self.task.now(), &self.moving.to);
+        let is_missing = |digest: &String| snapshot.reports.get(server).is_none_or(|report| !report.images.contains(digest));
+        let templates = self.epochs.keys().flat_map(|name| plan::volume::mounting(&snapshot, name));
+        let images: Vec<_> = templates.flat_map(|(_, template)| &template.containers).map(|one| one.image.clone()).collect();
+        for image in images {
+            let Some(digest) = image.digest.filter(is_missing) else { continue };
+            let copy = ImageCopy { image: image.name, digest, server: server.clone() };
+            copies::make(&self.task.control, &snapshot, &copy)
+                .await
+                .map_err(|error| Error { kind: Kind::Unreachable, ..error })?;
+        }
+        Ok(())
+    }
+
+    fn switched(&self, snapshot: &Snapshot) -> Result<Snapshot> {
+        let (group, to): (Group, _) = (self.epochs.keys().cloned().collect(), &self.moving.to);
+        if let Some(other) = group.iter().flat_map(|name| plan::volume::group(snapshot, name)).find(|name| !group.contains(name))
+        {
+            return Err(Error::conflict(format!("a new container mounts it together with volume {other}: move it again")));
+        }
+        let again = |error: Error| Error { kind: Kind::Unreachable, ..error };
+        if !moves::containers(snapshot, &group).iter().all(|files| self.containers.contains(files)) {
+            return Err(again(Error::conflict("a new container mounts it, so the move begins again")));
+        }
+        crate::admit::container::present(snapshot, to).map_err(again)?;
+        moves::switched(snapshot, &group, to, clock::now())
+    }
+
+    async fn set_pause(&self, pause: Option<u64>) -> Result<()> {
+        let set = |_: &Snapshot, volume: &mut Volume| volume.moving.iter_mut().for_each(|moving| moving.pause = pause);
+        volumes::edit(&self.task.control, |volume| moves_with(volume, self.lead), set).await.map(drop)
+    }
+
+    fn show(&self, progress: TransferProgress) {
+        self.epochs.keys().for_each(|name| self.task.control.volumes.with(name, |notes| notes.progress = Some(progress)));
+    }
+
+    /// Removes the files of containers on the target, unless the next move is bringing them there.
+    async fn discard(&self) {
+        for files in &self.containers {
+            if self.task.now().volumes.get(&self.lead.name).is_none_or(|now| now.moving.is_none() && now.epoch == self.lead.epoch)
+            {
+                self.tell(&format!("{}:discard", path::TRANSFERS), files).await;
+            }
+        }
+    }
+
+    async fn tell(&self, path: &str, files: &InstanceFiles) {
+        if let Ok(agent) = proxy::agent(&self.task.control, &self.task.now(), &self.moving.to) {
+            let outcome = agent.within(TIDY).send::<_, ()>(Method::POST, path, files).await;
+            tracing::debug!(?outcome, path, "after the move of a volume");
+        }
+    }
+}

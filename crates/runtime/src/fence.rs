@@ -1,0 +1,75 @@
+//! Ends a pod when the lease of one of its volumes runs out, even if the agent and the shim cannot run.
+//!
+//! The shim keeps a kernel timer that kills the shim itself at the deadline. Each container's first process is killed when its parent
+//! dies, and the kernel then kills the rest of its PID namespace. A program that changes its user loses that tie, as most database
+//! images do, so the first process is an init.
+
+use crate::{Error, Result, cgroup::Shape, record::Order};
+use std::{path::PathBuf, time::Duration};
+
+/// The shim reads the leases so often.
+pub const LOOK: Duration = Duration::from_millis(200);
+
+/// When the first of these leases ends, on the boot clock. One that cannot be read has ended.
+pub fn deadline(leases: &[PathBuf]) -> Option<u64> {
+    leases.iter().map(|file| std::fs::read_to_string(file).ok().and_then(|text| text.parse().ok()).unwrap_or(0)).min()
+}
+
+fn check(deadline: u64) -> Result<()> {
+    if base::env::boot_millis() < deadline { Ok(()) } else { Err(Error::Later("the lease of its volume has run out".to_owned())) }
+}
+
+/// Ties a container's first process to the shim. The deadline shows whether the shim's timer may have fired before.
+pub fn tie(deadline: u64) -> Result<()> {
+    // SAFETY: plain numbers.
+    if unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) } < 0 {
+        return Err(Error::errno("tie the container to its lease"));
+    }
+    check(deadline)
+}
+
+/// The shim's timer.
+pub struct Fence {
+    timer: libc::timer_t,
+    deadline: u64,
+    looked: u64,
+}
+
+impl Fence {
+    /// Starts it, if the pod has leases.
+    pub fn raise(order: &Order) -> Result<Option<Self>> {
+        let Some(deadline) = deadline(&order.pod.leases) else { return Ok(None) };
+        check(deadline)?;
+        let mut fence = Self { timer: std::ptr::null_mut(), deadline, looked: 0 };
+        // SAFETY: zeros are a valid sigevent, and both pointers live through the call.
+        let made = unsafe {
+            let mut event: libc::sigevent = std::mem::zeroed();
+            (event.sigev_notify, event.sigev_signo) = (libc::SIGEV_SIGNAL, libc::SIGKILL);
+            libc::timer_create(libc::CLOCK_BOOTTIME, &raw mut event, &raw mut fence.timer)
+        };
+        if made < 0 || !fence.set() {
+            return Err(Error::errno("start the timer of the lease"));
+        }
+        Ok(Some(fence))
+    }
+
+    /// Follows renewals. Just before the deadline it kills the pod's cgroup, which also covers an init that has lost its tie.
+    pub fn follow(&mut self, order: &Order) {
+        let now = base::env::boot_millis();
+        if Duration::from_millis(now - self.looked) < LOOK / 2 {
+            return;
+        }
+        (self.looked, self.deadline) = (now, self.deadline.max(deadline(&order.pod.leases).unwrap_or(0)));
+        if !self.set() || Duration::from_millis(self.deadline.saturating_sub(now)) < LOOK * 2 {
+            let _ = Shape::detect().and_then(|shape| shape.kill(&format!("{}/{}", order.cgroup_parent, order.pod.id)));
+            let _ = nix::sys::signal::raise(nix::sys::signal::Signal::SIGKILL);
+        }
+    }
+
+    fn set(&self) -> bool {
+        let at = |millis| *nix::sys::time::TimeSpec::from(Duration::from_millis(millis)).as_ref();
+        let when = libc::itimerspec { it_interval: at(0), it_value: at(self.deadline) };
+        // SAFETY: the timer exists, and the value lives through the call.
+        unsafe { libc::timer_settime(self.timer, libc::TIMER_ABSTIME, &raw const when, std::ptr::null_mut()) == 0 }
+    }
+}

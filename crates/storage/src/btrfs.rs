@@ -1,0 +1,102 @@
+//! The driver `btrfs`: trees are subvolumes. A volume with a size has a file system of its own in a pool file, so no quota groups are
+//! needed. One without a size needs the state directory to be on btrfs.
+
+mod pool;
+
+use crate::dir::Dir;
+use api::volume::Driver;
+use driver::volume::{Copier, Site, Volumes};
+use nix::sys::statfs::{BTRFS_SUPER_MAGIC, statfs};
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+pub struct Btrfs;
+
+impl Volumes for Btrfs {
+    fn driver(&self) -> Driver {
+        Driver::Btrfs
+    }
+
+    fn create(&self, site: &Site) -> io::Result<()> {
+        Dir.create(site)?;
+        match site.storage.size {
+            Some(size) => pool::ensure(site, size),
+            None if statfs(&site.trees())?.filesystem_type() == BTRFS_SUPER_MAGIC => Ok(()),
+            None => Err(io::Error::other("the server's disk is not btrfs, so the volume needs a pool file: give --size")),
+        }
+    }
+
+    fn attach(&self, site: &Site) -> io::Result<()> {
+        if site.storage.size.is_some() { pool::mount(site) } else { Ok(()) }
+    }
+
+    fn destroy(&self, site: &Site) -> io::Result<()> {
+        pool::unmount(site)?;
+        self.remove_tree(&site.live())?;
+        Dir.destroy(site)
+    }
+
+    fn make_tree(&self, tree: &Path) -> io::Result<()> {
+        run("btrfs", &["subvolume", "create"], &[tree]).map(drop)
+    }
+
+    /// A subvolume that contains others is removed file by file.
+    fn remove_tree(&self, tree: &Path) -> io::Result<()> {
+        if !tree.try_exists()? || run("btrfs", &["subvolume", "delete"], &[tree]).is_ok() {
+            Ok(())
+        } else {
+            Dir.remove_tree(tree)
+        }
+    }
+
+    fn copier(&self, from: &Path, to: &Path) -> io::Result<Box<dyn Copier>> {
+        Ok(Box::new(Snapshotter { from: from.to_owned(), to: to.to_owned(), by_file: None }))
+    }
+}
+
+struct Snapshotter {
+    from: PathBuf,
+    to: PathBuf,
+    /// Used when the trees are in different pools, or the source contains subvolumes: a snapshot would show those as empty.
+    by_file: Option<Box<dyn Copier>>,
+}
+
+impl Copier for Snapshotter {
+    /// A first snapshot writes the dirty pages, which the second one would have to wait for.
+    fn prepare(&mut self) -> io::Result<()> {
+        self.capture()
+    }
+
+    fn capture(&mut self) -> io::Result<()> {
+        if let Some(by_file) = &mut self.by_file {
+            return by_file.capture();
+        }
+        let is_flat = run("btrfs", &["subvolume", "list", "-o"], &[&self.from])?.is_empty();
+        Btrfs.remove_tree(&self.to)?;
+        if is_flat && run("btrfs", &["subvolume", "snapshot"], &[&self.from, &self.to]).is_ok() {
+            return Ok(());
+        }
+        Btrfs.make_tree(&self.to)?;
+        self.by_file.insert(Dir.copier(&self.from, &self.to)?).capture()
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.by_file.as_mut().map_or_else(|| File::open(&self.to)?.sync_all(), |by_file| by_file.flush())
+    }
+}
+
+/// Runs a program and returns what it prints.
+fn run(program: &str, words: &[&str], paths: &[&Path]) -> io::Result<String> {
+    let output = Command::new(program).args(words).args(paths).output();
+    let output =
+        output.map_err(|error| io::Error::other(format!("cannot run {program} ({error}): install btrfs-progs and mount")))?;
+    if !output.status.success() {
+        let said = String::from_utf8_lossy(&output.stderr);
+        return Err(io::Error::other(format!("{program} failed: {}", said.lines().next().unwrap_or_default())));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}

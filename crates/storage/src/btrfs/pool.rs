@@ -1,0 +1,87 @@
+//! Pool files. They are fully allocated and never trimmed: a file system in a sparse file is damaged when the disk below it fills up.
+
+use super::run;
+use api::Bytes;
+use driver::volume::Site;
+use nix::{
+    fcntl::{FallocateFlags, fallocate},
+    mount::{MntFlags, umount2},
+    sys::statvfs::fstatvfs,
+};
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+/// In smaller pools data and metadata share their block groups. Separate ones would waste much of the room.
+const SMALL: Bytes = Bytes(1 << 30);
+/// A pool leaves this part of the disk free, but no more than [`RESERVE_MAX`] bytes.
+const RESERVE_PART: u64 = 20;
+const RESERVE_MAX: u64 = 2 << 30;
+
+fn path(site: &Site) -> PathBuf {
+    site.home().join("pool.img")
+}
+
+/// Creates the pool or grows it, and mounts it.
+pub fn ensure(site: &Site, size: Bytes) -> io::Result<()> {
+    let pool = path(site);
+    if !pool.try_exists()? {
+        let new = pool.with_extension("new");
+        format(&new, size).inspect_err(|_| drop(fs::remove_file(&new)))?;
+        fs::rename(new, pool)?;
+        File::open(site.home())?.sync_all()?;
+        return mount(site);
+    }
+    mount(site)?;
+    allocate(&File::options().write(true).open(&pool)?, size)?;
+    let device = run("losetup", &["--noheadings", "--output", "NAME", "--associated"], &[&pool])?;
+    run("losetup", &["--set-capacity", &device], &[])?;
+    run("btrfs", &["filesystem", "resize", "max"], &[&site.trees()]).map(drop)
+}
+
+fn format(pool: &Path, size: Bytes) -> io::Result<()> {
+    let file = File::create(pool)?;
+    // On a disk with copy on write, overwriting would need new blocks. Other file systems refuse the attribute.
+    let _ = run("chattr", &["+C"], &[pool]);
+    allocate(&file, size)?;
+    let layout = if size < SMALL { "--mixed" } else { "--metadata=dup" };
+    run("mkfs.btrfs", &["--quiet", "--nodiscard", layout], &[pool])?;
+    file.sync_all()
+}
+
+fn allocate(file: &File, size: Bytes) -> io::Result<()> {
+    let (disk, needed) = (fstatvfs(file)?, Bytes(size.0.saturating_sub(file.metadata()?.len())));
+    let reserve = (disk.blocks() * disk.fragment_size() / RESERVE_PART).min(RESERVE_MAX);
+    let free = Bytes((disk.blocks_available() * disk.fragment_size()).saturating_sub(reserve));
+    if needed > free {
+        return Err(io::Error::new(io::ErrorKind::StorageFull, format!("it needs {needed}, and the disk has {free} to spare")));
+    }
+    fallocate(file, FallocateFlags::empty(), 0, size.0.cast_signed())?;
+    file.sync_all()
+}
+
+fn is_mounted(site: &Site) -> bool {
+    matches!((site.home().metadata(), site.trees().metadata()), (Ok(home), Ok(trees)) if home.dev() != trees.dev())
+}
+
+/// `mount` reuses the loop device of a pool that a container still has mounted, and frees it after the last unmount.
+pub fn mount(site: &Site) -> io::Result<()> {
+    if is_mounted(site) {
+        return Ok(());
+    }
+    let missing = |error: io::Error| io::Error::new(error.kind(), format!("cannot open {}: {error}", path(site).display()));
+    let pool = File::open(path(site)).map_err(missing)?;
+    // Two loop devices on one pool would destroy it.
+    pool.lock()?;
+    if !is_mounted(site) {
+        run("mount", &["-t", "btrfs", "-o", "loop,nodiscard,noatime"], &[&path(site), &site.trees()])?;
+    }
+    Ok(())
+}
+
+pub fn unmount(site: &Site) -> io::Result<()> {
+    if is_mounted(site) { Ok(umount2(&site.trees(), MntFlags::MNT_DETACH)?) } else { Ok(()) }
+}

@@ -1,0 +1,60 @@
+//! The driver `dir`: trees are directories on any file system.
+
+use api::volume::Driver;
+use driver::volume::{Copier, Site, Volumes};
+use std::{fs, io, os::unix::fs::DirBuilderExt as _, path::Path};
+use treesync::LocalCopy;
+
+pub struct Dir;
+
+impl Volumes for Dir {
+    fn driver(&self) -> Driver {
+        Driver::Dir
+    }
+
+    fn create(&self, site: &Site) -> io::Result<()> {
+        fs::create_dir_all(&site.volumes)?;
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(site.trees())
+    }
+
+    fn attach(&self, _: &Site) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// The name goes last, so an interrupted deletion is still listed and can be repeated.
+    fn destroy(&self, site: &Site) -> io::Result<()> {
+        self.remove_tree(&site.home())?;
+        self.remove_tree(&site.path())
+    }
+
+    fn make_tree(&self, tree: &Path) -> io::Result<()> {
+        fs::create_dir(tree)
+    }
+
+    fn remove_tree(&self, tree: &Path) -> io::Result<()> {
+        match fs::remove_dir_all(tree) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other,
+        }
+    }
+
+    fn copier(&self, from: &Path, to: &Path) -> io::Result<Box<dyn Copier>> {
+        Ok(Box::new(FileCopier(LocalCopy::new(from, to)?)))
+    }
+}
+
+struct FileCopier(LocalCopy);
+
+impl Copier for FileCopier {
+    fn prepare(&mut self) -> io::Result<()> {
+        self.0.round()
+    }
+
+    fn capture(&mut self) -> io::Result<()> {
+        self.0.round()
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
