@@ -88,6 +88,7 @@ impl Engine {
         let empty = self.0.lock().told.as_ref().map(|told| Assignment {
             generation: 0,
             pods: Default::default(),
+            shared: Default::default(),
             volumes: Default::default(),
             routes: Arc::default(),
             names: Arc::default(),
@@ -150,6 +151,9 @@ impl Engine {
         scope.component("disk", disk::run(inner()));
         scope.component("volumes", volumes::keeper::run(inner()));
         scope.component("checks", checks::run(inner()));
+        if let Some(driver) = self.0.drivers.shared.clone() {
+            scope.component("shares and pools", crate::shared::run(inner(), driver));
+        }
     }
 
     fn live_by(&self, told: Arc<Assignment>) {
@@ -162,6 +166,9 @@ impl Engine {
         }
         if state.told.as_ref().is_none_or(|old| old.volumes != told.volumes) {
             self.0.storage.wake();
+        }
+        if state.told.as_ref().is_none_or(|old| old.shared != told.shared) {
+            self.0.shared.wake();
         }
         state.told = Some(Arc::clone(&told));
         state.expect();

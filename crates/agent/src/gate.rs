@@ -1,8 +1,9 @@
 //! Whether its volumes let a pod run. Pure.
 
 use api::{
-    Span,
+    Name, Span,
     assignment::Assignment,
+    shared::{MountState, SourceReport},
     spec::PodTemplate,
     volume::{
         AssignedVolume, Role,
@@ -20,6 +21,8 @@ pub struct Gate {
     pub tenures: BTreeMap<String, (Tenure, Instant)>,
     /// Volumes and trees that somebody works on.
     pub claims: BTreeSet<String>,
+    /// The last look at each share and pool.
+    pub sources: BTreeMap<Name, SourceReport>,
 }
 
 #[derive(Default)]
@@ -76,9 +79,27 @@ impl Gate {
         template.volumes().filter_map(|name| self.bar_of(name, told.volumes.get(name), now)).max()
     }
 
+    /// Whether a change of a share or pool has not been carried out yet.
+    pub fn lags(&self, told: &Assignment) -> bool {
+        // A removal that has failed is reported without a version.
+        self.sources.iter().any(|(name, seen)| told.shared.get(name).map(|told| told.changed).unwrap_or_default() != seen.changed)
+    }
+
+    /// Why the volumes of a share or pool cannot be touched now.
+    pub fn outage(&self, source: &Name) -> Option<String> {
+        match self.sources.get(source).map(|seen| &seen.mount) {
+            Some(MountState::Ready(_)) => None,
+            Some(MountState::Failed(why)) => Some(format!("waits for {source}: {why}")),
+            _ => Some(format!("waits for {source}, which is not mounted here")),
+        }
+    }
+
     fn bar_of(&self, name: &str, told: Option<&AssignedVolume>, now: Instant) -> Option<(Bar, String)> {
         let state = self.volumes.get(name);
         let because = |bar, why: &str| Some((bar, format!("volume {name} {why}")));
+        if let Some(why) = told.and_then(|told| self.outage(told.storage.source.as_ref()?)) {
+            return because(Bar::Start, &why);
+        }
         let is_valid = |lease: String| self.tenures.get(&lease).is_some_and(|(_, until)| now < *until);
         match (told.filter(|told| told.role != Role::Shared), state.and_then(|state| state.bar)) {
             (_, Some(Bar::Run)) => because(Bar::Run, "is being restored"),

@@ -80,6 +80,8 @@ pub struct Inner {
     pub dirty: Signal,
     /// The dataplane may have to change.
     pub network: Signal,
+    /// Shares or pools have changed.
+    pub shared: Signal,
     /// Volumes may have to change.
     pub storage: Signal,
     /// Bounds work on pods.
@@ -127,6 +129,7 @@ impl Inner {
             sources: setup.sources,
             dirty: Signal::new(),
             network: Signal::new(),
+            shared: Signal::new(),
             storage: Signal::new(),
             heavy: Semaphore::new(setup.parallel.max(1)),
             pulls: Semaphore::new(PULLS),

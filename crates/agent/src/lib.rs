@@ -43,6 +43,7 @@ mod resolve;
 mod samples;
 mod serve;
 mod session;
+mod shared;
 mod signals;
 mod staging;
 mod state;
@@ -113,6 +114,8 @@ pub struct Options {
 pub struct Drivers {
     /// By `info().kind`.
     pub runtimes: Vec<Arc<dyn Runtime>>,
+    /// Shares and pools. None: this agent takes no part in them.
+    pub shared: Option<Arc<dyn driver::shared::SharedStorage>>,
     /// Eyes on pods, shared by the runtimes.
     pub inspect: Arc<dyn Inspect>,
     /// The kernel's network.

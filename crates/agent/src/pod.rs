@@ -67,6 +67,8 @@ pub struct Pod {
     pub run: u64,
     /// Processes of it that were killed for want of memory.
     pub starved: u64,
+    /// This main process has a mount of a share or pool that has since been replaced.
+    pub stale: Option<u32>,
     saved: Option<Record>,
     /// The disk did not take its record.
     unwritten: bool,
@@ -118,6 +120,7 @@ impl Pod {
             turn: false,
             run: 0,
             starved: 0,
+            stale: None,
             saved: None,
             unwritten: false,
             failures: 0,

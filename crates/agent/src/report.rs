@@ -15,7 +15,14 @@ pub fn report(server: &Name, state: &State, now: Instant) -> Report {
         server: server.clone(),
         generation: state.told.as_ref().map_or(0, |told| told.generation),
         // Whoever waits for a change waits for the files and links of containers too.
-        applied: if state.is_delivering(now) || state.is_joining(now) { 0 } else { state.current },
+        applied: if state.is_delivering(now)
+            || state.is_joining(now)
+            || state.told.as_ref().is_some_and(|told| state.gate.lags(told))
+        {
+            0
+        } else {
+            state.current
+        },
         instances: present.map(|(id, pod)| (*id, instance(state, *id, pod, now))).collect(),
         images: state.images.keys().cloned().collect(),
         usage: state.usage.clone(),
@@ -27,6 +34,7 @@ pub fn report(server: &Name, state: &State, now: Instant) -> Report {
             .collect(),
         ports: state.ports.clone(),
         keys: keys(state),
+        shared: state.gate.sources.clone(),
     }
 }
 

@@ -12,6 +12,7 @@ mod images;
 pub mod metrics;
 mod reach;
 mod read;
+mod shared;
 mod streams;
 mod transfers;
 mod trees;
@@ -67,6 +68,7 @@ pub fn router(engine: &Engine) -> Router {
         .route(STATS, get(read::stats))
         .route(api::path::SCRAPE, get(metrics::scrape))
         .route(PORTS, get(read::ports))
+        .route(api::shared::CHECK, post(shared::check))
         .route(REACH, post(reach::attempt))
         .route(MANAGER, post(manager))
         .route(&format!("{BLOBS}/{{digest}}"), get(content::blob).delete(content::discard))

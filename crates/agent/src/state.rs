@@ -194,7 +194,8 @@ impl State {
     fn gated(&self, id: InstanceId, pod: &Pod, step: Step, now: Instant) -> Step {
         let Some(told) = self.told(id).filter(|told| told.template.volumes().next().is_some()) else { return step };
         let bar = self.bar(id, now).map(|(bar, _)| bar);
-        let has_to_stop = bar == Some(Bar::Run) || self.leases(id) != pod.record.leases;
+        let is_stale = pod.stale.is_some() && pod.stale == pod.seen.as_ref().and_then(|status| status.pid);
+        let has_to_stop = is_stale || bar == Some(Bar::Run) || self.leases(id) != pod.record.leases;
         match (step, pod.seen.as_ref().map(|status| status.state)) {
             (Step::Run, _) if bar.is_some() => Step::Rest,
             (step @ Step::Stop(_), _) => step,

@@ -44,6 +44,7 @@ pub fn pod(display: &str, host: u8) -> PodAssignment {
 
 pub fn assignment(generation: u64) -> Assignment {
     Assignment {
+        shared: Default::default(),
         replaced: false,
         volumes: Default::default(),
         keyring: Vec::new(),

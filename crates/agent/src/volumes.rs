@@ -94,6 +94,22 @@ pub fn make(inner: &Inner, run: &PodRun) -> Result<(), DriverError> {
     Ok(())
 }
 
+/// Makes the data of a shared volume appear at its path, unless its share or pool is down. Returns whether the volume is shared.
+pub fn attach_shared(inner: &Inner, name: &str) -> api::Result<bool> {
+    let state = inner.lock();
+    let found = state.told.iter().flat_map(|told| &told.shared).find(|(_, source)| source.volumes.contains(name));
+    let Some((source, told)) = found else { return Ok(false) };
+    let storage = api::volume::Storage { driver: told.source.driver(), source: Some(source.clone()), ..Default::default() };
+    if let Some(why) = state.gate.outage(source) {
+        return Err(api::Error::not_placed(format!("volume {name} {why}")));
+    }
+    drop(state);
+    Disk::new(inner, name, storage)
+        .and_then(|disk| disk.driver.attach(&disk.site))
+        .map(|()| true)
+        .map_err(disk::failed(inner, name))
+}
+
 fn get_ready(inner: &Inner, name: &str, fill: impl FnOnce(&Path) -> Result<(), DriverError>) -> io::Result<()> {
     let (told, site) = (inner.lock().volume(name).cloned(), disk::plain(inner, name));
     match told {

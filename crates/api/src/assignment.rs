@@ -52,6 +52,9 @@ pub struct Assignment {
     /// Ids of the keys that secrets are encrypted with. The agent fetches those it lacks and deletes all others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keyring: Vec<String>,
+    /// Every share and pool of the cluster.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub shared: BTreeMap<Name, crate::shared::AssignedSource>,
     /// What the DNS server answers.
     pub names: Arc<NameTable>,
     /// Ports of this server that lead to pods.

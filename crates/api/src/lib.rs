@@ -29,6 +29,7 @@ pub mod registry;
 pub mod report;
 pub mod segment;
 pub mod server;
+pub mod shared;
 pub mod snapshot;
 pub mod spec;
 pub mod stream;

@@ -7,12 +7,15 @@ pub mod backend;
 mod config;
 pub mod db;
 pub mod endpoint;
+pub mod health;
 pub mod https;
 mod kind;
 pub mod lb;
 pub mod network;
+pub mod pool;
 pub mod rule;
 mod secret;
+pub mod share;
 mod vip;
 pub mod webhook;
 pub mod webserver;
@@ -25,8 +28,10 @@ pub use https::{Acme, Tls};
 pub use kind::Kind;
 pub use lb::Lb;
 pub use network::{Network, NetworkType};
+pub use pool::Pool;
 pub use rule::Rule;
 pub use secret::Secret;
+pub use share::Share;
 pub use vip::Vip;
 pub use webhook::Webhook;
 pub use webserver::{Site, Webserver};
@@ -52,8 +57,10 @@ macro_rules! nouns {
             endpoint: Endpoint, "endpoints", "where services are found, by DNS and as a Consul is asked";
             lb: Lb, "lbs", "a load balancer: HAProxy, Nginx or the kernel";
             network: Network, "networks", "containers in it reach each other, and nobody else does";
+            pool: Pool, "pools", "a replicated file system for volumes: GlusterFS or MooseFS";
             rule: Rule, "rules", "who reaches whom from one network to another";
             secret: Secret, "secrets", "a value that only chosen containers can read";
+            share: Share, "shares", "a directory of one server that others mount over NFS";
             vip: Vip, "vips", "a floating IP, which moves to another server when its holder fails";
             webhook: Webhook, "webhooks", "a URL that the cluster's events are sent to, signed";
             webserver: Webserver, "webservers", "an Nginx that serves many sites at one address";
@@ -266,6 +273,9 @@ pub struct RecordView {
     /// Containers that it comes to.
     #[serde(default)]
     pub runs: Vec<Runs>,
+    /// The health of a share or pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<health::StorageHealth>,
 }
 
 /// A container that a noun comes to, in short.

@@ -37,6 +37,9 @@ pub struct Report {
     /// How far it is with rotations of WireGuard keys.
     #[serde(default)]
     pub keys: KeyReport,
+    /// How its part of each share and pool is.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub shared: BTreeMap<Name, crate::shared::SourceReport>,
 }
 
 /// A port that a program of the server itself has.

@@ -390,6 +390,13 @@ pub struct VolumeView {
     pub record: Option<crate::volume::Volume>,
 }
 
+impl VolumeView {
+    /// Whether it comes and goes with a share.
+    pub fn is_whole_share(&self) -> bool {
+        self.record.as_ref().is_some_and(|record| record.storage.is_whole_share(&self.name))
+    }
+}
+
 /// Use of one instance with its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StatsView {

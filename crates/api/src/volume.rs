@@ -50,9 +50,12 @@ impl Driver {
         match self {
             Self::Dir => Capabilities { shared: false, snapshots: SnapshotCost::Copy, quota: false, idmap: true },
             Self::Btrfs => Capabilities { shared: false, snapshots: SnapshotCost::Instant, quota: true, idmap: true },
-            Self::Nfs | Self::Gluster | Self::Moosefs => {
-                Capabilities { shared: true, snapshots: SnapshotCost::Unsupported, quota: false, idmap: false }
-            }
+            Self::Nfs | Self::Gluster | Self::Moosefs => Capabilities {
+                shared: true,
+                snapshots: SnapshotCost::Unsupported,
+                quota: matches!(self, Self::Moosefs),
+                idmap: false,
+            },
         }
     }
 }
@@ -111,6 +114,13 @@ pub struct Storage {
     pub gid: Option<u32>,
     /// The permissions of that directory.
     pub mode: Option<u32>,
+}
+
+impl Storage {
+    /// Whether the volume of this name is the one that comes with a share, and is its whole directory.
+    pub fn is_whole_share(&self, name: &str) -> bool {
+        self.driver == Driver::Nfs && self.source.as_ref().is_some_and(|share| share.as_str() == name)
+    }
 }
 
 /// The record of a volume.

@@ -46,6 +46,7 @@ const IRREGULAR: &[(&str, &[&str])] = &[
     ("addep", &["endpoint", "add"]),
     ("listep", &["endpoint", "list"]),
     ("delep", &["endpoint", "delete"]),
+    ("unshare", &["share", "unmount"]),
     ("pubapp", &["site", "add"]),
     ("delapp", &["site", "delete"]),
     ("listapps", &["site", "list"]),
@@ -89,10 +90,20 @@ fn ungroup(args: &mut Vec<OsString>, first: usize) {
     }
 }
 
+/// `share media s2` as `share mount media s2`. Without a server behind it, the word is taken for a mistyped verb.
+fn share_as_verb(args: &mut Vec<OsString>, first: usize) {
+    const OWN: [&str; 9] = ["add", "delete", "help", "list", "ls", "mount", "rm", "show", "unmount"];
+    let is_name = |word: &str| !word.starts_with('-') && !OWN.contains(&word);
+    if matches!(args.get(first..), Some([noun, name, _, ..]) if noun == "share" && name.to_str().is_some_and(is_name)) {
+        args.insert(first + 1, "mount".into());
+    }
+}
+
 /// Rewrites the first word if it is a flat command; everything else stays as it is.
 pub fn rewrite(mut args: Vec<OsString>) -> Vec<OsString> {
     let first = first_word(&args);
     ungroup(&mut args, first);
+    share_as_verb(&mut args, first);
     let words = args.get(first).and_then(|word| word.to_str()).and_then(canonical);
     if let Some(words) = words {
         args.splice(first..=first, words.into_iter().map(OsString::from));

@@ -1,6 +1,7 @@
 //! Prometheus metrics of the cluster, computed from the world when asked for. Every state has a series, also at 0, so that alerts can compare.
 
 mod meters;
+mod shared;
 
 pub use meters::Meters;
 
@@ -27,6 +28,7 @@ pub fn collect(control: &Control, certificates: &[CertificateView]) -> Page {
     }
     snapshot.jobs.keys().filter_map(|name| view::job(snapshot, name)).for_each(|view| job(page, &view));
     containers(page, snapshot);
+    shared::show(page, snapshot);
     certificates.iter().for_each(|view| certificate(page, view));
     control.webhooks.status(snapshot).iter().for_each(|status| webhook(page, status));
     all

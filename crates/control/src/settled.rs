@@ -95,6 +95,7 @@ mod tests {
         snapshot.liveness.insert(name("s1"), Liveness::Alive);
         let (instances, images, problems) = (BTreeMap::new(), Vec::new(), Vec::new());
         let report = Report {
+            shared: Default::default(),
             server: name("s1"),
             generation: applied,
             applied,

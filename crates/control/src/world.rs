@@ -195,7 +195,7 @@ pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, Decode>
 
 /// Does a report say nothing that anything depends on, but at most how busy its server is? That is taken in, and wakes nobody.
 fn is_no_news(known: &Report, fresh: &Report) -> bool {
-    let Report { server: _, generation, applied, instances, images, usage, problems, ports, keys } = fresh;
+    let Report { server: _, generation, applied, instances, images, usage, problems, ports, keys, shared } = fresh;
     (known.generation, known.applied) == (*generation, *applied)
         && known.usage.volumes == usage.volumes
         && known.instances == *instances
@@ -203,6 +203,7 @@ fn is_no_news(known: &Report, fresh: &Report) -> bool {
         && known.problems == *problems
         && known.ports == *ports
         && known.keys == *keys
+        && known.shared == *shared
 }
 
 /// The current world, for everybody to see; changed only through this.

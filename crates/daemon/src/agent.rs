@@ -106,6 +106,11 @@ pub fn remove_cgroups() -> std::result::Result<(), String> {
     removed.into_iter().collect::<runtime::Result<()>>().map_err(|error| error.to_string())
 }
 
+/// The driver of shares and pools.
+pub fn shared() -> storage::shared::Shared {
+    storage::shared::Shared::new(storage::shared::Layout { run: path::RUN_DIR.into(), state: config::state("agent") })
+}
+
 /// The network driver.
 pub fn network() -> Result<Arc<dyn Network>> {
     kernel_network().map(|network| network as Arc<dyn Network>)
@@ -174,8 +179,10 @@ pub fn run() -> Result<()> {
         let ports = Arc::new(net::ServerPorts::default());
         let reach = Arc::clone(&network) as Arc<dyn driver::Reach>;
         let keys = Arc::new(network.keys().clone());
-        let volumes = storage::local();
-        let drivers = Drivers { runtimes, volumes, inspect, network, reach, keys, ports, images, content, builder, names };
+        let shared = shared();
+        let (volumes, shared) = (storage::local().into_iter().chain(shared.drivers()).collect(), Some(Arc::new(shared) as _));
+        let drivers =
+            Drivers { runtimes, volumes, shared, inspect, network, reach, keys, ports, images, content, builder, names };
         let ended = agent::run(options, drivers, receiver, scope).await;
         ended.map_err(|error| Error::from_chain(Kind::Failed, "the agent ended", &error))
     })

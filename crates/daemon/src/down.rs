@@ -2,6 +2,7 @@
 
 use crate::{agent, config, daemon, say};
 use api::{Error, Result, path};
+use driver::shared::SharedStorage as _;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -78,6 +79,11 @@ fn clear() -> Result<()> {
             problems.push(format!("{what}: {why}"));
         }
     };
+    // First, because a container that waits for a storage server cannot be killed while it has the mount.
+    let shared = agent::shared();
+    for name in shared.present() {
+        note(name.as_str(), shared.remove(&name).map_err(|error| error.to_string()));
+    }
     match agent::runtimes().and_then(|runtimes| Ok([runtimes, vec![agent::build_runtime()?]].concat())) {
         Ok(runtimes) => {
             for runtime in runtimes {

@@ -126,6 +126,7 @@ pub fn internal(args: &[OsString]) -> Option<ExitCode> {
     let rest = args.get(2..).unwrap_or_default().to_vec();
     Some(match args.get(1)?.to_str()? {
         "shim" => runtime::shim::main(rest),
+        "mount-worker" => storage::shared::worker().into(),
         "unpack" => image::unpack::main(rest),
         "sandbox-init" => sandbox::init_main(rest),
         "sandbox-exec" => sandbox::exec_main(rest),

@@ -13,6 +13,7 @@ pub mod image;
 pub mod meter;
 pub mod network;
 pub mod runtime;
+pub mod shared;
 pub mod suite;
 pub mod volume;
 

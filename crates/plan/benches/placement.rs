@@ -196,6 +196,7 @@ fn all_serve(mut snapshot: Snapshot) -> Snapshot {
     for (server, instances) in instances {
         let (images, problems) = (Vec::new(), Vec::new());
         let report = Report {
+            shared: Default::default(),
             server: server.clone(),
             generation: 1,
             applied: 1,

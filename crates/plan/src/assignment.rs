@@ -181,6 +181,7 @@ impl Parts {
             volumes: crate::volume::assigned(snapshot, &server.name, self.templates.values()),
             replaced: snapshot.strays.contains(&server.name),
             given: given::of(snapshot, self.templates.values()),
+            shared: crate::shared::assigned(snapshot),
             keyring: snapshot.keyring.keys.clone(),
             templates: self.templates,
             names: Arc::clone(names),

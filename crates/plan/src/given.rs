@@ -47,7 +47,11 @@ pub fn missing<'a>(snapshot: &Snapshot, template: &'a PodTemplate) -> Option<(Ki
 
 /// Containers, jobs and rules that name this noun: with what they are to be, or with what still runs of them.
 pub fn users(snapshot: &Snapshot, kind: Kind, name: &Name) -> Vec<Name> {
-    let uses = |template: &PodTemplate| named(template).any(|noun| noun == (kind, name));
+    let is_inside = |volume: &str| {
+        Kind::SHARED.contains(&kind)
+            && snapshot.volumes.get(volume).is_some_and(|volume| volume.storage.source.as_ref() == Some(name))
+    };
+    let uses = |template: &PodTemplate| named(template).any(|noun| noun == (kind, name)) || template.volumes().any(is_inside);
     let lone = snapshot.containers.iter().filter(|(_, spec)| uses(&spec.template)).map(|(user, _)| user);
     let jobs = snapshot.jobs.iter().filter(|(job, spec)| {
         let placed = snapshot.job_plans.get(*job).into_iter().flat_map(|plan| &plan.placements);

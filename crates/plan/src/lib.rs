@@ -35,6 +35,7 @@ pub mod rotation;
 mod routes;
 mod schedule;
 mod services;
+pub mod shared;
 mod subnet;
 mod template;
 mod vip;

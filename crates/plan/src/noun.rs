@@ -53,7 +53,13 @@ fn expansion_by(resolver: &Resolver<'_>, record: &Record) -> Expansion {
         Spec::Lb(spec) => lb::expand(resolver, record, spec),
         Spec::Vip(spec) => vip::expand(snapshot, record, spec),
         Spec::Webserver(spec) => webserver::expand(resolver, record, spec),
-        Spec::Config(_) | Spec::Secret(_) | Spec::Network(_) | Spec::Rule(_) | Spec::Webhook(_) => Expansion::default(),
+        Spec::Config(_)
+        | Spec::Pool(_)
+        | Spec::Share(_)
+        | Spec::Secret(_)
+        | Spec::Network(_)
+        | Spec::Rule(_)
+        | Spec::Webhook(_) => Expansion::default(),
     }
 }
 

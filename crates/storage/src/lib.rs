@@ -4,6 +4,7 @@
 
 mod btrfs;
 mod dir;
+pub mod shared;
 
 use driver::volume::Volumes;
 use std::sync::Arc;

@@ -108,6 +108,7 @@ fn root(inner: &Arc<Inner>, id: InstanceId, place: &ArchiveQuery) -> Result<(Roo
         return Err(Error::usage("a path cannot contain a NUL byte"));
     }
     super::container(inner, id, place.container.clone())?;
+    super::shared::attach_all(inner, id)?;
     prepare::files(inner, id)?;
     let container = place.container.as_ref();
     let directory = inner.drivers.inspect.root_directory(id, container).map_err(|error| Error::failed(error.message))?;

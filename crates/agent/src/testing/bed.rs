@@ -93,6 +93,7 @@ impl Bed {
     pub fn drivers(&self) -> Drivers {
         let names = Arc::clone(&self.names);
         Drivers {
+            shared: None,
             volumes: Vec::new(),
             runtimes: vec![self.runtime.clone()],
             inspect: self.inspect.clone(),

@@ -36,6 +36,9 @@ impl Kind {
     /// Managed services. They share one set of names with containers and jobs.
     pub const MANAGED: [Self; 4] = [Self::Db, Self::Lb, Self::Vip, Self::Webserver];
 
+    /// What shared volumes are in. They have one set of names.
+    pub const SHARED: [Self; 2] = [Self::Pool, Self::Share];
+
     /// Kinds whose earlier versions are kept.
     pub const VERSIONED: [Self; 2] = [Self::Config, Self::Secret];
 

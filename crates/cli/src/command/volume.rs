@@ -92,7 +92,10 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
             || Error::usage(format!("the option {key} is not supported: use --size, or mount a path of the server with -v"));
         size = Some((key == "size").then(|| value.parse()).ok_or_else(unknown)??);
     }
-    let driver = args.driver.unwrap_or(if size.is_some() { Driver::Btrfs } else { Driver::Dir });
+    let driver = match (args.driver, &args.source) {
+        (None, Some(source)) => super::shared::driver(client, source).await?,
+        (driver, _) => driver.unwrap_or(if size.is_some() { Driver::Btrfs } else { Driver::Dir }),
+    };
     let (uid, gid) = args.owner.map_or((None, None), |(uid, gid)| (Some(uid), gid));
     let label = |text: &String| {
         text.split_once('=').map_or((text.clone(), String::new()), |(key, value)| (key.to_owned(), value.to_owned()))
@@ -137,7 +140,9 @@ async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
         return Ok(0);
     }
     let mut unused: Vec<VolumeView> = client.get(path::VOLUMES).await?;
-    unused.retain(|view| view.used_by.is_empty() && args.filter.iter().all(|filter| is_labelled(view, &filter.1)));
+    unused.retain(|view| {
+        view.used_by.is_empty() && !view.is_whole_share() && args.filter.iter().all(|filter| is_labelled(view, &filter.1))
+    });
     if !args.force && !args.change.dry_run && !unused.is_empty() {
         let names = unused.iter().map(|view| view.name.as_str()).collect::<Vec<_>>().join(", ");
         return Err(Error::usage(format!("this deletes {names} with all data and snapshots")).hint("to do it, add --force"));

@@ -71,6 +71,8 @@ const ROUTES: &[(&str, &str, Verb)] = &[
     ("GET", "/v1/dbs|endpoints|lbs|networks|rules|vips|webservers/*", Verb::List),
     ("GET", "/v1/transfers|webhooks|webhooks:status", Verb::List),
     ("GET", "/v1/transfers|webhooks/*", Verb::List),
+    ("GET", "/v1/pools|shares", Verb::List),
+    ("GET", "/v1/pools|shares/*", Verb::List),
     ("POST", "/v1/images:outdated", Verb::List),
     ("GET", "/v1/containers/*/logs", Verb::Logs),
     ("GET", "/v1/jobs/{job}", Verb::ShowJob),

@@ -44,5 +44,10 @@ async fn events(State(control): State<Control>, Query(query): Query<Following>) 
 async fn why(State(control): State<Control>, Path(target): Path<String>) -> Answer<Why> {
     let target: Target = target.parse()?;
     let snapshot = control.world.now().snapshot;
-    Ok(Json(super::volumes::explain(&control, &snapshot, &target, plan::why(&snapshot, &target, clock::now())?)))
+    Ok(Json(super::volumes::explain(
+        &control,
+        &snapshot,
+        &target,
+        plan::shared::explain(&snapshot, &target, plan::why(&snapshot, &target, clock::now()))?,
+    )))
 }

@@ -25,6 +25,7 @@ mod reach;
 pub mod registry;
 mod servers;
 mod services;
+mod shared;
 mod stats;
 mod streams;
 pub mod transfers;
@@ -90,6 +91,7 @@ fn router(control: Control) -> Router {
         .merge(keys::routes())
         .merge(keyring::routes())
         .merge(versions::routes())
+        .merge(shared::routes())
         .merge(webhooks::routes())
         .merge(metrics::routes())
         .merge(commits::routes())

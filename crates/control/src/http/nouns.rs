@@ -5,8 +5,9 @@ use super::{
     images::program,
     list::{Listing, answer},
     openapi::operation::{Operation, Place, delete, get, put},
+    shared,
     watch::{Watching, watch},
-    write::{Decision, Trying, change, settled, vacated},
+    write::{Decision, change, settled, vacated},
 };
 use crate::{
     Control,
@@ -42,7 +43,7 @@ macro_rules! describe {
             put(concat!("/v1/", $many, "/{name}"), concat!("put_", stringify!($word)), concat!("Make or change a ", stringify!($word), ": ", $about))
                 .query::<Putting>().takes::<api::noun::$noun>().answers::<Changed>(),
             delete(concat!("/v1/", $many, "/{name}"), concat!("delete_", stringify!($word)), concat!("Delete a ", stringify!($word)))
-                .query::<Trying>().answers::<Changed>(),
+                .query::<Deleting>().answers::<Changed>(),
         )*];
 
         /// What the braces in their paths stand for.
@@ -57,6 +58,17 @@ pub struct Putting {
     /// Only in the place of this version: 0 is for a new one. Default: whatever is there.
     #[serde(default)]
     generation: Option<u64>,
+    /// Only say what would be done.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// How a noun is deleted.
+#[derive(Clone, Copy, Deserialize, JsonSchema)]
+pub struct Deleting {
+    /// Of a share or pool: also forget its volumes.
+    #[serde(default)]
+    force: bool,
     /// Only say what would be done.
     #[serde(default)]
     dry_run: bool,
@@ -82,7 +94,12 @@ pub fn routes() -> Router<Control> {
 
 fn view(snapshot: &Snapshot, record: &Record) -> RecordView {
     let (kind, name) = (record.spec.kind(), &record.name);
-    RecordView { record: record.shown(), used_by: plan::users(snapshot, kind, name), runs: crate::view::runs(snapshot, record) }
+    RecordView {
+        record: record.shown(),
+        used_by: plan::users(snapshot, kind, name),
+        runs: crate::view::runs(snapshot, record),
+        health: plan::shared::health(snapshot, record),
+    }
 }
 
 async fn list(kind: Kind, State(control): State<Control>, Query(query): Query<Listing>) -> Response {
@@ -125,6 +142,12 @@ async fn replace(
     let spec = serde_json::from_value::<Spec>(serde_json::json!({"kind": kind, "spec": spec}));
     let spec = spec.map_err(|error| Error::usage(format!("this is no {word}: {error}")))?;
     validate::check(spec.complaints())?;
+    if Kind::SHARED.contains(&kind) {
+        let next = |now: &Snapshot| succeed(now.records.get(kind, name).map(AsRef::as_ref), name, spec.clone(), query.generation);
+        let changed = shared::put(&control, query.dry_run, next).await?;
+        tell(&control, &which, &changed, "made or changed");
+        return Ok(Json(changed));
+    }
     let spec = keyring::sealed(&control, spec)?;
     let of_ours = spec.clone().images().iter().any(|image| image.name == PROGRAM);
     if of_ours && !query.dry_run {
@@ -241,21 +264,23 @@ fn history(before: &Record, next: &Spec) -> Vec<Record> {
     all
 }
 
-async fn remove(State(control): State<Control>, which: Which, Query(query): Query<Trying>) -> Answer<Changed> {
+async fn remove(State(control): State<Control>, which: Which, Query(query): Query<Deleting>) -> Answer<Changed> {
     let Which { kind, ref name } = which;
     let word = kind.word();
-    let changed = change(&control, query.dry_run, |world| {
-        find(&world.snapshot, kind, name)?;
-        if world.snapshot.records.get(kind, name).is_none() {
-            return Err(Error::usage(format!("{word} {name} comes with the cluster, and stays as long as it")));
-        }
-        if let Some(user) = plan::users(&world.snapshot, kind, name).first() {
-            return Err(
-                Error::conflict(format!("{word} {name} is used by {user}")).hint(format!("see: {}", kind.command("show", name)))
-            );
-        }
-        Ok(Decision::saying(format!("delete {word} {name}")).delete(world, key::noun(kind, name)))
-    });
+    let changed =
+        change(&control, query.dry_run, |world| {
+            find(&world.snapshot, kind, name)?;
+            if world.snapshot.records.get(kind, name).is_none() {
+                return Err(Error::usage(format!("{word} {name} comes with the cluster, and stays as long as it")));
+            }
+            if let Some(user) = plan::users(&world.snapshot, kind, name).first() {
+                return Err(Error::conflict(format!("{word} {name} is used by {user}"))
+                    .hint(format!("see: {}", kind.command("show", name))));
+            }
+            Ok(Decision::saying(format!("delete {word} {name}"))
+                .delete(world, key::noun(kind, name))
+                .and(shared::forget_volumes(world, kind, name, query.force)?))
+        });
     let changed = changed.await?;
     tell(&control, &which, &changed, "deleted");
     Ok(Json(changed))

@@ -261,6 +261,10 @@ const OPERATIONS: &[Operation] = &[
     post("/v1/secrets/{name}/rollback", "rollback_secret", "Restore an earlier value")
         .query::<RollingBack>()
         .answers::<Changed>(),
+    post("/v1/pools/{name}/promote", "promote_pool", "Make a metalogger the master")
+        .query::<Trying>()
+        .takes::<api::noun::pool::Promotion>()
+        .answers::<Changed>(),
     get("/v1/webhooks:status", "webhook_status", "How deliveries to each webhook go").answers::<Vec<WebhookStatus>>(),
     post("/v1/webhooks/{name}/test", "test_webhook", "Send a test message").answers::<WebhookTest>(),
     get("/v1/metrics/targets", "metrics_targets", "Targets for the HTTP service discovery of Prometheus")

@@ -4,6 +4,8 @@
 #[path = "../moving/tree.rs"]
 mod tree;
 
+mod shared;
+
 use lab::{Lab, Output};
 use std::{path::PathBuf, time::Duration};
 

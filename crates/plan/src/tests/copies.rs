@@ -24,6 +24,7 @@ fn servers(count: usize) -> World {
 /// Free space and images of a server.
 fn has(world: &mut World, server: &str, free: u64, images: &[&str]) {
     let report = Report {
+        shared: Default::default(),
         server: name(server),
         generation: 1,
         applied: 1,

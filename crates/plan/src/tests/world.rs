@@ -428,6 +428,7 @@ impl World {
                 machine.insert(*id, report(phase, health));
             }
             let report = Report {
+                shared: Default::default(),
                 applied: 1,
                 server: server.clone(),
                 generation: 0,

@@ -200,6 +200,11 @@ fn unused(snapshot: &Snapshot, name: &str, server: Option<&Name>) -> Result<Volu
         return Err(Error::conflict(format!("{server} has only a copy or snapshots of volume {name}"))
             .hint(format!("see: roost volume show {name}")));
     }
+    if view.is_whole_share() {
+        return Err(
+            Error::conflict(format!("volume {name} is a whole share")).hint(format!("to stop sharing it: roost delshare {name}"))
+        );
+    }
     if let Some(user) = view.used_by.first() {
         return Err(Error::conflict(format!("volume {name} is used by {user}")).hint(format!("see: roost show {user}")));
     }
@@ -230,12 +235,19 @@ pub async fn delete(control: &Control, name: &str, server: Option<&Name>, dry_ru
     }
     for server in &places {
         call::<()>(control, server, "destroy", &order(&volume)).await?;
+        if volume.capabilities().shared {
+            continue;
+        }
         let is_gone =
             |world: &World| world.snapshot.reports.get(server).is_none_or(|report| !report.usage.volumes.contains(name));
         let _ = timeout(SAID, control.world.listen().wait_for(is_gone)).await;
     }
     if view.record.is_some() {
         change(control, false, |world| Ok(Decision::default().delete(world, key_of(name)))).await?;
+    }
+    if volume.capabilities().shared {
+        // Servers drop their links to it when the record is gone.
+        let _ = timeout(SAID, control.world.listen().wait_for(|world| admit::named(&world.snapshot, name).is_empty())).await;
     }
     volumes::note(control, name, "deleted");
     Ok(said)

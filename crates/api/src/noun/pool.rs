@@ -1,0 +1,169 @@
+//! Pools: directories of several servers that make one replicated file system.
+
+use super::{Noun, share::path_complaint};
+use crate::{Error, Name};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeSet, fmt, ops::Range, str::FromStr};
+
+/// The ports of pools are chosen from these.
+pub const PORTS: Range<u16> = 7500..8000;
+/// Bricks of a GlusterFS replica set. With fewer there is no majority, and a partition splits the brain.
+pub const SET: usize = 3;
+/// Most parts of a pool.
+const PARTS_MAX: usize = 60;
+
+/// A GlusterFS or MooseFS file system that volumes are created in.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Pool {
+    /// Which file system it is.
+    #[serde(rename = "type")]
+    pub kind: PoolType,
+    /// Copies of each file. GlusterFS: 3, or 2 with every third part as an arbiter.
+    pub replicas: u8,
+    /// GlusterFS: each three in a row are a replica set.
+    pub parts: Vec<Part>,
+    /// The master of MooseFS, which the manager fills in.
+    #[serde(default)]
+    pub master: Option<Master>,
+}
+
+/// The file system of a pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PoolType {
+    /// GlusterFS.
+    Gluster,
+    /// MooseFS.
+    Moosefs,
+}
+
+/// One directory of a pool: a brick, or the disk of a chunk server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "PoolPart")]
+#[serde(deny_unknown_fields)]
+pub struct Part {
+    /// Its server.
+    pub server: Name,
+    /// Its directory. That of a new part must be empty or missing.
+    pub path: String,
+    /// Its port, which identifies it. 0 asks for a new part.
+    #[serde(default)]
+    pub port: u16,
+    /// It took the place of another part.
+    #[serde(default)]
+    pub replacement: bool,
+}
+
+/// Where the master of MooseFS runs. Every other part has a metalogger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "PoolMaster")]
+pub struct Master {
+    /// The port of the part that has the metadata.
+    pub part: u16,
+    /// Its port for metaloggers.
+    pub loggers: u16,
+    /// Its port for chunk servers.
+    pub chunks: u16,
+    /// Its port for clients.
+    pub clients: u16,
+}
+
+/// Asks for a new master.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "PoolPromotion")]
+#[serde(deny_unknown_fields)]
+pub struct Promotion {
+    /// The old master's server, to confirm that it is off. The cluster cannot tell that from a partition.
+    #[serde(default)]
+    pub stopped: Option<Name>,
+}
+
+impl Pool {
+    /// Every port that it listens on, on any server.
+    pub fn ports(&self) -> impl Iterator<Item = u16> {
+        self.parts
+            .iter()
+            .map(|part| part.port)
+            .chain(self.master.into_iter().flat_map(|own| [own.loggers, own.chunks, own.clients]))
+    }
+
+    /// The part that the master runs on.
+    pub fn master_part(&self) -> Option<&Part> {
+        self.parts.iter().find(|part| self.master.is_some_and(|master| master.part == part.port))
+    }
+
+    /// Whether the part at this index keeps names and attributes, but no data.
+    pub fn is_arbiter(&self, index: usize) -> bool {
+        self.kind == PoolType::Gluster && self.replicas == 2 && index % SET == SET - 1
+    }
+
+    fn layout_complaint(&self) -> Option<String> {
+        let (replicas, count) = (usize::from(self.replicas), self.parts.len());
+        Some(match self.kind {
+            _ if !(1..=PARTS_MAX).contains(&count) => format!("a pool has 1 to {PARTS_MAX} parts"),
+            PoolType::Gluster if !(2..=SET).contains(&replicas) => "a gluster pool has 3 replicas, or 2 and an arbiter".to_owned(),
+            PoolType::Gluster if count % SET != 0 => "gluster needs parts in sets of three, because two replicas end in split brain: with --replicas 2 the third is an arbiter and stores no data".to_owned(),
+            PoolType::Gluster if self.parts.chunks(SET).any(|set| servers(set) < SET) => "the three parts of a replica set must be on three servers".to_owned(),
+            PoolType::Moosefs if !(2..=9).contains(&replicas) => "a moosefs pool has 2 to 9 replicas".to_owned(),
+            PoolType::Moosefs if servers(&self.parts) < replicas => format!("{replicas} replicas need parts on at least {replicas} servers"),
+            _ => return None,
+        })
+    }
+}
+
+/// How many servers these parts are on.
+pub fn servers(parts: &[Part]) -> usize {
+    parts.iter().map(|part| &part.server).collect::<BTreeSet<_>>().len()
+}
+
+impl Noun for Pool {
+    fn complaints(&self) -> Vec<String> {
+        self.parts.iter().filter_map(|part| path_complaint(&part.path)).chain(self.layout_complaint()).collect()
+    }
+}
+
+impl PoolType {
+    /// The driver of its volumes.
+    pub const fn driver(self) -> crate::volume::Driver {
+        match self {
+            Self::Gluster => crate::volume::Driver::Gluster,
+            Self::Moosefs => crate::volume::Driver::Moosefs,
+        }
+    }
+}
+
+impl FromStr for PoolType {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        match text {
+            "gluster" | "glusterfs" => Ok(Self::Gluster),
+            "moosefs" | "mfs" => Ok(Self::Moosefs),
+            _ => Err(Error::usage(format!("{text:?} is not a type of pool: use gluster or moosefs"))),
+        }
+    }
+}
+
+impl FromStr for Part {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let (server, path) = text
+            .split_once(':')
+            .ok_or_else(|| Error::usage(format!("{text:?} is not a part: use SERVER:PATH, as in s1:/srv/pool")))?;
+        Ok(Self {
+            server: Name::parse("server", server)?,
+            path: path.trim_end_matches('/').to_owned(),
+            port: 0,
+            replacement: false,
+        })
+    }
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.server, self.path)
+    }
+}

@@ -1,0 +1,111 @@
+//! Shares: a directory of one server that others mount over NFS.
+
+use super::Noun;
+use crate::Name;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The port of Roost's nfs-ganesha. It is not 2049, where the package starts a server of its own.
+pub const GANESHA_PORT: u16 = 7449;
+/// The port of the kernel's NFS server.
+const KERNEL_PORT: u16 = 2049;
+/// Longest path of a share or a part, in bytes.
+const PATH_MAX: usize = 200;
+/// Directories that hold the system, or that `roost down` deletes.
+const RESERVED: [&str; 8] = ["/boot", "/dev", "/etc", "/proc", "/run", "/sys", "/usr", crate::path::STATE_DIR];
+
+/// A directory that is exported over NFS 4.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Share {
+    /// The server that has the directory.
+    pub server: Name,
+    /// The directory. It is created if it is missing.
+    pub path: String,
+    /// The other servers that may use it.
+    #[serde(default)]
+    pub clients: BTreeMap<Name, Access>,
+    /// Its export id, which the manager chooses.
+    #[serde(default)]
+    pub number: u16,
+    /// What its server found when the share was added. The manager fills it in.
+    #[serde(default)]
+    pub export: Export,
+}
+
+/// What a client does with a share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ShareAccess")]
+#[serde(rename_all = "snake_case")]
+pub enum Access {
+    /// Its agent mounts the share, and its containers can use it.
+    Mount,
+    /// Root on that server may connect with a client of their own.
+    Allow,
+}
+
+/// How a share is exported.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ShareExport")]
+pub struct Export {
+    /// The kernel's NFS server was running, and is used instead of nfs-ganesha.
+    pub kernel: bool,
+    /// The mount point of the directory's file system. Nothing is exported while it is not mounted.
+    pub disk: String,
+}
+
+impl Share {
+    /// Where its NFS server listens.
+    pub const fn port(&self) -> u16 {
+        if self.export.kernel { KERNEL_PORT } else { GANESHA_PORT }
+    }
+
+    /// Whether a server mounts it.
+    pub fn is_mounted_on(&self, server: &Name) -> bool {
+        self.server == *server || self.clients.get(server) == Some(&Access::Mount)
+    }
+}
+
+impl Noun for Share {
+    fn complaints(&self) -> Vec<String> {
+        let own = self
+            .clients
+            .contains_key(&self.server)
+            .then(|| format!("{} has the share's directory, and can always use it", self.server));
+        path_complaint(&self.path).into_iter().chain(own).collect()
+    }
+}
+
+/// Whether one directory is the other, or is inside it.
+pub fn overlap(one: &str, other: &str) -> bool {
+    std::path::Path::new(one).starts_with(other) || std::path::Path::new(other).starts_with(one)
+}
+
+/// Why a directory cannot hold shared data. Paths go into configuration files that have no quoting.
+pub fn path_complaint(path: &str) -> Option<String> {
+    let is_plain =
+        |word: &str| !["", ".", ".."].contains(&word) && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    if path.len() > PATH_MAX || !path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_plain)) {
+        return Some(format!(
+            "{path:?} cannot be used: give an absolute path of up to {PATH_MAX} letters, digits and ._-, as in /srv/data"
+        ));
+    }
+    RESERVED
+        .iter()
+        .find(|reserved| overlap(path, reserved))
+        .map(|reserved| format!("{path} overlaps {reserved}: choose a directory for data, as in /srv/data"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_cannot_inject_configuration_or_expose_the_system() {
+        for path in ["", "/", "srv", "/srv/../etc", "/a\"; }", "/a\nb", "/a`b`", "/a b", "/var", "/var/lib/roost/a", "/etc"] {
+            assert!(path_complaint(path).is_some(), "{path}");
+        }
+        assert_eq!(["/srv/a-1.b", "/var/lib/roost-data"].map(path_complaint), [None, None]);
+    }
+}

@@ -1,0 +1,146 @@
+//! GlusterFS and MooseFS pools.
+
+use super::{
+    noun::{self, Which},
+    shared::{self, DeleteArgs, ShowArgs},
+};
+use crate::{flags::TryArgs, output::ListArgs};
+use api::{
+    Error, Name, Result,
+    noun::{
+        Kind, Pool,
+        pool::{Part, PoolType, Promotion},
+    },
+};
+use clap::{Args, Subcommand};
+use wire::client::Client;
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Make one replicated file system of directories on several servers
+    ///
+    /// GlusterFS takes parts in sets of three. With --replicas 2 the third of each set is an arbiter, which stores no data. MooseFS runs
+    /// its master on the first part, and metaloggers on the others.
+    ///
+    /// Example: roost pool add tank gluster s1:/srv/tank s2:/srv/tank s3:/srv/tank
+    Add {
+        #[command(flatten)]
+        pool: PoolArgs,
+        /// gluster or moosefs
+        #[arg(value_name = "TYPE")]
+        kind: PoolType,
+        /// Directories that are empty or missing
+        #[arg(required = true, value_name = "SERVER:PATH")]
+        parts: Vec<Part>,
+        /// Copies of each file [default: 3 for gluster, 2 for moosefs]
+        #[arg(long, value_name = "N")]
+        replicas: Option<u8>,
+    },
+    /// List pools
+    ///
+    /// Example: roost pool list
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
+    /// Show a pool with the health of its parts
+    ///
+    /// Example: roost pool show tank
+    Show(ShowArgs),
+    /// Add parts to a pool while it is in use
+    ///
+    /// Example: roost pool grow tank s4:/srv/tank s5:/srv/tank s6:/srv/tank
+    Grow {
+        #[command(flatten)]
+        pool: PoolArgs,
+        /// Directories that are empty or missing; for gluster in sets of three
+        #[arg(required = true, value_name = "SERVER:PATH")]
+        parts: Vec<Part>,
+    },
+    /// Replace a part whose server or disk is gone. The pool copies the data to the new one
+    ///
+    /// Example: roost pool replace tank s3 s4:/srv/tank
+    Replace {
+        #[command(flatten)]
+        pool: PoolArgs,
+        /// The part to drop: SERVER, or SERVER:PATH
+        old: String,
+        /// A directory that is empty or missing
+        #[arg(value_name = "SERVER:PATH")]
+        new: Part,
+    },
+    /// Make the newest metalogger the master of a MooseFS pool whose master is gone for good
+    ///
+    /// The old master's server leaves the pool. Containers that use the pool are restarted.
+    ///
+    /// Example: roost pool promote tank --i-have-stopped s1
+    Promote {
+        #[command(flatten)]
+        pool: PoolArgs,
+        /// Confirm that the old master's server is off, and not only cut off
+        #[arg(long, value_name = "SERVER")]
+        i_have_stopped: Option<Name>,
+    },
+    /// Stop and forget pools. The files in their directories stay
+    ///
+    /// Example: roost pool delete tank
+    #[command(visible_alias = "rm")]
+    Delete(DeleteArgs),
+}
+
+#[derive(Args)]
+pub struct PoolArgs {
+    /// The pool's name
+    pub name: Name,
+    #[command(flatten)]
+    pub change: TryArgs,
+}
+
+impl PoolArgs {
+    const fn which(&self) -> Which<'_> {
+        Which { kind: Kind::Pool, name: &self.name }
+    }
+}
+
+/// Runs a command about pools.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    let (code, pool) = match command {
+        Command::List(args) => return shared::list(client, Kind::Pool, &args).await,
+        Command::Show(args) => return shared::show(client, Kind::Pool, &args).await,
+        Command::Delete(args) => return shared::delete(client, Kind::Pool, &args).await,
+        Command::Add { pool, kind, parts, replicas } => {
+            let replicas = replicas.unwrap_or(if kind == PoolType::Gluster { 3 } else { 2 });
+            (noun::add(client, pool.which(), &Pool { kind, replicas, parts, master: None }, &pool.change).await?, pool)
+        }
+        Command::Grow { pool, parts } => {
+            let grow = |spec: &mut Pool| {
+                spec.parts.extend_from_slice(&parts);
+                Ok(())
+            };
+            (noun::edit(client, pool.which(), grow, &pool.change).await?, pool)
+        }
+        Command::Replace { pool, old, new } => {
+            (noun::edit(client, pool.which(), |spec| replace(spec, &old, &new), &pool.change).await?, pool)
+        }
+        Command::Promote { pool, i_have_stopped } => {
+            let path = format!("{}/promote", noun::one(Kind::Pool, &pool.name));
+            (
+                super::change(client, super::To::post(&path), &Promotion { stopped: i_have_stopped }, pool.change.dry_run)
+                    .await?,
+                pool,
+            )
+        }
+    };
+    shared::up(client, pool.which(), code, &pool.change).await
+}
+
+fn replace(spec: &mut Pool, old: &str, new: &Part) -> Result<()> {
+    let mut found =
+        spec.parts.iter_mut().filter(|part| part.server.as_str() == old || part.to_string() == old.trim_end_matches('/'));
+    match (found.next(), found.next()) {
+        (Some(part), None) => *part = new.clone(),
+        (Some(part), Some(_)) => {
+            return Err(Error::usage(format!("{old} has several parts of the pool: name one, as in {part}")));
+        }
+        (None, _) => return Err(Error::not_found(format!("the pool has no part on {old}"))),
+    }
+    Ok(())
+}

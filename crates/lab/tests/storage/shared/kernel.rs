@@ -1,0 +1,70 @@
+//! Shares with the kernel's NFS client and server, in a virtual machine.
+
+use super::{
+    faults::{fault, nothing_is_lost, others_start_and_stop, start_writer, writes_on},
+    health, is_healthy, on, suite, until,
+};
+use crate::{SOON, ok, refused, script, words};
+use lab::{Lab, Vm};
+use std::process::Command;
+
+#[test]
+fn the_kernels_client_mounts_shares() {
+    if std::env::var_os(lab::INSIDE).is_some() {
+        inside();
+    } else if lab::is_long() {
+        let own = std::env::current_exe().unwrap();
+        let out =
+            Vm::new().run(&[own.to_str().unwrap(), "the_kernels_client_mounts_shares", "--nocapture", "--color=never"]).must(0);
+        assert!(out.stdout.contains("1 passed"), "{out}");
+        eprintln!("{}", out.stdout);
+    }
+}
+
+fn inside() {
+    // The machine's root is an overlay, which cannot be exported.
+    let disk = "busybox modprobe -a loop crc32c_generic ext4 && mkfs.ext4 -q /run/disk 64M && mount -o loop /run/disk /srv";
+    assert!(Command::new("sh").args(["-c", disk]).status().unwrap().success());
+    let lab = &Lab::with_tiny(2);
+    lab.typed(&words("addshare media s2 /srv/media")).limit(SOON * 2).run().must(0);
+    ok(lab, "share media s1");
+    assert!(on(lab, "s1", "cat /proc/mounts").stdout.contains("/run/roost/mounts/media nfs4"));
+    suite(lab, "media", ["s1", "s2"]);
+    start_writer(lab, "media");
+    refused(lab, "unshare media s1", 4, "used by media-writer");
+    for (harm, cure) in [("kill", "start"), ("cut", "heal")] {
+        fault(lab, harm, "s2");
+        until(lab, "media", |health| health.mounted.is_empty());
+        others_start_and_stop(lab);
+        fault(lab, cure, "s2");
+        until(lab, "media", is_healthy);
+        writes_on(lab, "media");
+        nothing_is_lost(lab, "media", "s2");
+    }
+    assert_eq!(lab.container("media-writer").restarts, 0);
+    fault(lab, "cut", "s2");
+    until(lab, "media", |health| health.mounted.is_empty());
+    eprintln!("a hung writer was removed in {:?}", ok(lab, "rm -f media-writer").took);
+    fault(lab, "heal", "s2");
+    ok(lab, "unshare media s1");
+    until(lab, "media", is_healthy);
+    kernel_server(lab);
+}
+
+fn kernel_server(lab: &Lab) {
+    // An overlay cannot even be the root that NFS 4 clients walk through.
+    let start = "printf '[exports]\\nrootdir=/srv\\n' >/etc/nfs.conf && mkdir -p /srv/srv/docs /srv/docs && mount --bind /srv/docs /srv/srv/docs &&
+        mount -t nfsd nfsd /proc/fs/nfsd && exportfs -r && rpc.mountd -N 3 && rpc.nfsd -N 3 -G 10 2";
+    on(lab, "s2", "busybox modprobe nfsd").must(0);
+    lab.inside("s2", &["sh", "-c", start]).run().must(0);
+    ok(lab, "addshare docs s2 /srv/docs");
+    assert_eq!(health(lab, "docs").parts[0].role, "kernel nfsd");
+    ok(lab, "share docs s1");
+    script(lab, "run --rm --server s1 -v docs:/d tiny", "echo hello >/d/file");
+    assert_eq!(std::fs::read_to_string("/srv/docs/file").unwrap(), "hello\n");
+    lab::eventually(SOON, "the container is gone", || lab.containers().is_empty());
+    ok(lab, "unshare docs s1");
+    until(lab, "docs", is_healthy);
+    assert!(!on(lab, "s2", "exportfs").stdout.contains("10.200.0.1"));
+    on(lab, "s2", "rpc.nfsd 0").must(0);
+}

@@ -1,0 +1,130 @@
+//! Long-lived programs. They outlive the agent, as shims do, and the next agent finds them by process id and start time.
+
+use super::context::{entries, put, remove};
+use nix::{
+    sys::signal::{Signal, kill, killpg},
+    unistd::Pid,
+};
+use std::{
+    fs, io,
+    os::unix::process::CommandExt as _,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+/// A log is emptied when it is larger, in bytes. Logs are in memory.
+const LOG_MAX: u64 = 1 << 20;
+/// A daemon has this long to end after each signal.
+const GRACE: Duration = Duration::from_secs(5);
+/// Time between two looks whether it has.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// A daemon, named by the path of its files without their extensions.
+pub struct Daemon(pub PathBuf);
+
+/// When a living process was started, in clock ticks since boot (proc_pid_stat(5), field 22).
+pub fn start_ticks(pid: u32) -> Option<u64> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let mut fields = stat.rsplit_once(") ")?.1.split(' ');
+    fields.next().filter(|state| *state != "Z")?;
+    fields.nth(18)?.parse().ok()
+}
+
+/// Stops the daemons in a directory whose names are not kept. A master goes last, since the others take leave of it.
+pub fn retain(home: &Path, keep: impl Fn(&str) -> bool) -> io::Result<()> {
+    let mut names: Vec<_> = entries(home).filter_map(|file| file.strip_suffix(".process").map(str::to_owned)).collect();
+    names.sort();
+    names.iter().filter(|name| !keep(name)).try_for_each(|name| Daemon(home.join(name)).stop())
+}
+
+impl Daemon {
+    pub fn file(&self, extension: &str) -> PathBuf {
+        self.0.with_extension(extension)
+    }
+
+    fn pid(&self) -> Option<Pid> {
+        let text = fs::read_to_string(self.file("process")).ok()?;
+        let (pid, started) = text.split_once(' ')?;
+        let pid: u32 = pid.parse().ok()?;
+        (start_ticks(pid)? == started.parse::<u64>().ok()?).then(|| Pid::from_raw(pid.cast_signed()))
+    }
+
+    pub fn runs(&self) -> bool {
+        self.pid().is_some()
+    }
+
+    /// Starts it unless it runs. The command must stay in the foreground.
+    pub fn ensure(&self, command: &mut Command) -> io::Result<()> {
+        let log = fs::OpenOptions::new().create(true).append(true).open(self.file("log"))?;
+        if log.metadata()?.len() > LOG_MAX {
+            log.set_len(0)?;
+        }
+        if self.runs() {
+            return Ok(());
+        }
+        command
+            .env_remove("NOTIFY_SOCKET")
+            .current_dir("/")
+            .process_group(0)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log);
+        let mut child = command
+            .spawn()
+            .map_err(|error| io::Error::other(format!("cannot run {}: {error}", command.get_program().display())))?;
+        tracing::info!(daemon = %self.0.display(), "started");
+        let noted = put(&self.file("process"), &format!("{} {}", child.id(), start_ticks(child.id()).unwrap_or_default()));
+        if noted.is_err() {
+            child.kill()?;
+        }
+        std::thread::Builder::new().spawn(move || child.wait())?;
+        noted.map(drop)
+    }
+
+    /// The error for a daemon that does not do its work yet.
+    pub fn not_ready(&self, what: &str) -> io::Error {
+        io::Error::other(format!("{what} is not ready (log: {})", self.file("log").display()))
+    }
+
+    /// Writes one of its files, and has it read its configuration again if that changed the file.
+    pub fn reload_with(&self, extension: &str, text: &str) -> io::Result<()> {
+        if put(&self.file(extension), text)?
+            && let Some(pid) = self.pid()
+        {
+            kill(pid, Signal::SIGHUP)?;
+        }
+        Ok(())
+    }
+
+    /// Writes one of its files, and stops it first if that changes the file.
+    pub fn restart_with(&self, extension: &str, text: &str) -> io::Result<()> {
+        if fs::read_to_string(self.file(extension)).is_ok_and(|known| known != text) {
+            self.stop()?;
+        }
+        put(&self.file(extension), text).map(drop)
+    }
+
+    pub fn stop(&self) -> io::Result<()> {
+        if let Some(pid) = self.pid() {
+            let _ = kill(pid, Signal::SIGTERM);
+            self.wait();
+        }
+        self.kill()
+    }
+
+    pub fn kill(&self) -> io::Result<()> {
+        if let Some(pid) = self.pid() {
+            let _ = killpg(pid, Signal::SIGKILL);
+            self.wait();
+        }
+        match self.pid() {
+            Some(pid) => Err(io::Error::other(format!("process {pid} does not end"))),
+            None => remove(&self.file("process")),
+        }
+    }
+
+    fn wait(&self) {
+        (0..GRACE.as_millis() / LOOK.as_millis()).take_while(|_| self.runs()).for_each(|_| std::thread::sleep(LOOK));
+    }
+}

@@ -1,0 +1,95 @@
+//! Answers the one call that GlusterFS's programs need of glusterd: GETSPEC, over ONC RPC (RFC 5531) on a socket that only root reaches.
+//!
+//! A program that reads its volfile from disk never reads it again. One that fetches it does so on SIGHUP, and keeps its open files.
+//! While the agent is away it goes on with what it has.
+
+use crate::shared::context::remove;
+use nix::sys::socket::{Shutdown, shutdown};
+use std::{
+    fs,
+    io::{self, Read as _, Write as _},
+    os::{
+        fd::AsRawFd as _,
+        unix::net::{UnixListener, UnixStream},
+    },
+    path::Path,
+    thread::Builder,
+    time::Duration,
+};
+
+/// Program, version and procedure.
+const GETSPEC: [u32; 3] = [14_398_633, 2, 2];
+/// Marks the last fragment of a record.
+const LAST: u32 = 1 << 31;
+/// Largest call, in bytes. A real one has some 200.
+const CALL_MAX: u32 = 1 << 16;
+/// Pause after a connection could not be accepted.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Serves the volfiles beside its socket until it is dropped.
+pub struct Server(UnixListener);
+
+impl Server {
+    pub fn start(socket: &Path) -> io::Result<Self> {
+        let listener = remove(socket).and_then(|()| UnixListener::bind(socket))?;
+        let (own, socket) = (listener.try_clone()?, socket.to_owned());
+        Builder::new().spawn(move || {
+            for stream in own.incoming() {
+                let socket = socket.clone();
+                match stream.and_then(|stream| Builder::new().spawn(move || converse(stream, &socket))) {
+                    Ok(_) => {}
+                    // The listener was shut down.
+                    Err(error) if error.kind() == io::ErrorKind::InvalidInput => return,
+                    Err(_) => std::thread::sleep(RETRY),
+                }
+            }
+        })?;
+        Ok(Self(listener))
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = shutdown(self.0.as_raw_fd(), Shutdown::Both);
+    }
+}
+
+fn converse(mut stream: UnixStream, socket: &Path) -> io::Result<()> {
+    loop {
+        let mut mark = [0; 4];
+        stream.read_exact(&mut mark)?;
+        let mut call = vec![0; (u32::from_be_bytes(mark) & !LAST).min(CALL_MAX) as usize];
+        stream.read_exact(&mut call)?;
+        let reply =
+            reply(&call, |key| fs::read(socket.with_file_name(format!("{key}.vol"))).ok()).ok_or(io::ErrorKind::InvalidData)?;
+        stream.write_all(&[&(reply.len() as u32 | LAST).to_be_bytes(), &reply[..]].concat())?;
+    }
+}
+
+fn reply(mut call: &[u8], volfile: impl FnOnce(&str) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
+    let call = &mut call;
+    let (id, _call, _rpc_version) = (word(call)?, word(call)?, word(call)?);
+    // A reply that was accepted, with an empty verifier.
+    let accepted = |rest: &[u32]| [id, 1, 0, 0, 0].iter().chain(rest).flat_map(|word| word.to_be_bytes()).collect::<Vec<_>>();
+    if [word(call)?, word(call)?, word(call)?] != GETSPEC {
+        const PROC_UNAVAIL: u32 = 3;
+        return Some(accepted(&[PROC_UNAVAIL]));
+    }
+    let (_credentials, _verifier, key) = (tagged(call)?, tagged(call)?, tagged(call)?);
+    let text = volfile(str::from_utf8(key).ok().filter(|key| !key.contains('/'))?)?;
+    // Success, op_ret, op_errno, the text, and no further data.
+    let length = text.len() as u32;
+    let mut reply = [accepted(&[0, length, 0, length]), text].concat();
+    reply.resize(reply.len().next_multiple_of(4) + 4, 0);
+    Some(reply)
+}
+
+fn word(call: &mut &[u8]) -> Option<u32> {
+    Some(u32::from_be_bytes(call.split_off(..4)?.try_into().ok()?))
+}
+
+/// A word that is skipped, then bytes with their length and padding.
+fn tagged<'a>(call: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (_, length) = (word(call)?, word(call)? as usize);
+    call.split_off(..length.next_multiple_of(4))?.get(..length)
+}

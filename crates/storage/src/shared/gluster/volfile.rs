@@ -1,0 +1,130 @@
+//! Volfiles: the stacks of translators that GlusterFS's programs run. Pure.
+
+use crate::shared::context::{Context, joined};
+use api::noun::{
+    Pool,
+    pool::{Part, SET},
+};
+use std::net::Ipv4Addr;
+
+/// The name of the GlusterFS volume in every pool. It is part of attributes on the bricks, and must never change.
+pub const VOLUME: &str = "pool";
+/// Where a brick notes the files that other bricks lack.
+pub const INDICES: &str = ".glusterfs/indices";
+/// Writes stall for up to twice this many seconds when a brick vanishes. GlusterFS's default is 42.
+const PING_TIMEOUT: u8 = 5;
+
+pub fn id(here: Context<'_>) -> u128 {
+    here.told.created.0.into()
+}
+
+fn id_option(here: Context<'_>) -> String {
+    format!("volume-id 00000000-0000-0000-{:04x}-{:012x}", id(here) >> 48, id(here) & 0xffff_ffff_ffff)
+}
+
+pub fn directory(part: &Part) -> String {
+    format!("{}/brick", part.path)
+}
+
+/// Bricks blame each other by this name. A replacement inherits it.
+pub fn client_name(index: usize) -> String {
+    format!("{VOLUME}-client-{index}")
+}
+
+fn set_name(index: usize) -> String {
+    format!("{VOLUME}-replicate-{}", index / SET)
+}
+
+/// It differs for a replacement, which makes clients connect anew.
+fn export_name(part: &Part) -> String {
+    format!("/part-{}", part.port)
+}
+
+fn translator(name: &str, kind: &str, below: &str, options: &[&str]) -> String {
+    let options: String = options.iter().map(|option| format!("    option {option}\n")).collect();
+    let below = if below.is_empty() { String::new() } else { format!("    subvolumes {below}\n") };
+    format!("volume {name}\n    type {kind}\n{options}{below}end-volume\n\n")
+}
+
+/// With the options of a TCP connection that ends soon after its peer has vanished. A brick frees a client's locks only then.
+fn connected(name: &str, kind: &str, below: &str, options: &[&str]) -> String {
+    let timeout = format!("transport.tcp-user-timeout {}", 2 * PING_TIMEOUT);
+    let tcp = [
+        "transport-type tcp",
+        "transport.address-family inet",
+        "transport.socket.keepalive-time 4",
+        "transport.socket.keepalive-interval 2",
+        &timeout,
+    ];
+    translator(name, kind, below, &[&tcp, options].concat())
+}
+
+pub fn brick(here: Context<'_>, pool: &Pool, index: usize) -> String {
+    let (part, id) = (&pool.parts[index], id_option(here));
+    let (directory, export, is_arbiter) = (directory(part), export_name(part), pool.is_arbiter(index));
+    let watched = format!("xattrop-pending-watchlist trusted.afr.{VOLUME}-");
+    let allowed = format!("auth.addr.{export}.allow {}", joined(here.told.addresses.values(), ","));
+    [
+        translator("posix", "storage/posix", "", &[&format!("directory {directory}"), &id, "fips-mode-rchecksum on"]),
+        if is_arbiter { translator("arbiter", "features/arbiter", "posix", &[]) } else { String::new() },
+        translator("acl", "features/access-control", if is_arbiter { "arbiter" } else { "posix" }, &[]),
+        translator("locks", "features/locks", "acl", &[]),
+        translator("upcall", "features/upcall", "locks", &[]),
+        translator("threads", "performance/io-threads", "upcall", &[]),
+        translator(
+            "index",
+            "features/index",
+            "threads",
+            &[&format!("index-base {directory}/{INDICES}"), "xattrop-dirty-watchlist trusted.afr.dirty", &watched],
+        ),
+        translator(&export, "debug/io-stats", "index", &[&id]),
+        connected(
+            "server",
+            "protocol/server",
+            &export,
+            &[&format!("transport.socket.listen-port {}", part.port), &format!("auth-path {export}"), &allowed],
+        ),
+    ]
+    .concat()
+}
+
+/// The set that the part at `index` is in. Writes need a majority of its bricks.
+pub fn replica_set(here: Context<'_>, pool: &Pool, index: usize, more: &[&str]) -> String {
+    let members = index - index % SET..index - index % SET + SET;
+    let client = |index: usize| {
+        let part = &pool.parts[index];
+        // A brick whose server has left keeps its place, at an address where nothing can answer.
+        let host = format!("remote-host {}", here.address(&part.server).unwrap_or(Ipv4Addr::BROADCAST));
+        let (port, export) = (format!("remote-port {}", part.port), format!("remote-subvolume {}", export_name(part)));
+        connected(&client_name(index), "protocol/client", "", &[&host, &port, &export, &format!("ping-timeout {PING_TIMEOUT}")])
+    };
+    let names: Vec<_> = members.clone().map(client_name).collect();
+    let (blamed, id) = (format!("afr-pending-xattr {}", names.join(",")), id_option(here));
+    let mut options = [&["quorum-type auto", &blamed, &id], more].concat();
+    options.extend(pool.is_arbiter(SET - 1).then_some("arbiter-count 1"));
+    members.map(client).chain([translator(&set_name(index), "cluster/replicate", &names.join(" "), &options)]).collect()
+}
+
+pub fn healer(here: Context<'_>, pool: &Pool, index: usize) -> String {
+    let options = [
+        "iam-self-heal-daemon yes",
+        "self-heal-daemon enable",
+        "data-self-heal on",
+        "metadata-self-heal on",
+        "entry-self-heal on",
+        "heal-timeout 5",
+    ];
+    replica_set(here, pool, index, &options) + &translator("glustershd", "debug/io-stats", &set_name(index), &[])
+}
+
+/// Lookups ask every set, because files stay where they are when the pool grows. `close` waits for the writes before it.
+pub fn mount(here: Context<'_>, pool: &Pool) -> String {
+    let sets = (0..pool.parts.len()).step_by(SET);
+    let above = [
+        translator("dht", "cluster/distribute", &joined(sets.clone().map(set_name), " "), &["lookup-optimize off"]),
+        translator("utime", "features/utime", "dht", &[]),
+        translator("write-behind", "performance/write-behind", "utime", &["flush-behind off"]),
+        translator(VOLUME, "debug/io-stats", "write-behind", &[]),
+    ];
+    sets.map(|index| replica_set(here, pool, index, &[])).chain(above).collect()
+}

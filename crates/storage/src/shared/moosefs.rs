@@ -1,0 +1,220 @@
+//! MooseFS: a chunk server on every part, the master on one of them, and a metalogger on each of the others.
+
+use super::{
+    child::{is_installed, run},
+    context::{CONNECT, Context, TOOLS_ADDRESS, entries, private_directory, put},
+    daemon::Daemon,
+    mount::Client,
+    part,
+};
+use api::{
+    Bytes, Name,
+    noun::{
+        Pool,
+        pool::{Master, Part},
+    },
+    shared::PartReport,
+};
+use std::{
+    fs::{self, File},
+    io::{self, Read as _, Seek as _, SeekFrom, Write as _},
+    net::TcpStream,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+/// What a master loads. It renames the file while it runs, so the file is missing after a crash.
+const METADATA: &str = "metadata.mfs";
+/// A metalogger's copy of it.
+const COPY: &str = "metadata_ml.mfs.back";
+/// In a pool's home: its number of replicas.
+const GOAL: &str = "goal";
+/// So many bytes at the end of a change log hold its last line.
+const TAIL: u64 = 256 << 10;
+
+/// One part of this server.
+struct Node<'a> {
+    here: Context<'a>,
+    part: &'a Part,
+    master: Master,
+    /// The master's server.
+    leader: &'a Name,
+}
+
+fn master(pool: &Pool) -> io::Result<(Master, &Name)> {
+    pool.master.zip(pool.master_part().map(|part| &part.server)).ok_or_else(|| io::Error::other("the pool has no master"))
+}
+
+pub fn serve(here: Context<'_>, pool: &Pool) -> io::Result<Vec<PartReport>> {
+    let (master, leader) = master(pool)?;
+    put(&here.file(GOAL), &pool.replicas.to_string())?;
+    part::serve_all(here, pool, |index| {
+        let node = Node { here, part: &pool.parts[index], master, leader };
+        part::open(here, node.part, || node.format())?;
+        let report = if node.is_master() { node.master() } else { node.metalogger() }?;
+        if report.orphaned.is_none() {
+            node.chunk_server()?;
+        }
+        Ok(report)
+    })
+}
+
+pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<Client>> {
+    let (master, leader) = master(pool)?;
+    let Some(own) = here.address(here.server).ok().filter(|_| is_installed("mfsmount")) else { return Ok(None) };
+    let (address, port) = (here.address(leader)?, master.clients);
+    let options =
+        format!("mfsmaster={address},mfsport={port},mfsbind={own},mfsproxy={TOOLS_ADDRESS},mfsnice=0,mfserroronnospace");
+    Ok(Some(Client::Fuse("mfsmount", ["-f", "-c", "/dev/null", "-o", &options].map(str::to_owned).into())))
+}
+
+/// Sets what the files of a volume inherit, and its quota. Deleted files free their space at once.
+pub fn set_up_volume(home: &Path, directory: &Path, size: Option<Bytes>) -> io::Result<()> {
+    run(Command::new("mfssetgoal").arg(fs::read_to_string(home.join(GOAL))?).arg(directory))?;
+    run(Command::new("mfssettrashtime").arg("0").arg(directory))?;
+    size.map(|size| run(Command::new("mfssetquota").args(["-S", &size.0.to_string()]).arg(directory))).transpose().map(drop)
+}
+
+impl Node<'_> {
+    fn is_master(&self) -> bool {
+        self.master.part == self.part.port
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        Path::new(&self.part.path).join(name)
+    }
+
+    fn daemon(&self, role: &str) -> Daemon {
+        part::daemon(self.here, role, self.part)
+    }
+
+    fn format(&self) -> io::Result<()> {
+        ["chunks", "state", "meta"].into_iter().try_for_each(|name| private_directory(&self.path(name)))?;
+        if self.is_master() {
+            let mut empty = File::create(self.path("meta").join(METADATA))?;
+            empty.write_all(b"MFSM NEW").and_then(|()| empty.sync_all())?;
+        }
+        Ok(())
+    }
+
+    /// Writes a daemon's configuration, and returns the command that runs it.
+    fn configure(&self, daemon: &Daemon, program: &str, data: &str, settings: &str) -> io::Result<Command> {
+        let data = self.path(data);
+        daemon.restart_with(
+            "cfg",
+            &format!("WORKING_USER = root\nWORKING_GROUP = root\nNICE_LEVEL = 0\nDATA_PATH = {}\n{settings}", data.display()),
+        )?;
+        let mut command = Command::new(program);
+        command.args(["-f", "-n", "-c"]).arg(daemon.file("cfg"));
+        Ok(command)
+    }
+
+    fn following(&self, port: u16) -> io::Result<String> {
+        let (master, own) = (self.here.address(self.leader)?, self.here.address(self.here.server)?);
+        Ok(format!("MASTER_HOST = {master}\nMASTER_PORT = {port}\nBIND_HOST = {own}\nMASTER_RECONNECTION_DELAY = 1\n"))
+    }
+
+    /// It syncs every change to its log, and puts the copies of a chunk on different servers.
+    fn master(&self) -> io::Result<PartReport> {
+        self.daemon("logger").stop()?;
+        let (daemon, restore, Master { loggers, chunks, clients, .. }) =
+            (self.daemon("master"), self.daemon("restore"), self.master);
+        let exports: String =
+            self.here.told.addresses.values().map(|client| format!("{client} / rw,alldirs,admin,maproot=0:0\n")).collect();
+        daemon.reload_with("exports", &exports)?;
+        let settings = format!(
+            "EXPORTS_FILENAME = {}
+TOPOLOGY_FILENAME = /dev/null
+MATOML_LISTEN_PORT = {loggers}
+MATOCS_LISTEN_PORT = {chunks}
+MATOCL_LISTEN_PORT = {clients}
+CHANGELOG_SAVE_MODE = 2
+CHUNKS_UNIQUE_MODE = 1
+REPLICATIONS_DELAY_INIT = 10
+CS_TEMP_MAINTENANCE_MODE_TIMEOUT = 10
+",
+            daemon.file("exports").display()
+        );
+        let mut command = self.configure(&daemon, "mfsmaster", "meta", &settings)?;
+        if !daemon.runs() && (restore.runs() || !self.path("meta").join(METADATA).exists()) {
+            restore.ensure(command.arg("restore"))?;
+            return Err(restore.not_ready("the metadata"));
+        }
+        daemon.ensure(&mut command)?;
+        self.ask_master().map_err(|_| daemon.not_ready("mfsmaster"))
+    }
+
+    fn ask_master(&self) -> io::Result<PartReport> {
+        self.here.connect(self.leader, self.master.clients).and_then(count_chunks)
+    }
+
+    fn metalogger(&self) -> io::Result<PartReport> {
+        let (daemon, meta) = (self.daemon("logger"), self.path("meta"));
+        if self.ask_master().is_err() {
+            return Ok(PartReport { orphaned: Some(version(&meta)), ..PartReport::default() });
+        }
+        // The log of a former master does not continue in that of the new one.
+        let (follows, master) = (meta.join("master"), self.master.part.to_string());
+        if fs::read_to_string(&follows).is_ok_and(|former| former != master) {
+            daemon.stop()?;
+            fs::rename(&meta, self.path(&format!("meta-{}", base::env::now_millis())))?;
+        }
+        put(&follows, &master)?;
+        let settings = self.following(self.master.loggers)? + "META_DOWNLOAD_FREQ = 1\n";
+        daemon.ensure(&mut self.configure(&daemon, "mfsmetalogger", "meta", &settings)?)?;
+        let fault = (!meta.join(COPY).exists()).then(|| daemon.not_ready("mfsmetalogger").to_string());
+        Ok(PartReport { fault, ..PartReport::default() })
+    }
+
+    fn chunk_server(&self) -> io::Result<()> {
+        let (daemon, port) = (self.daemon("chunks"), self.part.port);
+        put(&daemon.file("disks"), &format!("{}\n", self.path("chunks").display()))?;
+        let own = format!(
+            "CSSERV_LISTEN_PORT = {port}\nHDD_CONF_FILENAME = {}\nHDD_FSYNC_BEFORE_CLOSE = 1\n",
+            daemon.file("disks").display()
+        );
+        daemon.ensure(&mut self.configure(
+            &daemon,
+            "mfschunkserver",
+            "state",
+            &(self.following(self.master.chunks)? + &own),
+        )?)?;
+        self.here.connect(self.here.server, port).map(drop).map_err(|_| daemon.not_ready("mfschunkserver"))
+    }
+}
+
+/// Asks for the master's matrix of chunks: 11 goals by 11 numbers of copies, after a header of type and length.
+fn count_chunks(mut master: TcpStream) -> io::Result<PartReport> {
+    const CLTOMA_CHUNKS_MATRIX: u32 = 516;
+    const SIDE: usize = 11;
+    master.set_read_timeout(Some(CONNECT))?;
+    master.write_all(&[&CLTOMA_CHUNKS_MATRIX.to_be_bytes()[..], &1_u32.to_be_bytes(), &[0]].concat())?;
+    let mut answer = [[0; 4]; 2 + SIDE * SIDE];
+    master.read_exact(answer.as_flattened_mut())?;
+    let [kind, _length, matrix @ ..] = answer.map(u32::from_be_bytes);
+    if kind != CLTOMA_CHUNKS_MATRIX + 1 {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let mut report = PartReport::default();
+    for (goal, by_copies) in matrix.chunks(SIDE).enumerate().skip(1) {
+        report.damaged += u64::from(by_copies[0]);
+        report.pending += by_copies[1..goal].iter().copied().map(u64::from).sum::<u64>();
+    }
+    Ok(report)
+}
+
+/// The number of the last change that a metalogger has; 0 if it has no metadata to apply changes to.
+fn version(meta: &Path) -> u64 {
+    let last = |name: String| {
+        let (mut log, mut tail) = (File::open(meta.join(name)).ok()?, Vec::new());
+        log.seek(SeekFrom::Start(log.metadata().ok()?.len().saturating_sub(TAIL)))
+            .and_then(|_| log.read_to_end(&mut tail))
+            .ok()?;
+        String::from_utf8_lossy(&tail).lines().rev().find_map(|line| line.split_once(": ")?.0.parse::<u64>().ok())
+    };
+    if meta.join(COPY).exists() {
+        entries(meta).filter(|name| name.starts_with("changelog_ml")).filter_map(last).fold(1, u64::max)
+    } else {
+        0
+    }
+}

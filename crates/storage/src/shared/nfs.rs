@@ -1,0 +1,139 @@
+//! Shares: exports of one nfs-ganesha for each server, or of the kernel's NFS server.
+
+use super::{
+    check::kernel_serves,
+    child::run,
+    context::{Context, Layout, entries, joined, private_directory, put, remove},
+    daemon::Daemon,
+    mount::Client,
+    mounts::is_mounted,
+    part,
+};
+use api::{
+    Name,
+    noun::{Share, share::GANESHA_PORT},
+    shared::{PartReport, Source},
+};
+use std::{
+    io,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+/// Where exportfs(8) finds further exports.
+const EXPORTS: &str = "/etc/exports.d";
+
+fn daemon(layout: &Layout) -> Daemon {
+    Daemon(layout.run.join("ganesha/ganesha"))
+}
+
+fn has_data(share: &Share) -> io::Result<()> {
+    if !is_mounted(Path::new(&share.export.disk))? {
+        return Err(io::Error::other(format!("its disk is not mounted at {}", share.export.disk)));
+    }
+    Path::new(&share.path).is_dir().then_some(()).ok_or_else(|| io::Error::other("its directory is missing"))
+}
+
+fn clients(here: Context<'_>, share: &Share) -> Vec<Ipv4Addr> {
+    share.clients.keys().chain([&share.server]).filter_map(|server| here.address(server).ok()).collect()
+}
+
+/// Exports the share if it is this server's.
+pub fn serve(here: Context<'_>, share: &Share, export_all: impl FnOnce() -> io::Result<()>) -> Vec<PartReport> {
+    let serve = || {
+        let exported = if share.export.kernel { export_by_kernel(here, share) } else { export_all() };
+        has_data(share).and(exported)?;
+        here.connect(here.server, share.port()).map(|_| PartReport::default()).map_err(|_| match share.export.kernel {
+            true => io::Error::other("the kernel's NFS server does not run"),
+            false => daemon(here.layout).not_ready("nfs-ganesha"),
+        })
+    };
+    (share.server == *here.server).then(|| part::report(share.port(), serve())).into_iter().collect()
+}
+
+/// The share's own server binds the directory: NFS over loopback can deadlock when memory is short.
+pub fn client(here: Context<'_>, share: &Share) -> io::Result<Option<Client>> {
+    if share.server == *here.server {
+        return Ok(has_data(share).ok().map(|()| Client::Kernel { from: share.path.clone(), options: None }));
+    } else if !share.is_mounted_on(here.server) {
+        return Ok(None);
+    }
+    let (address, own, port) = (here.address(&share.server)?, here.address(here.server)?, share.port());
+    let from = if share.export.kernel { format!("{address}:{}", share.path) } else { format!("{address}:/{}", here.name) };
+    // A soft mount would lose writes when the server restarts.
+    Ok(Some(Client::Kernel {
+        from,
+        options: Some(format!("vers=4.2,hard,timeo=50,retrans=3,addr={address},port={port},clientaddr={own}")),
+    }))
+}
+
+/// Runs ganesha with all shares of this server, or stops it if there are none.
+pub fn ganesha<'a>(layout: &Layout, all: impl Iterator<Item = Context<'a>>) -> io::Result<()> {
+    let (daemon, exports): (_, String) = (daemon(layout), all.filter_map(export).collect());
+    if exports.is_empty() {
+        return daemon.stop();
+    }
+    // Clients reclaim their locks from this after a reboot.
+    let recovery = layout.state.join("ganesha");
+    private_directory(&recovery)?;
+    let general = format!(
+        "NFS_CORE_PARAM {{ Protocols = 4; NFS_Port = {GANESHA_PORT}; Enable_NLM = false; Enable_RQUOTA = false; Enable_UDP = false; }}
+NFS_KRB5 {{ Active_krb5 = false; }}
+NFSv4 {{ RecoveryRoot = {recovery:?}; Only_Numeric_Owners = true; }}
+MDCACHE {{ Dir_Chunk = 0; }}
+");
+    daemon.reload_with("conf", &(general + &exports))?;
+    daemon.ensure(
+        Command::new("ganesha.nfsd")
+            .args(["-F", "-L", "STDERR", "-N", "NIV_WARN", "-f"])
+            .arg(daemon.file("conf"))
+            .arg("-p")
+            .arg(daemon.file("pid")),
+    )
+}
+
+/// Ganesha caches nothing, because containers on its own server write past it. Root is not squashed, because images chown their data.
+fn export(here: Context<'_>) -> Option<String> {
+    let Source::Share(share) = &here.told.source else { return None };
+    let (name, Share { number, path, .. }, clients) = (here.name, share, joined(clients(here, share), ", "));
+    (share.server == *here.server && !share.export.kernel && has_data(share).is_ok()).then(|| {
+        format!(
+            "EXPORT {{
+    Export_Id = {number}; Path = \"{path}\"; Pseudo = \"/{name}\"; FSAL {{ Name = VFS; }}
+    Protocols = 4; SecType = sys; Squash = No_Root_Squash; Attr_Expiration_Time = 0; Access_Type = None;
+    CLIENT {{ Clients = {clients}; Protocols = 4; Access_Type = RW; }}
+}}
+"
+        )
+    })
+}
+
+fn exports_file(name: &Name) -> PathBuf {
+    Path::new(EXPORTS).join(format!("roost-{name}.exports"))
+}
+
+/// The shares that the kernel exports.
+pub fn kernel_exports() -> impl Iterator<Item = Name> {
+    entries(Path::new(EXPORTS)).filter_map(|file| file.strip_prefix("roost-")?.strip_suffix(".exports")?.parse().ok())
+}
+
+fn export_by_kernel(here: Context<'_>, share: &Share) -> io::Result<()> {
+    let entry = |client| format!("{client}(rw,sync,no_root_squash,no_subtree_check,mountpoint={})", share.export.disk);
+    let line = format!("{} {}\n", share.path, joined(clients(here, share).into_iter().map(entry), " "));
+    let (file, loaded) = (exports_file(here.name), here.file("exported"));
+    if put(&file, &line)? || !loaded.exists() {
+        remove(&loaded)?;
+        run(Command::new("exportfs").arg("-r"))?;
+        put(&loaded, "")?;
+    }
+    Ok(())
+}
+
+pub fn unexport_from_kernel(name: &Name) -> io::Result<()> {
+    if exports_file(name).exists() {
+        remove(&exports_file(name))?;
+        kernel_serves().then(|| run(Command::new("exportfs").arg("-r"))).transpose()?;
+    }
+    Ok(())
+}

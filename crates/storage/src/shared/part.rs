@@ -1,0 +1,69 @@
+//! The directory of a pool's part. It is formatted once, after the manager has claimed it. If its disk is missing later, the part stays down.
+
+use super::{
+    child::said,
+    context::Context,
+    daemon::{self, Daemon},
+};
+use api::{
+    Name,
+    noun::{Pool, pool::Part},
+    shared::PartReport,
+};
+use std::{
+    fs::{self, File},
+    io,
+    path::Path,
+};
+
+/// The file that allows a part to be formatted.
+pub const CLAIM: &str = ".roost-claim";
+/// What that file is called afterwards.
+const MARK: &str = ".roost-part";
+
+fn label(pool: &Name, port: u16) -> String {
+    format!("{pool} {port}\n")
+}
+
+pub fn claim(path: &Path, pool: &Name, port: u16) -> io::Result<()> {
+    fs::write(path.join(CLAIM), label(pool, port))?;
+    File::open(path.join(CLAIM))?.sync_all()?;
+    File::open(path)?.sync_all()
+}
+
+fn has(here: Context<'_>, part: &Part, file: &str) -> bool {
+    fs::read_to_string(Path::new(&part.path).join(file)).is_ok_and(|text| text == label(here.name, part.port))
+}
+
+/// Calls `format` if the part is new. Fails if the directory is not this part's.
+pub fn open(here: Context<'_>, part: &Part, format: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let path = Path::new(&part.path);
+    if has(here, part, CLAIM) {
+        format()?;
+        fs::rename(path.join(CLAIM), path.join(MARK))?;
+        File::open(path)?.sync_all()?;
+    }
+    has(here, part, MARK).then_some(()).ok_or_else(|| io::Error::other("its data is missing: check that its disk is mounted"))
+}
+
+/// One of a part's daemons.
+pub fn daemon(here: Context<'_>, role: &str, part: &Part) -> Daemon {
+    Daemon(here.file(&format!("{role}-{}", part.port)))
+}
+
+/// Serves each part of this server, by its index. Daemons of parts that have left the pool or lost their disk are stopped.
+pub fn serve_all(
+    here: Context<'_>,
+    pool: &Pool,
+    mut serve: impl FnMut(usize) -> io::Result<PartReport>,
+) -> io::Result<Vec<PartReport>> {
+    let own = || pool.parts.iter().enumerate().filter(|(_, part)| part.server == *here.server);
+    let is_wanted =
+        |port: &str| own().any(|(_, part)| port == part.port.to_string() && (has(here, part, MARK) || has(here, part, CLAIM)));
+    daemon::retain(&here.layout.home(here.name), |name| name.split_once('-').is_none_or(|(_, port)| is_wanted(port)))?;
+    Ok(own().map(|(index, part)| report(part.port, serve(index))).collect())
+}
+
+pub fn report(port: u16, served: io::Result<PartReport>) -> PartReport {
+    PartReport { port, ..served.unwrap_or_else(|error| PartReport { fault: Some(said(&error)), ..PartReport::default() }) }
+}

@@ -1,0 +1,110 @@
+//! The volume drivers `nfs`, `gluster` and `moosefs`. A volume is a directory of its source, or a whole share.
+//!
+//! The volume's path is a link to a bind mount below the run directory. Without the mount the link dangles, so nothing is ever written to
+//! an empty directory on the server's own disk.
+
+use super::{
+    child,
+    context::{Layout, entries, remove},
+    moosefs, mount,
+    worker::{self, Order, VOLUMES},
+};
+use api::{Error, Name, volume::Driver};
+use driver::volume::{DIRECTORY, Site, Volumes};
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// A pod's start holds up other starts, so it waits for its storage only briefly, and is tried again.
+const ATTACH: Duration = Duration::from_secs(5);
+/// Longest time for deleting a volume's files. The next try goes on where this one was stopped.
+const DESTROY: Duration = Duration::from_secs(600);
+
+pub struct SharedVolumes {
+    pub driver: Driver,
+    pub layout: Layout,
+}
+
+fn bind_point(layout: &Layout, source: &Name, volume: &str) -> PathBuf {
+    layout.home(source).join(DIRECTORY).join(volume)
+}
+
+/// The volumes that have a link here, each with its source.
+pub fn links(layout: &Layout) -> impl Iterator<Item = (Name, String)> {
+    let volumes = layout.state.join(DIRECTORY);
+    entries(&volumes).filter_map(move |volume| {
+        let target = fs::read_link(volumes.join(&volume)).ok()?;
+        Some((target.strip_prefix(layout.homes()).ok()?.iter().next()?.to_str()?.parse().ok()?, volume))
+    })
+}
+
+/// Removes the links and bind mounts of a source's volumes, except these.
+pub fn sweep(layout: &Layout, name: &Name, kept: &BTreeSet<String>) -> io::Result<()> {
+    for (_, volume) in links(layout).filter(|(source, volume)| source == name && !kept.contains(volume)) {
+        remove(&layout.state.join(DIRECTORY).join(&volume))?;
+        worker::ask::<()>(&Order::Unmount { at: bind_point(layout, name, &volume), force: false })?;
+    }
+    Ok(())
+}
+
+impl SharedVolumes {
+    /// Does something with the volume's source and its mount point, and names both in an error.
+    fn with(&self, site: &Site, work: impl FnOnce(&Name, PathBuf) -> io::Result<()>) -> io::Result<()> {
+        let source = site.storage.source.as_ref().ok_or_else(|| io::Error::other("it names no share or pool"))?;
+        let word = if self.driver == Driver::Nfs { "share" } else { "pool" };
+        work(source, self.layout.mount_point(source)).map_err(child::typed).map_err(|error| {
+            let message = format!("volume {} in {word} {source}: {}", site.name, error.message);
+            io::Error::other(Error { message, ..error }.hint(format!("see: roost why {source}")))
+        })
+    }
+}
+
+impl Volumes for SharedVolumes {
+    fn driver(&self) -> Driver {
+        self.driver
+    }
+
+    fn create(&self, site: &Site) -> io::Result<()> {
+        self.with(site, |source, root| {
+            let directory = root.join(VOLUMES).join(&site.name);
+            worker::ask::<()>(&Order::Create { root, volume: site.name.clone(), storage: site.storage.clone() })?;
+            if self.driver == Driver::Moosefs {
+                moosefs::set_up_volume(&self.layout.home(source), &directory, site.storage.size)?;
+            }
+            Ok(())
+        })
+    }
+
+    fn attach(&self, site: &Site) -> io::Result<()> {
+        self.with(site, |source, root| {
+            let (at, volume) = (
+                bind_point(&self.layout, source, &site.name),
+                (!site.storage.is_whole_share(&site.name)).then(|| site.name.clone()),
+            );
+            worker::ask_within::<()>(&Order::Bind { root, volume, at: at.clone() }, ATTACH, ())?;
+            link(site, &at)
+        })
+    }
+
+    fn destroy(&self, site: &Site) -> io::Result<()> {
+        self.with(site, |source, root| {
+            mount::answers(&self.layout, source).then_some(()).ok_or_else(child::silent)?;
+            worker::ask_within(&Order::Destroy { root, volume: site.name.clone() }, DESTROY, ())
+        })
+    }
+}
+
+fn link(site: &Site, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(&site.volumes)?;
+    match symlink(to, site.path()) {
+        Err(_) if site.path().read_link().is_ok_and(|known| known == to) => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            Err(io::Error::other("this server has another volume of that name"))
+        }
+        other => other,
+    }
+}

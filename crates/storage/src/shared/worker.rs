@@ -1,0 +1,172 @@
+//! `roost mount-worker`: a process for one operation that can hang on a storage server.
+
+use super::{
+    check::check,
+    child::{self, PATIENCE},
+    context::{private_directory, remove},
+    mounts,
+};
+use api::{Bytes, Error, noun::health::Space, shared::Check, volume::Storage};
+use nix::{
+    errno::Errno,
+    fcntl::{OFlag, open},
+    mount::{MntFlags, MsFlags, mount, umount2},
+    sys::{stat::Mode, statvfs::statvfs},
+    unistd::fchdir,
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Value, to_value};
+use std::{
+    fs::{self, File},
+    io,
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown},
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+/// The directory of a source that holds its volumes.
+pub const VOLUMES: &str = ".volumes";
+
+#[derive(Serialize, Deserialize)]
+pub enum Order {
+    Check(Check),
+    /// Mounts NFS with these options. Without any it binds a directory.
+    Mount {
+        from: String,
+        options: Option<String>,
+        at: PathBuf,
+    },
+    /// Also removes the mount point. `force` fails the requests that wait for the server.
+    Unmount {
+        at: PathBuf,
+        force: bool,
+    },
+    /// Answers with the size, or with nothing if the mount is stale.
+    Probe(PathBuf),
+    SetAttribute {
+        path: PathBuf,
+        key: String,
+        value: String,
+    },
+    Create {
+        root: PathBuf,
+        volume: String,
+        storage: Storage,
+    },
+    /// Binds a volume, or the whole source.
+    Bind {
+        root: PathBuf,
+        volume: Option<String>,
+        at: PathBuf,
+    },
+    Destroy {
+        root: PathBuf,
+        volume: String,
+    },
+}
+
+pub fn ask<T: DeserializeOwned>(order: &Order) -> io::Result<T> {
+    ask_within(order, PATIENCE, ())
+}
+
+pub fn ask_within<T: DeserializeOwned>(order: &Order, patience: Duration, token: impl Send + 'static) -> io::Result<T> {
+    let answer = child::run_within(
+        Command::new("/proc/self/exe").args(["mount-worker", &serde_json::to_string(order)?]),
+        patience,
+        token,
+    )?;
+    serde_json::from_str::<Result<T, Error>>(&answer)?.map_err(io::Error::other)
+}
+
+/// Carries out the order in the process's last argument, and prints the outcome. Returns the exit code.
+pub fn main() -> u8 {
+    let order = serde_json::from_str(&std::env::args().next_back().unwrap_or_default());
+    let outcome = order.map_err(io::Error::from).and_then(carry_out).map_err(child::typed);
+    u8::from(
+        serde_json::to_writer(io::stdout(), &outcome)
+            .and_then(|()| io::Write::flush(&mut io::stdout()).map_err(serde_json::Error::io))
+            .is_err(),
+    )
+}
+
+fn carry_out(order: Order) -> io::Result<Value> {
+    match order {
+        Order::Check(asked) => return Ok(to_value(check(&asked)?)?),
+        Order::Probe(path) => return Ok(to_value(probe(&path)?)?),
+        Order::Mount { from, options, at } => {
+            let flags = if options.is_some() { MsFlags::MS_NOSUID | MsFlags::MS_NODEV } else { MsFlags::MS_BIND };
+            mount(Some(from.as_str()), &at, Some("nfs4"), flags, options.as_deref())?;
+        }
+        Order::Unmount { at, force } => unmount(&at, force)?,
+        Order::SetAttribute { path, key, value } => xattr::set(path, key, value.as_bytes())?,
+        Order::Create { root, volume, storage } => create(&root, &volume, &storage)?,
+        Order::Bind { root, volume, at } => bind(&root, volume.as_deref(), &at)?,
+        Order::Destroy { root, volume } => {
+            enter_source(&root)?;
+            enter(VOLUMES)
+                .and_then(|()| fs::remove_dir_all(volume))
+                .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
+        }
+    }
+    Ok(Value::Null)
+}
+
+fn probe(path: &Path) -> io::Result<Option<Space>> {
+    let room = match statvfs(path) {
+        Err(Errno::ESTALE) => return Ok(None),
+        other => other?,
+    };
+    let free = (room.blocks_available() * 100)
+        .checked_div(room.blocks())
+        .ok_or_else(|| io::Error::other("no storage server is connected"))?;
+    Ok(Some(Space { size: Bytes(room.blocks() * room.fragment_size()), used_percent: 100 - free.min(100) as u8 }))
+}
+
+fn unmount(at: &Path, force: bool) -> io::Result<()> {
+    let flags = MntFlags::MNT_DETACH | if force { MntFlags::MNT_FORCE } else { MntFlags::empty() };
+    mounts::all()?.iter().filter(|(point, _)| point == at).try_for_each(|_| umount2(at, flags))?;
+    remove(at)
+}
+
+/// Changes directory without following a link: a container that mounts a whole share can put one there.
+fn enter(directory: &str) -> io::Result<()> {
+    Ok(fchdir(open(directory, OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW, Mode::empty())?)?)
+}
+
+/// An empty mount point must never pass for the source.
+fn enter_source(root: &Path) -> io::Result<()> {
+    let absent = || io::Error::other(Error::not_placed("it is not mounted"));
+    mounts::is_mounted(root)?.then_some(()).ok_or_else(absent)?;
+    std::env::set_current_dir(root)
+}
+
+fn create(root: &Path, volume: &str, storage: &Storage) -> io::Result<()> {
+    enter_source(root)?;
+    private_directory(Path::new(VOLUMES)).and_then(|()| enter(VOLUMES))?;
+    match fs::create_dir(volume) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
+        made => made.and_then(|()| enter(volume))?,
+    }
+    chown(".", storage.uid, storage.gid)?;
+    fs::set_permissions(".", fs::Permissions::from_mode(storage.mode.unwrap_or(0o755)))
+}
+
+fn bind(root: &Path, volume: Option<&str>, at: &Path) -> io::Result<()> {
+    enter_source(root)?;
+    if let Some(volume) = volume {
+        enter(VOLUMES)
+            .and_then(|()| enter(volume))
+            .map_err(|error| io::Error::other(format!("cannot open {VOLUMES}/{volume}: {error}")))?;
+    }
+    // Pods that start together bind the same volume.
+    let binds = at.parent().unwrap_or(at);
+    let turn = private_directory(binds).and_then(|()| File::open(binds))?;
+    turn.lock()?;
+    let identity = |path: &Path| path.metadata().map(|stat| (stat.dev(), stat.ino()));
+    if identity(at).ok() != Some(identity(Path::new("."))?) {
+        unmount(at, false).and_then(|()| fs::create_dir(at))?;
+        mount(Some("."), at, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
+    }
+    Ok(())
+}
