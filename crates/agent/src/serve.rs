@@ -12,6 +12,7 @@ mod images;
 pub mod metrics;
 mod reach;
 mod read;
+mod shared;
 mod streams;
 mod transfers;
 mod trees;
@@ -21,7 +22,7 @@ use crate::{engine::Engine, exec, inner::Inner, moved::Manager};
 use api::{
     error::Error,
     name::{InstanceId, Name},
-    path::{BLOBS, FORMER, INSTANCES, MANAGER, MANIFESTS, PORTS, REACH, STATS, UPLOADS, VOLUMES},
+    path::{BLOBS, FORMER, INSTANCES, MANAGER, MANIFESTS, PORTS, REACH, STATS, UPLOADS},
     stream::CALLER,
 };
 use axum::{
@@ -68,6 +69,7 @@ pub fn router(engine: &Engine) -> Router {
         .route(STATS, get(read::stats))
         .route(api::path::SCRAPE, get(metrics::scrape))
         .route(PORTS, get(read::ports))
+        .route(api::shared::CHECK, post(shared::check))
         .route(REACH, post(reach::attempt))
         .route(MANAGER, post(manager))
         .route(&format!("{BLOBS}/{{digest}}"), get(content::blob).delete(content::discard))
@@ -77,7 +79,7 @@ pub fn router(engine: &Engine) -> Router {
             get(content::received).patch(content::append).put(content::finish).delete(content::cancel),
         )
         .route(MANIFESTS, post(content::hold))
-        .route(&format!("{VOLUMES}/{{volume}}"), delete(volumes::delete))
+        .merge(volumes::routes())
         .route("/v1/images:import", post(images::import))
         .route("/v1/images:load", post(images::load))
         .route("/v1/images:pull", post(images::pull))

@@ -44,7 +44,9 @@ pub fn pod(display: &str, host: u8) -> PodAssignment {
 
 pub fn assignment(generation: u64) -> Assignment {
     Assignment {
+        shared: Default::default(),
         replaced: false,
+        volumes: Default::default(),
         keyring: Vec::new(),
         generation,
         server: name("s1"),

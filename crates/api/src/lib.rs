@@ -30,6 +30,7 @@ pub mod registry;
 pub mod report;
 pub mod segment;
 pub mod server;
+pub mod shared;
 pub mod snapshot;
 pub mod spec;
 pub mod stream;
@@ -37,6 +38,7 @@ pub mod system;
 pub mod transfer;
 pub mod validate;
 pub mod view;
+pub mod volume;
 pub mod wireguard;
 
 pub use error::{Error, Kind, Result};

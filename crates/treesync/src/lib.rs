@@ -12,13 +12,16 @@ pub mod frame;
 mod inventory;
 mod manifest;
 mod mirror;
+mod local;
 mod receive;
 mod send;
+mod sink;
 #[cfg(test)]
 mod tests;
 
 pub use manifest::Manifest;
 pub use mirror::Mirror;
+pub use local::LocalCopy;
 pub use receive::Receiver;
 pub use send::Sender;
 

@@ -5,7 +5,7 @@ pub mod apps;
 mod attach;
 mod backups;
 mod calls;
-mod commits;
+pub mod commits;
 mod containers;
 mod discovery;
 mod events;
@@ -26,6 +26,7 @@ mod reach;
 pub mod registry;
 mod servers;
 mod services;
+mod shared;
 mod stats;
 mod streams;
 pub mod transfers;
@@ -92,6 +93,7 @@ fn router(control: Control) -> Router {
         .merge(keyring::routes())
         .merge(versions::routes())
         .merge(backups::routes())
+        .merge(shared::routes())
         .merge(webhooks::routes())
         .merge(metrics::routes())
         .merge(commits::routes())

@@ -1,9 +1,11 @@
 //! Volumes, snapshots, copies, shares, pools and backups.
 #![allow(clippy::unwrap_used, reason = "a test")]
 
-mod backup;
 #[path = "../moving/tree.rs"]
 mod tree;
+
+mod backup;
+mod shared;
 
 use lab::{Lab, Output};
 use std::{path::PathBuf, time::Duration};
