@@ -1,10 +1,10 @@
-//! This server's side of a backup session. A worker process touches all data, so a hung disk or share hangs no thread of the agent.
+//! This server's side of a backup session. A worker process touches repositories and shares, so one that hangs blocks no thread of the agent.
 
 mod capture;
 mod hooks;
 mod worker;
 
-use crate::{action, exec, inner::Inner, prepare};
+use crate::{action, exec, inner::Inner, prepare, volumes};
 use api::{
     Error, InstanceId, Result, Timestamp,
     backup::{
@@ -13,6 +13,7 @@ use api::{
     },
     image::{ImageRecord, LocalImage},
     view::ArchiveFormat,
+    volume::Storage,
 };
 use axum::{extract::State, response::Response};
 use base::supervise::Scope;
@@ -114,7 +115,7 @@ impl Session<'_> {
                 return serde_json::to_value(blocking(self.inner, move |inner| import(inner, digest, &from)).await?)
                     .map_err(failed);
             }
-            Order::InstallVolume { from, to, replace } => self.install_volume(&from, to, replace).await?,
+            Order::InstallVolume { from, to, storage } => self.install_volume(from, to, storage).await?,
             Order::InstallFiles { from, to } => self.install_files(&from, to).await?,
         }
         Ok(Value::Null)
@@ -124,13 +125,15 @@ impl Session<'_> {
         self.worker.ask(&task, self.replies).await
     }
 
-    async fn install_volume(&mut self, from: &str, name: String, replace: bool) -> Result<()> {
-        let _stopped = capture::hold_stopped(self.inner, &name).await?;
-        let to = volume(self.inner, &name).await?;
-        self.ask(Task::Install { item: contents::volume(from), to, replace }).await?;
-        self.inner.lock().usage.volumes.insert(name);
-        self.inner.dirty.wake();
-        Ok(())
+    async fn install_volume(&mut self, from: String, name: String, storage: Option<Storage>) -> Result<()> {
+        let item = contents::volume(&from);
+        Subject::Volume(from).check()?;
+        if storage.as_ref().is_some_and(|storage| storage.driver.capabilities().shared) {
+            let to = volume(self.inner, name, storage).await?;
+            return self.ask(Task::Install { item, to, replace: true }).await.map(drop);
+        }
+        let from = self.directory.join(DATA).join(item);
+        blocking(self.inner, move |inner| volumes::backup::install(inner, &name, storage, &from)).await
     }
 
     async fn install_files(&mut self, from: &str, id: InstanceId) -> Result<()> {
@@ -157,9 +160,8 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// Where the data of a volume is.
-async fn volume(inner: &Arc<Inner>, name: &str) -> Result<PathBuf> {
-    Subject::Volume(name.to_owned()).check()?;
-    Ok(inner.volumes.join(name))
+async fn volume(inner: &Arc<Inner>, name: String, storage: Option<Storage>) -> Result<PathBuf> {
+    blocking(inner, move |inner| volumes::backup::attach(inner, &name, storage)).await
 }
 
 /// What the runtime keeps of an instance, by its place in a snapshot.

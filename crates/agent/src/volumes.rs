@@ -1,6 +1,7 @@
 //! Named volumes: made when they are first mounted, as users of docker know it. A new volume begins with what the image has at that
 //! place, owners and permissions included, so that a program which is not root can write to its own.
 
+pub mod backup;
 mod disk;
 pub mod keeper;
 pub mod leases;

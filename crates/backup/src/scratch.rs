@@ -9,19 +9,15 @@ use api::{
         session::{Access, DATA},
     },
 };
-use nix::{
-    errno::Errno,
-    fcntl::{AT_FDCWD, RenameFlags, renameat2},
-};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
     fs::{self, File},
     io::{self, Write as _},
-    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Component, Path, PathBuf},
 };
-use treesync::{Manifest, Mirror, Trees};
+use treesync::{LocalCopy, Manifest, Trees};
 
 /// The file of a snapshot that describes it.
 const INDEX: &str = "roost.json";
@@ -61,9 +57,14 @@ impl Scratch {
         is_inside.then(|| self.data.join(item)).ok_or_else(|| Error::usage(format!("{item:?} leads out of the backup")))
     }
 
-    pub(crate) fn mirror(&self, trees: Trees) -> Result<Mirror> {
-        let places = trees.keys().map(|item| Ok((item.clone(), self.at(item)?))).collect::<Result<_>>()?;
-        Mirror::new(trees, places).map_err(cannot("copy the data"))
+    /// A container may have no files yet. A missing volume is noticed when the copy is saved.
+    pub(crate) fn copies(&self, trees: &Trees) -> Result<Vec<(String, LocalCopy)>> {
+        let present = trees.iter().filter(|(_, from)| from.try_exists().unwrap_or(true));
+        present
+            .map(|(item, from)| {
+                Ok((item.clone(), LocalCopy::new(from, &self.at(item)?).map_err(cannot(format!("copy {item}")))?))
+            })
+            .collect()
     }
 
     pub(crate) fn write(&self, item: &str, value: &impl Serialize) -> Result<()> {
@@ -149,26 +150,20 @@ fn make_private(directory: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-/// One rename where that is possible. A mount point or subvolume has to stay, and is made equal to the data.
+/// What is replaced is a mount point or subvolume. It has to stay, and is made equal to the data.
 fn install(from: &Path, to: &Path, replace: bool) -> io::Result<()> {
-    let to = &to.canonicalize().unwrap_or_else(|_| to.to_owned());
+    if replace {
+        return copy(from, &to.canonicalize()?);
+    }
     let parent = to.parent().unwrap_or(to);
     make_private(parent)?;
-    let flags = match to.metadata() {
-        Ok(_) if !replace => return Err(io::ErrorKind::AlreadyExists.into()),
-        Ok(old) if old.dev() != from.metadata()?.dev() => return copy(from, to),
-        Ok(_) => RenameFlags::RENAME_EXCHANGE,
-        Err(_) => RenameFlags::RENAME_NOREPLACE,
-    };
-    nix::unistd::syncfs(File::open(from)?)?;
-    match renameat2(AT_FDCWD, from, AT_FDCWD, to, flags) {
-        Err(Errno::EXDEV | Errno::EBUSY | Errno::EINVAL) => copy(from, to),
-        renamed => renamed.map_err(io::Error::from).and_then(|()| File::open(parent)?.sync_all()),
+    match fs::rename(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => copy(from, to),
+        renamed => renamed.and_then(|()| Ok(nix::unistd::syncfs(File::open(parent)?)?)),
     }
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let tree = |path: &Path| Trees::from([(DATA.to_owned(), path.to_owned())]);
-    Mirror::new(tree(from), tree(to))?.round(true)?;
-    Ok(nix::unistd::syncfs(File::open(to)?)?)
+    let mut copy = LocalCopy::new(from, to)?;
+    copy.round().and_then(|()| copy.flush())
 }

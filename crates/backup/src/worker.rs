@@ -18,7 +18,7 @@ use std::{
     path::Path,
     sync::mpsc,
 };
-use treesync::Mirror;
+use treesync::LocalCopy;
 
 /// Works until its input ends, which also interrupts a task.
 pub fn run(directory: &Path) -> Result<()> {
@@ -28,7 +28,7 @@ pub fn run(directory: &Path) -> Result<()> {
         std::process::exit(0);
     });
     let access = serde_json::from_str(&lines.recv().unwrap_or_default()).map_err(|_| out_of_order())?;
-    let mut worker = Scratch::new(access, directory).map(|scratch| Worker { scratch, mirror: None, index: None });
+    let mut worker = Scratch::new(access, directory).map(|scratch| Worker { scratch, copies: Vec::new(), index: None });
     for line in lines {
         let task = serde_json::from_str(&line).map_err(|_| out_of_order())?;
         reply(&Reply::Done(worker.as_mut().map_err(|error| error.clone()).and_then(|worker| worker.carry_out(task))));
@@ -52,24 +52,29 @@ fn answer(result: Result<impl Serialize>) -> Result<Value> {
     serde_json::to_value(result?).map_err(cannot("write an answer"))
 }
 
+fn catch_up(copies: &mut [(String, LocalCopy)]) -> Result<()> {
+    copies.iter_mut().try_for_each(|(item, copy)| copy.round().map_err(cannot(format!("copy {item} to the scratch directory"))))
+}
+
 struct Worker {
     scratch: Scratch,
-    mirror: Option<Mirror>,
+    copies: Vec<(String, LocalCopy)>,
     index: Option<Index>,
 }
 
 impl Worker {
     fn carry_out(&mut self, task: Task) -> Result<Value> {
-        let Self { scratch, mirror, index } = self;
-        let uncopied = cannot::<io::Error>("copy to the scratch directory");
+        let Self { scratch, copies, index } = self;
         match task {
             Task::Create => answer(scratch.repository.create()),
             Task::List => answer(scratch.repository.list()),
-            Task::Copy(trees) => answer(mirror.insert(scratch.mirror(trees)?).round(false).map_err(uncopied)),
-            Task::CatchUp => answer(mirror.as_mut().ok_or_else(out_of_order)?.round(false).map_err(uncopied)),
-            Task::Finish => answer(mirror.as_mut().ok_or_else(out_of_order)?.round(true).map_err(uncopied)),
+            Task::Copy(trees) => {
+                *copies = scratch.copies(&trees)?;
+                answer(catch_up(copies))
+            }
+            Task::CatchUp => answer(catch_up(copies)),
             Task::Save { host, tags, contents, state } => {
-                *mirror = None;
+                copies.clear();
                 state.iter().try_for_each(|state| scratch.write(STATE, state))?;
                 answer(scratch.save(&host, tags, contents, &progress))
             }

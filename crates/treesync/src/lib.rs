@@ -10,18 +10,16 @@ mod blocks;
 mod entry;
 pub mod frame;
 mod inventory;
-mod manifest;
-mod mirror;
 mod local;
+mod manifest;
 mod receive;
 mod send;
 mod sink;
 #[cfg(test)]
 mod tests;
 
-pub use manifest::Manifest;
-pub use mirror::Mirror;
 pub use local::LocalCopy;
+pub use manifest::Manifest;
 pub use receive::Receiver;
 pub use send::Sender;
 

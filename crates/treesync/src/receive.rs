@@ -39,8 +39,6 @@ pub struct Receiver {
     file: Option<(FileName, File, u64)>,
     /// What this round has changed. None: the whole file system has to be flushed.
     changed: Option<Vec<File>>,
-    /// Each round is flushed to disk.
-    pub(crate) is_durable: bool,
 }
 
 impl Receiver {
@@ -49,7 +47,7 @@ impl Receiver {
         let mut parents = trees.values().filter_map(|path| path.parent());
         parents.try_for_each(|parent| fs::DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
         inventory::write(&trees, to)?;
-        Ok(Self { trees, directories: Vec::new(), file: None, changed: None, is_durable: true })
+        Ok(Self { trees, directories: Vec::new(), file: None, changed: None })
     }
 
     /// Applies one round and flushes it to disk. Returns whether it was the last.
@@ -59,7 +57,6 @@ impl Receiver {
                 Frame::Message(change) => self.apply(change),
                 Frame::Data(number, content) => self.block(number, &content),
                 Frame::Signal(Signal::Progress { .. }) => Ok(()),
-                Frame::Signal(Signal::End { last }) if !self.is_durable => return Ok(last),
                 Frame::Signal(Signal::End { last }) => return self.flush().map(|()| last),
                 Frame::Signal(_) => Err(unexpected()),
             };

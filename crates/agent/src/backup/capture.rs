@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc};
 pub(super) async fn run(session: &mut Session<'_>, capture: Capture) -> Result<()> {
     let (inner, mut trees) = (session.inner, BTreeMap::new());
     for name in &capture.volumes {
-        trees.insert(contents::volume(name), volume(inner, name).await?);
+        trees.insert(contents::volume(name), volume(inner, name.clone(), capture.storage.get(name).cloned()).await?);
     }
     for writer in capture.writers.iter().filter(|writer| writer.files) {
         trees.extend(own_files(inner, writer.id, &writer.name)?);
@@ -27,7 +27,7 @@ pub(super) async fn run(session: &mut Session<'_>, capture: Capture) -> Result<(
 async fn finish(session: &mut Session<'_>, capture: &Capture) -> Result<()> {
     let (inner, limit) = (session.inner, capture.limit);
     // Instances may have come or gone since the manager looked.
-    let mut ids: Vec<_> = capture.volumes.iter().flat_map(|name| users(inner, name, false)).collect();
+    let mut ids: Vec<_> = capture.volumes.iter().flat_map(|name| writers(inner, name)).collect();
     ids.extend(capture.writers.iter().filter(|writer| writer.files).map(|writer| writer.id));
     ids.sort();
     ids.dedup();
@@ -36,38 +36,18 @@ async fn finish(session: &mut Session<'_>, capture: &Capture) -> Result<()> {
     }
     hooks::before(inner, session.directory, capture).await?;
     let freeze = move |inner: &Arc<Inner>| {
-        let mut holds = hold(inner, &ids)?;
+        let mut holds = ids.iter().map(|id| Hold::take(inner, *id)).collect::<Result<Vec<_>>>()?;
         holds.iter_mut().try_for_each(Hold::still).map(|()| holds)
     };
     let frozen = blocking(inner, freeze).await?;
-    let copied = tokio::time::timeout(limit.duration(), session.ask(Task::Finish)).await;
+    let copied = tokio::time::timeout(limit.duration(), session.ask(Task::CatchUp)).await;
     base::supervise::Scope::blocking(move || drop(frozen)).await.map_err(Error::failed)?;
     copied.map_err(|_| Error::failed(format!("the last changes were not copied within {limit}: raise --hook-timeout")))?.map(drop)
 }
 
-/// The instances that write to a volume, and with `readers` also those that only read it.
-fn users(inner: &Inner, volume: &str, readers: bool) -> Vec<InstanceId> {
+/// The instances that write to a volume.
+fn writers(inner: &Inner, volume: &str) -> Vec<InstanceId> {
     let state = inner.lock();
     let mounts = |id| state.told(id).into_iter().flat_map(|told| &told.template.containers).flat_map(|member| &member.mounts);
-    state
-        .pods
-        .keys()
-        .copied()
-        .filter(|id| mounts(*id).any(|mount| mount.source == volume && (readers || !mount.read_only)))
-        .collect()
-}
-
-fn hold(inner: &Arc<Inner>, ids: &[InstanceId]) -> Result<Vec<Hold>> {
-    ids.iter().map(|id| Hold::take(inner, *id)).collect()
-}
-
-/// Keeps the users of a volume from starting. Fails if one runs.
-pub async fn hold_stopped(inner: &Arc<Inner>, volume: &str) -> Result<Vec<Hold>> {
-    let (ids, in_use) = (users(inner, volume, true), Error::conflict(format!("volume {volume} is in use: stop its containers")));
-    let work = move |inner: &Arc<Inner>| {
-        let holds = hold(inner, &ids)?;
-        let runs = ids.iter().any(|id| inner.lock().pods.get(id).is_some_and(|pod| pod.is_up()));
-        if runs { Err(in_use) } else { Ok(holds) }
-    };
-    blocking(inner, work).await
+    state.pods.keys().copied().filter(|id| mounts(*id).any(|mount| mount.source == volume && !mount.read_only)).collect()
 }

@@ -3,7 +3,7 @@
 //! A session has a scratch directory. When its connection ends, the worker is killed and the directory is removed.
 
 use super::contents::{ClusterState, Contents};
-use crate::{Error, InstanceId, Span};
+use crate::{Error, InstanceId, Span, volume::Storage};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,8 +41,6 @@ pub enum Task {
     Copy(BTreeMap<String, PathBuf>),
     /// Copies what has changed since.
     CatchUp,
-    /// The same for the last time, while nobody writes.
-    Finish,
     /// Makes a snapshot of the scratch directory, and answers with its short id.
     Save { host: String, tags: Vec<String>, contents: Contents, state: Option<ClusterState> },
     /// Reads and verifies the whole repository.
@@ -72,8 +70,8 @@ pub enum Order {
     Export(String),
     /// Takes in a fetched image, and answers with its record.
     Import(String),
-    /// Makes the fetched volume `from` the volume `to`.
-    InstallVolume { from: String, to: String, replace: bool },
+    /// Makes the fetched volume `from` the volume `to`, which is stored as its record says.
+    InstallVolume { from: String, to: String, storage: Option<Storage> },
     /// Gives the fetched files of the container `from` to an instance that has never run.
     InstallFiles { from: String, to: InstanceId },
 }
@@ -83,6 +81,8 @@ pub enum Order {
 pub struct Capture {
     /// Names of volumes.
     pub volumes: BTreeSet<String>,
+    /// How those are stored that have a record.
+    pub storage: BTreeMap<String, Storage>,
     /// The instances that write to it.
     pub writers: Vec<Writer>,
     /// Longest time for a hook, and for the freeze.

@@ -101,6 +101,8 @@ impl Recovered {
         self.replace(key::CONTAINER_PLANS, &snapshot.container_plans)?;
         self.replace(key::JOBS, &snapshot.jobs)?;
         self.replace(key::JOB_PLANS, &snapshot.job_plans)?;
+        self.replace(key::VOLUMES, &snapshot.volumes)?;
+        self.entries.retain(|key, _| !key.starts_with(key::NOUNS));
         self.replace(key::APPS, &snapshot.apps)?;
         snapshot.records.all().try_for_each(|record| self.put(key::noun(record.spec.kind(), &record.name), record))?;
         self.put(key::NEXT_INSTANCE.to_owned(), &(snapshot.next_instance + SKIPPED_IDS))?;

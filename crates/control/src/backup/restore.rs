@@ -88,12 +88,17 @@ impl Restore {
 
     fn may_replace(&self, snapshot: &Snapshot, subject: &Subject) -> Result<()> {
         subject.check()?;
+        let record = subject.volume().and_then(|name| snapshot.volumes.get(&name));
+        let is_shared = record.is_some_and(|volume| volume.capabilities().shared);
+        if record.is_some_and(|volume| volume.moving.is_some() || volume.deleting || volume.holder.is_none() && !is_shared) {
+            return Err(Error::conflict(format!("{subject} has no server yet, or is being moved or deleted")));
+        }
         match survey::servers(snapshot, subject) {
             Err(error) if error.kind != api::Kind::NotFound => Err(error),
             Ok(_) if !self.replace => {
                 Err(Error::conflict(format!("{subject} exists: overwrite it with --replace, or restore beside it with --as")))
             }
-            Ok(holders) if !holders.contains(&self.server) => {
+            Ok(holders) if !is_shared && !holders.contains(&self.server) => {
                 Err(Error::conflict(format!("{subject} is on another server than {}: restore beside it with --as", self.server)))
             }
             _ => Ok(()),
@@ -105,7 +110,8 @@ impl Restore {
             let runs = snapshot.report_of(at).is_some_and(|report| !matches!(report.phase, Phase::Exited | Phase::Failed));
             let mut mounted = survey::template(snapshot, *owner, at).into_iter().flat_map(|template| template.volumes());
             let is_target = self.container.as_ref().is_some_and(|(_, spec)| *owner == Owner::Container(&spec.name));
-            runs && (is_target || mounted.any(|name| at.server == self.server && self.volumes.values().any(|own| own == name)))
+            let is_same = |name| at.server == self.server || plan::volume::is_shared(snapshot, name);
+            runs && (is_target || mounted.any(|name| is_same(name) && self.volumes.values().any(|own| own == name)))
         });
         user.map(|(owner, at)| owner.instance(at))
     }
@@ -119,7 +125,8 @@ impl Restore {
         // The cluster may have changed during the download.
         let container = self.admitted(job.snapshot())?;
         for (from, to) in self.volumes.clone() {
-            session.order::<()>(Order::InstallVolume { from, to: to.clone(), replace: self.replace }).await?;
+            let storage = job.snapshot().volumes.get(&to).map(|volume| volume.storage.clone());
+            session.order::<()>(Order::InstallVolume { from, to: to.clone(), storage }).await?;
             instance::until(&job.control, |snapshot| survey::servers(snapshot, &Subject::Volume(to.clone())).is_ok()).await;
         }
         if let Some((workload, spec)) = &container {

@@ -49,8 +49,8 @@ pub async fn run(job: &Job, has_written: &mut bool) -> Result<String> {
 fn at_rest(job: &Job) -> Result<Snapshot> {
     let snapshot = job.snapshot();
     match &job.spec.subject {
-        Subject::Cluster if !snapshot.transfers.is_empty() => {
-            Err(Error::conflict("a container is being moved: try again afterwards"))
+        Subject::Cluster if !snapshot.transfers.is_empty() || snapshot.volumes.values().any(|volume| volume.moving.is_some()) => {
+            Err(Error::conflict("a container or volume is being moved: try again afterwards"))
         }
         Subject::Container(name) => crate::admit::transfer::unlocked(&snapshot, name.as_str()).map(|()| snapshot),
         _ => Ok(snapshot),

@@ -320,8 +320,7 @@ const PLACES: &[Place] = &[
 
 /// Every operation, those included that all nouns have.
 fn operations() -> impl Iterator<Item = &'static Operation> {
-    OPERATIONS.iter().chain(volumes::OPERATIONS).chain(nouns::OPERATIONS)
-.chain(super::backups::OPERATIONS)
+    OPERATIONS.iter().chain(volumes::OPERATIONS).chain(nouns::OPERATIONS).chain(super::backups::OPERATIONS)
 }
 
 /// The name of the operation that a request asks for.

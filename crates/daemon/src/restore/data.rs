@@ -10,16 +10,37 @@ use api::{
 };
 use backup::{Scratch, cannot};
 use control::recover::{Parts, volume_name};
-use driver::Archives as _;
+use driver::{
+    Archives as _,
+    volume::{DIRECTORY, Site},
+};
 use std::fs::File;
 
-pub fn volumes(scratch: &Scratch, server: &Name, parts: &Parts, _snapshot: &Snapshot) -> Result<()> {
+pub fn volumes(scratch: &Scratch, server: &Name, parts: &Parts, snapshot: &Snapshot) -> Result<()> {
     for saved in &parts[server].volumes {
         let name = volume_name(parts, server, saved);
         Subject::Volume(name.clone()).check()?;
-        scratch.install(&contents::volume(saved), &config::state("agent/volumes").join(name), false)?;
+        let (item, record) = (contents::volume(saved), snapshot.volumes.get(&name));
+        // Old data on a holder would be shipped over the newer copies.
+        if record.is_some_and(|volume| volume.capabilities().shared || !volume.copies.is_empty()) {
+            base::out::note(&format!("note: volume {name} is left out, because it may have newer data elsewhere"));
+            continue;
+        }
+        let storage = record.map(|volume| volume.storage.clone()).unwrap_or_default();
+        install(scratch, &item, &Site { volumes: config::state("agent").join(DIRECTORY), name, storage })?;
     }
     Ok(())
+}
+
+fn install(scratch: &Scratch, item: &str, site: &Site) -> Result<()> {
+    let driver = storage::local().into_iter().find(|driver| driver.driver() == site.storage.driver && site.live() != site.path());
+    if let Some(driver) = &driver {
+        driver
+            .create(site)
+            .and_then(|()| driver.make_tree(&site.live()))
+            .map_err(cannot(format!("create volume {}", site.name)))?;
+    }
+    scratch.install(item, &site.live(), driver.is_some())
 }
 
 pub fn containers(scratch: &Scratch, contents: &Contents) -> Result<()> {

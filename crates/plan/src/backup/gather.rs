@@ -6,6 +6,7 @@ use api::{
     noun::{Record, Spec},
     server::ServerSpec,
     spec::{ContainerSpec, JobSpec, Power},
+    volume::{Storage, Volume},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,6 +42,11 @@ pub fn gather(snapshot: &mut Snapshot, manager: &ServerSpec, parts: &Parts) -> R
     for mut app in before.apps.values().map(|app| api::app::AppRecord::clone(app)) {
         app.parts.iter_mut().flat_map(|part| &mut part.server).for_each(|server| server.clone_from(&manager.name));
         snapshot.apps.insert(app.name.clone(), Arc::new(app));
+    }
+    snapshot.volumes = before.volumes.values().map(|own| (own.name.clone(), gathering.volume(Volume::clone(own)))).collect();
+    for (record, _) in crate::shared::sources(&before) {
+        snapshot.records.remove(record.spec.kind(), &record.name);
+        gathering.notes.push(format!("{} {} is removed, and its volumes are local", record.spec.kind().word(), record.name));
     }
     Ok(gathering.notes)
 }
@@ -114,6 +120,18 @@ impl Gathering<'_> {
         }
         self.only_manager(&mut spec.placement.servers);
         snapshot.jobs.insert(spec.name.clone(), Arc::new(spec));
+    }
+
+    /// One whose data is missing gets the manager as its holder too. Its containers then wait for the data.
+    fn volume(&mut self, mut volume: Volume) -> Volume {
+        let is_shared = volume.capabilities().shared;
+        volume.holder = (is_shared || volume.holder.is_some()).then(|| self.manager.name.clone());
+        if is_shared {
+            volume.storage = Storage::default();
+        }
+        self.notes.extend(volume.replication.take().map(|_| format!("volume {} no longer has copies", volume.name)));
+        (volume.copies, volume.former, volume.moving, volume.failed_over) = Default::default();
+        volume
     }
 
     fn only_manager(&self, servers: &mut Vec<Name>) {

@@ -1,6 +1,9 @@
 //! What a backup saves on each server, with which hooks, and how it is checked.
 
-use crate::template::template_of;
+use crate::{
+    template::template_of,
+    volume::{first_server, is_shared, reach},
+};
 use api::{
     Error, Name, Result, Snapshot,
     backup::{
@@ -12,7 +15,9 @@ use api::{
     noun::{Backup, Db, Kind, Spec, backup::Hooks, db},
     plan::{Owner, Placement, Wanted},
     report::Phase,
+    server::Liveness,
     spec::{ContainerSpec, PodTemplate, Power, Probe},
+    volume::Volume,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -58,10 +63,22 @@ pub fn database<'a>(snapshot: &'a Snapshot, name: &Name) -> Option<&'a Db> {
 /// The volumes that a server saves. A database's replica is left out, because it is rebuilt from the primary.
 fn volumes(snapshot: &Snapshot, server: &Name) -> BTreeSet<String> {
     let mut all = snapshot.reports.get(server).map(|report| report.usage.volumes.clone()).unwrap_or_default();
+    all.retain(|name| !snapshot.volumes.contains_key(name));
+    let recorded =
+        snapshot.volumes.values().filter(|volume| !volume.deleting && saver(snapshot, volume).as_ref() == Some(server));
+    all.extend(recorded.map(|volume| volume.name.clone()));
     for record in snapshot.records.of(Kind::Db).filter(|record| matches!(&record.spec, Spec::Db(db) if db.server != *server)) {
         all.remove(&db::volume(&record.name));
     }
     all
+}
+
+/// The server that saves a volume with a record. For a shared one it is that of a user, who can be frozen there.
+fn saver(snapshot: &Snapshot, volume: &Volume) -> Option<Name> {
+    let (servers, user) = (reach(snapshot, volume)?, first_server(snapshot, &volume.name));
+    let best = servers.iter().min_by_key(|server| (snapshot.liveness(server) != Liveness::Alive, Some(*server) != user));
+    // A volume that no server reaches has to fail the run, and not be left out.
+    best.or(snapshot.servers.keys().next_back()).cloned()
 }
 
 /// The template of an instance.
@@ -94,9 +111,8 @@ pub fn part(snapshot: &Snapshot, backup: &Backup, server: &Name) -> Part {
     match &backup.subject {
         Subject::Cluster => {}
         Subject::Container(name) => {
-            volumes.retain(|volume| {
-                snapshot.containers.get(name).is_some_and(|spec| spec.template.volumes().any(|own| own == volume))
-            });
+            let mounted = snapshot.containers.get(name).into_iter().flat_map(|spec| spec.template.volumes());
+            volumes = mounted.filter(|own| volumes.contains(*own) || is_shared(snapshot, own)).map(str::to_owned).collect();
         }
         other => volumes = other.volume().into_iter().collect(),
     }
@@ -198,6 +214,8 @@ impl Survey<'_> {
             }
             all.push(joined);
         }
+        let recorded = |name: &String| Some((name.clone(), self.snapshot.volumes.get(name)?.storage.clone()));
+        all.iter_mut().for_each(|capture| capture.storage = capture.volumes.iter().filter_map(recorded).collect());
         all
     }
 }

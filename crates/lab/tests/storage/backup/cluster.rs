@@ -27,6 +27,7 @@ fn a_cluster_comes_back_with_the_passphrase_alone() {
     let lab = &Lab::with_tiny(2);
     let from = repository(lab);
     lab.typed(&words("secret add word -")).stdin("sesame-").run().must(0);
+    ok(lab, "volume add tree --driver btrfs --size 256M --server s2");
     idle(lab, "s1:one", "-v same:/same -p 8080:80", "echo 1 > /own; echo one > /same/file");
     idle(
         lab,
@@ -42,6 +43,10 @@ fn a_cluster_comes_back_with_the_passphrase_alone() {
     assert!(ok(lab, &format!("backup add cluster --to {from}")).stderr.contains("checked two"));
     refused(lab, "backup restore cluster --only volume/same --as x", 2, "--from");
     assert!(on(lab, "s1", &format!("restore {from}")).must(4).stderr.contains("bare"));
+    for line in ["exec two rm /tree/program", "stop two", "backup restore cluster --only volume/tree --replace", "start two"] {
+        ok(lab, line);
+    }
+    assert_eq!(tree::describe(&volume(lab, "s2", "tree")), fixture);
     lost_manager(lab, &from);
     let from = lost_server(lab, &from);
 

@@ -1,4 +1,4 @@
-//! With `ROOST_LONG=1`: S3 against moto, and figures beside restic alone.
+//! With `ROOST_LONG=1`: S3 against moto, shared volumes, and figures beside restic alone.
 
 use super::{await_volumes, file, idle, sh, view, with_key};
 use crate::{SOON, ok, tree, volume, words};
@@ -63,4 +63,36 @@ fn many_small_files_beside_restic_alone() {
     let (ours, alone) =
         (view(lab, "data").status.proof.unwrap().took, restic("check --read-data") + restic("restore latest --verify -t back"));
     eprintln!("proof: roost {:.1?}, restic's check and verified restore {alone:.1?}", ours.duration());
+}
+
+#[test]
+fn shared_volumes_come_back_in_place_and_as_local_ones() {
+    if !is_long() {
+        return;
+    }
+    let lab = &Lab::with_tiny(1);
+    let from = super::repository(lab);
+    ok(lab, &format!("addshare files s1 {}", file(lab, "files")));
+    ok(lab, &format!("pool add moose moosefs s1:{} --replicas 1", file(lab, "moose")));
+    ok(lab, "volume add pooled --driver moosefs --source moose");
+    idle(lab, "user", "-v files:/files -v pooled:/pooled", "echo kept > /pooled/file");
+    tree::fill(&lab.files().join("files"));
+    let fixture = tree::describe(&lab.files().join("files"));
+    ok(lab, &format!("backup add cluster --to {from}"));
+    for line in [
+        "exec user rm /files/program /pooled/file",
+        "stop user",
+        "backup restore cluster --only container/user --replace",
+        "start user",
+    ] {
+        ok(lab, line);
+    }
+    let is_back = || lab.roost(&words("exec user cat /pooled/file")).text() == "kept";
+    assert!(is_back());
+    assert_eq!(tree::describe(&lab.files().join("files")), fixture);
+    for line in ["down -y", &format!("restore {from}")] {
+        lab.typed_on("s1", &words(line)).run().must(0);
+    }
+    eventually(SOON, "the container has its data", is_back);
+    assert_eq!(tree::describe(&volume(lab, "s1", "files")), fixture);
 }

@@ -109,7 +109,7 @@ fn vanished_and_full(lab: &Lab) {
     assert_eq!(points(lab, "data"), before);
     nothing_is_left(lab, "s1");
     sh(lab, "s1", "umount repository; mount -t tmpfs -o size=1m small /var/lib/roost/agent/backups");
-    refused(lab, "backup run data", 1, "cannot copy to the scratch directory");
+    refused(lab, "backup run data", 1, "cannot copy volumes/data to the scratch directory");
     refused(lab, "backup restore data --as large", 1, "to spare");
     assert!(!volume(lab, "s1", "large").exists());
     sh(lab, "s1", "umount -l /var/lib/roost/agent/backups");
