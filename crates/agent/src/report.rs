@@ -15,13 +15,26 @@ pub fn report(server: &Name, state: &State, now: Instant) -> Report {
         server: server.clone(),
         generation: state.told.as_ref().map_or(0, |told| told.generation),
         // Whoever waits for a change waits for the files and links of containers too.
-        applied: if state.is_delivering(now) || state.is_joining(now) { 0 } else { state.current },
+        applied: if state.is_delivering(now)
+            || state.is_joining(now)
+            || state.told.as_ref().is_some_and(|told| state.gate.lags(told))
+        {
+            0
+        } else {
+            state.current
+        },
         instances: present.map(|(id, pod)| (*id, instance(state, *id, pod, now))).collect(),
         images: state.images.keys().cloned().collect(),
         usage: state.usage.clone(),
-        problems: state.problems.values().cloned().collect(),
+        problems: state
+            .problems
+            .values()
+            .chain(state.gate.volumes.values().filter_map(|volume| volume.failure.as_ref()))
+            .cloned()
+            .collect(),
         ports: state.ports.clone(),
         keys: keys(state),
+        shared: state.gate.sources.clone(),
     }
 }
 
@@ -35,10 +48,15 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
     let phase = state.phase(id, pod, now);
     let status = pod.seen.as_ref();
     let failure = pod.record.failed.as_ref().filter(|_| phase == Phase::Failed);
+    let barred = || state.bar(id, now).filter(|_| phase == Phase::Pending).map(|(_, why)| why);
     InstanceReport {
         phase,
         health: pod.health(),
-        message: failure.map(|failure| failure.message.clone()).or_else(|| message(pod)).or_else(|| spent(state, id, pod, phase)),
+        message: failure
+            .map(|failure| failure.message.clone())
+            .or_else(barred)
+            .or_else(|| message(pod))
+            .or_else(|| spent(state, id, pod, phase)),
         last_lines: failure.map(|failure| failure.last_lines.clone()).unwrap_or_else(|| lines(pod)),
         pid: status.and_then(|status| status.pid),
         started: status.and_then(|status| status.started),

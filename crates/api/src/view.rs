@@ -381,10 +381,20 @@ pub struct Changed {
 pub struct VolumeView {
     /// Its name.
     pub name: String,
-    /// Where it is.
-    pub server: Name,
-    /// Containers and jobs there that mount it, also those that are stopped.
+    /// Where it is. Absent for a shared volume, and for one that waits for its first container.
+    pub server: Option<Name>,
+    /// Containers and jobs that mount it, also those that are stopped.
     pub used_by: Vec<Name>,
+    /// Absent for a volume that a first mount has made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<crate::volume::Volume>,
+}
+
+impl VolumeView {
+    /// Whether it comes and goes with a share.
+    pub fn is_whole_share(&self) -> bool {
+        self.record.as_ref().is_some_and(|record| record.storage.is_whole_share(&self.name))
+    }
 }
 
 /// Use of one instance with its name.

@@ -48,6 +48,8 @@ pub struct World {
     pub ended_transfers: OrdMap<String, Arc<api::transfer::TransferView>>,
     /// How each backup has gone, by name.
     pub backups: OrdMap<String, Arc<api::backup::Status>>,
+    /// Scheduled snapshots, by container.
+    pub schedules: OrdMap<Name, Arc<api::volume::request::ContainerSchedule>>,
     names: Arc<OnceLock<Arc<NameTable>>>,
     expanded: Expanded,
 }
@@ -122,6 +124,10 @@ impl World {
             set(&mut s.images, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(key::APPS) {
             return entry(&mut s.apps, key, name, value);
+        } else if let Some(name) = key.strip_prefix(key::SCHEDULES) {
+            return entry(&mut self.schedules, key, name, value);
+        } else if let Some(name) = key.strip_prefix(key::VOLUMES) {
+            set(&mut s.volumes, key, name, value)?;
         } else if let Some(id) = key.strip_prefix(key::TRANSFERS) {
             set(&mut s.transfers, key, id, value)?;
         } else if let Some(id) = key.strip_prefix(key::ENDED_TRANSFERS) {
@@ -193,7 +199,7 @@ pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, Decode>
 
 /// Does a report say nothing that anything depends on, but at most how busy its server is? That is taken in, and wakes nobody.
 fn is_no_news(known: &Report, fresh: &Report) -> bool {
-    let Report { server: _, generation, applied, instances, images, usage, problems, ports, keys } = fresh;
+    let Report { server: _, generation, applied, instances, images, usage, problems, ports, keys, shared } = fresh;
     (known.generation, known.applied) == (*generation, *applied)
         && known.usage.volumes == usage.volumes
         && known.instances == *instances
@@ -201,6 +207,7 @@ fn is_no_news(known: &Report, fresh: &Report) -> bool {
         && known.problems == *problems
         && known.ports == *ports
         && known.keys == *keys
+        && known.shared == *shared
 }
 
 /// The current world, for everybody to see; changed only through this.

@@ -13,7 +13,9 @@ pub mod image;
 pub mod meter;
 pub mod network;
 pub mod runtime;
+pub mod shared;
 pub mod suite;
+pub mod volume;
 
 pub use build::{Builder, Layers, WayOut};
 pub use content::{Content, Registries, Uploads};

@@ -6,6 +6,7 @@ use crate::{
     entry::{Directory, FileName, Meta, located, open_file, unless_gone},
     frame::{self, Change, Frame, Signal, unexpected},
     inventory,
+    sink::Sink,
 };
 use nix::sys::{
     stat::{Mode, SFlag, mknod},
@@ -15,6 +16,7 @@ use std::{
     ffi::OsStr,
     fs::{self, File},
     io::{self, Read, Write},
+    os::fd::AsRawFd as _,
     os::unix::{
         ffi::OsStrExt as _,
         fs::{DirBuilderExt as _, symlink},
@@ -37,8 +39,6 @@ pub struct Receiver {
     file: Option<(FileName, File, u64)>,
     /// What this round has changed. None: the whole file system has to be flushed.
     changed: Option<Vec<File>>,
-    /// Each round is flushed to disk.
-    pub(crate) is_durable: bool,
 }
 
 impl Receiver {
@@ -47,7 +47,7 @@ impl Receiver {
         let mut parents = trees.values().filter_map(|path| path.parent());
         parents.try_for_each(|parent| fs::DirBuilder::new().recursive(true).mode(0o700).create(parent))?;
         inventory::write(&trees, to)?;
-        Ok(Self { trees, directories: Vec::new(), file: None, changed: None, is_durable: true })
+        Ok(Self { trees, directories: Vec::new(), file: None, changed: None })
     }
 
     /// Applies one round and flushes it to disk. Returns whether it was the last.
@@ -57,7 +57,6 @@ impl Receiver {
                 Frame::Message(change) => self.apply(change),
                 Frame::Data(number, content) => self.block(number, &content),
                 Frame::Signal(Signal::Progress { .. }) => Ok(()),
-                Frame::Signal(Signal::End { last }) if !self.is_durable => return Ok(last),
                 Frame::Signal(Signal::End { last }) => return self.flush().map(|()| last),
                 Frame::Signal(_) => Err(unexpected()),
             };
@@ -141,11 +140,36 @@ impl Receiver {
         Ok(())
     }
 
-    fn flush(&mut self) -> io::Result<()> {
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
         let mut parents = self.trees.values().filter_map(|path| path.parent()).map(File::open);
         match self.changed.replace(Vec::new()) {
             Some(changed) => changed.into_iter().map(Ok).chain(parents).try_for_each(|file| file?.sync_all()),
             None => parents.try_for_each(|parent| Ok(nix::unistd::syncfs(parent?)?)),
+        }
+    }
+}
+
+impl Sink for Receiver {
+    fn change(&mut self, change: Change) -> io::Result<()> {
+        self.apply(change)
+    }
+
+    fn data(&mut self, number: u64, content: &[u8]) -> io::Result<()> {
+        self.block(number, content)
+    }
+
+    fn reflink(&mut self, source: &File) -> io::Result<bool> {
+        let (_, file, _) = self.file.as_ref().ok_or_else(unexpected)?;
+        // SAFETY: both descriptors are open, and the call takes no pointers.
+        if unsafe { libc::ioctl(file.as_raw_fd(), libc::FICLONE, source.as_raw_fd()) } == 0 {
+            return Ok(true);
+        }
+        let error = io::Error::last_os_error();
+        // These are refusals that have changed nothing.
+        if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EXDEV | libc::EINVAL | libc::ENOTTY)) {
+            Ok(false)
+        } else {
+            Err(error)
         }
     }
 }

@@ -108,6 +108,7 @@ fn root(inner: &Arc<Inner>, id: InstanceId, place: &ArchiveQuery) -> Result<(Roo
         return Err(Error::usage("a path cannot contain a NUL byte"));
     }
     super::container(inner, id, place.container.clone())?;
+    super::shared::attach_all(inner, id)?;
     prepare::files(inner, id)?;
     let container = place.container.as_ref();
     let directory = inner.drivers.inspect.root_directory(id, container).map_err(|error| Error::failed(error.message))?;
@@ -137,6 +138,7 @@ fn mounted(mounts: &[MountRun], path: &str) -> Option<(PathBuf, String)> {
     let (mount, inside) = found.min_by_key(|(_, inside)| inside.components().count())?;
     // What a slash behind a link means is to stay.
     let end = if path.ends_with('/') || path.ends_with("/.") { "/." } else { "" };
+    let inside: PathBuf = mount.subpath.iter().flatten().chain(&inside).collect();
     Some((mount.source.clone(), format!("/{}{end}", inside.display())))
 }
 
@@ -214,7 +216,7 @@ mod tests {
         let top = tempfile::tempdir().unwrap();
         let mount = |source: &str, target: &str| {
             std::fs::create_dir_all(top.path().join(source)).unwrap();
-            MountRun { source: top.path().join(source), target: target.to_owned(), read_only: false }
+            MountRun { subpath: None, source: top.path().join(source), target: target.to_owned(), read_only: false }
         };
         let mounts = [mount("outer", "/srv"), mount("inner", "/srv/data/"), mount("other", "/opt")];
         for (path, place) in [
