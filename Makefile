@@ -81,6 +81,7 @@ bench: build ## Measure the planner, WireGuard in user space, service discovery,
 	@ROOST=$(RELEASE) bench/network.sh
 	@ROOST=$(RELEASE) bench/managed.sh
 	@ROOST=$(RELEASE) bench/starts.sh
+	@ROOST=$(RELEASE) bench/storage.sh
 
 deb: $(if $(BINARY),,build) ## Build the Debian package (BINARY packages that file instead of building one; REVISION)
 	@dist/debian/build "$(or $(BINARY),$(RELEASE))" $(TARGET_DIR)/debian $(REVISION)

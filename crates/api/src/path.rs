@@ -25,7 +25,7 @@
 //! | `POST /v1/jobs/{name}/follow`, `POST /v1/images:outdated` | [`crate::follow`] |
 //! | `GET /v1/stats?since=&names=` | → `view::StatsView` |
 //! | `GET /v1/services`, `POST /v1/containers/{target}/offers` | → `view::ServiceView`, `spec::Offering` |
-//! | `GET /v1/volumes`, `DELETE /v1/volumes/{volume}?server=` | `view::VolumeView` |
+//! | `/v1/volumes`, `/v1/volumes/{volume}?server=` and below | `view::VolumeView`, `volume::request` |
 //! | `GET/POST /v1/jobs`, `GET/DELETE /v1/jobs/{name}`, `POST …/{scale,upgrade,start-empty/<slot>}` | `view::JobView` |
 //! | `GET /v1/images`, `GET/DELETE /v1/images/{name}`, `POST /v1/images:{import,build,pull,push,bootstrap}` | NDJSON of `image::ImageProgress` |
 //! | `POST /v1/images:tags` | `view::PullRequest` → tags that the registry has |
@@ -66,7 +66,7 @@
 //! | `POST /v1/transfers:{send,receive}` | `transfer::InstanceFiles`; upgrade to the frames of `treesync` |
 //! | `POST /v1/transfers:{keep,discard}`, `POST /v1/instances/{id}/prepare` | the end of a transfer, on its target |
 //! | `POST /v1/images:check` | `follow::TagCheck` → the manifest's digest, if the tag has changed |
-//! | `DELETE /v1/volumes/{volume}` | |
+//! | `DELETE /v1/volumes/{volume}`, `POST /v1/volumes:<verb>` | `volume::order` |
 //! | `GET /v1/stats?since=` | → instance id → `report::InstanceUse` |
 //! | `GET /v1/metrics` | its containers, in the text format of Prometheus |
 //! | `POST /v1/reach` | `reach::Attempt` of each → `reach::Outcome` of each |

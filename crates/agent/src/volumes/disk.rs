@@ -12,7 +12,7 @@
 
 use crate::inner::Inner;
 use api::{
-    Error, Result, Span, Timestamp,
+    Error, Span, Timestamp,
     volume::{Storage, VolumeSnapshot, request::dated},
 };
 use driver::volume::{Site, Volumes};

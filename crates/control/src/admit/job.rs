@@ -206,9 +206,10 @@ pub fn start_empty(snapshot: &Snapshot, spec: &JobSpec, slot: u32, now: Timestam
         return Err(Error::conflict(format!("{display} has no volumes that it could wait for")));
     };
     if let Some(volume) = plan::volume::local(snapshot, &spec.template).find(|name| snapshot.volumes.contains_key(*name)) {
-return Err(Error::conflict(format!("volume {volume} exists once in the cluster, so {display} cannot get an empty one")).hint(format!("see: roost volume show {volume}")));
-}
-if snapshot.liveness(&home.server) == Liveness::Alive {
+        return Err(Error::conflict(format!("volume {volume} exists once in the cluster, so {display} cannot get an empty one"))
+            .hint(format!("see: roost volume show {volume}")));
+    }
+    if snapshot.liveness(&home.server) == Liveness::Alive {
         return Err(Error::conflict(format!(
             "the volumes of {display} are on {}, which is up: nothing has to be given up",
             home.server

@@ -1,6 +1,10 @@
 //! Volumes, snapshots, copies, shares, pools and backups.
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+mod commands;
+mod copies;
+mod drivers;
+mod moves;
 #[path = "../moving/tree.rs"]
 mod tree;
 
@@ -34,4 +38,13 @@ fn script(lab: &Lab, line: &str, script: &str) -> String {
 /// The data of a volume on a running server, through that server's mounts.
 fn volume(lab: &Lab, server: &str, name: &str) -> PathBuf {
     format!("/proc/{}/root/var/lib/roost/agent/volumes/{name}/", lab.own(server, "daemon").unwrap().pid).into()
+}
+
+fn details(lab: &Lab, name: &str) -> api::volume::request::VolumeDetails {
+    serde_json::from_str(&ok(lab, &format!("volume show {name} -o json")).stdout).unwrap()
+}
+
+/// The snapshots of a volume as `server:name`, oldest first.
+fn snapshots(lab: &Lab, name: &str) -> Vec<String> {
+    details(lab, name).snapshots.iter().map(|one| format!("{}:{}", one.server, one.snapshot.name)).collect()
 }

@@ -45,7 +45,9 @@ impl Task {
         let containers = moves::containers(&snapshot, &epochs.keys().cloned().collect());
         let attempt = Attempt { task: self, lead, from, moving, epochs, containers, pause: self.control.leader.generation() };
         attempt.set_pause(None).await?;
-        match attempt.run().await {
+        let outcome = attempt.run().await;
+        attempt.show(None);
+        match outcome {
             Err(error) if error.kind == Kind::Unreachable => attempt.set_pause(None).await.and(Err(error)),
             Err(error) => {
                 volumes::abort(&self.control, lead, &error).await?;
@@ -87,7 +89,7 @@ impl Attempt<'_> {
         self.images().await?;
         let cargo = Cargo::Move { pause: self.pause, containers: self.containers.clone() };
         let order = Shipment { volumes: self.epochs.clone(), to: self.moving.to.clone(), cargo };
-        let mut relay = self.task.open(self.from, &order, |progress| self.show(progress)).await?;
+        let mut relay = self.task.open(self.from, &order, |progress| self.show(Some(progress))).await?;
         relay.converge(self.moving.bandwidth).await?;
         self.switched(&self.task.now())?;
         self.set_pause(Some(self.pause)).await?;
@@ -108,7 +110,7 @@ impl Attempt<'_> {
                     let order =
                         Shipment { volumes: [(name.to_owned(), epoch)].into(), to: to.clone(), cargo: Cargo::Snapshot(snapshot) };
                     self.task
-                        .open(self.from, &order, |progress| self.show(progress))
+                        .open(self.from, &order, |progress| self.show(Some(progress)))
                         .await?
                         .round(true, self.moving.bandwidth)
                         .await?;
@@ -153,8 +155,8 @@ impl Attempt<'_> {
         volumes::edit(&self.task.control, |volume| moves_with(volume, self.lead), set).await.map(drop)
     }
 
-    fn show(&self, progress: TransferProgress) {
-        self.epochs.keys().for_each(|name| self.task.control.volumes.with(name, |notes| notes.progress = Some(progress)));
+    fn show(&self, progress: Option<TransferProgress>) {
+        self.epochs.keys().for_each(|name| self.task.control.volumes.with(name, |notes| notes.progress = progress));
     }
 
     /// Removes the files of containers on the target, unless the next move is bringing them there.
