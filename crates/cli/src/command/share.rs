@@ -109,7 +109,7 @@ async fn mount(client: &Client, ClientArgs { name, servers, change }: &ClientArg
 }
 
 async fn unmount(client: &Client, ClientArgs { name, servers, change }: &ClientArgs) -> Result<u8> {
-    let edit = |share: &mut Share| match servers.iter().find(|server| !share.clients.contains_key(server)) {
+    let edit = |share: &mut Share| match servers.iter().find(|server| !share.clients.contains_key(*server)) {
         Some(server) if *server == share.server => Err(Error::usage(format!("{server} has the directory of share {name}"))
             .hint(format!("to stop sharing it: roost delshare {name}"))),
         Some(server) => Err(Error::not_found(format!("share {name} is not shared with {server}"))),

@@ -8,6 +8,7 @@ use crate::{
     Control,
     admit::{container::present, references::absent},
     agents, clock,
+    volumes::key_of,
     world::World,
 };
 use api::{
@@ -70,7 +71,7 @@ fn stored(world: &World, record: &Record) -> Result<Decision> {
     }
     let storage = Storage { driver: Driver::Nfs, source: Some(name.clone()), ..Storage::default() };
     let whole = Volume { name: name.to_string(), created: record.created, storage, epoch: 1, ..Volume::default() };
-    decision.put(world, key::volume(name.as_str()), &whole)
+    decision.put(world, key_of(name.as_str()), &whole)
 }
 
 /// Asks about each new directory, then about each new client.
@@ -117,7 +118,7 @@ pub fn forget_volumes(world: &World, kind: Kind, name: &Name, force: bool) -> Re
             return Err(Error::conflict(format!("{} {name} has the volume {}", kind.word(), volume.name))
                 .hint("delete its volumes first, or add --force to forget them"));
         }
-        Ok(decision.delete(world, key::volume(&volume.name)))
+        Ok(decision.delete(world, key_of(&volume.name)))
     })
 }
 
