@@ -76,10 +76,13 @@ pub async fn inspect(control: &Control, server: &Name, name: &str) -> Result<Ins
 }
 
 /// Finishes work even if the client goes away, so that nothing is left half done.
-pub async fn detached<T: Send + 'static>(control: &Control, work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
-    let (done, outcome) = tokio::sync::oneshot::channel();
+pub fn detached<T: Send + 'static>(
+    control: &Control,
+    work: impl Future<Output = Result<T>> + Send + 'static,
+) -> impl Future<Output = Result<T>> {
+    let (work, (done, outcome)) = (Box::pin(work), tokio::sync::oneshot::channel());
     control.scope.job(async move { drop(done.send(work.await)) });
-    outcome.await.map_err(|_| Error::unreachable("the manager is stopping"))?
+    async { outcome.await.map_err(|_| Error::unreachable("the manager is stopping"))? }
 }
 
 pub fn key_of(name: &str) -> String {
@@ -136,7 +139,7 @@ pub async fn edit(
         });
         difference(control, world, &next)
     };
-    change(control, false, decide).await
+    Box::pin(change(control, false, decide)).await
 }
 
 /// Whether a volume takes part in the move of another.

@@ -41,7 +41,8 @@ impl Grantors {
                 wakes.changed().await.map_err(|error| error.to_string())?;
                 continue;
             };
-            let renewed = self.renew(&inner, held, period.duration()).await;
+            // A busy manager gets more than a period. There is still time to ask the copies afterwards.
+            let renewed = self.renew(&inner, held, period.duration() * 3 / 2).await;
             inner.problem("leases", renewed.err().map(|error| format!("cannot write the lease of a volume: {error}")));
             let _ = timeout_at(began + period.duration(), wakes.changed()).await;
         }

@@ -212,7 +212,7 @@ async fn remove_volumes(control: &Control, snapshot: &Snapshot, record: &AppReco
         let agent = proxy::agent(control, snapshot, server)?;
         for volume in part.volumes.keys() {
             if control.world.now().snapshot.volumes.contains_key(volume) {
-                super::volumes::delete_volume(control, volume, None, false).await?;
+                Box::pin(super::volumes::delete_volume(control, volume, None, false)).await?;
                 continue;
             }
             let path = format!("{}/{}", path::VOLUMES, path::segment(volume));

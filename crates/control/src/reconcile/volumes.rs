@@ -82,7 +82,7 @@ fn look(control: &Control, running: &Arc<Mutex<BTreeSet<Key>>>) -> Outcome {
         for key in keys.filter(|key| running.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone())) {
             let (task, running) = (Task { control: control.clone(), key }, Arc::clone(running));
             control.scope.vital("volume", async move {
-                task.run().await;
+                Box::pin(task.run()).await;
                 running.lock().unwrap_or_else(PoisonError::into_inner).remove(&task.key);
                 task.control.look.wake();
             });
@@ -104,12 +104,13 @@ impl Task {
             failover::lease(&self.control, &volume, true);
         }
         while let Some(volume) = self.due(&self.now()) {
+            // These futures hold several snapshots each, which is too much for a thread's stack.
             let outcome = match &self.key.duty {
                 Duty::Bind(server) => self.bind(&volume, server).await,
                 Duty::Fill => self.edit(|snapshot, volume| admit::volume::settings::fill(snapshot, volume, &[])).await,
-                Duty::Ship(server) => self.ship(&volume, server).await,
-                Duty::Guard => self.guard(&volume).await,
-                Duty::Move(_) => self.carry(&volume).await,
+                Duty::Ship(server) => Box::pin(self.ship(&volume, server)).await,
+                Duty::Guard => Box::pin(self.guard(&volume)).await,
+                Duty::Move(_) => Box::pin(self.carry(&volume)).await,
             };
             let failure = outcome.err().filter(|_| self.due(&self.now()).is_some());
             self.trouble(failure.clone());

@@ -143,14 +143,14 @@ fn the_kernel_ends_the_lease_and_an_old_copy_needs_consent() {
 /// Partitions end before, around and after the end of the lease. The simulation in `api` has thousands more.
 #[test]
 fn partitions_never_give_two_writers() {
-    let (bed, mut dice) = (Bed::new("--driver dir", 3, 60), lab::Dice(16));
+    let (bed, mut dice) = (Bed::new("--driver dir", 4, 60), lab::Dice(16));
     for round in 0..if lab::is_long() { 50 } else { 1 } {
         let (holder, since) = (bed.protected(), now());
         let cut = if round % 5 == 4 { "s1" } else { &holder };
         bed.fault("cut", cut);
         match round {
             0 => assert!(bed.taken_over(since)[1].found > 0.0),
-            _ => std::thread::sleep(Duration::from_millis(1_500 + dice.below(4_500))),
+            _ => std::thread::sleep(Duration::from_millis(2_000 + dice.below(4_500))),
         }
         bed.fault("heal", cut);
     }

@@ -81,6 +81,8 @@ fn dir_keeps_every_file_and_uses_reflinks_where_it_can() {
     ok(&lab, "volume clone big twin");
     assert!(free.saturating_sub(details(&lab, "big").free.unwrap().0) < 10 << 20);
     assert_eq!(tree::describe(&volume(&lab, "s1", "twin")), tree::describe(&volume(&lab, "s1", "big")));
+    fs::create_dir_all(volume(&lab, "s1", "big").join("d/".repeat(300))).unwrap();
+    refused(&lab, "volume snapshot big", 1, "directories deep");
 }
 
 #[test]
@@ -111,9 +113,10 @@ fn the_size_holds_after_a_snapshot_and_grows(lab: &Lab) {
     assert!(!fits("b"));
     refused(lab, "volume grow q 40M", 2, "cannot shrink");
     refused(lab, "volume grow q 900T", 1, "to spare");
-    ok(lab, "volume grow q 128M");
+    refused(lab, "volume grow q 128M", 2, "less than 256M");
+    ok(lab, "volume grow q 256M");
     assert!(fits("b"));
-    assert!(volume(lab, "s2", ".store").join("q/pool.img").metadata().unwrap().blocks() * 512 >= 128 << 20);
+    assert!(volume(lab, "s2", ".store").join("q/pool.img").metadata().unwrap().blocks() * 512 >= 256 << 20);
 }
 
 fn a_vanished_pool_never_becomes_an_empty_volume(lab: &Lab) {

@@ -6,6 +6,8 @@ use api::{
     volume::{Departure, Replication, Schedule, Volume, request::VolumeSettings},
 };
 
+/// The kernel refuses to resize a btrfs to less.
+const GROWN_MIN: Bytes = Bytes(256 << 20);
 const COPIES_MAX: u8 = 3;
 const RPO: Span = Span::seconds(60);
 const LEASE: Span = Span::seconds(15);
@@ -41,6 +43,7 @@ fn grown(Volume { name, storage, .. }: &Volume, size: Bytes) -> Result<Bytes> {
     match storage.size {
         None => Err(Error::usage(format!("volume {name} has no size limit, so it cannot grow"))),
         Some(now) if size < now => Err(Error::usage(format!("volume {name} has {now}, and cannot shrink to {size}"))),
+        Some(_) if size < GROWN_MIN => Err(Error::usage(format!("a volume cannot grow to less than {GROWN_MIN}"))),
         Some(_) => Ok(size),
     }
 }

@@ -45,7 +45,7 @@ impl Task {
         let containers = moves::containers(&snapshot, &epochs.keys().cloned().collect());
         let attempt = Attempt { task: self, lead, from, moving, epochs, containers, pause: self.control.leader.generation() };
         attempt.set_pause(None).await?;
-        let outcome = attempt.run().await;
+        let outcome = Box::pin(attempt.run()).await;
         attempt.show(None);
         match outcome {
             Err(error) if error.kind == Kind::Unreachable => attempt.set_pause(None).await.and(Err(error)),
@@ -62,7 +62,7 @@ impl Task {
 impl Attempt<'_> {
     async fn run(&self) -> Result<()> {
         let (control, to) = (&self.task.control, &self.moving.to);
-        let carried = self.task.between([self.from, to], self.copy()).await?;
+        let carried = self.task.between([self.from, to], Box::pin(self.copy())).await?;
         let switch = change(control, false, |world| {
             let paused = self.task.due(&world.snapshot).and_then(|lead| lead.moving.as_ref()?.pause);
             paused.filter(|pause| *pause == self.pause).ok_or_else(|| Error::conflict("the move was cancelled"))?;
@@ -84,9 +84,9 @@ impl Attempt<'_> {
     async fn copy(&self) -> Result<Vec<Snapshots>> {
         let mut carried = Vec::new();
         for (name, epoch) in &self.epochs {
-            carried.extend(self.snapshots(name, *epoch).await?);
+            carried.extend(Box::pin(self.snapshots(name, *epoch)).await?);
         }
-        self.images().await?;
+        Box::pin(self.images()).await?;
         let cargo = Cargo::Move { pause: self.pause, containers: self.containers.clone() };
         let order = Shipment { volumes: self.epochs.clone(), to: self.moving.to.clone(), cargo };
         let mut relay = self.task.open(self.from, &order, |progress| self.show(Some(progress))).await?;

@@ -55,7 +55,7 @@ impl Task {
     pub(super) async fn ship(&self, volume: &Volume, to: &Name) -> Result<()> {
         let Some(from) = &volume.holder else { return Ok(()) };
         let order = Shipment { volumes: [(volume.name.clone(), volume.epoch)].into(), to: to.clone(), cargo: Cargo::Copy };
-        let ended = self.between([from, to], self.rounds(from, &order)).await;
+        let ended = self.between([from, to], Box::pin(self.rounds(from, &order))).await;
         ended.map_err(|error| Error { message: format!("volume {} is not copied to {to}: {error}", volume.name), ..error })
     }
 
