@@ -124,21 +124,7 @@ fn container_complaints(container: &ContainerTemplate) -> Vec<String> {
             out.push(format!("environment entry {key:?} of container {name} is malformed or too long"));
         }
     }
-    for mount in &container.mounts {
-        if !mount.source.starts_with('/') && !is_volume(&mount.source) {
-            let source = &mount.source;
-            out.push(format!("{source:?} of container {name} is not a volume's name: use 1 to 200 letters, digits and ._-"));
-        }
-        if let Some(subpath) = &mount.subpath
-            && (mount.source.starts_with('/') || subpath.starts_with('/') || subpath.split('/').any(|part| part == ".."))
-        {
-            out.push(format!("subpath {subpath:?} of container {name} must be a relative path inside a named volume"));
-        }
-        let absolute = mount.target.starts_with('/') && !mount.target.split('/').any(|part| part == "..");
-        if !absolute || mount.target == "/" {
-            out.push(format!("mount target {:?} of container {name} must be an absolute path below /", mount.target));
-        }
-    }
+    out.extend(mount_complaints(container));
     let given = file_complaints(&container.files, &container.on_change);
     out.extend(given.into_iter().map(|why| format!("files of container {name}: {why}")));
     out.extend(mounted_twice(container).map(|target| format!("{target} of container {name} is mounted twice: leave one out")));
@@ -194,6 +180,26 @@ pub fn of_systems(template: &PodTemplate) -> Vec<String> {
         .filter(|(asked, _)| systems && *asked)
         .map(|(_, what)| format!("a whole system cannot be in {what}"))
         .collect()
+}
+
+fn mount_complaints(container: &ContainerTemplate) -> Vec<String> {
+    let (name, mut out) = (&container.name, Vec::new());
+    for mount in &container.mounts {
+        if !mount.source.starts_with('/') && !is_volume(&mount.source) {
+            let source = &mount.source;
+            out.push(format!("{source:?} of container {name} is not a volume's name: use 1 to 200 letters, digits and ._-"));
+        }
+        if let Some(subpath) = &mount.subpath
+            && (mount.source.starts_with('/') || subpath.starts_with('/') || subpath.split('/').any(|part| part == ".."))
+        {
+            out.push(format!("subpath {subpath:?} of container {name} must be a relative path inside a named volume"));
+        }
+        let absolute = mount.target.starts_with('/') && !mount.target.split('/').any(|part| part == "..");
+        if !absolute || mount.target == "/" {
+            out.push(format!("mount target {:?} of container {name} must be an absolute path below /", mount.target));
+        }
+    }
+    out
 }
 
 /// The first place that two mounts would have, however it is written.
