@@ -9,6 +9,7 @@
 
 mod action;
 mod archive;
+mod backup;
 mod blobs;
 mod boot;
 mod callback;
@@ -22,6 +23,7 @@ mod disk;
 mod engine;
 mod exec;
 mod former;
+mod gate;
 mod given;
 mod health;
 mod hold;
@@ -42,6 +44,7 @@ mod resolve;
 mod samples;
 mod serve;
 mod session;
+mod shared;
 mod signals;
 mod staging;
 mod state;
@@ -112,6 +115,8 @@ pub struct Options {
 pub struct Drivers {
     /// By `info().kind`.
     pub runtimes: Vec<Arc<dyn Runtime>>,
+    /// Shares and pools. None: this agent takes no part in them.
+    pub shared: Option<Arc<dyn driver::shared::SharedStorage>>,
     /// Eyes on pods, shared by the runtimes.
     pub inspect: Arc<dyn Inspect>,
     /// The kernel's network.
@@ -126,6 +131,8 @@ pub struct Drivers {
     pub images: Arc<dyn Images>,
     /// The same, as registries see it.
     pub content: Arc<dyn Content>,
+    /// Storage drivers.
+    pub volumes: Vec<Arc<dyn driver::volume::Volumes>>,
     /// Makes new images.
     pub builder: Arc<dyn Builder>,
     /// Given the assignment whose names are to be answered for, at the start and when they or the subnet change.
@@ -170,6 +177,12 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
     let manager = Arc::new(moved::Manager::new(options.manager, Arc::clone(&options.follow)));
     let router = serve::router(&engine).layer(axum::Extension(Arc::clone(&manager)));
     let router = router.layer(axum::Extension(serve::metrics::Expiry(options.identity.expires()?)));
+    let grantors = volumes::leases::Grantors {
+        manager: Client::tls(options.manager, &options.identity)?,
+        identity: options.identity.clone(),
+    };
+    scope.component("leases", grantors.clone().run(Arc::clone(&engine.0)));
+    let router = router.layer(axum::Extension(grantors));
     let serve = wire::server::serve_tls_on(router, listener, options.identity.clone(), scope.clone());
     scope.component("agent's API", async move { serve.await.map_err(|error| error.message) });
     tunnel(&options, &scope);

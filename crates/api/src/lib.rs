@@ -7,6 +7,7 @@
 pub mod access;
 pub mod app;
 pub mod assignment;
+pub mod backup;
 pub mod build;
 pub mod chain;
 pub mod dataplane;
@@ -29,6 +30,7 @@ pub mod registry;
 pub mod report;
 pub mod segment;
 pub mod server;
+pub mod shared;
 pub mod snapshot;
 pub mod spec;
 pub mod stream;
@@ -36,6 +38,7 @@ pub mod system;
 pub mod transfer;
 pub mod validate;
 pub mod view;
+pub mod volume;
 pub mod wireguard;
 
 pub use error::{Error, Kind, Result};

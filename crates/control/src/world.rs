@@ -46,6 +46,10 @@ pub struct World {
     pub registry: RegistrySettings,
     /// The last transfers that have ended, by id.
     pub ended_transfers: OrdMap<String, Arc<api::transfer::TransferView>>,
+    /// How each backup has gone, by name.
+    pub backups: OrdMap<String, Arc<api::backup::Status>>,
+    /// Scheduled snapshots, by container.
+    pub schedules: OrdMap<Name, Arc<api::volume::request::ContainerSchedule>>,
     names: Arc<OnceLock<Arc<NameTable>>>,
     expanded: Expanded,
 }
@@ -120,6 +124,10 @@ impl World {
             set(&mut s.images, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(key::APPS) {
             return entry(&mut s.apps, key, name, value);
+        } else if let Some(name) = key.strip_prefix(key::SCHEDULES) {
+            return entry(&mut self.schedules, key, name, value);
+        } else if let Some(name) = key.strip_prefix(key::VOLUMES) {
+            set(&mut s.volumes, key, name, value)?;
         } else if let Some(id) = key.strip_prefix(key::TRANSFERS) {
             set(&mut s.transfers, key, id, value)?;
         } else if let Some(id) = key.strip_prefix(key::ENDED_TRANSFERS) {
@@ -139,6 +147,8 @@ impl World {
             set(&mut self.registry_tokens, key, hash, value)?;
         } else if let Some(hash) = key.strip_prefix(key::API_TOKENS) {
             set(&mut self.api_tokens, key, hash, value)?;
+        } else if let Some(name) = key.strip_prefix(api::backup::KEYS) {
+            set(&mut self.backups, key, name, value)?;
         } else if key == key::REGISTRY_SETTINGS {
             self.registry = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == key::KEYRING {
@@ -189,7 +199,7 @@ pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, Decode>
 
 /// Does a report say nothing that anything depends on, but at most how busy its server is? That is taken in, and wakes nobody.
 fn is_no_news(known: &Report, fresh: &Report) -> bool {
-    let Report { server: _, generation, applied, instances, images, usage, problems, ports, keys } = fresh;
+    let Report { server: _, generation, applied, instances, images, usage, problems, ports, keys, shared } = fresh;
     (known.generation, known.applied) == (*generation, *applied)
         && known.usage.volumes == usage.volumes
         && known.instances == *instances
@@ -197,6 +207,7 @@ fn is_no_news(known: &Report, fresh: &Report) -> bool {
         && known.problems == *problems
         && known.ports == *ports
         && known.keys == *keys
+        && known.shared == *shared
 }
 
 /// The current world, for everybody to see; changed only through this.

@@ -9,6 +9,7 @@
 
 mod address;
 mod assignment;
+pub mod backup;
 mod certificates;
 mod chain;
 mod check;
@@ -35,9 +36,11 @@ pub mod rotation;
 mod routes;
 mod schedule;
 mod services;
+pub mod shared;
 mod subnet;
 mod template;
 mod vip;
+pub mod volume;
 mod ways;
 mod why;
 mod workload;

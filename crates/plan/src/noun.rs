@@ -48,12 +48,19 @@ pub fn expansion(snapshot: &Snapshot, record: &Record) -> Expansion {
 fn expansion_by(resolver: &Resolver<'_>, record: &Record) -> Expansion {
     let snapshot = resolver.snapshot();
     match &record.spec {
+        Spec::Backup(_) => Expansion::default(),
         Spec::Db(spec) => db::expand(snapshot, record, spec),
         Spec::Endpoint(spec) => endpoint::expand(snapshot, record, spec),
         Spec::Lb(spec) => lb::expand(resolver, record, spec),
         Spec::Vip(spec) => vip::expand(snapshot, record, spec),
         Spec::Webserver(spec) => webserver::expand(resolver, record, spec),
-        Spec::Config(_) | Spec::Secret(_) | Spec::Network(_) | Spec::Rule(_) | Spec::Webhook(_) => Expansion::default(),
+        Spec::Config(_)
+        | Spec::Pool(_)
+        | Spec::Share(_)
+        | Spec::Secret(_)
+        | Spec::Network(_)
+        | Spec::Rule(_)
+        | Spec::Webhook(_) => Expansion::default(),
     }
 }
 

@@ -93,6 +93,8 @@ impl Bed {
     pub fn drivers(&self) -> Drivers {
         let names = Arc::clone(&self.names);
         Drivers {
+            shared: None,
+            volumes: Vec::new(),
             runtimes: vec![self.runtime.clone()],
             inspect: self.inspect.clone(),
             network: self.network.clone(),

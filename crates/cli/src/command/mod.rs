@@ -1,6 +1,7 @@
 //! The commands: one file for each noun or family of verbs.
 
 pub mod apps;
+pub mod backup;
 pub mod build;
 pub mod chain;
 pub mod commit;
@@ -30,6 +31,7 @@ pub mod managed;
 pub mod network;
 pub mod noun;
 pub mod own;
+pub mod pool;
 pub mod prune;
 pub mod ps;
 pub mod publish;
@@ -39,6 +41,8 @@ pub mod run;
 pub mod secret;
 pub mod server;
 pub mod service;
+pub mod share;
+mod shared;
 pub mod site;
 pub mod start;
 pub mod stats;

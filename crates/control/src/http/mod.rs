@@ -3,8 +3,9 @@
 mod agent;
 pub mod apps;
 mod attach;
+mod backups;
 mod calls;
-mod commits;
+pub mod commits;
 mod containers;
 mod discovery;
 mod events;
@@ -25,6 +26,7 @@ mod reach;
 pub mod registry;
 mod servers;
 mod services;
+mod shared;
 mod stats;
 mod streams;
 pub mod transfers;
@@ -90,6 +92,8 @@ fn router(control: Control) -> Router {
         .merge(keys::routes())
         .merge(keyring::routes())
         .merge(versions::routes())
+        .merge(backups::routes())
+        .merge(shared::routes())
         .merge(webhooks::routes())
         .merge(metrics::routes())
         .merge(commits::routes())

@@ -75,7 +75,7 @@ pub fn world(commands: &str) -> World {
 }
 
 fn mount(volume: &str) -> Mount {
-    Mount { source: volume.to_owned(), target: format!("/{volume}"), read_only: false, create: false }
+    Mount { source: volume.to_owned(), target: format!("/{volume}"), read_only: false, ..Default::default() }
 }
 
 /// `blue`, `blue:10.9.0.5`.
@@ -428,6 +428,7 @@ impl World {
                 machine.insert(*id, report(phase, health));
             }
             let report = Report {
+                shared: Default::default(),
                 applied: 1,
                 server: server.clone(),
                 generation: 0,

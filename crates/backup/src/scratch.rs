@@ -1,0 +1,169 @@
+//! The scratch directory: data on its way into a snapshot, or out of one.
+
+use crate::{Progress, cannot, repository::Repository};
+use api::{
+    Bytes, Error, FORMAT_VERSION, Result,
+    backup::{
+        Saved,
+        contents::{ClusterState, Contents, STATE},
+        session::{Access, DATA},
+    },
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::{self, Write as _},
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    path::{Component, Path, PathBuf},
+};
+use treesync::{LocalCopy, Manifest, Trees};
+
+/// The file of a snapshot that describes it.
+const INDEX: &str = "roost.json";
+/// A restore leaves this part of the disk free, but no more than [`RESERVE_MAX`] bytes. On a fuller disk the agent stops containers.
+const RESERVE_PART: u64 = 20;
+const RESERVE_MAX: u64 = 2 << 30;
+
+/// What a snapshot says about itself.
+#[derive(Serialize, Deserialize)]
+pub struct Index {
+    format: u32,
+    /// What it holds.
+    pub contents: Contents,
+    items: BTreeMap<String, Manifest>,
+    #[serde(skip)]
+    snapshot: String,
+}
+
+/// A scratch directory and its repository. The caller removes the directory.
+pub struct Scratch {
+    /// The repository.
+    pub repository: Repository,
+    pub(crate) data: PathBuf,
+}
+
+impl Scratch {
+    /// Creates the directory, for root only.
+    pub fn new(access: Access, directory: &Path) -> Result<Self> {
+        let data = directory.join(DATA);
+        make_private(&data).map_err(cannot("create a scratch directory"))?;
+        Ok(Self { repository: Repository::new(access, directory)?, data })
+    }
+
+    /// The path of an item.
+    pub fn at(&self, item: &str) -> Result<PathBuf> {
+        let is_inside = Path::new(item).components().all(|part| matches!(part, Component::Normal(_)));
+        is_inside.then(|| self.data.join(item)).ok_or_else(|| Error::usage(format!("{item:?} leads out of the backup")))
+    }
+
+    /// A container may have no files yet. A missing volume is noticed when the copy is saved.
+    pub(crate) fn copies(&self, trees: &Trees) -> Result<Vec<(String, LocalCopy)>> {
+        let present = trees.iter().filter(|(_, from)| from.try_exists().unwrap_or(true));
+        present
+            .map(|(item, from)| {
+                Ok((item.clone(), LocalCopy::new(from, &self.at(item)?).map_err(cannot(format!("copy {item}")))?))
+            })
+            .collect()
+    }
+
+    pub(crate) fn write(&self, item: &str, value: &impl Serialize) -> Result<()> {
+        let path = self.at(item)?;
+        let write = || {
+            make_private(path.parent().unwrap_or(&path))?;
+            File::options().write(true).create_new(true).mode(0o600).open(&path)?.write_all(&serde_json::to_vec(value)?)
+        };
+        write().map_err(cannot(format!("write {item}")))
+    }
+
+    pub(crate) fn save(&self, host: &str, mut tags: Vec<String>, contents: Contents, progress: Progress<'_>) -> Result<String> {
+        progress("computing digests".to_owned());
+        let items = self.manifests().map_err(cannot("read the copied data"))?;
+        if let Some(gone) = contents.volumes.iter().find(|name| !items.contains_key(&api::backup::contents::volume(name))) {
+            return Err(Error::not_found(format!("volume {gone} has vanished")));
+        }
+        tags.push(Saved::tag("size", items.values().map(|manifest| manifest.bytes).sum::<u64>()));
+        self.write(INDEX, &Index { format: FORMAT_VERSION, contents, items, snapshot: String::new() })?;
+        self.repository.save(host, &tags, progress)
+    }
+
+    fn manifests(&self) -> io::Result<BTreeMap<String, Manifest>> {
+        let mut all = BTreeMap::new();
+        for kind in fs::read_dir(&self.data)? {
+            let kind = kind?;
+            for item in fs::read_dir(kind.path())? {
+                let item = item?;
+                all.insert(format!("{}/{}", kind.file_name().display(), item.file_name().display()), Manifest::of(&item.path())?);
+            }
+        }
+        Ok(all)
+    }
+
+    /// Reads a snapshot's index.
+    pub fn open(&self, snapshot: &str) -> Result<Index> {
+        let index: Index = serde_json::from_slice(&self.repository.read(snapshot, INDEX)?).map_err(cannot("read the index"))?;
+        if index.format > FORMAT_VERSION {
+            return Err(Error::failed("a newer Roost made this restore point: install that version"));
+        }
+        Ok(Index { snapshot: snapshot.to_owned(), ..index })
+    }
+
+    /// Restores and verifies these items, or all.
+    pub fn fetch(&self, index: &Index, only: Option<&[String]>, progress: Progress<'_>) -> Result<()> {
+        let items = || index.items.iter().filter(|(item, _)| only.is_none_or(|only| only.contains(item)));
+        let size = Bytes(items().map(|(_, manifest)| manifest.bytes).sum());
+        self.check_room(size)?;
+        progress(format!("restoring {size}"));
+        self.repository.restore(&index.snapshot, only.unwrap_or_default())?;
+        progress(format!("verifying {size}"));
+        items().try_for_each(|(item, manifest)| self.verify(item, manifest))
+    }
+
+    fn verify(&self, item: &str, saved: &Manifest) -> Result<()> {
+        let path = self.at(item)?;
+        let found = saved.repair(&path).and_then(|()| Manifest::of(&path)).map_err(cannot(format!("verify {item}")))?;
+        (found.digest == saved.digest).then_some(()).ok_or_else(|| Error::failed(format!("{item} differs from what was saved")))
+    }
+
+    fn check_room(&self, size: Bytes) -> Result<()> {
+        let disk = nix::sys::statvfs::statvfs(&self.data).map_err(cannot("read the free space"))?;
+        let reserve = (disk.blocks() * disk.fragment_size() / RESERVE_PART).min(RESERVE_MAX);
+        let free = Bytes((disk.blocks_available() * disk.fragment_size()).saturating_sub(reserve));
+        let full = || Error::failed(format!("the restored data needs {size}, and the disk has {free} to spare"));
+        (size.0 <= free.0).then_some(()).ok_or_else(full)
+    }
+
+    /// The cluster's state, once it is fetched.
+    pub fn state(&self) -> Result<ClusterState> {
+        let text = fs::read(self.at(STATE)?).map_err(cannot("read the cluster's state"))?;
+        serde_json::from_slice(&text).map_err(cannot("read the cluster's state"))
+    }
+
+    /// Moves something that was fetched to its place. A container that never ran has no files, so it may be absent.
+    pub fn install(&self, item: &str, to: &Path, replace: bool) -> Result<()> {
+        let from = self.at(item)?;
+        if from.exists() { install(&from, to, replace).map_err(cannot(format!("restore {item}"))) } else { Ok(()) }
+    }
+}
+
+fn make_private(directory: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
+}
+
+/// What is replaced is a mount point or subvolume. It has to stay, and is made equal to the data.
+fn install(from: &Path, to: &Path, replace: bool) -> io::Result<()> {
+    if replace {
+        return copy(from, &to.canonicalize()?);
+    }
+    let parent = to.parent().unwrap_or(to);
+    make_private(parent)?;
+    match fs::rename(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => copy(from, to),
+        renamed => renamed.and_then(|()| Ok(nix::unistd::syncfs(File::open(parent)?)?)),
+    }
+}
+
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let mut copy = LocalCopy::new(from, to)?;
+    copy.round().and_then(|()| copy.flush())
+}
