@@ -93,3 +93,13 @@ fn a_job_with_a_volume_waits_for_its_server_and_has_its_data_again() {
     assert_eq!(lab.instances_on("db", other).len(), 1);
     assert_eq!(lab.ok(&["exec", "db/1", "--", "/bin/ls", "/data"]).stdout, "starts\n");
 }
+
+#[test]
+fn of_two_volumes_with_one_name_none_is_picked_by_chance() {
+    let lab = Lab::with_tiny(2);
+    for server in ["s1", "s2"] {
+        lab.ok(&["run", "--rm", "--server", server, "-v", "data:/data", "tiny", "/bin/true"]);
+    }
+    eventually(SOON, "both are listed", || lab.ok(&["volume", "list"]).stdout.matches("data").count() == 2);
+    assert!(lab.refused(&["run", "--rm", "-v", "data:/data", "tiny", "/bin/true"], 2).stderr.contains("each have a volume"));
+}
