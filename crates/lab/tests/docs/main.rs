@@ -46,6 +46,7 @@ pages! {
     system_containers: "docs/system-containers.md", Start::Cluster(1);
     troubleshooting: "docs/troubleshooting.md", Start::Cluster(2);
     upgrade: "docs/upgrade.md", Start::Cluster(2);
+    volumes: "docs/volumes.md", Start::Cluster(2);
 }
 
 /// Pages that have nothing to run in a sandbox.

@@ -1,6 +1,6 @@
 //! Copies with a declared loss: fail-over, its refusal, and the lease that keeps a second writer out.
 
-use crate::{SOON, details, ok, refused, script, snapshots, tree, volume, words};
+use crate::{SOON, details, ok, refused, rounds, script, snapshots, tree, volume, words};
 use lab::{Lab, eventually, eventually_some};
 use nix::sys::signal::Signal;
 use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
@@ -87,11 +87,11 @@ impl Bed {
 fn a_copy_takes_over_from_a_holder_that_is_killed() {
     let bed = Bed::new("--size 128M", if lab::is_long() { 15 } else { 4 }, 60);
     let (lab, files) = (&bed.lab, tree::describe(&volume(&bed.lab, "s2", "data").join("fixed")));
-    for round in 0..if lab::is_long() { 20 } else { 1 } {
+    for round in rounds(20) {
         let holder = bed.protected();
         refused(lab, "volume failover data --accept-loss 1h", 4, "may still be writing");
         // Each kill comes at another time after the last copy.
-        std::thread::sleep(Duration::from_millis(300 + round * 800));
+        std::thread::sleep(Duration::from_millis(300 + round * 14_000 / rounds(20).end));
         let killed = now();
         bed.fault("kill", &holder);
         let [old, new] = bed.taken_over(killed);
@@ -143,8 +143,8 @@ fn the_kernel_ends_the_lease_and_an_old_copy_needs_consent() {
 /// Partitions end before, around and after the end of the lease. The simulation in `api` has thousands more.
 #[test]
 fn partitions_never_give_two_writers() {
-    let (bed, mut dice) = (Bed::new("--driver dir", 4, 60), lab::Dice(16));
-    for round in 0..if lab::is_long() { 50 } else { 1 } {
+    let (bed, mut dice) = (Bed::new("--driver dir", 4, 60), lab::Dice(base::env::seed()));
+    for round in rounds(50) {
         let (holder, since) = (bed.protected(), now());
         let cut = if round % 5 == 4 { "s1" } else { &holder };
         bed.fault("cut", cut);

@@ -48,3 +48,9 @@ fn details(lab: &Lab, name: &str) -> api::volume::request::VolumeDetails {
 fn snapshots(lab: &Lab, name: &str) -> Vec<String> {
     details(lab, name).snapshots.iter().map(|one| format!("{}:{}", one.server, one.snapshot.name)).collect()
 }
+
+/// One round, or with `ROOST_LONG` all that are promised.
+fn rounds(promised: u64) -> std::ops::Range<u64> {
+    let percent = std::env::var("ROOST_STORAGE_PERCENT").map_or(100, |text| text.parse().unwrap());
+    0..if lab::is_long() { (promised * percent).div_ceil(100) } else { 1 }
+}

@@ -1,6 +1,6 @@
 //! Instances stay with their data: while its holder is off, and while a move is disturbed.
 
-use crate::{SOON, details, drivers::stored, ok, refused, script, tree, volume, words};
+use crate::{SOON, details, drivers::stored, ok, refused, rounds, script, tree, volume, words};
 use api::volume::request::VolumeDetails;
 use lab::{Lab, eventually};
 use nix::sys::signal::Signal;
@@ -66,7 +66,7 @@ fn counts_on(lab: &Lab) {
 fn an_instance_waits_for_the_holder_of_its_volume() {
     let lab = counting();
     ok(&lab, "create -v data:/data --name lone tiny sh");
-    for round in 0..if lab::is_long() { 100 } else { 1 } {
+    for round in rounds(100) {
         fault(&lab, "kill", "s2");
         if round == 0 {
             // The next manager has never had a report from the holder.
