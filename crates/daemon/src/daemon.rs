@@ -17,8 +17,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// Threads that run a part's tasks. Enough for one machine's work, few for the sake of memory.
 const WORKERS: usize = 2;
-/// Stack of each thread: deep enough for TLS and JSON, small for the sake of memory.
-const STACK: usize = 512 * 1024;
+/// Stack of each thread: deep enough for the deepest tree that is copied. It is smaller than a huge page, so only what is used takes memory.
+const STACK: usize = 1536 * 1024;
 /// Threads for blocking work at the most: more than all that may wait on one at a time (pods that are stopped, archives, uploads, images),
 /// so that none of these holds up the others. Each is there only while it is needed.
 const BLOCKING: usize = 512;
