@@ -105,7 +105,11 @@ pub(super) fn replace(inner: &Arc<Inner>, works: &[Work<'_>]) -> io::Result<()> 
 }
 
 fn exchange(work: &Work<'_>) -> io::Result<()> {
+    // XFS changes the modification times of directories that it exchanges.
+    let [new, old] = [File::open(&work.data)?, File::open(work.disk.site.live())?];
+    let times = [(&new, new.metadata()?.modified()?), (&old, old.metadata()?.modified()?)];
     renameat2(AT_FDCWD, &work.data, AT_FDCWD, &work.disk.site.live(), RenameFlags::RENAME_EXCHANGE)?;
+    times.into_iter().for_each(|(tree, time)| drop(tree.set_modified(time)));
     disk::flush_parent(&work.disk.site.live())
 }
 

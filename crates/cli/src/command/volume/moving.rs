@@ -75,7 +75,13 @@ impl Running {
     pub async fn restarted(mut self, client: &Client) -> Result<u8> {
         let began = base::env::timer();
         while let Some(before) = self.0.last() {
-            let all: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
+            let all: Vec<ContainerView> = match client.get(path::CONTAINERS).await {
+                Err(error) if error.kind == Kind::Unreachable && began.elapsed() < RESTART.duration() => {
+                    sleep(LOOK).await;
+                    continue;
+                }
+                all => all?,
+            };
             let standing = match all.iter().rfind(|now| now.name == before.name) {
                 Some(now) if now.started == before.started && now.phase != Some(Phase::Exited) => None,
                 Some(now) => Some(progress::running(now)),
