@@ -15,7 +15,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 /// Time between two looks at a source that is well.
 const PERIOD: Duration = Duration::from_secs(5);
 /// First and longest pause while it is not.
-const RETRY: (Duration, Duration) = (Duration::from_millis(150), Duration::from_secs(2));
+const RETRY: (Duration, Duration) = (Duration::from_millis(150), Duration::from_secs(1));
 
 /// Sleeps while the cluster has no share and no pool.
 pub async fn run(inner: Arc<Inner>, driver: Arc<dyn SharedStorage>) -> Result<(), String> {

@@ -124,7 +124,15 @@ fn comparable(top: &std::path::Path) -> Vec<String> {
         let (before, rest) = line.split_once("SystemTime").unwrap();
         format!("{before}{}", rest.split_once('}').unwrap().1.replace("true))", "false))"))
     };
-    tree::describe(top).iter().map(cut).collect()
+    // MooseFS has ACLs, but does not list them among the attributes.
+    let acls = [("sparse", "access"), ("shared", "default")].map(|(file, kind)| {
+        let (path, key) = (top.join(file), format!("system.posix_acl_{kind}"));
+        let acl = hex::encode(xattr::get(&path, &key).unwrap().unwrap());
+        let mode = path.metadata().unwrap().permissions();
+        xattr::remove(&path, &key).and_then(|()| fs::set_permissions(&path, mode)).unwrap();
+        acl
+    });
+    tree::describe(top).iter().map(cut).chain(acls).collect()
 }
 
 fn share_flow(lab: &Lab) {

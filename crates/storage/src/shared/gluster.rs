@@ -151,6 +151,7 @@ pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<Client>> {
         return Err(io::Error::other(format!("it waits for the new part {part}")));
     }
     daemon.reload_with("vol", &volfile::mount(here, pool))?;
-    let options = ["--acl", "--capability", "--fuse-mountopts=nosuid,nodev"].map(str::to_owned);
+    // With ACLs the client checks permissions, not the kernel. A name that the kernel has cached would skip the check of its directory.
+    let options = ["--acl", "--entry-timeout=0", "--capability", "--fuse-mountopts=nosuid,nodev"].map(str::to_owned);
     Ok(Some(Client::Fuse("glusterfs", [&fetching(here, "mount")[..], &options].concat())))
 }

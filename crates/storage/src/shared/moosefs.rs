@@ -72,7 +72,7 @@ pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<Client>> {
 pub fn set_up_volume(home: &Path, directory: &Path, size: Option<Bytes>) -> io::Result<()> {
     run(Command::new("mfssetgoal").arg(fs::read_to_string(home.join(GOAL))?).arg(directory))?;
     run(Command::new("mfssettrashtime").arg("0").arg(directory))?;
-    size.map(|size| run(Command::new("mfssetquota").args(["-S", &size.0.to_string()]).arg(directory))).transpose().map(drop)
+    size.map(|size| run(Command::new("mfssetquota").args(["-L", &size.0.to_string()]).arg(directory))).transpose().map(drop)
 }
 
 impl Node<'_> {
@@ -91,7 +91,8 @@ impl Node<'_> {
     fn format(&self) -> io::Result<()> {
         ["chunks", "state", "meta"].into_iter().try_for_each(|name| private_directory(&self.path(name)))?;
         if self.is_master() {
-            let mut empty = File::create(self.path("meta").join(METADATA))?;
+            // Metaloggers reject this empty form. Under the name that a crash leaves, it is restored to the full form before the start.
+            let mut empty = File::create(self.path("meta").join(format!("{METADATA}.back")))?;
             empty.write_all(b"MFSM NEW").and_then(|()| empty.sync_all())?;
         }
         Ok(())

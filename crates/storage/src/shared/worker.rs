@@ -117,9 +117,10 @@ fn probe(path: &Path) -> io::Result<Option<Space>> {
         Err(Errno::ESTALE) => return Ok(None),
         other => other?,
     };
-    let free = (room.blocks_available() * 100)
-        .checked_div(room.blocks())
-        .ok_or_else(|| io::Error::other("no storage server is connected"))?;
+    // As df counts: reserved blocks are neither used nor free.
+    let usable = room.blocks().saturating_sub(room.blocks_free()) + room.blocks_available();
+    let free =
+        (room.blocks_available() * 100).checked_div(usable).ok_or_else(|| io::Error::other("no storage server is connected"))?;
     Ok(Some(Space { size: Bytes(room.blocks() * room.fragment_size()), used_percent: 100 - free.min(100) as u8 }))
 }
 

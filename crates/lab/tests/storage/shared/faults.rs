@@ -12,7 +12,7 @@ echo $id | busybox dd of=/v/$id conv=fsync 2>/dev/null && echo $id; sleep 0.3; d
 
 pub fn start_writer(lab: &Lab, source: &str) {
     ok(lab, &format!("volume add {source}-log --source {source}"));
-    script(lab, &format!("run -d {source}-writer --server s1 -v {source}-log:/v tiny"), WRITER);
+    script(lab, &format!("run -d --name {source}-writer --server s1 -v {source}-log:/v tiny"), WRITER);
     writes_on(lab, source);
 }
 
@@ -42,7 +42,7 @@ pub fn fault(lab: &Lab, verb: &str, server: &str) {
 
 /// Each of these commands ends only when the agent has reported.
 pub fn others_start_and_stop(lab: &Lab) {
-    let took = ["run -d other --server s1 tiny -- /bin/sleep 600", "rm -f other"].map(|line| ok(lab, line).took);
+    let took = ["run -d --name other --server s1 tiny -- /bin/sleep 600", "rm -f other"].map(|line| ok(lab, line).took);
     eprintln!("another container was started and removed in {took:?}");
 }
 

@@ -52,7 +52,7 @@ pub fn planted_links(lab: &Lab) {
     ok(lab, "volume add inner --source media");
     let (inner, secret) = (lab.files().join("media/.volumes/inner"), lab.files().join("used"));
     fs::remove_dir(&inner).and_then(|()| std::os::unix::fs::symlink(&secret, &inner)).unwrap();
-    let starting = lab.typed(&words("run -d thief -v inner:/v tiny -- /bin/sleep 600")).start();
+    let starting = lab.typed(&words("run -d --name thief -v inner:/v tiny -- /bin/sleep 600")).start();
     eventually(SOON, "the start fails", || lab.roost(&words("why thief")).stdout.contains("cannot open .volumes/inner"));
     drop(starting);
     refused(lab, "delshare media --force", 4, "used by thief");
