@@ -73,7 +73,7 @@ impl Daemon {
         let mut child = command
             .spawn()
             .map_err(|error| io::Error::other(format!("cannot run {}: {error}", command.get_program().display())))?;
-        tracing::info!(daemon = %self.0.display(), "started");
+        tracing::debug!(daemon = %self.0.display(), "started");
         let noted = put(&self.file("process"), &format!("{} {}", child.id(), start_ticks(child.id()).unwrap_or_default()));
         if noted.is_err() {
             child.kill()?;

@@ -183,17 +183,13 @@ fn disks_are_missing_after_a_reboot(lab: &Lab) {
     }
 }
 
-/// Quorum prevents split brain, so it is forged on the bricks: each blames the next.
+/// Quorum prevents split brain, so it is forged on the bricks: each blames the others.
 fn split_a_file(lab: &Lab) {
     on(lab, "s1", "cp /etc/passwd /run/roost/mounts/gl/split").must(0);
     let bricks = ["s2", "s3", "s4"].map(|server| lab.files().join(format!("gl-{server}/brick")));
-    for (index, brick) in bricks.iter().enumerate() {
-        xattr::set(
-            brick.join("split"),
-            format!("trusted.afr.pool-client-{}", (index + 1) % 3),
-            &[0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0],
-        )
-        .unwrap();
+    for (brick, blamed) in (0..3).flat_map(|own| [1, 2].map(|step| (&bricks[own], (own + step) % 3))) {
+        xattr::set(brick.join("split"), format!("trusted.afr.pool-client-{blamed}"), &[0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0])
+            .unwrap();
     }
     let id = hex::encode(xattr::get(bricks[1].join("split"), "trusted.gfid").unwrap().unwrap());
     fs::write(

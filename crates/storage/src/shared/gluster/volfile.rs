@@ -124,7 +124,8 @@ pub fn mount(here: Context<'_>, pool: &Pool) -> String {
         translator("dht", "cluster/distribute", &joined(sets.clone().map(set_name), " "), &["lookup-optimize off"]),
         translator("utime", "features/utime", "dht", &[]),
         translator("write-behind", "performance/write-behind", "utime", &["flush-behind off"]),
-        translator(VOLUME, "debug/io-stats", "write-behind", &[]),
+        translator("md-cache", "performance/md-cache", "write-behind", &["cache-posix-acl on"]),
+        translator(VOLUME, "debug/io-stats", "md-cache", &[]),
     ];
     sets.map(|index| replica_set(here, pool, index, &[])).chain(above).collect()
 }
