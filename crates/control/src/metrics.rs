@@ -5,7 +5,7 @@ mod shared;
 
 pub use meters::Meters;
 
-use crate::{Control, keyring, view};
+use crate::{Control, backup, keyring, view};
 use api::{
     Snapshot,
     noun::{https::CertificateView, webhook::WebhookStatus},
@@ -30,6 +30,7 @@ pub fn collect(control: &Control, certificates: &[CertificateView]) -> Page {
     containers(page, snapshot);
     shared::show(page, snapshot);
     certificates.iter().for_each(|view| certificate(page, view));
+    backup::views(control).iter().for_each(|view| backup::metrics::show(page, view));
     control.webhooks.status(snapshot).iter().for_each(|status| webhook(page, status));
     all
 }

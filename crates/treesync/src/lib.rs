@@ -11,6 +11,7 @@ mod entry;
 pub mod frame;
 mod inventory;
 mod local;
+mod manifest;
 mod receive;
 mod send;
 mod sink;
@@ -18,6 +19,7 @@ mod sink;
 mod tests;
 
 pub use local::LocalCopy;
+pub use manifest::Manifest;
 pub use receive::Receiver;
 pub use send::Sender;
 

@@ -3,6 +3,7 @@
 mod agent;
 pub mod apps;
 mod attach;
+mod backups;
 mod calls;
 pub mod commits;
 mod containers;
@@ -91,6 +92,7 @@ fn router(control: Control) -> Router {
         .merge(keys::routes())
         .merge(keyring::routes())
         .merge(versions::routes())
+        .merge(backups::routes())
         .merge(shared::routes())
         .merge(webhooks::routes())
         .merge(metrics::routes())

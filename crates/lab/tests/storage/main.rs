@@ -8,6 +8,7 @@ mod moves;
 #[path = "../moving/tree.rs"]
 mod tree;
 
+mod backup;
 mod shared;
 
 use lab::{Lab, Output};
