@@ -113,6 +113,7 @@ pub fn healer(here: Context<'_>, pool: &Pool, index: usize) -> String {
         "metadata-self-heal on",
         "entry-self-heal on",
         "heal-timeout 5",
+        "shd-max-threads 4",
     ];
     replica_set(here, pool, index, &options) + &translator("glustershd", "debug/io-stats", &set_name(index), &[])
 }
