@@ -21,6 +21,9 @@ fn disk(inner: &Inner, name: &str, recorded: Option<Storage>) -> io::Result<Disk
 
 /// Mounts a volume if need be, and returns where its data is.
 pub fn attach(inner: &Inner, name: &str, recorded: Option<Storage>) -> Result<PathBuf> {
+    if super::attach_shared(inner, name)? {
+        return Ok(inner.volumes.join(name));
+    }
     disk(inner, name, recorded)
         .and_then(|disk| disk.driver.attach(&disk.site).map(|()| disk.site.path()))
         .map_err(failed(inner, name))

@@ -93,6 +93,9 @@ impl Restore {
         if record.is_some_and(|volume| volume.moving.is_some() || volume.deleting || volume.holder.is_none() && !is_shared) {
             return Err(Error::conflict(format!("{subject} has no server yet, or is being moved or deleted")));
         }
+        if let Some(holder) = record.and_then(|volume| volume.holder.as_ref()).filter(|holder| **holder != self.server) {
+            return Err(Error::conflict(format!("{subject} belongs to server {holder}: restore beside it with --as")));
+        }
         match survey::servers(snapshot, subject) {
             Err(error) if error.kind != api::Kind::NotFound => Err(error),
             Ok(_) if !self.replace => {

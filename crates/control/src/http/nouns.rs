@@ -165,7 +165,7 @@ async fn replace(
     }
     if kind == Kind::Backup {
         let snapshot = settled(&control).await;
-        crate::backup::try_out(&control, &snapshot, &admitted(&snapshot)?, query.dry_run).await?;
+        Box::pin(crate::backup::try_out(&control, &snapshot, &admitted(&snapshot)?, query.dry_run)).await?;
     }
     let changed = change(&control, query.dry_run, |world| {
         let snapshot = &world.snapshot;

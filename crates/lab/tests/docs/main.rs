@@ -28,6 +28,7 @@ pages! {
     access: "docs/access.md", Start::Cluster(2);
     api: "docs/api.md", Start::Cluster(1);
     apps: "docs/apps.md", Start::Packaged(1, &["nginx", "mariadb"]);
+    backups: "docs/backups.md", Start::Cluster(1);
     balancers: "docs/balancers.md", Start::Packaged(2, &["haproxy", "nginx", "keepalived"]);
     databases: "docs/databases.md", Start::Packaged(2, &["mariadb"]);
     discovery: "docs/discovery.md", Start::Cluster(1);
