@@ -62,6 +62,7 @@ const PROSE: &[&str] = &[
     "docs/reference/commands.md",
     "docs/reference/files.md",
     "docs/reference/ports.md",
+    "docs/shared-storage.md",
 ];
 
 /// Only their links are checked here. The test `docker` replays the tutorial at a terminal.
