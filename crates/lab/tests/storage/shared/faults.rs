@@ -12,7 +12,7 @@ echo $id | busybox dd of=/v/$id conv=fsync 2>/dev/null && echo $id; sleep 0.3; d
 
 pub fn start_writer(lab: &Lab, source: &str) {
     ok(lab, &format!("volume add {source}-log --source {source}"));
-    script(lab, &format!("run -d {source}-writer --server s1 -v {source}-log:/v tiny"), WRITER);
+    script(lab, &format!("run -d --name {source}-writer --server s1 -v {source}-log:/v tiny"), WRITER);
     writes_on(lab, source);
 }
 
@@ -42,7 +42,7 @@ pub fn fault(lab: &Lab, verb: &str, server: &str) {
 
 /// Each of these commands ends only when the agent has reported.
 pub fn others_start_and_stop(lab: &Lab) {
-    let took = ["run -d other --server s1 tiny -- /bin/sleep 600", "rm -f other"].map(|line| ok(lab, line).took);
+    let took = ["run -d --name other --server s1 tiny -- /bin/sleep 600", "rm -f other"].map(|line| ok(lab, line).took);
     eprintln!("another container was started and removed in {took:?}");
 }
 
@@ -183,17 +183,13 @@ fn disks_are_missing_after_a_reboot(lab: &Lab) {
     }
 }
 
-/// Quorum prevents split brain, so it is forged on the bricks: each blames the next.
+/// Quorum prevents split brain, so it is forged on the bricks: each blames the others.
 fn split_a_file(lab: &Lab) {
     on(lab, "s1", "cp /etc/passwd /run/roost/mounts/gl/split").must(0);
     let bricks = ["s2", "s3", "s4"].map(|server| lab.files().join(format!("gl-{server}/brick")));
-    for (index, brick) in bricks.iter().enumerate() {
-        xattr::set(
-            brick.join("split"),
-            format!("trusted.afr.pool-client-{}", (index + 1) % 3),
-            &[0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0],
-        )
-        .unwrap();
+    for (brick, blamed) in (0..3).flat_map(|own| [1, 2].map(|step| (&bricks[own], (own + step) % 3))) {
+        xattr::set(brick.join("split"), format!("trusted.afr.pool-client-{blamed}"), &[0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0])
+            .unwrap();
     }
     let id = hex::encode(xattr::get(bricks[1].join("split"), "trusted.gfid").unwrap().unwrap());
     fs::write(

@@ -113,6 +113,7 @@ pub fn healer(here: Context<'_>, pool: &Pool, index: usize) -> String {
         "metadata-self-heal on",
         "entry-self-heal on",
         "heal-timeout 5",
+        "shd-max-threads 4",
     ];
     replica_set(here, pool, index, &options) + &translator("glustershd", "debug/io-stats", &set_name(index), &[])
 }
@@ -124,7 +125,8 @@ pub fn mount(here: Context<'_>, pool: &Pool) -> String {
         translator("dht", "cluster/distribute", &joined(sets.clone().map(set_name), " "), &["lookup-optimize off"]),
         translator("utime", "features/utime", "dht", &[]),
         translator("write-behind", "performance/write-behind", "utime", &["flush-behind off"]),
-        translator(VOLUME, "debug/io-stats", "write-behind", &[]),
+        translator("md-cache", "performance/md-cache", "write-behind", &["cache-posix-acl on"]),
+        translator(VOLUME, "debug/io-stats", "md-cache", &[]),
     ];
     sets.map(|index| replica_set(here, pool, index, &[])).chain(above).collect()
 }
