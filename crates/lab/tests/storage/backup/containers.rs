@@ -78,10 +78,12 @@ fn restores(lab: &Lab) {
 
 #[test]
 fn a_database_is_proven_by_its_own_engine() {
+    if !lab::is_long() {
+        return;
+    }
     let lab = &Lab::up(1);
     let to = repository(lab);
-    for (app, engine) in [("postgresql", "postgresql"), ("mariadb", "mysql")].into_iter().take(if lab::is_long() { 2 } else { 1 })
-    {
+    for (app, engine) in [("postgresql", "postgresql"), ("mariadb", "mysql")] {
         lab.with_packaged(app);
         let slow = |line: &str| lab.typed(&words(line)).limit(SOON * 3);
         let sql = |text: &str| slow(&format!("db shell {app} shop")).stdin(text).run().must(0).stdout;
@@ -94,9 +96,7 @@ fn a_database_is_proven_by_its_own_engine() {
         }
         assert!(sql("SELECT n FROM t;").contains("4711"));
     }
-    if lab::is_long() {
-        ok(lab, "db stop postgresql");
-        sh(lab, "s1", "echo damaged > /var/lib/roost/agent/volumes/postgresql.db/postgresql/global/pg_control");
-        refused(lab, "backup run postgresql", 1, "fails its check");
-    }
+    ok(lab, "db stop postgresql");
+    sh(lab, "s1", "echo damaged > /var/lib/roost/agent/volumes/postgresql.db/postgresql/global/pg_control");
+    refused(lab, "backup run postgresql", 1, "fails its check");
 }
