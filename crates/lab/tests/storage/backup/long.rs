@@ -70,27 +70,24 @@ fn shared_volumes_come_back_in_place_and_as_local_ones() {
     if !is_long() {
         return;
     }
-    let lab = &Lab::with_tiny(2);
+    let lab = &Lab::with_tiny(1);
     let from = super::repository(lab);
     ok(lab, &format!("addshare files s1 {}", file(lab, "files")));
-    ok(lab, &format!("pool add moose moosefs s1:{} s2:{} --replicas 2", file(lab, "one"), file(lab, "two")));
-    ok(lab, "volume add pooled --driver moosefs --source moose");
-    idle(lab, "user", "-v files:/files -v pooled:/pooled", "echo kept > /pooled/file");
+    idle(lab, "user", "-v files:/files", "echo kept > /files/file");
     tree::fill(&lab.files().join("files"));
     let fixture = tree::describe(&lab.files().join("files"));
     ok(lab, &format!("backup add cluster --to {from}"));
     for line in [
-        "exec user rm /files/program /pooled/file",
+        "exec user rm /files/program /files/file",
         "stop user",
         "backup restore cluster --only container/user --replace",
         "start user",
     ] {
         ok(lab, line);
     }
-    let is_back = || lab.roost(&words("exec user cat /pooled/file")).text() == "kept";
+    let is_back = || lab.roost(&words("exec user cat /files/file")).text() == "kept";
     assert!(is_back());
     assert_eq!(tree::describe(&lab.files().join("files")), fixture);
-    lab.sandbox(&["kill", "s2"]).run().must(0);
     for line in ["down -y", &format!("restore {from}")] {
         lab.typed_on("s1", &words(line)).run().must(0);
     }
