@@ -53,7 +53,7 @@ fn inside() {
 
 fn kernel_server(lab: &Lab) {
     // An overlay cannot even be the root that NFS 4 clients walk through.
-    let start = "printf '[exports]\\nrootdir=/srv\\n' >/etc/nfs.conf && mkdir -p /srv/srv/docs /srv/docs && mount --bind /srv/docs /srv/srv/docs &&
+    let start = "printf '[exports]\\nrootdir=/srv\\n' >/etc/nfs.conf && mkdir -p /etc/exports.d /srv/srv /srv/docs && mount --bind /srv /srv/srv &&
         mount -t nfsd nfsd /proc/fs/nfsd && exportfs -r && rpc.mountd -N 3 && rpc.nfsd -N 3 -G 10 2";
     on(lab, "s2", "busybox modprobe nfsd").must(0);
     lab.inside("s2", &["sh", "-c", start]).run().must(0);
