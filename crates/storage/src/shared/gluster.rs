@@ -1,6 +1,7 @@
 //! GlusterFS without glusterd. The cluster's store knows the bricks already, so each agent renders the volfiles that glusterd would.
 
 mod getspec;
+mod layout;
 mod volfile;
 
 use super::{
@@ -102,6 +103,7 @@ fn brick(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<PartReport>
     here.connect(here.server, part.port).map_err(|_| brick.not_ready("glusterfsd"))?;
     healer.restart_with("vol", &volfile::healer(here, pool, index))?;
     healer.ensure(internal_client(&healer, "--client-pid=-6").args(["--process-name", "glustershd"]))?;
+    layout::ensure(here, pool, index)?;
     let pending = entries(&indices.join("xattrop")).filter(|entry| !entry.starts_with("xattrop")).take(PENDING_MAX).count();
     Ok(PartReport { pending: pending as u64, ..PartReport::default() })
 }

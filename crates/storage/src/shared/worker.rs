@@ -49,6 +49,12 @@ pub enum Order {
         key: String,
         value: String,
     },
+    /// Gives a new replica set of GlusterFS its share in every directory, and then creates the file `done`.
+    LayOut {
+        root: PathBuf,
+        set: String,
+        done: PathBuf,
+    },
     Create {
         root: PathBuf,
         volume: String,
@@ -66,16 +72,18 @@ pub enum Order {
     },
 }
 
+pub fn command(order: &Order) -> io::Result<Command> {
+    let mut command = Command::new("/proc/self/exe");
+    command.args(["mount-worker", &serde_json::to_string(order)?]);
+    Ok(command)
+}
+
 pub fn ask<T: DeserializeOwned>(order: &Order) -> io::Result<T> {
     ask_within(order, PATIENCE, ())
 }
 
 pub fn ask_within<T: DeserializeOwned>(order: &Order, patience: Duration, token: impl Send + 'static) -> io::Result<T> {
-    let answer = child::run_within(
-        Command::new("/proc/self/exe").args(["mount-worker", &serde_json::to_string(order)?]),
-        patience,
-        token,
-    )?;
+    let answer = child::run_within(&mut command(order)?, patience, token)?;
     serde_json::from_str::<Result<T, Error>>(&answer)?.map_err(io::Error::other)
 }
 
@@ -100,6 +108,7 @@ fn carry_out(order: Order) -> io::Result<Value> {
         }
         Order::Unmount { at, force } => unmount(&at, force)?,
         Order::SetAttribute { path, key, value } => xattr::set(path, key, value.as_bytes())?,
+        Order::LayOut { root, set, done } => lay_out(&root, &set, &done)?,
         Order::Create { root, volume, storage } => create(&root, &volume, &storage)?,
         Order::Bind { root, volume, at } => bind(&root, volume.as_deref(), &at)?,
         Order::Destroy { root, volume } => {
@@ -110,6 +119,26 @@ fn carry_out(order: Order) -> io::Result<Value> {
         }
     }
     Ok(Value::Null)
+}
+
+fn lay_out(root: &Path, set: &str, done: &Path) -> io::Result<()> {
+    let reached = xattr::get(root, "trusted.glusterfs.pathinfo")?.unwrap_or_default();
+    if !String::from_utf8_lossy(&reached).contains(&format!(":{set}>")) {
+        return Err(io::Error::other("the mount does not reach the new set yet"));
+    }
+    let mut open = vec![root.to_owned()];
+    while let Some(directory) = open.pop() {
+        match xattr::set(&directory, "distribute.fix.layout", b"yes").and_then(|()| fs::read_dir(&directory)) {
+            Ok(entries) => {
+                let below = entries.map_while(Result::ok).filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+                open.extend(below.map(|entry| entry.path()));
+            }
+            // Containers go on removing directories.
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidFilename) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    fs::write(done, "")
 }
 
 fn probe(path: &Path) -> io::Result<Option<Space>> {

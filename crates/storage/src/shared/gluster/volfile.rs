@@ -31,7 +31,7 @@ pub fn client_name(index: usize) -> String {
     format!("{VOLUME}-client-{index}")
 }
 
-fn set_name(index: usize) -> String {
+pub fn set_name(index: usize) -> String {
     format!("{VOLUME}-replicate-{}", index / SET)
 }
 
