@@ -126,19 +126,23 @@ fn lay_out(root: &Path, set: &str, done: &Path) -> io::Result<()> {
     if !String::from_utf8_lossy(&reached).contains(&format!(":{set}>")) {
         return Err(io::Error::other("the mount does not reach the new set yet"));
     }
-    let mut open = vec![root.to_owned()];
-    while let Some(directory) = open.pop() {
-        match xattr::set(&directory, "distribute.fix.layout", b"yes").and_then(|()| fs::read_dir(&directory)) {
-            Ok(entries) => {
-                let below = entries.map_while(Result::ok).filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-                open.extend(below.map(|entry| entry.path()));
-            }
-            // Containers go on removing directories.
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidFilename) => {}
-            Err(error) => return Err(error),
-        }
-    }
+    lay_out_tree(&root.join(VOLUMES))?;
     fs::write(done, "")
+}
+
+/// Children come first. A new layout hides from listings the subdirectories that the new set does not have yet.
+fn lay_out_tree(directory: &Path) -> io::Result<()> {
+    let walk = || {
+        let mut below = Vec::new();
+        for entry in fs::read_dir(directory)? {
+            below
+                .extend(Some(entry?).filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path()));
+        }
+        below.iter().try_for_each(|path| lay_out_tree(path))?;
+        xattr::set(directory, "distribute.fix.layout", b"yes")
+    };
+    // Containers go on removing directories.
+    walk().or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 fn probe(path: &Path) -> io::Result<Option<Space>> {
