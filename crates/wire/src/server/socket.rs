@@ -46,7 +46,8 @@ pub async fn bind_unix(path: &Path) -> Result<UnixSocket> {
         fs::create_dir_all(dir).map_err(cannot)?;
     }
     // Made under another name: when the file appears it has its mode already, and it replaces a stale one in one step.
-    let new = path.with_extension(format!("{}.new", std::process::id()));
+    // That name is always the same, so that each start removes what a killed process has left.
+    let new = path.with_extension("new");
     fs::remove_file(&new).ok();
     let bound = UnixListener::bind(&new).and_then(|listener| {
         fs::set_permissions(&new, fs::Permissions::from_mode(0o600))?;

@@ -48,6 +48,8 @@ async fn root_is_known_and_errors_arrive_as_they_were_said() {
 async fn the_file_is_roots_alone_and_goes_with_the_server() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
+    // What a process leaves that is killed while it starts.
+    drop(UnixListener::bind(dir.path().join("api.new")).unwrap());
     let scope = serve_unix(&path).await;
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o7777, 0o600);
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
