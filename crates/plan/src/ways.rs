@@ -126,7 +126,7 @@ impl<'a> End<'a> {
         let is_admitted = allow.is_empty() || own.iter().any(|(_, address)| allow.iter().any(|range| range.contains(address)));
         let (_, address) = own.first().filter(|_| !is_admitted)?;
         let message = format!("{} accepts no connections from {address}, the address of {}", to.name, self.name);
-        Some((Hop::Container, message, format!("name all ranges of its clients: roost db allow {} <range>", to.name)))
+        Some((Hop::Container, message, "name all ranges of its clients with: roost db allow".to_owned()))
     }
 
     /// The rules that let this container connect to the other, each with the address that it opens.
