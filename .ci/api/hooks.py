@@ -26,7 +26,7 @@ def before_call(context, case, kwargs):
     if existing and places and zlib.crc32(ascii(places).encode()) % 4:
         places["target" if "target" in places else "name"] = existing
         # Later operations need it too.
-        if case.method == "DELETE" or case.path.endswith(("/rename", "/drain", "/stop", "/freeze")):
+        if case.method == "DELETE" or case.path.endswith(("/rename", "/drain", "/stop", "/restart", "/freeze")):
             case.query["dry_run"] = "true"
     # A random container could be privileged and mount files of this machine, and a random count could fill it.
     if isinstance(case.body, dict) and case.path.endswith(("/containers", "/jobs", "/scale")):
