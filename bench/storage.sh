@@ -79,25 +79,26 @@ part_files() {
     done
 }
 
-# The worst case: all data is in one file, which the last round has to read. Each write also goes to a twin outside the cluster.
+# The worst case: all data is in one file, which the last round has to read. A log outside the cluster has each write.
 part_move() {
     mkdir -p "$work/root/usr"
     ln -s usr/lib usr/lib64 "$work/root"
     tar -C "$work/root" -cf "$work/root.tar" .
     quiet "$ROOST" image import "$work/root.tar" host
     quiet "$ROOST" volume add large --server s2
-    perl -e 'open my $random, "<", "/dev/urandom"; read $random, my $block, 1 << 20; print $block for 1 .. $ARGV[0] << 10' "$GIGABYTES" >"$work/twin"
-    on s2 cp "$work/twin" "$VOLUMES/large/file"
+    head -c 1M /dev/urandom >"$work/block"
+    on s2 perl -0777 -e 'my $block = <STDIN>; open my $file, ">", $ARGV[1] or die $!; print $file $block for 1 .. $ARGV[0] << 10' \
+        "$GIGABYTES" "$VOLUMES/large/file" <"$work/block"
     sync -f "$work"
     quiet "$ROOST" run -d --name writer -v large:/data -v /usr:/usr:ro -v "$work:/work" host -- /usr/bin/perl -MTime::HiRes=time,sleep -e '
         my ($stop, $due) = (0, time);
         $SIG{TERM} = sub { $stop = 1 };
-        my @files = map { open my $file, "+<", $_ or die $!; $file } "/data/file", "/work/twin";
+        open my $file, "+<", "/data/file" or die $!;
         open my $log, ">>", "/work/times";
         until ($stop) {
-            my ($at, $now) = (4096 * int rand((-s $files[0]) / 4096), time);
-            sysseek $_, $at, 0 and syswrite $_, pack "A4096", $now for @files;
-            syswrite $log, "$now\n";
+            my ($at, $now) = (4096 * int rand((-s $file) / 4096), time);
+            sysseek $file, $at, 0 and syswrite $file, pack "A4096", $now or die $!;
+            syswrite $log, "$now $at\n";
             sleep $due - $now if ($due += 0.005) > $now;
         }'
     timed "move of $GIGABYTES GB" "$ROOST" volume move large s3 --skip-binds
@@ -105,8 +106,13 @@ part_move() {
     quiet "$ROOST" stop writer
     awk 'NR == 1 { first = $1 } NR > 1 && $1 - last > gap { gap = $1 - last } { last = $1 }
         END { printf "%-52s %8.2f s\n", sprintf("longest stop, at %.0f writes a second", NR / (last - first - gap)), gap }' "$work/times"
-    on s3 cmp "$work/twin" "$VOLUMES/large/file"
-    echo "the moved file equals its twin"
+    perl -e 'my ($work, $size) = @ARGV;
+        open my $log, "<", "$work/times"; my %written = map { reverse split } <$log>;
+        open my $first, "<", "$work/block"; read $first, my $block, 1 << 20;
+        for (my $at = 0; $at < $size << 30; $at += 4096) {
+            print $written{$at} ? pack("A4096", $written{$at}) : substr $block, $at % (1 << 20), 4096;
+        }' "$work" "$GIGABYTES" | on s3 cmp - "$VOLUMES/large/file"
+    echo "the moved file has every write, and no other byte differs"
 }
 
 quiet "$ROOST" sandbox up --name "$SANDBOX" --servers 3

@@ -4,7 +4,6 @@ use nix::{
     errno::Errno,
     fcntl::{FallocateFlags, fallocate},
 };
-use sha2::{Digest as _, Sha256};
 use std::{collections::BTreeMap, fs::File, io, os::unix::fs::FileExt as _, thread};
 
 /// Bytes of a block.
@@ -18,7 +17,7 @@ const THREADS: usize = 4;
 
 pub static ZEROS: [u8; BLOCK as usize] = [0; BLOCK as usize];
 
-/// The first half of a block's SHA-256.
+/// The first half of a block's BLAKE3 hash.
 pub type Hash = [u8; 16];
 /// The blocks of a file that are not all zeros, by number.
 pub type Hashes = BTreeMap<u64, Hash>;
@@ -60,7 +59,7 @@ fn read(file: &File, size: u64, known: &Hashes, numbers: &[u64]) -> io::Result<V
         }
         if !is_zero(content) {
             let mut hash = Hash::default();
-            hash.copy_from_slice(&Sha256::digest(&*content)[..size_of::<Hash>()]);
+            hash.copy_from_slice(&blake3::hash(content).as_bytes()[..size_of::<Hash>()]);
             blocks.push(Block { number, hash, changed: (known.get(&number) != Some(&hash)).then(|| content.to_vec()) });
         }
     }

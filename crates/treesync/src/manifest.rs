@@ -6,7 +6,6 @@ use crate::{
 };
 use nix::sys::stat::{Mode, SFlag, mknod};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 use std::{
     collections::HashMap,
     ffi::OsStr,
@@ -22,7 +21,7 @@ use std::{
 /// A digest of a tree, and the entries that archivers tend to lose. Backups store it, so the digest's input must not change.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Manifest {
-    /// SHA-256 of all names, content, hard links and metadata.
+    /// BLAKE3 hash of all names, content, hard links and metadata.
     pub digest: Vec<u8>,
     /// Bytes of all files, holes included.
     pub bytes: u64,
@@ -44,7 +43,7 @@ impl Manifest {
     pub fn of(top: &Path) -> io::Result<Self> {
         let mut walk = Walk::default();
         walk.visit(top).map_err(|error| located(&walk.path, &error))?;
-        Ok(Self { digest: walk.hash.finalize().to_vec(), ..walk.manifest })
+        Ok(Self { digest: walk.hash.finalize().as_bytes().to_vec(), ..walk.manifest })
     }
 
     /// Makes the fragile entries of a copy anew.
@@ -58,7 +57,7 @@ impl Manifest {
 #[derive(Default)]
 struct Walk {
     manifest: Manifest,
-    hash: Sha256,
+    hash: blake3::Hasher,
     path: Vec<FileName>,
     /// The first path of each inode that has several.
     links: HashMap<u64, Vec<FileName>>,
@@ -109,7 +108,7 @@ impl Walk {
     }
 
     fn note(&mut self, fact: &impl Serialize) -> io::Result<()> {
-        self.hash.update(serde_json::to_vec(fact)?);
+        self.hash.update(&serde_json::to_vec(fact)?);
         Ok(())
     }
 }
