@@ -3,16 +3,23 @@
 //! What is in a container is written by strangers, so no path leads out of its root (`base::root`).
 
 mod pack;
+mod spot;
 mod unpack;
+pub mod worker;
 
 pub use pack::{Source, pack};
+pub use spot::Spot;
 pub use unpack::unpack;
 
-use api::error::{Error, Result};
+use api::error::{Error, Reason, Result};
 use nix::{errno::Errno, fcntl::OFlag};
-use std::{os::fd::OwnedFd, path::Path};
+use std::{os::fd::OwnedFd, path::Path, time::Duration};
 use tarball::attributes::Ids;
 
+/// Bytes sent together.
+pub const PIECE: usize = 64 * 1024;
+/// A copy ends when it has made no progress for so long.
+pub const STALLED: Duration = Duration::from_secs(600);
 /// Users and groups a container with a map of its own has.
 const MAPPED: u32 = 65_536;
 /// Nobody, as everywhere in Linux.
@@ -58,8 +65,10 @@ impl Root {
 fn failure(what: &Path, errno: Errno) -> Error {
     let path = Path::new("/").join(what);
     match errno {
-        Errno::ENOENT => Error::not_found(format!("{} does not exist in the container", path.display())),
-        Errno::ENOTDIR => Error::usage(format!("{} is not a directory in the container", path.display())),
+        Errno::ENOENT => Error::not_found(format!("{} does not exist in the container", path.display())).because(Reason::NoFile),
+        Errno::ENOTDIR => {
+            Error::usage(format!("{} is not a directory in the container", path.display())).because(Reason::NotDirectory)
+        }
         Errno::ENAMETOOLONG => Error::usage(format!("{} in the container: {}", path.display(), errno.desc())),
         other => Error::failed(format!("{} in the container: {}", path.display(), other.desc())),
     }

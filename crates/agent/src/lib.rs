@@ -58,6 +58,7 @@ mod usage;
 mod volumes;
 mod worker;
 
+pub use archive::worker as cp_worker;
 pub use changes::{ChangedReceiver, changed};
 pub use deliver::keep_in_memory;
 pub use disk::make_room;

@@ -92,6 +92,21 @@ impl Kind {
     }
 }
 
+/// What a program may want to handle by itself, within a [`Kind`]. Sentences change; these names do not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Reason {
+    /// The image is not in the cluster. Pull it, and ask again.
+    NoImage,
+    /// The path does not exist in the container.
+    NoFile,
+    /// The path in the container is not a directory.
+    NotDirectory,
+    /// One that a later version has added.
+    #[serde(other)]
+    Unknown,
+}
+
 /// An error for a person: a kind, one sentence, details in words, and what to do next.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Error {
@@ -105,12 +120,15 @@ pub struct Error {
     /// The next thing to do, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
+    /// For programs, where the kind does not say enough.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<Reason>,
 }
 
 impl Error {
     /// An error of this kind with this sentence.
     pub fn new(kind: Kind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), details: Vec::new(), hint: None }
+        Self { kind, message: message.into(), details: Vec::new(), hint: None, reason: None }
     }
     /// It was tried and failed.
     pub fn failed(message: impl Into<String>) -> Self {
@@ -151,6 +169,11 @@ impl Error {
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
+    }
+    /// Names the reason for programs.
+    #[must_use]
+    pub fn because(self, reason: Reason) -> Self {
+        Self { reason: Some(reason), ..self }
     }
     /// Walks a source chain once, so that each cause becomes one detail line.
     pub fn from_chain(kind: Kind, message: impl Into<String>, source: &dyn std::error::Error) -> Self {

@@ -41,7 +41,7 @@ pub mod view;
 pub mod volume;
 pub mod wireguard;
 
-pub use error::{Error, Kind, Result};
+pub use error::{Error, Kind, Reason, Result};
 pub use name::{InstanceId, Name, Target};
 pub use quantity::{Bytes, Cpu, Span, Timestamp};
 pub use snapshot::Snapshot;

@@ -354,15 +354,28 @@ pub struct UpgradeRequest {
     /// Replaces the command.
     #[serde(default)]
     pub command: Option<Vec<String>>,
-    /// Replaces the limits.
+    /// Replaces the limits that it names. The others stay.
     #[serde(default)]
     pub limits: Option<crate::spec::Limits>,
+    /// Configs and secrets to add. One replaces the file at its path.
+    #[serde(default)]
+    pub files: Vec<crate::spec::GivenFile>,
+    /// Configs and secrets to take away first.
+    #[serde(default)]
+    pub remove_files: Vec<crate::spec::Source>,
     /// Go back to this revision instead (0: the one before).
     #[serde(default)]
     pub rollback: Option<u32>,
     /// Only say what would be done.
     #[serde(default)]
     pub dry_run: bool,
+}
+
+impl UpgradeRequest {
+    /// Whether it adds or removes configs or secrets.
+    pub const fn changes_files(&self) -> bool {
+        !self.files.is_empty() || !self.remove_files.is_empty()
+    }
 }
 
 /// What a change answers: what was written, and at which revision, so that a watcher can begin there.
@@ -374,6 +387,16 @@ pub struct Changed {
     pub unchanged: bool,
     /// What was, or would be, done, a line each.
     pub summary: Vec<String>,
+}
+
+/// What making a job answers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JobMade {
+    /// Its name, which follows from its base if none was given.
+    pub name: Name,
+    /// What was written.
+    #[serde(flatten)]
+    pub changed: Changed,
 }
 
 /// A named volume on a server. Several servers may each have one of the same name.

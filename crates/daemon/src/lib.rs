@@ -134,6 +134,7 @@ pub fn internal(args: &[OsString]) -> Option<ExitCode> {
     Some(match args.get(1)?.to_str()? {
         "shim" => runtime::shim::main(rest),
         "mount-worker" => storage::shared::worker().into(),
+        ::agent::cp_worker::WORD => part(::agent::cp_worker::main()),
         "unpack" => image::unpack::main(rest),
         "sandbox-init" => sandbox::init_main(rest),
         "sandbox-exec" => sandbox::exec_main(rest),

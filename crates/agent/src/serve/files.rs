@@ -1,8 +1,8 @@
-//! `cp`: archives out of and into containers, streamed through a thread each way.
+//! `cp`: archives out of and into containers, streamed through a thread each way, or through a worker process.
 
 use super::{Asked, Caller, Instance, PIECES, Shared};
 use crate::{
-    archive::{Root, Source, pack, unpack},
+    archive::{PIECE, STALLED, Spot, pack, worker},
     inner::Inner,
     prepare, resolve,
     turns::{Kind, Turn},
@@ -18,24 +18,17 @@ use axum::{
     extract::{FromRequestParts, State},
     response::{IntoResponse, Response},
 };
-use base::{root::relative, supervise::Scope};
+use base::supervise::Scope;
 use bytes::{Buf, Bytes};
 use driver::runtime::MountRun;
 use futures_util::StreamExt;
 use http::{header, request::Parts};
 use std::{
     io::{self, BufWriter, Read, Write},
-    path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 use tokio::{runtime::Handle, sync::mpsc};
 use wire::server::{ApiError, received};
-
-/// Bytes sent together.
-const PIECE: usize = 64 * 1024;
-/// A thread waits for a client that neither sends nor takes anything for so long.
-const STALLED: Duration = Duration::from_secs(600);
 
 /// The instance whose files are asked for, and a place among the copies under way.
 pub struct Copying(InstanceId, Turn);
@@ -56,13 +49,14 @@ pub async fn get(
     Copying(id, turn): Copying,
     Asked(place): Asked<ArchiveQuery>,
 ) -> Result<Response, ApiError> {
-    let own = place.own;
-    let source = Scope::blocking(move || {
-        let (root, path) = root(&inner, id, &place)?;
-        let found = if place.follow { Source::follow(&root, &path) } else { Source::find(&root, &path) };
-        found.map(|source| (inner, source.called(&place.path)))
-    });
-    let (inner, source) = source.await.map_err(Error::failed)??;
+    let (own, (spot, is_shared)) = (place.own, locate(&inner, id, place).await?);
+    if is_shared {
+        let pieces = worker::pack(spot).await?.inspect(move |_| {
+            let _turn = &turn;
+        });
+        return Ok(tar(Body::from_stream(pieces)));
+    }
+    let source = Scope::blocking(move || spot.source()).await.map_err(Error::failed)??;
     Ok(archive(&inner.scope, move |to| {
         let _turn = turn;
         pack(&source, own, to)
@@ -84,7 +78,11 @@ pub fn archive(scope: &Scope, write: impl FnOnce(&mut dyn Write) -> io::Result<(
             let _ = failed.send(Err(error)).await;
         }
     });
-    ([(header::CONTENT_TYPE, "application/x-tar")], Body::from_stream(received(receiver))).into_response()
+    tar(Body::from_stream(received(receiver)))
+}
+
+fn tar(body: Body) -> Response {
+    ([(header::CONTENT_TYPE, "application/x-tar")], body).into_response()
 }
 
 /// `PUT …/archive?path=`
@@ -94,32 +92,31 @@ pub async fn put(
     Asked(place): Asked<ArchiveQuery>,
     body: Body,
 ) -> Result<Json<()>, ApiError> {
+    let (spot, is_shared) = locate(&inner, id, place).await?;
+    if is_shared {
+        return Ok(Json(worker::unpack(spot, body).await?));
+    }
     let reader = reader(&inner.scope, body);
-    let done = Scope::blocking(move || {
-        let (root, path) = root(&inner, id, &place)?;
-        unpack(&root, &path, reader)
-    });
-    Ok(Json(done.await.map_err(Error::failed)??))
+    Ok(Json(Scope::blocking(move || spot.unpack(reader)).await.map_err(Error::failed)??))
 }
 
-/// A root, and the path in it. What is mounted in a container is there as long as it runs; otherwise it is where it comes from.
-fn root(inner: &Arc<Inner>, id: InstanceId, place: &ArchiveQuery) -> Result<(Root, String)> {
-    if place.path.contains('\0') {
+/// Where the files are, and whether the pod has a shared volume, which may hang.
+async fn locate(inner: &Arc<Inner>, id: InstanceId, query: ArchiveQuery) -> Result<(Spot, bool)> {
+    if query.path.contains('\0') {
         return Err(Error::usage("a path cannot contain a NUL byte"));
     }
-    super::container(inner, id, place.container.clone())?;
-    super::shared::attach_all(inner, id)?;
-    prepare::files(inner, id)?;
-    let container = place.container.as_ref();
-    let directory = inner.drivers.inspect.root_directory(id, container).map_err(|error| Error::failed(error.message))?;
-    if !directory.starts_with("/proc")
-        && let Some((source, inside)) = mounted(&mounts(inner, id, container), &place.path)
-    {
-        // Owners there are shifted, if at all, by the mount.
-        return Ok((Root::open(&source)?, inside));
-    }
-    let first = inner.drivers.inspect.first_owner(id, container).map_err(|error| Error::failed(error.message))?;
-    Ok((Root::open(&directory)?.mapped(first), place.path.clone()))
+    let inner = Arc::clone(inner);
+    let found = Scope::blocking(move || {
+        super::container(&inner, id, query.container.clone())?;
+        let is_shared = super::shared::attach_all(&inner, id)?;
+        prepare::files(&inner, id)?;
+        let container = query.container.as_ref();
+        let directory = inner.drivers.inspect.root_directory(id, container).map_err(|error| Error::failed(error.message))?;
+        let first = inner.drivers.inspect.first_owner(id, container).map_err(|error| Error::failed(error.message))?;
+        let mounts = if directory.starts_with("/proc") { Vec::new() } else { mounts(&inner, id, container) };
+        Ok((Spot { directory, first, mounts, query }, is_shared))
+    });
+    found.await.map_err(Error::failed)?
 }
 
 fn mounts(inner: &Inner, id: InstanceId, container: Option<&Name>) -> Vec<MountRun> {
@@ -127,19 +124,6 @@ fn mounts(inner: &Inner, id: InstanceId, container: Option<&Name>) -> Vec<MountR
     let Some(told) = state.told(id) else { return Vec::new() };
     let wanted = told.template.containers.iter().find(|own| container.is_none_or(|name| own.name == *name));
     wanted.into_iter().flat_map(|own| &own.mounts).map(|mount| resolve::mount_run(mount, &inner.volumes)).collect()
-}
-
-/// The directory that a path of a container is mounted from, and the path in there.
-fn mounted(mounts: &[MountRun], path: &str) -> Option<(PathBuf, String)> {
-    let clean = relative(path);
-    let inside = |mount: &MountRun| clean.strip_prefix(relative(&mount.target)).map(Path::to_path_buf).ok();
-    let found = mounts.iter().filter(|mount| mount.source.is_dir()).filter_map(|mount| Some((mount, inside(mount)?)));
-    // The innermost.
-    let (mount, inside) = found.min_by_key(|(_, inside)| inside.components().count())?;
-    // What a slash behind a link means is to stay.
-    let end = if path.ends_with('/') || path.ends_with("/.") { "/." } else { "" };
-    let inside: PathBuf = mount.subpath.iter().flatten().chain(&inside).collect();
-    Some((mount.source.clone(), format!("/{}{end}", inside.display())))
 }
 
 /// A body for a thread to read. An error on its way is an error of the reader, so that nothing torn passes for whole.
@@ -205,31 +189,4 @@ impl Write for Pieces {
 
 fn stalled(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, format!("nothing {what} for {} minutes", STALLED.as_secs() / 60))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_mounted_is_where_it_comes_from() {
-        let top = tempfile::tempdir().unwrap();
-        let mount = |source: &str, target: &str| {
-            std::fs::create_dir_all(top.path().join(source)).unwrap();
-            MountRun { subpath: None, source: top.path().join(source), target: target.to_owned(), read_only: false }
-        };
-        let mounts = [mount("outer", "/srv"), mount("inner", "/srv/data/"), mount("other", "/opt")];
-        for (path, place) in [
-            ("/srv/file", Some(("outer", "/file"))),
-            ("/srv", Some(("outer", "/"))),
-            ("srv/.", Some(("outer", "//."))),
-            ("/srv/data/a/b", Some(("inner", "/a/b"))),
-            ("/srv/../opt/x/", Some(("other", "/x/."))),
-            ("/srvs", None),
-            ("/", None),
-        ] {
-            let expected = place.map(|(source, inside)| (top.path().join(source), inside.to_owned()));
-            assert_eq!(mounted(&mounts, path), expected, "{path}");
-        }
-    }
 }

@@ -13,8 +13,8 @@ pub async fn check(State(inner): Shared, Body(check): Body<Check>) -> Result<Jso
     Ok(Json(Scope::blocking(move || driver.check(&check)).await.map_err(Error::failed)??))
 }
 
-/// Makes sure that the shared volumes of a pod are there and answer, before its files are copied.
-pub fn attach_all(inner: &Inner, id: InstanceId) -> Result<()> {
+/// Makes sure that the shared volumes of a pod are there and answer, before its files are copied. Returns whether it has any.
+pub fn attach_all(inner: &Inner, id: InstanceId) -> Result<bool> {
     let names: Vec<_> = inner.lock().told(id).iter().flat_map(|told| told.template.volumes()).map(str::to_owned).collect();
-    names.iter().try_for_each(|name| crate::volumes::attach_shared(inner, name).map(drop))
+    names.iter().try_fold(false, |any, name| Ok(crate::volumes::attach_shared(inner, name)? || any))
 }

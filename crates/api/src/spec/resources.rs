@@ -55,6 +55,26 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// These limits, and the earlier ones where these say nothing.
+    #[must_use]
+    pub fn or(self, earlier: Self) -> Self {
+        Self {
+            memory: self.memory.or(earlier.memory),
+            cpu: self.cpu.or(earlier.cpu),
+            pids: self.pids.or(earlier.pids),
+            disk: self.disk.or(earlier.disk),
+            memory_reservation: self.memory_reservation.or(earlier.memory_reservation),
+            cpu_reservation: self.cpu_reservation.or(earlier.cpu_reservation),
+            swap: self.swap.or(earlier.swap),
+            cpu_shares: self.cpu_shares.or(earlier.cpu_shares),
+            cpuset: self.cpuset.or(earlier.cpuset),
+            memory_nodes: self.memory_nodes.or(earlier.memory_nodes),
+            swappiness: self.swappiness.or(earlier.swappiness),
+            waits_for_memory: self.waits_for_memory || earlier.waits_for_memory,
+            disks: if self.disks == Self::default().disks { earlier.disks } else { self.disks },
+        }
+    }
+
     /// Memory that is kept free for it.
     pub fn reserved_memory(&self) -> Bytes {
         self.memory_reservation.or(self.memory).unwrap_or_default()

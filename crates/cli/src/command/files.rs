@@ -1,6 +1,6 @@
 //! `cp`: files to and from containers, as tar underneath.
 
-use api::{Error, Kind, Result, path};
+use api::{Error, Reason, Result, path};
 use base::supervise::Scope;
 use clap::Args;
 use nix::{fcntl::OFlag, sys::stat::Mode};
@@ -158,8 +158,8 @@ async fn look(client: &Client, target: &str, inside: &str) -> Result<There> {
     let folder = format!("{}/.", inside.trim_end_matches('/'));
     match client.download(&archive(target, &folder)).await {
         Ok(_) => Ok(There::Folder),
-        Err(error) if error.kind == Kind::NotFound && error.message.contains(inside.trim_end_matches('/')) => Ok(There::Nothing),
-        Err(error) if error.kind == Kind::Usage && error.message.contains("is not a directory") => Ok(There::File),
+        Err(error) if error.reason == Some(Reason::NoFile) => Ok(There::Nothing),
+        Err(error) if error.reason == Some(Reason::NotDirectory) => Ok(There::File),
         Err(error) => Err(error),
     }
 }

@@ -16,10 +16,10 @@ use crate::{
     several::Several,
 };
 use api::{
-    Error, Kind, Name, Result, path,
+    Error, Name, Reason, Result, path,
     plan::{RolloutState, Wanted},
     spec::{Limits, PlacementRules, PodTemplate, Restart, Strategy, UpdateRules},
-    view::{Changed, ContainerDetail, ContainerView, JobRequest, JobView, ScaleRequest, UpgradeRequest},
+    view::{Changed, ContainerDetail, ContainerView, JobMade, JobRequest, JobView, ScaleRequest, UpgradeRequest},
 };
 use args::{AddArgs, DeleteArgs, RollbackArgs, ScaleArgs, ShowArgs, StartEmptyArgs, StrategyArg, UpgradeArgs};
 use http::Method;
@@ -111,21 +111,8 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     };
     // Its base may have to be read first.
     let patient = client.clone().within(args.change.timeout.duration());
-    let changed = make(&patient, &request).await?;
-    if dry_run {
-        return super::dry(&changed);
-    }
-    let name = match args.name {
-        Some(name) => name,
-        None => named(&changed)?,
-    };
+    let Some(name) = make(&patient, &request).await? else { return Ok(0) };
     settle(client, Goal { name: &name, asked: Asked::Count, format: args.places.output }, &args.change).await
-}
-
-/// The name in the answer's first line: `make job web of 6 instances`.
-fn named(changed: &Changed) -> Result<Name> {
-    let word = changed.summary.first().and_then(|line| line.split(' ').nth(2)).unwrap_or_default();
-    Name::parse("job", word)
 }
 
 fn flagged(args: &AddArgs) -> Result<PodTemplate> {
@@ -155,17 +142,21 @@ fn job_template(args: &AddArgs) -> Result<PodTemplate> {
     Ok(template)
 }
 
-async fn make(client: &Client, request: &JobRequest) -> Result<Changed> {
-    match client.send(Method::POST, path::JOBS, request).await {
-        Err(error) if error.kind == Kind::NotFound && error.message.starts_with("no container and no image") => {
+/// Returns the job's name. A dry run only says what would be done.
+async fn make(client: &Client, request: &JobRequest) -> Result<Option<Name>> {
+    let send = || client.send::<_, JobMade>(Method::POST, path::JOBS, request);
+    let made = match send().await {
+        Err(error) if error.reason == Some(Reason::NoImage) => {
             if request.dry_run {
-                return Ok(image::would_obtain(&request.base, format!("make a job of {} instances", request.count)));
+                let then = format!("make a job of {} instances", request.count);
+                return super::dry(&image::would_obtain(&request.base, then)).map(|_| None);
             }
             image::obtain(client, &request.base, None, error).await?;
-            client.send(Method::POST, path::JOBS, request).await
+            send().await?
         }
-        other => other,
-    }
+        other => other?,
+    };
+    if request.dry_run { super::dry(&made.changed).map(|_| None) } else { Ok(Some(made.name)) }
 }
 
 /// What is waited for of a job, and how it is shown then.
@@ -277,6 +268,8 @@ async fn upgrade(client: &Client, args: UpgradeArgs) -> Result<u8> {
         env: args.env.iter().map(|PairArg(key, value)| (key.clone(), value.clone())).collect(),
         command: Some(args.command.clone()).filter(|command| !command.is_empty()),
         limits,
+        files: args.given.added(),
+        remove_files: args.given.removed(),
         rollback: None,
         dry_run: args.change.dry_run,
     };
@@ -285,7 +278,7 @@ async fn upgrade(client: &Client, args: UpgradeArgs) -> Result<u8> {
     let patient = client.clone().within(args.change.timeout.duration());
     let send = || patient.send::<_, Changed>(Method::POST, &target, &request);
     let changed = match (send().await, &args.image) {
-        (Err(error), Some(image)) if error.kind == Kind::NotFound && error.message.starts_with("no image") => {
+        (Err(error), Some(image)) if error.reason == Some(Reason::NoImage) => {
             if args.change.dry_run {
                 return super::dry(&image::would_obtain(image, format!("upgrade job {}", args.name)));
             }

@@ -17,7 +17,7 @@ use crate::{
     say,
 };
 use api::{
-    Error, Kind, Name, Result, Span, Timestamp, path,
+    Error, Name, Reason, Result, Span, Timestamp, path,
     report::Phase,
     spec::{ContainerSpec, NetworkMode, Offers, PodTemplate, Power},
     view::{Changed, ContainerRequest, ContainerView},
@@ -192,7 +192,7 @@ async fn make(client: &Client, Wanted { request, timeout }: Wanted, fetching: &C
     let first = client.send(Method::POST, path::CONTAINERS, &request).await;
     let image = request.spec.template.containers.first().map(|c| c.image.name.clone()).unwrap_or_default();
     match first {
-        Err(error) if error.kind == Kind::NotFound && error.message.starts_with("no image") => {
+        Err(error) if error.reason == Some(Reason::NoImage) => {
             if request.dry_run {
                 return Ok(image::would_obtain(&image, format!("make container {}", request.spec.name)));
             }

@@ -13,6 +13,7 @@ mod rights;
 mod tuning;
 
 pub use environment::{EnvironmentArgs, variables};
+pub use given::GivenChanges;
 use given::OnChangeArg;
 pub use limits::LimitArgs;
 pub use naming::{NamingArgs, NetworkArg};

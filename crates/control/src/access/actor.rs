@@ -85,6 +85,10 @@ impl Actor {
         if request.limits.is_some() {
             self.may(Verb::Administer).map_err(|error| error.detail("only administrators change the limits of a job"))?;
         }
+        if request.changes_files() {
+            self.may(Verb::Administer)
+                .map_err(|error| error.detail("only administrators change the secrets and configs of a job"))?;
+        }
         if request.rollback.is_some() || self.may(Verb::Pull).is_ok() {
             return Ok(());
         }

@@ -21,7 +21,7 @@ pub fn find<'a>(snapshot: &'a Snapshot, text: &str) -> Result<&'a ImageRecord> {
         return Ok(record);
     }
     let near = nearest(snapshot, &name);
-    let error = Error::not_found(format!("no image {text} in this cluster"));
+    let error = Error::not_found(format!("no image {text} in this cluster")).because(api::Reason::NoImage);
     Err(match near {
         Some(near) => error.hint(format!("did you mean {near}?")),
         None => error.hint("see: roost image list"),

@@ -7,7 +7,7 @@ use api::{
     image::{ImageRecord, normalise},
     plan::Owner,
     server::Liveness,
-    spec::{ContainerSpec, Emptied, JobRevision, JobSpec, Limits, Offers, PodTemplate},
+    spec::{ContainerSpec, Emptied, GivenFile, JobRevision, JobSpec, Offers, PodTemplate},
     validate,
     view::{JobRequest, ScaleRequest, UpgradeRequest},
 };
@@ -262,12 +262,21 @@ fn changed(snapshot: &Snapshot, spec: &JobSpec, in_force: u32, request: &Upgrade
             first.command = Some(command.clone());
         }
         if let Some(limits) = &request.limits {
-            // What cannot be said with an upgrade stays as it is.
-            let (pids, disk) = (limits.pids.or(first.limits.pids), limits.disk.or(first.limits.disk));
-            first.limits = Limits { pids, disk, ..limits.clone() };
+            first.limits = limits.clone().or(first.limits.clone());
         }
+        change_files(&mut first.files, request, &spec.name)?;
     }
     image::resolve(snapshot, &mut template)?;
     references::check(snapshot, &template)?;
     Ok(template)
+}
+
+fn change_files(files: &mut Vec<GivenFile>, request: &UpgradeRequest, job: &Name) -> Result<()> {
+    let unknown = request.remove_files.iter().find(|source| files.iter().all(|file| file.from != **source));
+    if let Some((kind, name)) = unknown.and_then(|source| source.noun()) {
+        return Err(Error::not_found(format!("job {job} has no {} {name}", kind.word())));
+    }
+    files.retain(|file| !request.remove_files.contains(&file.from) && request.files.iter().all(|new| new.path != file.path));
+    files.extend(request.files.iter().cloned());
+    Ok(())
 }

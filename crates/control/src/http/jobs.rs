@@ -19,7 +19,7 @@ use api::{
     image::ImageRecord,
     key, path,
     spec::JobSpec,
-    view::{Changed, JobRequest, JobView, ScaleRequest, UpgradeRequest},
+    view::{Changed, JobMade, JobRequest, JobView, ScaleRequest, UpgradeRequest},
 };
 use axum::{
     Extension, Json, Router,
@@ -91,7 +91,7 @@ fn find<'a>(snapshot: &'a api::Snapshot, name: &Name) -> api::Result<&'a Arc<Job
     snapshot.jobs.get(name).ok_or_else(|| no_job(snapshot, name))
 }
 
-async fn create(State(control): State<Control>, Body(request): Body<JobRequest>) -> Answer<Changed> {
+async fn create(State(control): State<Control>, Body(request): Body<JobRequest>) -> Answer<JobMade> {
     let snapshot = settled(&control).await;
     // What cannot be is refused before anything is read.
     let spec = admit::job::create(&snapshot, request.clone(), now())?;
@@ -111,7 +111,7 @@ async fn create(State(control): State<Control>, Body(request): Body<JobRequest>)
         let decision = Decision::saying(format!("make job {} of {} instances", spec.name, spec.count));
         with_image(decision, world, image.as_ref())?.put(world, key::of(key::JOBS, &spec.name), &spec)
     });
-    Ok(Json(changed.await?))
+    Ok(Json(JobMade { changed: changed.await?, name: spec.name }))
 }
 
 /// The image is named in the same commit as what needs it.
@@ -172,7 +172,7 @@ async fn afresh(control: &Control, name: &Name, request: &UpgradeRequest) -> api
     let in_force = plan::effective_revision(spec, snapshot.job_plans.get(name).map(AsRef::as_ref));
     let template = plan::template_of(spec, in_force).unwrap_or(&spec.template);
     let Some(base) = crate::commits::base_of(&snapshot, template) else { return Ok(None) };
-    let other = !request.env.is_empty() || request.command.is_some() || request.limits.is_some();
+    let other = !request.env.is_empty() || request.command.is_some() || request.limits.is_some() || request.changes_files();
     // Alone, its name could also mean the job that was made of it.
     let there = base.slot.is_some() || snapshot.containers.contains_key(&base.name);
     let subject = match there {

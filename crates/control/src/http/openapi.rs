@@ -51,10 +51,10 @@ use api::{
     stream::{ArchiveQuery, AttachRequest, ContainerQuery, ExecRequest, FileChange, LogLine, LogQuery},
     transfer::{TransferAccepted, TransferRequest, TransferView},
     view::{
-        BootstrapRequest, Changed, CloneRequest, CommitRequest, ContainerDetail, ContainerRequest, ContainerView, JobRequest,
-        JobView, JoinAnswer, JoinRequest, LimitsRequest, LoginRequest, Pruned, PublishRequest, PullRequest, PushRequest,
-        ScaleRequest, ServerView, ServiceView, Settled, SizeView, SnapshotRequest, StatsView, Token, UpgradeRequest, Version,
-        Why,
+        BootstrapRequest, Changed, CloneRequest, CommitRequest, ContainerDetail, ContainerRequest, ContainerView, JobMade,
+        JobRequest, JobView, JoinAnswer, JoinRequest, LimitsRequest, LoginRequest, Pruned, PublishRequest, PullRequest,
+        PushRequest, ScaleRequest, ServerView, ServiceView, Settled, SizeView, SnapshotRequest, StatsView, Token, UpgradeRequest,
+        Version, Why,
     },
     volume::request::ContainerSchedule,
 };
@@ -169,7 +169,7 @@ const OPERATIONS: &[Operation] = &[
         .query::<Looking>()
         .answers::<Vec<StatsView>>(),
     get("/v1/jobs", "list_jobs", "List jobs").listed::<JobView>(),
-    post("/v1/jobs", "create_job", "Make a job").takes::<JobRequest>().answers::<Changed>(),
+    post("/v1/jobs", "create_job", "Make a job").takes::<JobRequest>().answers::<JobMade>(),
     get("/v1/jobs/{name}", "show_job", "Show a job").watched::<JobView>(),
     delete("/v1/jobs/{name}", "delete_job", "Delete a job").query::<Trying>().answers::<Changed>(),
     post("/v1/jobs/{name}/scale", "scale_job", "Scale a job").takes::<ScaleRequest>().answers::<Changed>(),

@@ -1,6 +1,7 @@
 //! What is copied where, as people know it from cp(1) and docker.
 
 use super::*;
+use api::Kind;
 use std::{fs, os::unix::fs::symlink};
 
 #[test]

@@ -1,7 +1,7 @@
 //! What commands about jobs take.
 
 use crate::{
-    command::template::{NetworkArg, TemplateArgs},
+    command::template::{GivenChanges, NetworkArg, TemplateArgs},
     flags::ChangeArgs,
     output::{self, Format, ListArgs},
     ports::{PairArg, PortArg},
@@ -220,6 +220,8 @@ pub struct UpgradeArgs {
     /// Cores each may use, and reserves
     #[arg(long, value_name = "CORES")]
     pub cpu: Option<api::Cpu>,
+    #[command(flatten)]
+    pub given: GivenChanges,
     /// Program and arguments instead of the image's
     #[arg(last = true)]
     pub command: Vec<String>,

@@ -28,6 +28,35 @@ impl GivenArgs {
     }
 }
 
+/// Changes to the files of a job, as in `docker service update`.
+#[derive(Args)]
+pub struct GivenChanges {
+    /// Add a config as a file, by default at /NAME
+    #[arg(long, alias = "config", value_name = "NAME[:PATH]", value_parser = FileArg::config)]
+    config_add: Vec<FileArg>,
+    /// Take a config away
+    #[arg(long, value_name = "NAME")]
+    config_rm: Vec<Name>,
+    /// Add a secret as a file, by default at /run/secrets/NAME
+    #[arg(long, alias = "secret", value_name = "NAME[:PATH]", value_parser = FileArg::secret)]
+    secret_add: Vec<FileArg>,
+    /// Take a secret away
+    #[arg(long, value_name = "NAME")]
+    secret_rm: Vec<Name>,
+}
+
+impl GivenChanges {
+    /// The new files.
+    pub fn added(&self) -> Vec<GivenFile> {
+        self.config_add.iter().chain(&self.secret_add).map(|FileArg(file)| file.clone()).collect()
+    }
+
+    /// The configs and secrets that go.
+    pub fn removed(&self) -> Vec<Source> {
+        self.config_rm.iter().cloned().map(Source::Config).chain(self.secret_rm.iter().cloned().map(Source::Secret)).collect()
+    }
+}
+
 /// Who may read a file when nothing is said, as with docker.
 const MODE: u32 = 0o444;
 
