@@ -2,9 +2,11 @@
 
 mod failover;
 mod reach;
+mod strays;
 
 pub use failover::{Candidate, choose, copy_servers};
 pub use reach::reach;
+pub use strays::{adopted, pin_saved, strays};
 
 use crate::{template::template_of, workload::expand};
 use api::{

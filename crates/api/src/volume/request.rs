@@ -79,6 +79,9 @@ pub struct MoveVolume {
     /// Accept that bind mounts show the target's own files.
     #[serde(default)]
     pub skip_binds: bool,
+    /// Copy nothing, and take the target's volume of that name for the data. Only if the holder has none.
+    #[serde(default)]
+    pub adopt: bool,
 }
 
 /// Fail over to a copy that is older than the declared loss.

@@ -242,7 +242,15 @@ async fn transfer(client: &Client, source: &Target, to: TransferRequest, CopyFla
             moving::Waiting { detach, timeout: timeout.unwrap_or(TIMEOUT), change: TryArgs { dry_run: request.dry_run } };
         return moving::run(
             client,
-            moving::MoveArgs { volume, server: request.server, cancel: false, bwlimit: bandwidth, skip_binds, waiting },
+            moving::MoveArgs {
+                volume,
+                server: request.server,
+                cancel: false,
+                bwlimit: bandwidth,
+                skip_binds,
+                adopt: false,
+                waiting,
+            },
         )
         .await;
     }

@@ -25,6 +25,9 @@ pub fn create(snapshot: &Snapshot, mut spec: ContainerSpec, now: Timestamp) -> R
     aliases(snapshot, &spec.name, &spec.template)?;
     image::resolve(snapshot, &mut template)?;
     references::check(snapshot, &template)?;
+    for volume in template.volumes().filter_map(|name| snapshot.volumes.get(name)) {
+        super::mounts::survives(volume, Owner::Container(&spec.name), &template)?;
+    }
     references::order(snapshot, &spec.name, &template)?;
     plan::attachable(snapshot, Owner::Container(&spec.name), &template)?;
     spec.template = Arc::new(template);

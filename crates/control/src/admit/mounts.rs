@@ -2,6 +2,7 @@
 
 use api::{
     Error, Result, Snapshot,
+    plan::Owner,
     spec::{ContainerKind, ContainerTemplate, PodTemplate},
     volume::Volume,
 };
@@ -29,6 +30,20 @@ pub fn suits(volume: &Volume, template: &PodTemplate) -> Result<()> {
         )));
     }
     undeleted(volume)
+}
+
+/// A fail-over brings only the volume. Unlike an application or a job's instance, a system container is what is in its own files.
+pub fn survives(volume: &Volume, owner: Owner<'_>, template: &PodTemplate) -> Result<()> {
+    let is_system = template.containers.iter().any(|one| one.kind == ContainerKind::System);
+    match owner {
+        Owner::Container(name) if is_system && volume.replication.is_some() => {
+            let error =
+                format!("system container {name} would lose its own files when volume {} fails over to a copy", volume.name);
+            Err(Error::usage(error)
+                .hint(format!("mount the volume in a job, which keeps those files as an image: roost job add {name} 1")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Refuses a volume whose deletion has begun.

@@ -239,6 +239,11 @@ pub fn summary(transfer: &Transfer) -> Vec<String> {
     let mut lines = vec![format!("{} {from}:{container} to {to}:{name}", if *moves { "move" } else { "copy" })];
     let renamed = transfer.received().volumes.into_iter().filter(|(old, new)| old != new);
     lines.extend(renamed.map(|(old, new)| format!("volume {old} is copied as {new}")));
+    let shared = transfer.shared.iter().filter(|_| !moves);
+    lines
+        .extend(shared.map(|volume| {
+            format!("volume {volume} is shared, and is not copied: {container} and {name} write to the same data")
+        }));
     let address = transfer.source.address.filter(|_| *moves);
     lines.extend(address.map(|address| format!("address {address} belongs to {from}: {name} gets another")));
     if !moves && !transfer.source.template.publish.is_empty() {

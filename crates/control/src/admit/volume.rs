@@ -27,8 +27,10 @@ pub fn views(snapshot: &Snapshot) -> Vec<VolumeView> {
 pub fn named(snapshot: &Snapshot, name: &str) -> Vec<VolumeView> {
     let record = snapshot.volumes.get(name).map(AsRef::as_ref);
     let view = |server: Option<&Name>, record: Option<&Volume>| {
+        // What may be the missing data of a volume in use is not pruned.
+        let is_meant = record.is_some() || !plan::volume::strays(snapshot, name).is_empty();
         let is_there =
-            |servers: BTreeSet<&Name>| record.is_some() || servers.is_empty() || server.is_some_and(|own| servers.contains(own));
+            |servers: BTreeSet<&Name>| is_meant || servers.is_empty() || server.is_some_and(|own| servers.contains(own));
         let users = mounting(snapshot, name).filter(|(owner, _)| is_there(servers_of(snapshot, *owner)));
         let used_by = BTreeSet::from_iter(users.map(|(owner, _)| owner.name().clone())).into_iter().collect();
         VolumeView { name: name.to_owned(), server: server.cloned(), used_by, record: record.cloned() }

@@ -63,6 +63,9 @@ impl Recovered {
         let specs = parts.values().flat_map(|part| &part.workloads).filter_map(|workload| workload.spec.clone());
         snapshot.containers.extend(specs.map(|spec| (spec.name.clone(), spec)));
         let mut notes = if gather { plan::backup::gather::gather(snapshot, manager, parts)? } else { Vec::new() };
+        if !gather {
+            plan::volume::pin_saved(snapshot, &manager.name, parts);
+        }
         notes.extend(self.pause_backups());
         Ok(notes)
     }

@@ -174,7 +174,8 @@ async fn renew(State(control): State<Control>, Extension(who): Extension<Who>, B
 pub fn explain(control: &Control, snapshot: &Snapshot, target: &Target, mut why: Why) -> Why {
     let job = snapshot.jobs.get(&target.name).map(|job| &job.template);
     let template = job.or(snapshot.containers.get(&target.name).map(|spec| &spec.template));
-    for trouble in template.into_iter().flat_map(|template| template.volumes()).flat_map(|name| control.volumes.troubles(name)) {
+    let troubles = |name| control.volumes.troubles(name).into_iter().chain(admit::moves::astray(snapshot, name));
+    for trouble in template.into_iter().flat_map(|template| template.volumes()).flat_map(troubles) {
         why.facts.push(trouble.message);
         why.fix = trouble.hint.or(why.fix);
     }

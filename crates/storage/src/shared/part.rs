@@ -43,7 +43,13 @@ pub fn open(here: Context<'_>, part: &Part, format: impl FnOnce() -> io::Result<
         fs::rename(path.join(CLAIM), path.join(MARK))?;
         File::open(path)?.sync_all()?;
     }
-    has(here, part, MARK).then_some(()).ok_or_else(|| io::Error::other("its data is missing: check that its disk is mounted"))
+    if has(here, part, MARK) {
+        return Ok(());
+    }
+    Err(io::Error::other(match [MARK, CLAIM].iter().any(|file| path.join(file).exists()) {
+        true => "the directory holds another part: each part needs its own, also where servers share a disk",
+        false => "its data is missing: check that its disk is mounted",
+    }))
 }
 
 /// One of a part's daemons.

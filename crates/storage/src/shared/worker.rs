@@ -198,7 +198,7 @@ fn bind(root: &Path, volume: Option<&str>, at: &Path) -> io::Result<()> {
     let turn = private_directory(binds).and_then(|()| File::open(binds))?;
     turn.lock()?;
     let identity = |path: &Path| path.metadata().map(|stat| (stat.dev(), stat.ino()));
-    if identity(at).ok() != Some(identity(Path::new("."))?) {
+    if identity(at).ok() != Some(identity(Path::new("."))?) || mounts::is_unlinked(at)? {
         unmount(at, false).and_then(|()| fs::create_dir(at))?;
         mount(Some("."), at, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
     }

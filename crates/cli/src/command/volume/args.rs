@@ -234,6 +234,9 @@ pub struct MoveArgs {
     /// Let bind mounts show the new server's own files
     #[arg(long)]
     pub skip_binds: bool,
+    /// Copy nothing: the data is on the target already, and the holder has none
+    #[arg(long)]
+    pub adopt: bool,
     #[command(flatten)]
     pub waiting: Waiting,
 }

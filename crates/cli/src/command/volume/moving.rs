@@ -106,7 +106,7 @@ fn unready(now: &VolumeDetails) -> Option<String> {
     (!now.ready).then(|| "starting".to_owned())
 }
 
-pub async fn run(client: &Client, MoveArgs { volume, server, bwlimit, skip_binds, waiting, .. }: MoveArgs) -> Result<u8> {
+pub async fn run(client: &Client, MoveArgs { volume, server, bwlimit, skip_binds, adopt, waiting, .. }: MoveArgs) -> Result<u8> {
     let (path, began) = (one(&volume, "/move", None), base::env::timer());
     let Some(to) = server else { return Ok(change(client, To::delete(&path), &(), &waiting.change).await?.unwrap_or_default()) };
     let before = details(client, &volume, None).await;
@@ -115,7 +115,8 @@ pub async fn run(client: &Client, MoveArgs { volume, server, bwlimit, skip_binds
         _ => Running(Vec::new()),
     };
     let dry =
-        change(client, To::post(&path), &MoveVolume { to: to.clone(), bandwidth: bwlimit, skip_binds }, &waiting.change).await?;
+        change(client, To::post(&path), &MoveVolume { to: to.clone(), bandwidth: bwlimit, skip_binds, adopt }, &waiting.change)
+            .await?;
     if dry.is_some() || waiting.detach {
         return Ok(dry.unwrap_or_default());
     }

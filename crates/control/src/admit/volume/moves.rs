@@ -18,6 +18,9 @@ pub fn begin(snapshot: &Snapshot, name: &str, asked: &MoveVolume, now: Timestamp
     if plan::volume::is_shared(snapshot, name) {
         return Err(Error::usage(format!("volume {name} is shared, so it needs no move")));
     }
+    if asked.adopt {
+        return adopt(snapshot, &group, to);
+    }
     let from = super::recorded(snapshot, name, now)?.holder;
     let from = from.ok_or_else(|| Error::conflict(format!("volume {name} has no data to move until a container mounts it")))?;
     super::reachable(snapshot, name, &from)?;
@@ -43,6 +46,22 @@ pub fn begin(snapshot: &Snapshot, name: &str, asked: &MoveVolume, now: Timestamp
         }
     }
     switched(&next, &group, to, now).map(|_| next)
+}
+
+fn adopt(snapshot: &Snapshot, group: &Group, to: &Name) -> Result<Snapshot> {
+    match group.iter().find(|name| !plan::volume::strays(snapshot, name).contains(&to)) {
+        Some(name) => {
+            Err(Error::conflict(format!("volume {name} can be adopted only if {to} has its data, and its holder has none")))
+        }
+        None => Ok(plan::volume::adopted(snapshot, group, to)),
+    }
+}
+
+/// Says so if the holder of a volume has no data, and another server has.
+pub fn astray(snapshot: &Snapshot, name: &str) -> Option<Error> {
+    let server = *plan::volume::strays(snapshot, name).first()?;
+    let error = Error::conflict(format!("the holder of volume {name} has no data, and {server} has a volume of that name"));
+    Some(error.hint(format!("if that is the data: roost volume move {name} {server} --adopt")))
 }
 
 fn instance<'a>(snapshot: &'a Snapshot, owner: Owner<'_>) -> Option<&'a Placement> {

@@ -3,7 +3,7 @@
 use crate::admit::{container, mounts, references};
 use api::{
     Bytes, Error, Name, Result, Snapshot, Span,
-    volume::{Departure, Replication, Schedule, Volume, request::VolumeSettings},
+    volume::{Departure, Driver, Replication, Schedule, Volume, request::VolumeSettings},
 };
 
 /// The kernel refuses to resize a btrfs to less.
@@ -35,6 +35,7 @@ pub fn apply(snapshot: &Snapshot, mut volume: Volume, asked: &VolumeSettings) ->
     for (owner, template) in plan::volume::mounting(snapshot, &volume.name).filter(|_| volume.replication.is_some()) {
         references::unowned(snapshot, owner.name().as_str())?;
         mounts::suits(&volume, template)?;
+        mounts::survives(&volume, owner, template)?;
     }
     Ok(volume)
 }
@@ -43,7 +44,9 @@ fn grown(Volume { name, storage, .. }: &Volume, size: Bytes) -> Result<Bytes> {
     match storage.size {
         None => Err(Error::usage(format!("volume {name} has no size limit, so it cannot grow"))),
         Some(now) if size < now => Err(Error::usage(format!("volume {name} has {now}, and cannot shrink to {size}"))),
-        Some(_) if size < GROWN_MIN => Err(Error::usage(format!("a volume cannot grow to less than {GROWN_MIN}"))),
+        Some(_) if size < GROWN_MIN && storage.driver == Driver::Btrfs => {
+            Err(Error::usage(format!("a volume cannot grow to less than {GROWN_MIN}")))
+        }
         Some(_) => Ok(size),
     }
 }

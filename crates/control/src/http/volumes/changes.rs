@@ -137,8 +137,10 @@ pub async fn begin_move(
     Body(asked): Body<MoveVolume>,
 ) -> Answer<Changed> {
     let (to, snapshot) = (&asked.to, known(&control).await);
-    if let Ok(volume) = admit::recorded(&snapshot, &name, clock::now()) {
-        confirm_holder(&control, &volume).await?;
+    if !asked.adopt
+        && let Ok(volume) = admit::recorded(&snapshot, &name, clock::now())
+    {
+        confirm_holder(&control, &volume).await.map_err(|error| admit::moves::astray(&snapshot, &name).unwrap_or(error))?;
     }
     let changed = change(&control, trying.dry_run, |world| {
         let (snapshot, group) = (&world.snapshot, plan::volume::group(&world.snapshot, &name));

@@ -56,7 +56,10 @@ impl Task {
         let Some(from) = &volume.holder else { return Ok(()) };
         let order = Shipment { volumes: [(volume.name.clone(), volume.epoch)].into(), to: to.clone(), cargo: Cargo::Copy };
         let ended = self.between([from, to], Box::pin(self.rounds(from, &order))).await;
-        ended.map_err(|error| Error { message: format!("volume {} is not copied to {to}: {error}", volume.name), ..error })
+        ended.map_err(|error| Error {
+            message: format!("changes of volume {} do not reach its copy on {to}: {error}", volume.name),
+            ..error
+        })
     }
 
     /// The session stays open, so that each round reads only the files that have changed.
