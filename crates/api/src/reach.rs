@@ -67,7 +67,7 @@ pub struct WayView {
     /// What is wrong, in a sentence.
     #[serde(default)]
     pub message: Option<String>,
-    /// What to do about it.
+    /// What to do about it, after the problems that the servers at its ends report.
     #[serde(default)]
     pub hint: Option<String>,
 }

@@ -269,6 +269,7 @@ pub enum SandboxVerb {
     /// List sandboxes and their servers
     ///
     /// Example: roost sandbox list
+    #[command(visible_alias = "ls")]
     List {
         /// table or json
         #[arg(short, long, default_value = "table", value_parser = ["table", "json"])]

@@ -159,8 +159,8 @@ fn unknown(what: &str, word: &str, error: &clap::Error) -> Error {
 
 /// What a command below one is called, if the word is short for it.
 fn name(above: &[String], word: &str) -> String {
-    let all = crate::definition();
-    let above = above.iter().skip(1).try_fold(&all, |command, word| command.find_subcommand(word));
+    let top = above.get(1).map_or_else(|| Some(crate::outline()), |verb| crate::defined(verb));
+    let above = top.as_ref().and_then(|top| above.iter().skip(2).try_fold(top, |command, word| command.find_subcommand(word)));
     let command = above.and_then(|command| command.find_subcommand(word));
     command.map_or(word, |command| command.get_name()).to_owned()
 }

@@ -213,5 +213,9 @@ fn enter(sandbox: &str, server: &str, command: Vec<String>) -> Result<u8> {
         argv.push(std::env::var_os("SHELL").unwrap_or_else(|| OsString::from("/bin/sh")));
     }
     let mut command = meant(sandbox)?.command(server, &argv).map_err(failed)?;
+    // That path leads nowhere inside, where the server's own socket is the right one.
+    if std::env::var_os("ROOST_SOCKET").is_some_and(|socket| std::path::Path::new(&socket).starts_with(api::path::SANDBOX_DIR)) {
+        command.env_remove("ROOST_SOCKET");
+    }
     Err(Error::failed(format!("cannot enter {server}: {}", command.exec())))
 }

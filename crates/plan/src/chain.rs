@@ -3,6 +3,7 @@
 use crate::noun::{
     backends::{Member, Resolver},
     folder::Https,
+    network, rule,
 };
 use api::{
     Name, Snapshot,
@@ -195,9 +196,22 @@ impl Picture<'_> {
         }
         let link = |member: &Member| {
             let detail = if backend.place.to_string() == member.at { String::new() } else { format!("at {}", member.at) };
-            Link::new(Part::Backend, backend, detail).unless(self.unknown_name(member).or_else(|| fault(member, found)))
+            Link::new(Part::Backend, backend, detail).unless(
+                self.unknown_name(member).or_else(|| fault(member, found).map(|why| self.closed_network(member).unwrap_or(why))),
+            )
         };
         members.iter().map(link).collect()
+    }
+
+    /// Balancers and web servers are in the cluster's own network.
+    fn closed_network(&self, member: &Member) -> Option<String> {
+        let at = member.address()?;
+        let (name, _) =
+            network::all(self.snapshot).find(|(_, network)| network.subnet.is_some_and(|subnet| subnet.contains(at.ip())))?;
+        let is_open = rule::allowing(self.snapshot, "default", name.as_str())
+            .iter()
+            .any(|rule| rule.port.is_none_or(|port| port == at.port()));
+        (!is_open).then(|| format!("no rule leads into network {name}: roost rule add allow default {name} {}", at.port()))
     }
 
     fn unknown_name(&self, member: &Member) -> Option<String> {

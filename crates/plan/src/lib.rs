@@ -59,7 +59,11 @@ pub use lease::attachable;
 pub use mesh::{Origin, nat};
 pub use names::{address, names};
 pub use noun::{
-    Expansion, Followed, backends::followed_services, expand, expansion, first::set_first_network, followed, inborn, settle,
+    Expansion, Followed,
+    backends::{followed_services, front_of},
+    expand, expansion,
+    first::set_first_network,
+    followed, inborn, settle,
 };
 pub use order::{circle, followers, is_stuck};
 pub use ports::{choose_ports, port_conflicts, ports_in_use, ports_taken};

@@ -14,7 +14,10 @@ use api::{
     spec::{NetworkMode, PodTemplate, Protocol},
     wireguard::PORT,
 };
-use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, Ipv4Addr, SocketAddrV4},
+};
 
 /// A way that is looked at from one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +31,8 @@ pub struct Way {
     any: bool,
     /// What is known without trying.
     known: Option<WayView>,
+    /// The problems that the servers at its ends report, such as a firewall of the host.
+    reported: Vec<String>,
 }
 
 /// One thing to try, and what it means if it does not work.
@@ -165,7 +170,7 @@ impl<'a> End<'a> {
     /// The way between two containers, when both are.
     fn to_container(&self, snapshot: &Snapshot, to: &End<'_>) -> Option<Way> {
         let (own, _) = self.container.zip(to.container)?;
-        let way = Way::new(self.server, self.name, to.name);
+        let way = Way::new(self.server, self.name, to.name).with_problems(snapshot, &to.server.name);
         if let Some(fenced) = self.fenced_out(snapshot, to) {
             return Some(Way { known: Some(way.view(Some(fenced))), ..way });
         }
@@ -214,16 +219,24 @@ impl Way {
             steps: Vec::new(),
             any: false,
             known: None,
+            reported: Vec::new(),
         }
+    }
+
+    fn with_problems(self, snapshot: &Snapshot, far: &Name) -> Self {
+        let reports = BTreeSet::from([&self.server, far]).into_iter().filter_map(|server| snapshot.reports.get(server));
+        let lines =
+            reports.flat_map(|report| report.problems.iter().map(|problem| format!("{} reports: {problem}", report.server)));
+        Self { reported: lines.collect(), ..self }
     }
 
     /// What people see: which hop is broken, why, and what to do.
     fn view(&self, broken: Option<(Hop, String, String)>) -> WayView {
         let (from, to) = (self.from.clone(), self.to.clone());
-        match broken {
-            Some((hop, message, hint)) => WayView { from, to, broken: Some(hop), message: Some(message), hint: Some(hint) },
-            None => WayView { from, to, broken: None, message: None, hint: None },
-        }
+        let hints: Vec<_> = self.reported.iter().chain(broken.iter().map(|(.., hint)| hint)).map(String::as_str).collect();
+        let hint = (!hints.is_empty()).then(|| hints.join("; "));
+        let (broken, message) = broken.map(|(hop, message, _)| (hop, message)).unzip();
+        WayView { from, to, broken, message, hint }
     }
 
     fn step(mut self, step: Step) -> Self {
@@ -270,7 +283,7 @@ fn long(attempt: Attempt, from: &Name, to: &Name) -> Step {
 
 /// From one server to another: by their own addresses, and by the tunnel.
 fn between(snapshot: &Snapshot, from: &ServerSpec, to: &ServerSpec) -> Way {
-    let way = Way::new(from, &from.name, &to.name);
+    let way = Way::new(from, &from.name, &to.name).with_problems(snapshot, &to.name);
     let ping = |to, whole| Attempt { from: None, what: Trial::Ping { to, whole } };
     let state = if snapshot.liveness(&to.name) == Liveness::Lost { ", which is down" } else { "" };
     let link = match to.address {

@@ -121,10 +121,15 @@ async fn add(global: &Global, args: AddArgs) -> Result<u8> {
     let mut link = given(args.link).await?;
     link.addresses.splice(..0, args.addresses);
     let me: Whoami = Client::linked(link.clone())?.get(path::WHOAMI).await?;
+    let is_named = args.name.is_some();
     let name = args.name.unwrap_or(me.cluster);
     let former = contexts::link(&name).ok().flatten();
     if name.as_str() == LOCAL || former.as_ref().is_some_and(|former| former.authority != link.authority) {
         return Err(Error::conflict(format!("context {name} leads to another cluster: choose another name with --name")));
+    }
+    if !is_named && former.as_ref().is_some_and(|former| former.token != link.token) {
+        let error = Error::conflict(format!("context {name} has another token"));
+        return Err(error.hint(format!("add --name {name} to replace it, or another name to keep both")));
     }
     if args.change.dry_run {
         return would(&format!("save context {name} with the role {}", me.role));

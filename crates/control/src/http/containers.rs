@@ -281,6 +281,11 @@ async fn rename(
             let error = Error::conflict(format!("{other} comes after {}, by that name", spec.name));
             return Err(error.hint(format!("see: roost show {other}")));
         }
+        if let Some(front) = plan::front_of(&world.snapshot, &spec.name) {
+            let (kind, front) = (front.spec.kind().word(), &front.name);
+            let error = Error::conflict(format!("{kind} {front} has {} as a backend, by that name", spec.name));
+            return Err(error.hint(format!("see: roost show {front}")));
+        }
         let fresh = ContainerSpec { name: request.to.clone(), ..spec.as_ref().clone() };
         let decision = Decision::saying(format!("rename container {} to {}", spec.name, fresh.name))
             .delete(world, key::of(key::CONTAINERS, &spec.name))

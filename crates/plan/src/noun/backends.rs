@@ -8,7 +8,7 @@ use crate::{
 };
 use api::{
     Name, Snapshot, Timestamp,
-    noun::{Backend, Kind, Spec, backend::Place, webserver::Destination},
+    noun::{Backend, Kind, Record, Spec, backend::Place, webserver::Destination},
     plan::Placement,
     report::CheckState,
 };
@@ -91,13 +91,8 @@ impl<'a> Resolver<'a> {
         if let Some(service) = service_of(host) {
             return Ok(self.service(&service, Some(port)));
         }
-        let domain = self.snapshot.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str());
-        match host.split_once('.').unwrap_or((host, domain)) {
-            (name, rest) if rest == "app" || rest == domain => {
-                self.workload(name, Some(port)).ok_or_else(|| format!("{name}.{domain}"))
-            }
-            _ => Err(host.to_owned()),
-        }
+        let name = workload_of(self.snapshot, host).ok_or_else(|| host.to_owned())?;
+        self.workload(name, Some(port)).ok_or_else(|| format!("{name}.{}", domain(self.snapshot)))
     }
 
     fn service(&self, name: &Name, port: Option<u16>) -> Vec<SocketAddrV4> {
@@ -137,6 +132,16 @@ pub fn is_for_containers(snapshot: &Snapshot, address: Ipv4Addr) -> bool {
     snapshot.servers.values().any(|server| server.subnet.contains(&address) && server.gateway() != address)
 }
 
+fn domain(snapshot: &Snapshot) -> &str {
+    snapshot.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str())
+}
+
+/// `web` of `web`, `web.app` and `web.internal`.
+fn workload_of<'a>(snapshot: &Snapshot, host: &'a str) -> Option<&'a str> {
+    let (name, rest) = host.split_once('.').unwrap_or((host, "app"));
+    (rest == "app" || rest == domain(snapshot)).then_some(name)
+}
+
 /// `minio` of `minio.consul` and `minio.service.consul`.
 fn service_of(host: &str) -> Option<Name> {
     host.strip_suffix(".service.consul").or(host.strip_suffix(".consul"))?.parse().ok()
@@ -144,12 +149,30 @@ fn service_of(host: &str) -> Option<Name> {
 
 /// Every backend of every load balancer and site.
 pub fn all(snapshot: &Snapshot) -> impl Iterator<Item = Backend> {
+    fronts(snapshot).flat_map(of)
+}
+
+fn fronts(snapshot: &Snapshot) -> impl Iterator<Item = &Record> {
+    snapshot.records.of(Kind::Lb).chain(snapshot.records.of(Kind::Webserver)).map(AsRef::as_ref)
+}
+
+fn of(record: &Record) -> Vec<Backend> {
     let proxied = |(_, to)| if let Destination::Backend(backend) = to { Some(backend) } else { None };
-    snapshot.records.of(Kind::Lb).chain(snapshot.records.of(Kind::Webserver)).flat_map(move |record| match &record.spec {
+    match &record.spec {
         Spec::Lb(lb) => lb.backends.clone(),
         Spec::Webserver(webserver) => webserver.sites.values().flat_map(|site| site.destinations()).filter_map(proxied).collect(),
         _ => Vec::new(),
-    })
+    }
+}
+
+/// A load balancer or web server that finds a container by its name.
+pub fn front_of<'a>(snapshot: &'a Snapshot, container: &Name) -> Option<&'a Record> {
+    let names = |backend: &Backend| match &backend.place {
+        Place::Job(name, _) => name == container,
+        Place::Host(host, _) => workload_of(snapshot, host) == Some(container.as_str()),
+        Place::Address(_) | Place::Service(..) => false,
+    };
+    fronts(snapshot).find(|record| of(record).iter().any(names)).filter(|_| !snapshot.jobs.contains_key(container))
 }
 
 /// Services that backends name.
