@@ -205,6 +205,8 @@ impl Making {
             .args(arguments(request, mirrors))
             .env_clear()
             .envs([("PATH", path.as_os_str()), ("TMPDIR", temporary.as_os_str()), ("LC_ALL", OsStr::new("C.UTF-8"))])
+            // dpkg's two defaults, and no flush after each file of a tree that is only packed. An option would stay in the image.
+            .env("DPKG_FORCE", "security-mac,downgrade,unsafe-io")
             .envs(std::env::vars_os().filter(|(key, _)| key.to_str().is_some_and(|k| k.to_ascii_lowercase().ends_with("_proxy"))))
             .current_dir("/")
             .stdin(Stdio::null())

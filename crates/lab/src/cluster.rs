@@ -200,6 +200,13 @@ impl Lab {
         self.ok(&["image", "import", &file.display().to_string(), "--name", name]);
     }
 
+    /// Creates the file that a container's program waits for before it ends. That end may kill the command that created it.
+    #[track_caller]
+    pub fn release(&self, container: &str, file: &str) {
+        let out = self.roost(&["exec", container, "--", "/bin/touch", file]);
+        assert!([0, 137].contains(&out.code), "{out}");
+    }
+
     /// `dig +short` on a server, asking that server's own DNS server: addresses of a name; none when there is no such name.
     #[track_caller]
     pub fn dig(&self, server: &str, name: &str) -> Vec<Ipv4Addr> {

@@ -22,6 +22,7 @@ mod dice;
 mod disk;
 pub mod frames;
 mod image;
+pub mod line;
 mod packaged;
 mod packages;
 mod place;

@@ -16,7 +16,7 @@ use std::{
 
 /// A command that takes longer hangs: the longest wait of any test's command is a minute.
 const LIMIT: Duration = Duration::from_secs(90);
-/// Time between two looks whether a command has ended.
+/// Shortest time between two looks whether a command has ended.
 const LOOK: Duration = Duration::from_millis(2);
 
 /// What a command came to.
@@ -210,7 +210,7 @@ impl Background {
         let status = loop {
             match self.child.try_wait() {
                 Ok(Some(status)) => break status,
-                Ok(None) if began.elapsed() < limit => std::thread::sleep(LOOK),
+                Ok(None) if began.elapsed() < limit => std::thread::sleep((began.elapsed() / 50).clamp(LOOK, LOOK * 10)),
                 Ok(None) => panic!("hangs for {limit:?}: {}\n{}\n{}", self.typed, self.stdout(), self.stderr()),
                 Err(error) => panic!("{}: {error}", self.typed),
             }

@@ -93,7 +93,9 @@ impl Vm {
         command.args(["-accel", "tcg,thread=multi", "-smp", "2", "-m", self.memory]);
         command.args(["-nographic", "-no-reboot", "-nodefaults", "-serial", "stdio"]);
         command.arg("-kernel").arg(self.parts.join("vmlinuz")).arg("-initrd").arg(self.parts.join("initramfs.gz"));
-        command.args(["-append", &format!("console=ttyS0 loglevel=3 panic=-1 roost.run={run} roost.modules={modules}")]);
+        // The emulator translates code again for each address that it runs at.
+        let quick = "norandmaps mitigations=off";
+        command.args(["-append", &format!("console=ttyS0 loglevel=3 panic=-1 {quick} roost.run={run} roost.modules={modules}")]);
         command.args(["-virtfs", "local,path=/,mount_tag=machine,security_model=none,readonly=on,multidevs=remap"]);
         command
     }

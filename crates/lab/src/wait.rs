@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-/// Time between two looks.
-const LOOK: Duration = Duration::from_millis(20);
+/// Shortest and longest time between two looks. It is a tenth of the wait so far: a look often runs a command, and other tests need
+/// the processors.
+const LOOK_MIN: Duration = Duration::from_millis(20);
+const LOOK_MAX: Duration = Duration::from_millis(200);
 
 /// Shall tests last as long as what is promised, and try all there is (`ROOST_LONG=1`)? Otherwise they have a short form.
 pub fn is_long() -> bool {
@@ -25,7 +27,7 @@ pub fn eventually_some<T>(deadline: Duration, what: &str, mut look: impl FnMut()
             return found;
         }
         assert!(began.elapsed() < deadline, "not within {deadline:?}: {what}");
-        std::thread::sleep(LOOK);
+        std::thread::sleep((began.elapsed() / 10).clamp(LOOK_MIN, LOOK_MAX));
     }
 }
 

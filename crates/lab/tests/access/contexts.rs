@@ -39,6 +39,8 @@ fn one_pasted_line_is_enough_for_every_command() {
     others_verify_the_certificate(&lab);
     streams_end_with_their_token(&lab);
     only_hash_and_last_use_are_stored(&lab, &link);
+    let weaker = ok(&lab, "token create --role read --link");
+    refused(laptop(&lab, "context add").stdin(weaker).run(), 4, "has another token");
 }
 
 fn wrong_links_save_nothing(lab: &Lab, link: &str) {

@@ -22,6 +22,7 @@ pub fn a_pipeline_deploys_its_own_job(lab: &Lab, token: &str, admin: &str) {
     deploy("rollbackjob web --dry-run").must(2);
     refused(deploy("upgradejob node --image team/web:2"), 5, "may not upgrade this job");
     refused(deploy("upgradejob web --memory 1G"), 5, "only administrators change the limits");
+    refused(deploy("upgradejob web --secret-add db"), 5, "only administrators change the secrets");
     refused(deploy("upgradejob web --image tiny"), 5, "tiny does not match team/web*");
     lab.import("private", Root::empty().file("key", "private"));
     let digest = lab.json(&words("image show private"))["digest"].as_str().unwrap().to_owned();

@@ -7,17 +7,13 @@ mod deploy;
 mod inbound;
 mod roles;
 
-use lab::{Lab, OUTSIDE, Output, Typed, Window, eventually};
+use lab::{Lab, OUTSIDE, Output, Typed, Window, eventually, line::words};
 use std::{fs, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
 const SOON: Duration = Duration::from_secs(40);
 const API: &str = "https://10.200.0.1:7443";
 const REGISTRY: &str = "https://10.200.0.1:7445";
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 #[track_caller]
 fn ok(lab: &Lab, line: &str) -> String {

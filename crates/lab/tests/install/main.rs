@@ -9,7 +9,7 @@ mod ssh;
 mod systemd;
 mod vm;
 
-use lab::{Output, Typed, Window};
+use lab::{Output, Typed, Window, line::words};
 use std::{process::Command, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
@@ -18,10 +18,6 @@ const SOON: Duration = Duration::from_secs(60);
 const SLOW: Duration = Duration::from_secs(900);
 const WINDOW: Window = Window { columns: 200, rows: 50 };
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
-
-fn words(line: &str) -> Vec<&str> {
-    line.split_whitespace().collect()
-}
 
 /// A program on this machine.
 fn local(argv: &[&str]) -> Typed {

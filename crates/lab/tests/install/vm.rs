@@ -31,7 +31,7 @@ impl Debian {
              -netdev user,id=out,net=192.168.76.0/24,ipv6=off -device virtio-net-pci,netdev=out,romfile=
              -netdev tap,id=lab,ifname={tap},script=no,downscript=no -device virtio-net-pci,netdev=lab,romfile="
         )));
-        qemu.args(["-append", "root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off quiet"]);
+        qemu.args(["-append", "root=/dev/vda rw console=ttyS0 net.ifnames=0 norandmaps mitigations=off quiet"]);
         let mut emulator = Typed::new(qemu).start();
         eventually(SLOW, "Debian boots", || {
             assert!(emulator.runs() && !emulator.stdout().contains("panic"), "{}{}", emulator.stdout(), emulator.stderr());

@@ -3,14 +3,16 @@
 #![allow(clippy::unwrap_used, reason = "what helps a test fails the test")]
 
 mod acme;
+mod apps;
 mod balancers;
 mod databases;
 mod floating;
 mod kernel;
 mod seed;
 mod sites;
+mod webserver;
 
-use lab::{Lab, OUTSIDE, Output};
+use lab::{Lab, OUTSIDE, Output, line::words};
 use std::time::Duration;
 
 /// Longer than anything takes on a loaded machine.
@@ -25,10 +27,6 @@ fn cluster(servers: u16, apps: &[&str]) -> Lab {
     let lab = Lab::with_tiny(servers);
     apps.iter().for_each(|app| lab.with_packaged(app));
     lab
-}
-
-fn words(line: &str) -> Vec<&str> {
-    line.split_whitespace().collect()
 }
 
 /// Types a line that must succeed.

@@ -4,7 +4,7 @@ use crate::{Login, SOON, certificate, cluster, curl, curl_on, file, ok, pages, s
 use lab::{Lab, OUTSIDE, eventually};
 use std::{collections::BTreeMap, fs};
 
-const TEXT: &str = include_str!("../seed/managed.txt");
+const TEXT: &str = include_str!("seed/managed.txt");
 const HOSTS: &str = "127.0.0.1\tlocalhost";
 
 /// Servers and containers at the addresses of the text.

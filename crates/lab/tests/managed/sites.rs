@@ -11,6 +11,13 @@ fn sites_have_paths_redirects_limits_and_users() {
     let ask = |line: &str| curl(lab, &format!("--connect-to ::10.200.0.1: {line}"));
     ok(lab, "pubapp ws x.example a.app:80 --max-body 1K");
     ok(lab, "pubapp ws x.example/api b.app:80");
+    lab::line::refused(lab, "rename b c", 4, "webserver ws has b as a backend");
+    for line in ["network add blue", "run -d --name apart --network blue tiny /bin/sleep 600", "pubapp ws z.example apart.app:80"]
+    {
+        ok(lab, line);
+    }
+    assert!(lab.roost(&["show", "ws"]).stdout.contains("roost rule add allow default blue 80"));
+    ok(lab, "delapp ws z.example");
     ok(lab, "pubapp ws *.x.example --redirect https://y.example");
     assert_eq!(ask("x.example x.example/api/"), "a\nb");
     assert_eq!(ask("-o /dev/null -w %{redirect_url} www.x.example/p?q"), "https://y.example/p?q");

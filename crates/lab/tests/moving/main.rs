@@ -8,33 +8,15 @@ mod follow;
 mod tree;
 
 use api::transfer::{TransferState, TransferView};
-use lab::{Lab, Output, eventually_some};
+use lab::{
+    Lab, eventually_some,
+    line::{ok, refused, script, words},
+};
 use std::{fs, io::Read as _, path::PathBuf, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
 const SOON: Duration = Duration::from_secs(90);
 const MEGABYTE: u64 = 1 << 20;
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
-
-#[track_caller]
-fn ok(lab: &Lab, line: &str) -> Output {
-    lab.ok(&words(line))
-}
-
-#[track_caller]
-fn refused(lab: &Lab, line: &str, code: i32, says: &str) {
-    let out = lab.refused(&words(line), code);
-    assert!(out.stderr.contains(says), "{out}");
-}
-
-/// Runs a line that ends before a container's command, with a script as that command.
-#[track_caller]
-fn script(lab: &Lab, line: &str, script: &str) -> String {
-    lab.ok(&[&words(line)[..], &["--", "/bin/sh", "-c", script]].concat()).stdout
-}
 
 /// The server and the state of a container: `s2 running`.
 fn place(lab: &Lab, name: &str) -> String {

@@ -152,6 +152,12 @@ fn the_hop_that_is_broken_is_found_and_what_to_do() {
     on_s2("nft add rule ip fw in udp dport 4789 drop");
     let found = check(&["s1", "s2"]);
     assert!(found.code == 1 && found.stdout.contains("udp") && found.stdout.contains("4789"), "{found}");
+    on_s2("nft flush table ip fw");
+    on_s2("nft add chain ip fw through { type filter hook forward priority 0; policy drop; }");
+    // An agent looks for other firewalls when it starts, and seldom afterwards.
+    lab.own("s2", "agent").unwrap().signal(nix::sys::signal::Signal::SIGKILL);
+    eventually(SOON, "the chain is named", || check(&[]).stdout.contains("table ip fw, chain through"));
+    assert!(check(&["a", "b"]).must(1).stdout.lines().any(|line| line.contains("do not arrive") && line.contains("s2 reports")));
     on_s2("nft delete table ip fw");
     lab.sandbox(&["cut", "s2"]).run().must(0);
     eventually(SOON, "s2 is cut off", || {

@@ -8,11 +8,8 @@ use crate::{
 use lab::{
     Lab, OUTSIDE, eventually,
     frames::{Link, Station, arp, frame, ipv4},
+    line::words,
 };
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 #[test]
 fn containers_are_on_the_lan_of_the_interface_that_the_cluster_uses() {

@@ -7,22 +7,16 @@ mod prometheus;
 mod secrets;
 mod webhooks;
 
-use lab::{Lab, Output, Typed, eventually, eventually_some};
+use lab::{
+    Lab, Output, Typed, eventually, eventually_some,
+    line::{ok, words},
+};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::{process::Command, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
 const SOON: Duration = Duration::from_secs(60);
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
-
-#[track_caller]
-fn ok(lab: &Lab, line: &str) -> Output {
-    lab.ok(&words(line))
-}
 
 /// A command with this on its standard input.
 fn fed(lab: &Lab, line: &str, input: &str) -> Output {

@@ -90,3 +90,31 @@ fn lost_server(lab: &Lab, from: &str) -> String {
     all_is_there(lab, "s1");
     from
 }
+
+#[test]
+fn volumes_that_moved_after_the_backup_are_never_replaced_by_empty_ones() {
+    let lab = &Lab::with_tiny(3);
+    let from = repository(lab);
+    ok(lab, "volume add copied --server s2 --copies 2 --copy-on s3 --lease 5s");
+    refused(lab, "create box tiny --type system -v copied:/v -- /bin/sleep 9", 2, "would lose its own files");
+    let names = ["plain", "copied"];
+    for name in names {
+        idle(lab, &format!("s2:{name}"), &format!("-v {name}:/v"), "true");
+    }
+    await_volumes(lab, 2);
+    ok(lab, &format!("backup add cluster --to {from}"));
+    refused(lab, "volume move copied s3 --adopt", 4, "its holder has none");
+    for name in names {
+        ok(lab, &format!("move {name} s3"));
+        crate::script(lab, &format!("exec {name}"), "echo newer > /v/file");
+    }
+    on(lab, "s1", "down -y").must(0);
+    on(lab, "s1", &format!("restore {from} --server s1")).must(0);
+    for name in names {
+        let repair = format!("volume move {name} s3 --adopt");
+        eventually(SOON, "the repair is named", || lab.roost(&["why", name]).stdout.contains(&repair));
+        ok(lab, "volume prune --all --force");
+        ok(lab, &repair);
+        reads(lab, "s1", name, "/v/file", "newer\n");
+    }
+}

@@ -71,9 +71,28 @@ fn mounts_vanish(lab: &Lab) {
     assert_eq!(pids("s3"), before, "daemons outlive their agent");
 }
 
+/// A client that leaves ends the worker, also one that hangs.
+fn copies_go_through_a_worker(lab: &Lab) {
+    let back = lab.files().join("back");
+    ok(lab, "cp /bin/busybox moo-writer:/v/program");
+    ok(lab, &format!("cp moo-writer:/v/program {}", back.display()));
+    assert!(fs::read(back).unwrap() == fs::read("/bin/busybox").unwrap());
+    refused(lab, "cp moo-writer:/v/nothing -", 3, "does not exist");
+    ok(lab, "exec moo-writer busybox truncate -s 1G /v/program");
+    let mut unread = std::process::Command::new("sh");
+    unread.args(["-c", "mkfifo pipe; exec $0 cp moo-writer:/v/program - 1<>pipe"]).arg(lab::binary()).current_dir(lab.files());
+    let copy = lab::Typed::new(unread).env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).start();
+    // Stopped, it makes as little progress as on a pool that hangs.
+    lab::eventually_some(SOON, "a worker copies", || lab.own("s1", "cp-worker")).signal(Signal::SIGSTOP);
+    drop(copy);
+    eventually(SOON, "the worker is gone", || lab.own("s1", "cp-worker").is_none());
+    ok(lab, "exec moo-writer rm /v/program");
+}
+
 /// s2 has a brick and the master of MooseFS.
 pub fn one_server_dies(lab: &Lab) {
     POOLS.into_iter().for_each(|pool| start_writer(lab, pool));
+    copies_go_through_a_worker(lab);
     mounts_vanish(lab);
     fault(lab, "cut", "s2");
     until(lab, "moo", |health| health.state == StorageState::Down && health.mounted.is_empty());
@@ -104,6 +123,8 @@ pub fn one_server_dies(lab: &Lab) {
     for pool in POOLS {
         writes_on(lab, pool);
         nothing_is_lost(lab, pool, "s4");
+        // On a server that had mounted the volume before the pool changed.
+        ok(lab, &format!("run --rm --server s1 -v {pool}-log:/v tiny -- /bin/true"));
     }
     no_split_brain(lab);
     assert_eq!(lab.container("gl-writer").restarts, 1, "a GlusterFS mount follows its pool");

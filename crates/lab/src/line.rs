@@ -1,0 +1,27 @@
+//! Commands written as one line, for those whose words have no spaces.
+
+use crate::{Lab, Output};
+
+/// The words of a line.
+pub fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+/// Runs a line that must exit with 0.
+#[track_caller]
+pub fn ok(lab: &Lab, line: &str) -> Output {
+    lab.ok(&words(line))
+}
+
+/// Runs a line that must exit with this code and say this.
+#[track_caller]
+pub fn refused(lab: &Lab, line: &str, code: i32, says: &str) {
+    let out = lab.refused(&words(line), code);
+    assert!(out.stderr.contains(says), "{out}");
+}
+
+/// Runs `run` or `exec` with a shell script as the command. Returns the standard output.
+#[track_caller]
+pub fn script(lab: &Lab, line: &str, script: &str) -> String {
+    lab.ok(&[&words(line)[..], &["--", "/bin/sh", "-c", script]].concat()).stdout
+}

@@ -1,0 +1,7 @@
+//! The command line and the lists of the API.
+
+#![allow(clippy::unwrap_used, reason = "a test")]
+
+mod contract;
+mod lists;
+mod refusals;

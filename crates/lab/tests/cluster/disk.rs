@@ -1,0 +1,186 @@
+//! Full disks: whoever fills one is stopped, nothing of Roost stops, and when there is room again everything is as before.
+//!
+//! `ROOST_LONG=1` fills each server's disk twenty times in turn, and holds Roost to the time that is promised.
+
+use api::{
+    report::Phase,
+    view::{ContainerView, InstanceState},
+};
+use lab::{Full, Lab, Process, eventually, is_long};
+use nix::sys::signal::Signal;
+use std::{
+    os::unix::fs::{FileTypeExt as _, PermissionsExt as _},
+    path::Path,
+    time::Duration,
+};
+
+/// Longer than anything takes on a loaded machine.
+const SOON: Duration = Duration::from_secs(60);
+/// Everything is as before within this time of there being room.
+const PROMISED: Duration = Duration::from_secs(5);
+
+/// What is promised; beside all other tests as much again.
+fn again() -> Duration {
+    if is_long() { PROMISED } else { 2 * PROMISED }
+}
+
+/// A container whose checks and restarts are nobody's business here, on each server; and a job.
+fn inhabited() -> Lab {
+    let lab = Lab::with_tiny(2);
+    lab.small_disks(192, 8_000);
+    for server in lab.servers() {
+        lab.ok(&["run", "-d", "--stop-timeout", "300ms", &format!("{server}:on-{server}"), "tiny", "--", "/bin/sleep", "600"]);
+    }
+    lab.ok(&["addjob", "tiny", "4", "--name", "web", "-s", "spread", "--stop-timeout", "300ms", "--", "/bin/httpd", "-f"]);
+    lab
+}
+
+/// What must stay as it is.
+fn as_it_is(lab: &Lab) -> Vec<(String, InstanceState, Option<u32>)> {
+    let mut all: Vec<_> = lab.containers().into_iter().map(|one| (one.name, one.state, one.pid)).collect();
+    all.sort();
+    all
+}
+
+fn failed(lab: &Lab, name: &str) -> ContainerView {
+    eventually(SOON, &format!("{name} was stopped for good"), || lab.container(name).phase == Some(Phase::Failed));
+    lab.container(name)
+}
+
+fn argv(process: &Process) -> &str {
+    process.argv.first().map_or("", String::as_str)
+}
+
+/// Nothing can be written on a server, and life goes on: seen, told, removed, and after the death of Roost's own processes.
+fn lives_without_room(lab: &Lab, server: &str) {
+    let before = as_it_is(lab);
+    let (victim, gone) = (format!("on-{server}"), format!("goes-{server}"));
+    lab.ok(&["run", "-d", "--stop-timeout", "300ms", &format!("{server}:{gone}"), "tiny", "--", "/bin/sleep", "601"]);
+    let full = Full::of(&lab.server_dir(server).join("lib"));
+    lab.ok(&["exec", &victim, "--", "/bin/true"]);
+    lab.ok(&["kill", "-s", "TERM", &gone]);
+    eventually(SOON, "an end is seen", || lab.container(&gone).exit_code == Some(143));
+    for word in ["agent", "manager"] {
+        lab.own(server, word).inspect(|own| own.signal(Signal::SIGKILL));
+    }
+    eventually(SOON, "all is there after a crash", || lab.roost(&["ls"]).code == 0 && as_it_is(lab).len() == before.len() + 1);
+    lab.ok(&["rm", "-f", &gone]);
+    lab.ok(&["scalejob", "web", "2"]);
+    eventually(SOON, "what is not wanted does not run", || {
+        let all = lab.servers().into_iter().flat_map(|server| lab.processes(&server));
+        all.filter(|process| argv(process) == "/bin/httpd").count() == 2
+    });
+    drop(full);
+    let freed = base::env::instant();
+    lab.typed(&["scalejob", "web", "4"]).limit(again()).run().must(0);
+    eventually(again().saturating_sub(freed.elapsed()), "everything is as before", || {
+        let now = as_it_is(lab);
+        let kept = |one: &&(String, InstanceState, Option<u32>)| !one.0.starts_with("web/");
+        now.len() == before.len()
+            && now.iter().all(|(_, state, _)| *state == InstanceState::Running)
+            && now.iter().filter(kept).eq(before.iter().filter(kept))
+    });
+    eprintln!("{server}: as before {:?} after nothing could be written", freed.elapsed());
+}
+
+/// A container takes all there is: it is stopped, and says why; nobody else is.
+fn stops_who_fills(lab: &Lab, server: &str, script: &str) {
+    let before = as_it_is(lab);
+    lab.ok(&["run", "-d", "--restart", "always", &format!("{server}:greedy"), "tiny", "--", "/bin/sh", "-c", script]);
+    let greedy = failed(lab, "greedy");
+    let why = greedy.message.unwrap();
+    assert!(why.contains("filled this server's disk"), "{why}");
+    assert!(lab.ok(&["why", "greedy"]).stdout.contains(&why));
+    lab.ok(&["rm", "greedy"]);
+    let freed = base::env::instant();
+    let after = ["run", "-d", &format!("{server}:after"), "tiny", "--", "/bin/sleep", "600"];
+    lab.typed(&after).limit(again()).run().must(0);
+    lab.ok(&["rm", "-f", "after"]);
+    eventually(again().saturating_sub(freed.elapsed()), "nobody else has noticed", || as_it_is(lab) == before);
+    eprintln!("{server}: as before {:?} after a container filled it", freed.elapsed());
+}
+
+#[test]
+fn a_full_disk_stops_who_filled_it_and_nothing_else() {
+    let lab = inhabited();
+    let rounds = if is_long() { 20 } else { 1 };
+    let scripts = [
+        "while true; do dd if=/dev/zero of=/big bs=1M count=1 seek=$((n=n+1)) 2>/dev/null; done",
+        // A shell would end with `:`, a special built-in, when there is no file to be had.
+        "mkdir /many; while true; do true > /many/$((n=n+1)); done 2>/dev/null",
+    ];
+    for round in 0..rounds {
+        for (server, script) in lab.servers().iter().zip(scripts.iter().cycle().skip(round)) {
+            lives_without_room(&lab, server);
+            stops_who_fills(&lab, server, script);
+        }
+    }
+    has_its_share(&lab);
+}
+
+/// With a limit of its own a container is stopped long before the disk is full: for files, and for what it says.
+fn has_its_share(lab: &Lab) {
+    let limited = ["run", "-d", "--storage-opt", "size=6M", "--restart", "always"];
+    let run = |name: &str, script: &str| lab.ok(&[&limited[..], &[name, "tiny", "--", "/bin/sh", "-c", script]].concat());
+    run("files", "dd if=/dev/zero of=/big bs=1M count=5; sleep 1; dd if=/dev/zero of=/bigger bs=1M count=5; sleep 600");
+    run("talker", "yes 'all work and no play' | head -c 1500000");
+    for name in ["files", "talker"] {
+        let why = failed(lab, name).message.unwrap();
+        assert!(why.contains("on disk, and may have 6M"), "{name}: {why}");
+    }
+    lab.refused(&["run", "--storage-opt", "6M", "x", "tiny"], 2);
+    lab.refused(&["run", "--storage-opt", "size=1", "x", "tiny"], 2);
+    // With more room it may go on.
+    lab.ok(&["set", "files", "--storage-opt", "size=60M"]);
+    lab.ok(&["start", "files"]);
+    assert_eq!(lab.container("files").state, InstanceState::Running);
+    lab.ok(&["rm", "-f", "files", "talker"]);
+}
+
+/// Whatever others could read or enter below a directory of ours, files of containers and images excepted.
+fn open_to_others(directory: &Path, found: &mut Vec<String>) {
+    /// Their owners decide who reads these.
+    const THEIRS: [&str; 6] = ["fs", "upper", "work", "etc", "volumes", "netns"];
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+        let (path, name) = (entry.path(), entry.file_name());
+        let Ok(meta) = std::fs::symlink_metadata(&path) else { continue };
+        if THEIRS.iter().any(|theirs| name == *theirs) || meta.is_symlink() {
+            continue;
+        }
+        let (mode, kind) = (meta.permissions().mode() & 0o777, meta.file_type());
+        if mode & 0o077 != 0 && (meta.is_dir() || meta.is_file() || kind.is_socket()) {
+            found.push(format!("{} {mode:o}", path.display()));
+        }
+        if meta.is_dir() {
+            open_to_others(&path, found);
+        }
+    }
+}
+
+#[test]
+fn what_people_gave_is_for_root_only_and_nothing_half_written_stays() {
+    let lab = Lab::with_tiny(2);
+    for server in lab.servers() {
+        let name = format!("{server}:on-{server}");
+        lab.ok(&["run", "-d", "-e", "PASSWORD=secret", &name, "tiny", "--", "/bin/sh", "-c", "echo hi; sleep 600"]);
+        lab.ok(&["exec", &name, "--", "/bin/true"]);
+    }
+    lab.ok(&["addjob", "tiny", "3", "--name", "job", "--", "/bin/sleep", "600"]);
+    let events = lab.ok(&["events"]).stdout;
+    for word in ["manager", "agent"] {
+        lab.own("s1", word).unwrap().signal(Signal::SIGKILL);
+    }
+    eventually(SOON, "the manager is back", || lab.roost(&["ls"]).code == 0);
+    let later = lab.ok(&["events"]).stdout;
+    assert!(!events.trim().is_empty() && later.starts_with(events.trim_end()), "{events}\n---\n{later}");
+    let mut found = Vec::new();
+    for server in lab.servers() {
+        open_to_others(&lab.server_dir(&server).join("lib"), &mut found);
+        open_to_others(&lab.server_dir(&server).join("run/roost"), &mut found);
+        let half = lab.server_dir(&server).join("lib/agent/ledger/pods");
+        let half =
+            || std::fs::read_dir(&half).unwrap().flatten().any(|entry| entry.path().extension().is_some_and(|e| e == "new"));
+        eventually(SOON, "nothing is half written", || !half());
+    }
+    assert!(found.is_empty(), "open to others:\n{}", found.join("\n"));
+}

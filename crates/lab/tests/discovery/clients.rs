@@ -1,0 +1,171 @@
+//! Programs that know Consul, as Debian has them, ask an endpoint of ours in its place: HAProxy, Nginx, Prometheus, a library for Python.
+
+use lab::{Background, Client, Lab, eventually};
+use serde_json::Value;
+use std::{
+    collections::BTreeSet,
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
+
+/// Longer than anything takes on a loaded machine.
+const SOON: Duration = Duration::from_secs(50);
+/// Where services are found.
+const ENDPOINT: &str = "10.0.4.10";
+/// Requests after which a proxy has led to everybody, most of the time.
+const ENOUGH: usize = 40;
+/// Whoever serves says where it is, to people and to Prometheus.
+const SERVE: &str = r#"ip -4 -o addr | awk '$2 != "lo" { sub("/.*", "", $4); print $4 }' >/srv/index.html
+echo "served 1" >/srv/metrics; exec httpd -f -p 80 -h /srv"#;
+
+/// A program that runs on the server. What it said is shown if the test fails.
+struct Program {
+    process: Background,
+    name: &'static str,
+    /// Addresses that it has found, and that answer it.
+    found: fn(&Lab) -> Option<BTreeSet<String>>,
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("{}: {}{}", self.name, self.process.stdout(), self.process.stderr());
+        }
+    }
+}
+
+/// A file that a program is given.
+struct Given {
+    name: &'static str,
+    text: &'static str,
+}
+
+/// A server with an endpoint.
+fn cluster() -> Lab {
+    let lab = Lab::with_tiny(1);
+    lab.ok(&["setsubnet", "s1", "10.0.4.0/24"]);
+    lab.ok(&["addep", "s1", ENDPOINT]);
+    lab
+}
+
+/// Starts a program with a file, in both of which `ENDPOINT` and `FILES` stand for where those are.
+fn start(lab: &Lab, argv: &[&str], file: Given) -> Background {
+    let files = lab.files().display().to_string();
+    std::fs::write(lab.files().join(file.name), file.text.replace("ENDPOINT", ENDPOINT).replace("FILES", &files)).unwrap();
+    let argv: Vec<String> = argv.iter().map(|word| word.replace("FILES", &files)).collect();
+    lab.inside("s1", &argv).start()
+}
+
+/// Who answers behind a proxy. None: a request failed.
+fn behind(lab: &Lab, port: u16) -> Option<BTreeSet<String>> {
+    let to = SocketAddr::from(([127, 0, 0, 1], port));
+    lab.place("s1").run(|| (0..ENOUGH).map(|_| Some(Client::get(to).ok()?.trim().to_owned())).collect())
+}
+
+/// It asks for SRV records, and so knows ports too.
+fn haproxy(lab: &Lab) -> Program {
+    let argv = ["/usr/sbin/haproxy", "-db", "-f", "FILES/haproxy.cfg"];
+    let process = start(lab, &argv, Given { name: "haproxy.cfg", text: include_str!("clients/haproxy.cfg") });
+    Program { process, name: "HAProxy", found: |lab| behind(lab, 8081) }
+}
+
+/// As Debian has it, it asks for addresses only.
+fn nginx(lab: &Lab) -> Program {
+    let argv = ["/usr/sbin/nginx", "-e", "stderr", "-c", "FILES/nginx.conf"];
+    let process = start(lab, &argv, Given { name: "nginx.conf", text: include_str!("clients/nginx.conf") });
+    Program { process, name: "Nginx", found: |lab| behind(lab, 8082) }
+}
+
+/// As Debian has it, it knows nothing of Consul's HTTP API, so it asks the machine's resolver for SRV records.
+fn prometheus(lab: &Lab) -> Program {
+    std::fs::write(lab.files().join("resolv.conf"), format!("nameserver {ENDPOINT}\n")).unwrap();
+    let resolver = "mount --bind FILES/resolv.conf /etc/resolv.conf && exec \"$0\" \"$@\"";
+    let argv = [
+        "/usr/bin/unshare",
+        "--mount",
+        "/bin/sh",
+        "-c",
+        resolver,
+        "/usr/bin/prometheus",
+        "--config.file=FILES/prometheus.yml",
+        "--storage.tsdb.path=FILES/measured",
+        "--web.listen-address=127.0.0.1:9090",
+        "--log.level=warn",
+    ];
+    let process = start(lab, &argv, Given { name: "prometheus.yml", text: include_str!("clients/prometheus.yml") });
+    Program { process, name: "Prometheus", found: scraped }
+}
+
+/// Which targets Prometheus has just read something from. Their names are addresses in hexadecimal digits.
+fn scraped(lab: &Lab) -> Option<BTreeSet<String>> {
+    let url = "http://127.0.0.1:9090/api/v1/query?query=up%3D%3D1";
+    let said = lab.inside("s1", &["curl", "-sS", "--max-time", "5", url]).run();
+    let said: Value = serde_json::from_str(&said.stdout).ok()?;
+    let address = |one: &Value| {
+        let bits = u32::from_str_radix(one["metric"]["instance"].as_str()?.split('.').next()?, 16).ok()?;
+        Some(Ipv4Addr::from_bits(bits).to_string())
+    };
+    said["data"]["result"].as_array()?.iter().map(address).collect()
+}
+
+#[test]
+fn haproxy_nginx_and_prometheus_find_who_offers_a_service_and_nobody_else() {
+    let lab = cluster();
+    lab.ok(&["addjob", "tiny", "2", "--name", "web", "--", "/bin/sh", "-c", SERVE]);
+    lab.ok(&["run", "-d", "--name", "c1", "tiny", "/bin/sh", "-c", SERVE]);
+    lab.ok(&["addservice", "web", "site", "80"]);
+    lab.ok(&["addservice", "c1", "site", "80"]);
+    let programs = [haproxy(&lab), nginx(&lab), prometheus(&lab)];
+    let all_find = |who: &[&str], count: usize| {
+        let all = lab.containers().into_iter().filter(|one| who.iter().any(|name| one.name.starts_with(name)));
+        let all: BTreeSet<String> = all.filter_map(|one| Some(one.address?.to_string())).collect();
+        assert_eq!(all.len(), count);
+        for program in &programs {
+            eventually(SOON, &format!("{} finds {all:?}", program.name), || (program.found)(&lab).as_ref() == Some(&all));
+        }
+    };
+    all_find(&["web", "c1"], 3);
+    lab.ok(&["scalejob", "web", "4"]);
+    all_find(&["web", "c1"], 5);
+    lab.ok(&["stop", "c1"]);
+    all_find(&["web"], 4);
+}
+
+#[test]
+fn a_library_for_python_does_all_that_it_can_do_with_a_consul() {
+    let lab = cluster();
+    // Python as Debian has it, whatever else is in the path.
+    let script = include_str!("clients/client.py");
+    let out = lab.inside("s1", &["/usr/bin/python3", "-", ENDPOINT]).stdin(script).run().must(0);
+    assert_eq!(out.text().split('\n').collect::<Vec<_>>(), ["services", "targets", "health", "keys", "locks", "farewell"]);
+}
+
+#[test]
+fn an_agent_of_consul_is_asked_with_a_token_over_tls() {
+    let lab = Lab::up(1);
+    let file = |name: &str| lab.files().join(name).display().to_string();
+    for who in ["agent", "client"] {
+        let (certificate, key) = wire::site::self_signed(&format!("{who}.dc1.consul")).unwrap();
+        std::fs::write(file(&format!("{who}.crt")), &certificate).unwrap();
+        std::fs::write(file(&format!("{who}.pem")), certificate + &key).unwrap();
+    }
+    let argv = ["/usr/sbin/haproxy", "-db", "-f", "FILES/secured.cfg"];
+    let _agent = start(&lab, &argv, Given { name: "secured.cfg", text: include_str!("clients/secured.cfg") });
+    let add = |address: &str, authority: &str| {
+        let flags = "--engine consul --agent https://10.200.0.1:8501 --tls-server-name agent.dc1.consul --token-secret token --client-secret client";
+        lab.roost(&[vec!["addep", "s1", address, "--ca-file", &file(authority)], flags.split(' ').collect()].concat())
+    };
+    lab.ok(&["secret", "add", "client", &file("client.pem")]);
+    assert!(add("10.0.1.10", "agent.crt").must(3).stderr.contains("no secret token"));
+    lab.typed(&["secret", "add", "token", "-"]).stdin("wrong").run().must(0);
+    assert!(add("10.0.1.10", "agent.pem").must(2).stderr.contains("private key"));
+    add("10.0.1.11", "client.crt").must(0);
+    add("10.0.1.10", "agent.crt").must(0);
+    for (endpoint, why) in [("consul-11", "invalid peer certificate"), ("consul-10", "ACL not found")] {
+        eventually(SOON, why, || lab.ok(&["logs", endpoint]).to_string().contains(why));
+    }
+    lab.typed(&["secret", "set", "token", "-"]).stdin("sesame\n").run().must(0);
+    eventually(SOON, "its service is found here", || lab.dig("s1", "db.consul") == [Ipv4Addr::new(192, 0, 2, 7)]);
+    assert!(!lab.ok(&["inspect", "consul-10"]).stdout.contains("sesame"));
+    lab.refused(&["secret", "delete", "token"], 4);
+}

@@ -1,0 +1,107 @@
+//! Flockport's own description of service discovery: each of its command lines in order, as it stands there, and what it says they do.
+
+use lab::{Lab, OUTSIDE, eventually};
+use std::{net::Ipv4Addr, time::Duration};
+
+/// Longer than anything takes on a loaded machine.
+const SOON: Duration = Duration::from_secs(60);
+const TEXT: &str = include_str!("seed/discovery.txt");
+/// "The endpoint will be added to server s1" at this address.
+const ENDPOINT: &str = "10.0.4.10";
+
+/// Three servers with the text's subnets, and its five containers, which serve a page at port 80.
+fn cluster() -> Lab {
+    let lab = Lab::with_tiny(3);
+    for (server, subnet) in [("s1", "10.0.4.0/24"), ("s2", "10.0.5.0/24"), ("s3", "10.0.7.0/24")] {
+        assert!(TEXT.contains(subnet));
+        lab.ok(&["setsubnet", server, subnet]);
+    }
+    for (name, server) in [("c1", "s1"), ("c2", "s2"), ("c3", "s3"), ("c4", "s1"), ("c5", "s2")] {
+        let serve = "echo $HOSTNAME > /srv/index.html; exec httpd -f -p 80 -h /srv";
+        lab.ok(&["run", "-d", "--name", name, "--server", server, "--stop-timeout", "1", "tiny", "/bin/sh", "-c", serve]);
+    }
+    lab
+}
+
+/// What everybody finds under the name, whichever server they are on.
+fn found(lab: &Lab, name: &str, expected: &[&str]) {
+    let expected: Vec<Ipv4Addr> = expected.iter().map(|address| address.parse().unwrap()).collect();
+    for server in ["s1", "s2", "s3"] {
+        eventually(SOON, &format!("{name} is {expected:?} on {server}"), || {
+            let mut addresses = lab.dig(server, name);
+            addresses.sort();
+            addresses == expected
+        });
+    }
+}
+
+/// Asks the endpoint as a Consul is asked.
+fn asked(lab: &Lab, path: &str) -> String {
+    lab.inside("s3", &["curl", "-sS", "--max-time", "5", &format!("http://{ENDPOINT}:8500{path}")]).run().must(0).stdout
+}
+
+#[test]
+fn every_command_line_of_the_text_does_what_the_text_says() {
+    let lab = cluster();
+    let address = |name: &str| lab.container(name).address.unwrap().to_string();
+    let (c1, c2) = (address("c1"), address("c2"));
+    let lines: Vec<&str> = TEXT.lines().filter_map(|line| line.strip_prefix("flockport ")).collect();
+    assert_eq!(lines.len(), 13);
+    for line in lines {
+        let words: Vec<&str> = line.split(' ').collect();
+        // One stands at the end of a sentence, with its full stop.
+        let out = match line.strip_suffix('.') {
+            Some(whole) => {
+                assert!(lab.refused(&words, 2).stderr.contains("leave out the full stop"));
+                lab.ok(&whole.split(' ').collect::<Vec<_>>())
+            }
+            None => lab.ok(&words),
+        };
+        let says = |text: &str| assert!(out.stdout.contains(text), "{line}: {out}");
+        match (words[0], words.get(1).copied().unwrap_or_default()) {
+            ("addep", _) => assert!(asked(&lab, "/v1/status/leader").contains(':')),
+            ("addservice", "c1") => found(&lab, "wordpress.consul", &[&c1]),
+            ("addservice", _) => found(&lab, "wordpress2.consul", &[&c2]),
+            ("listep", _) => says(ENDPOINT),
+            ("listservice", _) => says("wordpress"),
+            ("pubservice", _) => {
+                found(&lab, "minio.consul", &["10.0.7.10"]);
+                assert!(asked(&lab, "/v1/catalog/service/minio").contains("9000"));
+            }
+            ("pubcheck", _) => {
+                eventually(SOON, "it is tried", || asked(&lab, "/v1/health/state/critical").contains("minio-check"))
+            }
+            ("delservice", _) => found(&lab, "wordpress.consul", &[]),
+            ("delcheck", _) => assert!(!lab.ok(&["listchecks", "c1"]).stdout.contains("mycheck")),
+            ("delep", _) => assert!(!lab.ok(&["listep"]).stdout.contains(ENDPOINT)),
+            _ => {}
+        }
+    }
+}
+
+#[test]
+fn services_follow_their_containers() {
+    let lab = cluster();
+    lab.ok(&["addep", "s1", ENDPOINT]);
+    for name in ["c1", "c2", "c3", "c4", "c5"] {
+        lab.ok(&["addservice", name, "wordpress", "80"]);
+    }
+    let address = |name: &str| lab.container(name).address.unwrap().to_string();
+    let mut all = ["c1", "c2", "c3", "c4", "c5"].map(address);
+    all.sort_by_key(|address| address.parse::<Ipv4Addr>().unwrap());
+    let all: Vec<&str> = all.iter().map(String::as_str).collect();
+    found(&lab, "wordpress.consul", &all);
+    assert!(asked(&lab, "/").to_lowercase().contains("wordpress"), "a page shows services");
+    // Stopping a container withdraws its services, and starting it publishes them.
+    let c3 = address("c3");
+    lab.ok(&["stop", "c3"]);
+    found(&lab, "wordpress.consul", &all.iter().copied().filter(|address| *address != c3).collect::<Vec<_>>());
+    lab.ok(&["start", "c3"]);
+    found(&lab, "wordpress.consul", &all);
+    // What runs in a container finds it as well, and nobody outside does.
+    let page = lab.ok(&["exec", "c2", "wget", "-qO-", "http://wordpress.consul/"]).stdout;
+    assert!(page.starts_with('c'), "{page}");
+    let outside =
+        lab.inside(OUTSIDE, &["dig", &format!("@{}", lab.address("s1")), "+time=1", "+tries=1", "wordpress.consul"]).run();
+    assert_ne!(outside.code, 0, "{outside}");
+}

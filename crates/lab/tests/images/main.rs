@@ -1,0 +1,8 @@
+//! Images: where they come from, builds, and the registry.
+
+#![allow(clippy::unwrap_used, reason = "a test")]
+
+mod build;
+mod push;
+mod registry;
+mod sources;

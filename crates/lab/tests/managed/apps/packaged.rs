@@ -1,0 +1,133 @@
+//! The store's own apps, made of Debian's packages.
+
+use super::*;
+
+/// What somebody who installs WordPress types into its first page.
+const FIRST_PAGE: &str = "weblog_title=Birds+of+the+town&user_name=admin&admin_password=Correct-Horse-9&admin_password2=Correct-Horse-9&pw_weak=1&\
+     admin_email=admin%40blog.example&blog_public=0&Submit=Install+WordPress&language=";
+
+/// In one cluster, for the base system below all of them is made once.
+#[test]
+fn apps_from_packages_are_installed_answer_and_keep_their_data() {
+    let lab = Lab::up(2);
+    if !is_long() {
+        // Other tests need these images too, so each is made once for all. `get` makes those of WordPress and memcached.
+        ["mariadb", "postgresql", "nginx", "keepalived"].into_iter().for_each(|app| lab.with_packaged(app));
+    }
+    wordpress_keeps_its_data(&lab);
+    for one in PACKAGED.iter().filter(|(app, ..)| lab::is_long() || SHORT.contains(app)) {
+        is_installed_and_answers(&lab, one);
+    }
+}
+
+fn wordpress_keeps_its_data(lab: &Lab) {
+    let words = ["get", "wordpress", "blog", "-u", "blog.example", "--from", "packages"];
+    let got = lab.typed(&words).limit(MADE).run().must(0);
+    assert_ne!(home(lab, "blog"), home(lab, "blog-db"), "{got}");
+    let first = page(lab, "s2", ("blog.example", "/wp-admin/install.php")).must(0);
+    assert!(first.stdout.contains("WordPress"), "{first}");
+    let address = lab.dig("s1", "blog.example")[0];
+    let resolve = format!("blog.example:80:{address}");
+    let url = "http://blog.example/wp-admin/install.php?step=2";
+    let install = ["curl", "-sS", "--fail", "--max-time", "60", "--resolve", &resolve, "--data", FIRST_PAGE, url];
+    let installed = lab.inside(OUTSIDE, &install).limit(SOON * 2).run().must(0);
+    assert!(installed.stdout.contains("Success!"), "{installed}");
+    for server in lab.servers() {
+        let shown = page(lab, &server, ("blog.example", "/")).must(0);
+        assert!(shown.stdout.contains("Birds of the town"), "{shown}");
+    }
+    let homes = [home(lab, "blog"), home(lab, "blog-db")];
+    lab.ok(&["rm", "-f", "blog"]);
+    lab.ok(&["deldb", "blog-db"]);
+    lab.typed(&words[..3]).limit(MADE).run().must(0);
+    assert_eq!([home(lab, "blog"), home(lab, "blog-db")], homes);
+    let shown = page(lab, "s2", ("blog.example", "/")).must(0);
+    assert!(shown.stdout.contains("Birds of the town") && shown.stdout.contains("Hello world!"), "{shown}");
+    let refused = lab.refused(&["get", "wordpress", "blog"], 4);
+    assert!(refused.stderr.starts_with("error: app blog is there already\n"), "{refused}");
+    lab.ok(&["rm", "-f", "blog"]);
+    lab.ok(&["deldb", "blog-db"]);
+    lab.ok(&["apps", "delete", "blog"]);
+}
+
+/// How an app of packages shows that it works.
+enum Answers {
+    /// A page of its web port, with this in it.
+    Page(&'static str, &'static str),
+    /// A command inside, with this in what it says.
+    Command(&'static [&'static str], &'static str),
+}
+use Answers::{Command as Says, Page};
+
+/// Each app that can be made of packages, save WordPress and MariaDB, which are got above: what it is told, and how it answers.
+const PACKAGED: &[(&str, &[&str], Answers)] = &[
+    ("nginx", &[], Page("/", "nginx runs")),
+    ("httpd", &[], Page("/", "httpd runs")),
+    ("haproxy", &[], Page("/", "Statistics Report")),
+    ("redis", &[], Says(&["redis-cli", "set", "a", "b"], "OK")),
+    (
+        "memcached",
+        &[],
+        Says(
+            &[
+                "sh",
+                "-c",
+                "exec 2>&1; perl -MIO::Socket::INET -e '$s = IO::Socket::INET->new(\"127.0.0.1:11211\") or die; print $s \"version\\r\\nquit\\r\\n\"; print <$s>'",
+            ],
+            "VERSION 1.",
+        ),
+    ),
+    (
+        "postgresql",
+        &["-s", "POSTGRES_DB=birds"],
+        Says(&["setpriv", "--reuid=postgres", "--clear-groups", "psql", "-c", "create table t(a int)", "birds"], "CREATE TABLE"),
+    ),
+    ("mosquitto", &[], Says(&["mosquitto_sub", "-t", "$SYS/broker/version", "-C", "1", "-W", "5"], "mosquitto version")),
+    ("prometheus", &[], Page("/-/ready", "Ready")),
+    ("registry", &[], Page("/v2/", "{}")),
+    ("adminer", &[], Page("/", "Adminer")),
+    ("dokuwiki", &[], Page("/", "DokuWiki")),
+    (
+        "roundcube",
+        &["-s", "ROUNDCUBEMAIL_DEFAULT_HOST=ssl://mail.example", "-s", "ROUNDCUBEMAIL_SMTP_SERVER=tls://mail.example"],
+        Page("/", "Roundcube Webmail"),
+    ),
+    (
+        "keepalived",
+        &[
+            "-s",
+            "KEEPALIVED_INTERFACE=eth0",
+            "-s",
+            "KEEPALIVED_VIRTUAL_IPS=10.200.0.100",
+            "-s",
+            "KEEPALIVED_UNICAST_PEERS=10.200.0.101",
+        ],
+        Says(&["/usr/local/bin/state"], "MASTER"),
+    ),
+];
+
+/// The apps that are got each time; all are with `ROOST_LONG=1`.
+const SHORT: [&str; 4] = ["nginx", "memcached", "postgresql", "keepalived"];
+
+fn is_installed_and_answers(lab: &Lab, (app, told, answers): &(&str, &[&str], Answers)) {
+    let publish: &[&str] = if matches!(answers, Page(..)) { &["-u", "app.example"] } else { &[] };
+    // One finds out by itself that no registry can be reached from a sandbox.
+    let by_itself = *app == "memcached";
+    let from: &[&str] = if by_itself { &[] } else { &["--from", "packages"] };
+    let got = lab.typed(&[&["get", *app], from, *told, publish].concat()).limit(MADE).run().must(0);
+    assert_eq!(got.stderr.contains("cannot be pulled"), by_itself, "{got}");
+    eprintln!("{app} was got in {:?}", got.took);
+    match answers {
+        Page(path, text) => {
+            let shown = page(lab, "s1", ("app.example", path)).must(0);
+            assert!(shown.stdout.contains(text), "{app}: {shown}");
+        }
+        Says(command, text) => {
+            let says = || lab.roost(&[&["exec", *app, "--"], *command].concat());
+            eventually(SOON, app, || says().stdout.contains(text));
+        }
+    }
+    lab.ok(&["rm", "-f", app]);
+    lab.ok(&["apps", "delete", app]);
+    assert!(lab.servers().iter().all(|server| volumes(lab, server).is_empty()), "{app}");
+}

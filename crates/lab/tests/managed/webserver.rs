@@ -1,0 +1,135 @@
+//! Web servers: many sites at one address, on a real Nginx.
+
+use lab::{Client, Lab, OUTSIDE, Output, Requests, eventually, is_long};
+use std::{net::SocketAddr, time::Duration};
+
+/// Longer than anything takes on a loaded machine.
+const SOON: Duration = Duration::from_secs(60);
+/// An image from packages, the first time.
+const MADE: Duration = Duration::from_secs(600);
+
+/// A page of a site, asked from outside at a server's address.
+fn page(lab: &Lab, server: &str, url: &str) -> Output {
+    let (scheme, host) = url.split_once("://").unwrap();
+    let port = if scheme == "https" { 443 } else { 80 };
+    let resolve = format!("{host}:{port}:{}", lab.address(server));
+    lab.inside(OUTSIDE, &["curl", "-sS", "-k", "--fail", "--max-time", "10", "--resolve", &resolve, url]).run()
+}
+
+/// A container that serves a page which names it.
+fn serves(lab: &Lab, name: &str, server: &str) {
+    let script = "mkdir -p /srv/w; echo $0 > /srv/w/index.html; exec httpd -f -p 8000 -h /srv/w";
+    let at = format!("{server}:{name}");
+    lab.ok(&[
+        "run",
+        "-d",
+        "--name",
+        &at,
+        "--health-cmd",
+        "wget -q -O /dev/null http://127.0.0.1:8000/",
+        "tiny",
+        "/bin/sh",
+        "-c",
+        script,
+        name,
+    ]);
+}
+
+#[test]
+fn sites_come_and_go_while_requests_go_on() {
+    let lab = Lab::with_tiny(2);
+    let made = lab.typed(&["addws", "s1"]).limit(MADE).run().must(0);
+    assert!(made.stderr.contains("nginx1 running on s1"), "{made}");
+    ["wordpress", "minio"].into_iter().zip(["s2", "s1"]).for_each(|(name, server)| serves(&lab, name, server));
+    let address = lab.container("minio").address.unwrap();
+    lab.ok(&["pubapp", "nginx1", "mywordpress.org", "wordpress.app:8000"]);
+    lab.ok(&["pubapp", "nginx1", "http://MyMinio.org/", &format!("{address}:8000")]);
+    // A command is done when it is true: nobody has to wait and ask again.
+    assert_eq!(page(&lab, "s1", "http://mywordpress.org").must(0).text(), "wordpress");
+    assert_eq!(page(&lab, "s1", "http://myminio.org").must(0).text(), "minio");
+    assert_ne!(page(&lab, "s1", "http://other.org").code, 0);
+    many_sites(&lab);
+    secure(&lab);
+    follows_its_container(&lab);
+    refusals(&lab);
+    let listed = lab.json(&["listws"]);
+    assert_eq!((&listed[0]["runs"][0]["state"], &listed[0]["spec"]["server"]), (&"running".into(), &"s1".into()));
+    lab.ok(&["delws", "nginx1"]);
+    eventually(SOON, "it is gone", || lab.containers().len() == 2);
+    lab.ok(&["run", "-d", "-p", "80:8000", "--name", "s1:after", "tiny", "sleep", "600"]);
+}
+
+fn many_sites(lab: &Lab) {
+    let to = SocketAddr::from((lab.address("s1"), 80));
+    let asking = Requests::each(&lab.place(OUTSIDE), move |_| {
+        Client::page(to, "mywordpress.org").map(Some).map_err(|error| error.to_string())
+    });
+    let count = if is_long() { 300 } else { 15 };
+    let site = |number: usize| format!("site{number}.example");
+    for number in 0..count {
+        lab.ok(&["pubapp", "nginx1", &site(number), "minio.app:8000"]);
+        assert_eq!(page(lab, "s1", &format!("http://{}", site(number))).must(0).text(), "minio");
+    }
+    assert_eq!(lab.ok(&["listapps", "nginx1", "-q"]).stdout.lines().count(), count + 2);
+    let all: Vec<String> = (0..count).map(site).collect();
+    lab.ok(&[&["delapp", "nginx1"][..], &all.iter().map(String::as_str).collect::<Vec<_>>()].concat());
+    assert_ne!(page(lab, "s1", "http://site1.example").code, 0);
+    asking.stop().none_lost(20);
+}
+
+fn secure(lab: &Lab) {
+    lab.ok(&["pubapp", "nginx1", "safe.example", "wordpress:8000", "-s"]);
+    assert_eq!(page(lab, "s1", "https://safe.example").must(0).text(), "wordpress");
+    let to = SocketAddr::from((lab.address("s1"), 80));
+    let moved = lab.place(OUTSIDE).run(|| Client::page(to, "safe.example")).unwrap_err().to_string();
+    assert!(moved.contains("301") && moved.contains("https://safe.example/"), "{moved}");
+    // Its key is seen by nobody, and stays when something else changes.
+    let shown = lab.ok(&["webserver", "show", "nginx1", "-o", "json"]).stdout;
+    assert!(shown.contains("BEGIN CERTIFICATE") && !shown.contains("PRIVATE KEY") && !shown.contains("sealed"), "{shown}");
+    lab.ok(&["pubapp", "nginx1", "more.example", "minio.app:8000"]);
+    assert_eq!(page(lab, "s1", "https://safe.example").must(0).text(), "wordpress");
+    // One's own certificate.
+    let file = |name: &str| lab.files().join(name).display().to_string();
+    for name in ["one", "two"] {
+        let (key, certificate) = (file(&format!("{name}.key")), file(&format!("{name}.crt")));
+        let words =
+            ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "9"];
+        let more = ["-subj", "/CN=own.example", "-keyout", &key, "-out", &certificate];
+        lab.inside(OUTSIDE, &[&words[..], &more].concat()).run().must(0);
+    }
+    let own = ["pubapp", "nginx1", "own.example", "minio.app:8000", "-c", &file("one.crt"), "-k"];
+    let refused = lab.refused(&[&own[..], &[&file("two.key")]].concat(), 2);
+    assert!(refused.stderr.contains("the key belongs to another certificate"), "{refused}");
+    lab.ok(&[&own[..], &[&file("one.key")]].concat());
+    assert_eq!(page(lab, "s1", "https://own.example").must(0).text(), "minio");
+}
+
+/// By its name, wherever that leads.
+fn follows_its_container(lab: &Lab) {
+    let before = lab.container("wordpress").address;
+    lab.ok(&["rm", "-f", "wordpress"]);
+    serves(lab, "wordpress", "s1");
+    assert_ne!(lab.container("wordpress").address, before);
+    eventually(SOON, "the site follows", || page(lab, "s1", "http://mywordpress.org").text() == "wordpress");
+    lab.sandbox(&["kill", "s1"]).run().must(0);
+    lab.sandbox(&["start", "s1"]).run().must(0);
+    eventually(SOON, "it is there after a start", || page(lab, "s1", "https://safe.example").text() == "wordpress");
+}
+
+fn refusals(lab: &Lab) {
+    for (words, code, says) in [
+        (&["addws", "s9"][..], 3, "no server s9"),
+        (&["addws", "s2", "-n", "minio"], 4, "there is a container minio already"),
+        (&["pubapp", "nginx9", "a.example", "minio.app:80"], 3, "no webserver nginx9"),
+        (&["pubapp", "nginx1", "a.example", "minio.app"], 2, "does not say where it is served"),
+        (&["pubapp", "nginx1", "a", "minio.app:80"], 2, "is not a host name"),
+        (&["pubapp", "nginx1", "a.example;", "minio.app:80"], 2, "is not a host name"),
+        (&["pubapp", "nginx1", "myminio.org", "wordpress.app:80"], 4, "has myminio.org already"),
+        (&["delapp", "nginx1", "a.example"], 3, "has no site a.example"),
+        (&["rm", "-f", "nginx1"], 2, "nginx1 belongs to webserver nginx1"),
+    ] {
+        let refused = lab.refused(words, code);
+        assert!(refused.stderr.contains(says), "{words:?}: {refused}");
+    }
+    assert_eq!(page(lab, "s1", "http://myminio.org").must(0).text(), "minio");
+}
