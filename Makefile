@@ -23,7 +23,7 @@ TESTS ?= $(shell expr $$(nproc) + 1)
 STEP := .ci/step
 
 .DEFAULT_GOAL := help
-.PHONY: help packages vm build test conformance fuzz demo bench deb install uninstall fmt clean
+.PHONY: help packages vm build test audit conformance fuzz demo bench deb install uninstall fmt clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -58,6 +58,10 @@ test: packages vm ## Check everything: formatting, tidy, clippy, unit tests, bla
 	else \
 		$(STEP) "tests, one program at a time, for cargo-nextest is not installed" cargo test $(LOCKED) --workspace; \
 	fi
+
+audit: ## Check the dependencies with cargo-deny: licences, sources, duplicates, advisories (AUDIT chooses; advisories need the internet)
+	@cargo deny --version >/dev/null 2>&1 || { echo "make audit needs cargo-deny: cargo install --locked cargo-deny" >&2 && exit 1; }
+	cargo deny $(LOCKED) check --hide-inclusion-graph $(AUDIT)
 
 conformance: packages ## Check the API against its OpenAPI document, with tools from PyPI and npm (API_EXAMPLES for each operation)
 	cargo build $(LOCKED) --workspace --bins

@@ -1,4 +1,4 @@
-//! The rules of the house, checked: who may import whom, sizes, banned text, forgotten files, documents that lag behind.
+//! The rules of the house, checked: who may import whom, sizes, banned text, forgotten files, licences, documents that lag behind.
 //!
 //! Each rule is a function from the [`house::House`] to [`finding::Finding`]s. The [`ratchet`] then takes out old sins that
 //! are listed, which may only shrink.
@@ -9,6 +9,7 @@ mod documents;
 mod finding;
 mod house;
 mod imports;
+mod licences;
 mod modules;
 mod ratchet;
 mod sizes;
@@ -79,6 +80,7 @@ pub fn run(root: &Path, mode: Mode) -> Result<Report> {
     findings.extend(imports::check(&house));
     findings.extend(circles::check(&house));
     findings.extend(documents::check(&house));
+    findings.extend(licences::check(root)?);
     let ratchet = Ratchet::read(root)?;
     let mut judged = match mode {
         Mode::Check => ratchet.judge(findings),

@@ -1,0 +1,78 @@
+//! Every crate that we build, however indirectly, comes from the registry and has a licence that `deny.toml` allows.
+
+use super::{Failure, Finding, Result};
+use serde_json::Value;
+use spdx::{Expression, ParseMode};
+use std::{env, fs, path::Path, process::Command};
+
+const RULES: &str = "deny.toml";
+
+/// Asks cargo for the crates. A workspace without `deny.toml` has no such rules.
+pub fn check(root: &Path) -> Result<Vec<Finding>> {
+    let path = root.join(RULES);
+    if !path.exists() {
+        return Ok(Vec::new());
+    }
+    let text = fs::read_to_string(&path).map_err(|error| Failure::new(&path, error))?;
+    let rules: toml::Table = text.parse().map_err(|error| Failure::new(&path, error))?;
+    let allowed = rules.get("licenses").and_then(|licences| licences.get("allow")?.as_array());
+    let allowed: Vec<&str> = allowed.into_iter().flatten().filter_map(toml::Value::as_str).collect();
+    let metadata = metadata(root).map_err(|cause| Failure::new(&root.join("Cargo.lock"), cause))?;
+    Ok(metadata["packages"].as_array().into_iter().flatten().filter_map(|package| judge(package, &allowed)).collect())
+}
+
+/// Only crates of this platform: cargo would download the others.
+fn metadata(root: &Path) -> std::result::Result<Value, String> {
+    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args(["metadata", "--format-version=1", &format!("--filter-platform={}-unknown-linux-gnu", env::consts::ARCH)]);
+    let output = cargo.current_dir(root).output().map_err(|error| format!("cannot run cargo: {error}"))?;
+    serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+fn judge(package: &Value, allowed: &[&str]) -> Option<Finding> {
+    // Our own crates have no source.
+    let (name, source) = (package["name"].as_str()?, package["source"].as_str()?);
+    let says = match package["license"].as_str() {
+        _ if !source.starts_with("registry+") => format!("`{name}` comes from {source}: take a release from the registry"),
+        Some(licence) if is_allowed(licence, allowed) => return None,
+        Some(licence) => format!("`{name}` is under {licence}, which {RULES} does not allow"),
+        // `make audit` recognises the text of the file.
+        None if package["license_file"].is_string() => return None,
+        None => format!("`{name}` states no licence"),
+    };
+    Some(Finding::new("Cargo.lock", 1, format!("licence/{name}"), says))
+}
+
+/// Lax, because older crates write `MIT/Apache-2.0`.
+fn is_allowed(licence: &str, allowed: &[&str]) -> bool {
+    let is_listed = |wanted: &spdx::LicenseReq| wanted.license.id().is_some_and(|id| allowed.contains(&id.name));
+    Expression::parse_mode(licence, ParseMode::LAX).is_ok_and(|expression| expression.evaluate(is_listed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn one_allowed_choice_is_enough_and_every_part_of_it_counts() {
+        for licence in ["MIT", "MIT/Apache-2.0", "GPL-3.0-only OR MIT", "(Apache-2.0 OR MIT) AND ISC"] {
+            assert!(is_allowed(licence, &["MIT", "ISC"]), "{licence}");
+        }
+        for licence in ["GPL-3.0-only", "MIT AND GPL-3.0-only", "ask the author"] {
+            assert!(!is_allowed(licence, &["MIT", "ISC"]), "{licence}");
+        }
+    }
+
+    #[test]
+    fn crates_of_others_need_the_registry_and_a_licence() {
+        let says = |source: Value, licence: Value| {
+            judge(&json!({"name": "x", "source": source, "license": licence}), &["MIT"]).map(|finding| finding.sentence)
+        };
+        assert_eq!(says(Value::Null, Value::Null), None);
+        assert_eq!(says(json!("registry+r"), json!("MIT")), None);
+        assert_eq!(says(json!("git+g"), json!("MIT")).unwrap(), "`x` comes from git+g: take a release from the registry");
+        assert_eq!(says(json!("registry+r"), json!("ISC")).unwrap(), "`x` is under ISC, which deny.toml does not allow");
+        assert_eq!(says(json!("registry+r"), Value::Null).unwrap(), "`x` states no licence");
+    }
+}
