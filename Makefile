@@ -82,6 +82,7 @@ bench: packages build ## Measure the planner, WireGuard in user space, service d
 	cargo bench $(LOCKED) --package roost-plan
 	cargo bench $(LOCKED) --package roost-net --bench wireguard
 	@ROOST=$(RELEASE) bench/peers.sh
+	@ROOST=$(RELEASE) bench/manager.sh
 	@ROOST=$(RELEASE) bench/discovery.sh
 	@ROOST=$(RELEASE) bench/network.sh
 	@ROOST=$(RELEASE) bench/managed.sh
