@@ -111,7 +111,10 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     };
     // Its base may have to be read first.
     let patient = client.clone().within(args.change.timeout.duration());
-    let Some(name) = make(&patient, &request).await? else { return Ok(0) };
+    let name = match make(&patient, &request).await? {
+        Made::Job(name) => name,
+        Made::Dry(changed) => return super::dry(&changed),
+    };
     settle(client, Goal { name: &name, asked: Asked::Count, format: args.places.output }, &args.change).await
 }
 
@@ -142,21 +145,26 @@ fn job_template(args: &AddArgs) -> Result<PodTemplate> {
     Ok(template)
 }
 
-/// Returns the job's name. A dry run only says what would be done.
-async fn make(client: &Client, request: &JobRequest) -> Result<Option<Name>> {
+enum Made {
+    Job(Name),
+    /// What a dry run would do.
+    Dry(Changed),
+}
+
+async fn make(client: &Client, request: &JobRequest) -> Result<Made> {
     let send = || client.send::<_, JobMade>(Method::POST, path::JOBS, request);
     let made = match send().await {
         Err(error) if error.reason == Some(Reason::NoImage) => {
             if request.dry_run {
                 let then = format!("make a job of {} instances", request.count);
-                return super::dry(&image::would_obtain(&request.base, then)).map(|_| None);
+                return Ok(Made::Dry(image::would_obtain(&request.base, then)));
             }
             image::obtain(client, &request.base, None, error).await?;
             send().await?
         }
         other => other?,
     };
-    if request.dry_run { super::dry(&made.changed).map(|_| None) } else { Ok(Some(made.name)) }
+    Ok(if request.dry_run { Made::Dry(made.changed) } else { Made::Job(made.name) })
 }
 
 /// What is waited for of a job, and how it is shown then.
