@@ -5,7 +5,7 @@
 use api::{
     assignment::Given,
     path::segment,
-    spec::{ContainerTemplate, PodTemplate},
+    spec::{ContainerTemplate, OnChange, PodTemplate},
 };
 use driver::runtime::MountRun;
 use std::{
@@ -24,6 +24,12 @@ fn keys(container: &ContainerTemplate) -> impl Iterator<Item = String> {
 pub fn versions(template: &PodTemplate, given: &BTreeMap<String, Given>) -> Versions {
     let all = template.containers.iter().flat_map(keys);
     all.filter_map(|key| given.get(&key).map(|given| (key, given.version))).collect()
+}
+
+/// Those of a pod's versions whose change restarts it.
+pub fn restarting(template: &PodTemplate, had: &Versions) -> Versions {
+    let all = template.containers.iter().filter(|container| container.on_change == OnChange::Restart).flat_map(keys);
+    all.filter_map(|key| had.get(&key).map(|version| (key, *version))).collect()
 }
 
 /// Containers that have to be told when the pod has these versions and is to have those.

@@ -1,12 +1,14 @@
 //! The report: what this server says it is, computed from what the agent knows. Pure.
 
-use crate::{health::Tracker, pod::Pod, state::State, steps};
+use crate::{given, health::Tracker, pod::Pod, state::State, steps};
 use api::{
     mesh::KeyReport,
     name::{InstanceId, Name},
     report::{Health, InstanceReport, Phase, Report},
 };
 use tokio::time::Instant;
+
+const WAITS_FOR_TURN: &str = "has its old files, and restarts with the new ones when the other instances answer";
 
 /// Everything the control plane is told.
 pub fn report(server: &Name, state: &State, now: Instant) -> Report {
@@ -49,6 +51,8 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
     let status = pod.seen.as_ref();
     let failure = pod.record.failed.as_ref().filter(|_| phase == Phase::Failed);
     let barred = || state.bar(id, now).filter(|_| phase == Phase::Pending).map(|(_, why)| why);
+    let had = state.told(id).zip(pod.record.given.as_ref());
+    let turn = || state.told(id).filter(|told| told.pod.keeps_files).map(|_| WAITS_FOR_TURN.to_owned());
     InstanceReport {
         phase,
         health: pod.health(),
@@ -56,7 +60,8 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
             .map(|failure| failure.message.clone())
             .or_else(barred)
             .or_else(|| message(pod))
-            .or_else(|| spent(state, id, pod, phase)),
+            .or_else(|| spent(state, id, pod, phase))
+            .or_else(turn),
         last_lines: failure.map(|failure| failure.last_lines.clone()).unwrap_or_else(|| lines(pod)),
         pid: status.and_then(|status| status.pid),
         started: status.and_then(|status| status.started),
@@ -66,6 +71,7 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
         starved: if pod.is_up() { pod.starved } else { 0 },
         limits: pod.record.limits.clone().filter(|_| pod.is_up()).unwrap_or_default(),
         checks: state.offered.of(id),
+        started_with: had.map(|(told, had)| given::restarting(told.template, had)).unwrap_or_default(),
     }
 }
 

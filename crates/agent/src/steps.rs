@@ -188,7 +188,7 @@ fn on(told: Told<'_>, seen: &Seen<'_>) -> Step {
         (Some(PodState::Running | PodState::Frozen), _) if seen.record.failed.is_some() => {
             stop(seen, told.grace().min(FAILED_GRACE))
         }
-        (Some(PodState::Running), Power::On) if seen.ailing || is_renewed(told, seen.record) => {
+        (Some(PodState::Running), Power::On) if seen.ailing || is_renewed(told, seen.record) && !told.pod.keeps_files => {
             Step::Revive(told.template.stop_grace)
         }
         (Some(PodState::Running), _) if seen.link != Link::Ready && seen.bridge => Step::Link,
@@ -196,7 +196,7 @@ fn on(told: Told<'_>, seen: &Seen<'_>) -> Step {
         (Some(PodState::Running), Power::On) if seen.awaited.is_some() => seen.awaited.clone().map_or(Step::Rest, Step::Proceed),
         (Some(PodState::Running | PodState::Frozen), _) if other_limits(told.template, seen.record) => Step::Limit,
         (Some(PodState::Running), Power::Frozen) => Step::Freeze(true),
-        (Some(PodState::Running), Power::On) if has_other_files(told, seen.record) => Step::Deliver,
+        (Some(PodState::Running), Power::On) if has_other_files(told, seen.record) && !told.pod.keeps_files => Step::Deliver,
         (Some(PodState::Frozen), Power::On) => Step::Freeze(false),
         (Some(PodState::Running | PodState::Frozen), _) => Step::Rest,
         (Some(PodState::Stopped), _) if !restart && !owes_start(seen.record) => ended(told, seen),

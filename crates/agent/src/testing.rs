@@ -39,6 +39,7 @@ pub fn pod(display: &str, host: u8) -> PodAssignment {
         restarts: 0,
         grace: None,
         checks: BTreeMap::new(),
+        keeps_files: false,
     }
 }
 

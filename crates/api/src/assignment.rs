@@ -106,6 +106,9 @@ pub struct PodAssignment {
     /// Checks of what it offers to others, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub checks: BTreeMap<Name, HealthCheck>,
+    /// Changed files do not restart it yet: other instances of its job have the turn.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_files: bool,
 }
 
 /// A server's place in the cluster's network.

@@ -104,6 +104,9 @@ pub struct InstanceReport {
     /// Checks of what it offers to others, by name, while it runs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub checks: BTreeMap<Name, CheckReport>,
+    /// The versions that it was started with, of the files whose change restarts it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub started_with: BTreeMap<String, u64>,
 }
 
 /// How a check went last.

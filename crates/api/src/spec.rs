@@ -277,6 +277,11 @@ impl UpdateRules {
     /// Shortest monitor time when nothing is said: most of what breaks after a good start breaks within it.
     pub const MONITOR: Span = Span::seconds(10);
 
+    /// How many of so many instances are replaced at a time.
+    pub fn at_a_time(&self, count: u32) -> u32 {
+        self.parallel.unwrap_or(count / 4).max(1)
+    }
+
     /// How long new instances of a template are watched: as asked for, else [`Self::MONITOR`], or as long as its slowest check needs to
     /// find out that it fails.
     pub fn monitor_of(&self, template: &PodTemplate) -> Span {

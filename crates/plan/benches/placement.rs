@@ -187,6 +187,7 @@ fn all_serve(mut snapshot: Snapshot) -> Snapshot {
         starved: 0,
         limits: Vec::new(),
         checks: BTreeMap::new(),
+        started_with: BTreeMap::new(),
     };
     let mut instances: BTreeMap<Name, BTreeMap<_, _>> =
         snapshot.servers.keys().map(|name| (name.clone(), BTreeMap::new())).collect();

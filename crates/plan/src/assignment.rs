@@ -3,7 +3,7 @@
 use crate::{
     given,
     look::Look,
-    mesh, noun, routes,
+    mesh, noun, renewal, routes,
     template::template_digest,
     workload::{Orders, expand},
 };
@@ -93,6 +93,7 @@ struct Pod<'a> {
     placement: &'a Placement,
     template: &'a Arc<PodTemplate>,
     orders: Orders,
+    keeps_files: bool,
     checks: &'a BTreeMap<Name, HealthCheck>,
 }
 
@@ -101,10 +102,11 @@ struct Pod<'a> {
 fn pods(snapshot: &Snapshot) -> impl Iterator<Item = Pod<'_>> {
     let planned = expand(snapshot).flat_map(|workload| {
         let shall_exist = workload.placements().iter().filter(|placement| placement.wanted != Wanted::Stop);
+        let waiting = renewal::waiting(snapshot, workload);
         shall_exist.filter_map(move |placement| {
             let template = workload.template_of(placement)?;
-            let checks = &workload.offers().checks;
-            Some(Pod { owner: workload.owner(), placement, template, orders: workload.orders(), checks })
+            let (checks, keeps_files) = (&workload.offers().checks, waiting.contains(&placement.id));
+            Some(Pod { owner: workload.owner(), placement, template, orders: workload.orders(), keeps_files, checks })
         })
     });
     planned.chain(parked(snapshot))
@@ -120,6 +122,7 @@ fn parked(snapshot: &Snapshot) -> impl Iterator<Item = Pod<'_>> {
             placement,
             template: &spec.template,
             orders,
+            keeps_files: false,
             checks: &spec.offers.checks,
         })
     })
@@ -166,6 +169,7 @@ impl Parts {
             restarts: pod.orders.restarts,
             grace: pod.orders.grace,
             checks: pod.checks.clone(),
+            keeps_files: pod.keeps_files,
         };
         self.pods.insert(pod.placement.id, assigned);
     }

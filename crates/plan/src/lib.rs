@@ -32,6 +32,7 @@ mod ports;
 mod proposal;
 mod propose;
 mod readdress;
+mod renewal;
 pub mod rotation;
 mod routes;
 mod schedule;

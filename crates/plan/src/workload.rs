@@ -82,6 +82,14 @@ impl<'a> Workload<'a> {
         }
     }
 
+    /// How many of its instances may be restarted at a time.
+    pub fn at_a_time(self) -> u32 {
+        match self.identity {
+            Identity::Kept(..) => 1,
+            Identity::Replaced(spec, _) => spec.update.at_a_time(spec.count),
+        }
+    }
+
     /// What its next instance is made of.
     pub fn template(self) -> &'a Arc<PodTemplate> {
         match self.identity {

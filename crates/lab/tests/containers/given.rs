@@ -100,6 +100,27 @@ fn a_program_is_told_by_a_command_or_started_again() {
     eventually(SOON, "its success", || message().is_empty());
 }
 
+#[test]
+fn instances_restart_in_turns_and_a_bad_config_stops_at_the_first() {
+    let lab = &Lab::with_tiny(2);
+    put(lab, &["config", "add", "app"], "good one\n");
+    let flags = "addjob tiny 3 --name web --config app --on-change restart --stop-timeout 100ms --health-interval 200ms";
+    let check = ["--health-cmd", "grep -q good /app", "--", "/bin/sh", "-c", "cat /app; exec sleep 600"];
+    lab.ok(&[&lab::line::words(flags)[..], &check].concat());
+    let saying =
+        |text: &str| (1..=3).filter(|slot| lab.roost(&["exec", &format!("web/{slot}"), "cat", "/app"]).text() == text).count();
+    put(lab, &["config", "set", "app"], "bad\n");
+    eventually(SOON, "one has it", || saying("bad") == 1);
+    std::thread::sleep(Duration::from_secs(1));
+    assert_eq!(saying("good one"), 2);
+    assert_eq!(
+        lab.containers().iter().filter(|one| one.message.as_ref().is_some_and(|why| why.contains("old files"))).count(),
+        2
+    );
+    put(lab, &["config", "set", "app"], "good two\n");
+    eventually(SOON * 2, "all have the next", || saying("good two") == 3);
+}
+
 /// Files below a folder that hold a text.
 fn holding(folder: &Path, text: &[u8], found: &mut Vec<String>) {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {

@@ -19,7 +19,7 @@ use api::{
 
 /// Instances that an upgrade replaces at a time: as asked for, or a quarter of the job, at least one.
 fn parallel(spec: &JobSpec) -> u32 {
-    spec.update.parallel.unwrap_or(spec.count / 4).max(1)
+    spec.update.at_a_time(spec.count)
 }
 
 /// Is there no upgrade to begin, and none under way?

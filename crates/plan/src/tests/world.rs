@@ -549,6 +549,7 @@ pub fn report(phase: Phase, health: Health) -> InstanceReport {
         starved: 0,
         limits: Vec::new(),
         checks: BTreeMap::new(),
+        started_with: BTreeMap::new(),
     }
 }
 
