@@ -26,6 +26,10 @@ nix::ioctl_write_ptr_bad!(set_window_size, nix::libc::TIOCSWINSZ, Winsize);
 
 /// Bytes read from a stream at a time.
 pub const CHUNK: usize = 16 * 1024;
+/// A command waits so long for a pod that is frozen for a snapshot, a copy or a backup.
+const HELD_MAX: Duration = Duration::from_secs(20);
+/// Time between two looks whether it still is.
+const HELD_LOOK: Duration = Duration::from_millis(10);
 
 /// The host's end of a pipe or terminal.
 pub struct Pipe(AsyncFd<File>);
@@ -155,9 +159,19 @@ pub async fn start(inner: &Arc<Inner>, id: InstanceId, request: ExecRequest) -> 
     if request.command.is_empty() {
         return Err(Error::usage("there is no command to run: give at least a program"));
     }
-    let started = Scope::blocking(move || runtime.exec(id, &request)).await;
-    let handle = started.map_err(Error::failed)?.map_err(|error| Error::failed(error.message))?;
-    running(handle).map_err(|error| Error::failed(format!("streams of the command: {error}")))
+    let (request, began) = (Arc::new(request), base::env::timer());
+    let is_held = || inner.lock().pods.get(&id).is_some_and(|pod| pod.held == Some(true)) && began.elapsed() < HELD_MAX;
+    loop {
+        while is_held() {
+            tokio::time::sleep(HELD_LOOK).await;
+        }
+        let (runtime, request) = (Arc::clone(&runtime), Arc::clone(&request));
+        match Scope::blocking(move || runtime.exec(id, &request)).await.map_err(Error::failed)? {
+            Ok(handle) => return running(handle).map_err(|error| Error::failed(format!("streams of the command: {error}"))),
+            Err(_) if is_held() => {}
+            Err(error) => return Err(Error::failed(error.message)),
+        }
+    }
 }
 
 /// What runs a pod that is up, or the sentence that says that it is not.

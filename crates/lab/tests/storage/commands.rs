@@ -94,6 +94,11 @@ fn schedules_take_and_expire(lab: &Lab) {
     for (name, first) in ["data", "a"].map(|name| (name, eventually_some(SOON, "one is taken", || scheduled(name)))) {
         eventually(SOON, "it is replaced", || scheduled(name).is_some_and(|oldest| oldest != first));
     }
+    // Each snapshot freezes the container for a moment, and commands wait for its end.
+    let snapshotting = lab.typed(&crate::words("snapshot app during --volumes")).start();
+    (0..20).for_each(|_| drop(ok(lab, "exec app true")));
+    snapshotting.wait(SOON).must(0);
+    ok(lab, "snapshot delete app during");
     ok(lab, "volume set data --snapshot-every 0");
     ok(lab, "snapshot schedule app --every 0");
     eventually(SOON, "all have expired", || {
