@@ -120,8 +120,10 @@ fn is_in_our_network(pid: u32) -> bool {
 }
 
 pub fn remove(dir: &Path) -> std::result::Result<(), String> {
+    // A link leads to another disk. Removing only the link would leave keys and data there.
+    let real = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     unmount_below(dir);
-    let gone = if is_mount(dir) { empty(dir) } else { fs::remove_dir_all(dir) };
+    let gone = if is_mount(&real) || dir.is_symlink() { empty(&real) } else { fs::remove_dir_all(&real) };
     match gone {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.to_string()),
         _ => Ok(()),
@@ -148,10 +150,25 @@ fn is_mount(dir: &Path) -> bool {
 
 /// Nothing of ours is mounted below our directories any more, whatever a crash left; deepest first.
 pub fn unmount_below(dir: &Path) {
+    let dir = &dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     let mut below: Vec<_> =
         mounts().into_iter().filter(|mount| Path::new(mount) != dir && Path::new(mount).starts_with(dir)).collect();
     below.sort_by_key(|mount| std::cmp::Reverse(mount.len()));
     for mount in below {
         let _ = nix::mount::umount2(mount.as_str(), nix::mount::MntFlags::MNT_DETACH);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_linked_directory_is_emptied_where_it_is() {
+        let top = tempfile::tempdir().unwrap();
+        let (link, real) = (top.path().join("link"), top.path().join("real"));
+        fs::create_dir_all(real.join("identity")).and_then(|()| std::os::unix::fs::symlink(&real, &link)).unwrap();
+        remove(&link).unwrap();
+        assert_eq!(fs::read_dir(&link).unwrap().count(), 0);
     }
 }

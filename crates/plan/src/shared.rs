@@ -35,6 +35,18 @@ pub fn volumes<'a>(snapshot: &'a Snapshot, name: &'a Name) -> impl Iterator<Item
     snapshot.volumes.values().map(AsRef::as_ref).filter(move |volume: &&Volume| volume.storage.source.as_ref() == Some(name))
 }
 
+/// A share, pool or volume that the cluster could not use without this server, in words.
+pub fn data_on(snapshot: &Snapshot, server: &Name) -> Option<String> {
+    let is_there = |source: &Source| match source {
+        Source::Share(share) => share.server == *server,
+        Source::Pool(pool) => pool.parts.iter().any(|part| part.server == *server),
+    };
+    let source = sources(snapshot).find(|(_, source)| is_there(source));
+    let volume = || snapshot.volumes.values().find(|volume| volume.holder.as_ref() == Some(server));
+    let source = source.map(|(record, _)| format!("{} {}", record.spec.kind().word(), record.name));
+    source.or_else(|| volume().map(|volume| format!("volume {}", volume.name)))
+}
+
 /// Clients are admitted by address. A server behind NAT shares its address with strangers.
 fn address(server: &ServerSpec) -> Option<Ipv4Addr> {
     match server.address {

@@ -2,7 +2,7 @@
 
 use api::{
     Error, Name, Result, Snapshot,
-    noun::Kind,
+    noun::{Kind, Record, Spec},
     spec::{OnChange, PodTemplate, Source},
 };
 
@@ -66,5 +66,27 @@ pub fn absent(snapshot: &Snapshot, kind: Kind, name: &Name) -> Error {
         error.hint(format!("make it first: {}", ["roost", word, "--help"].join(" ")))
     } else {
         error.hint(format!("did you mean {}?", known.join(", ")))
+    }
+}
+
+/// Refuses another name for a container that something finds by its present one.
+pub fn unnamed(snapshot: &Snapshot, name: &Name) -> Result<()> {
+    let refused = |says: String, hint: String| Err(Error::conflict(format!("{says}, by that name")).hint(hint));
+    if let Some(other) = plan::followers(snapshot, name).first() {
+        return refused(format!("{other} comes after {name}"), format!("see: roost show {other}"));
+    }
+    if let Some(front) = plan::front_of(snapshot, name) {
+        return refused(
+            format!("{} {} has {name} as a backend", front.spec.kind().word(), front.name),
+            format!("see: roost show {}", front.name),
+        );
+    }
+    let subject = api::backup::Subject::Container(name.clone());
+    let saves = |record: &&std::sync::Arc<Record>| matches!(&record.spec, Spec::Backup(backup) if backup.subject == subject);
+    match snapshot.records.of(Kind::Backup).find(saves) {
+        Some(backup) => {
+            refused(format!("backup {} saves {name}", backup.name), format!("see: roost backup show {}", backup.name))
+        }
+        None => Ok(()),
     }
 }

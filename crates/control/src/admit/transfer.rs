@@ -165,6 +165,7 @@ fn movable(snapshot: &Snapshot, Transfer { view, source, .. }: &Transfer) -> Res
     let follower = plan::followers(snapshot, container).first().map(ToString::to_string);
     match follower.or(app.map(|app| format!("app {}", app.name))).filter(|_| name != container) {
         Some(other) => Err(Error::conflict(format!("{other} knows {container} by that name: move it without a new name"))),
+        None if name != container => super::references::unnamed(snapshot, container),
         None => Ok(()),
     }
 }

@@ -277,15 +277,7 @@ async fn rename(
     let changed = change(&control, trying.dry_run, |world| {
         let spec = lone(world, &target)?;
         admit::container::free(&world.snapshot, &request.to)?;
-        if let Some(other) = plan::followers(&world.snapshot, &spec.name).first() {
-            let error = Error::conflict(format!("{other} comes after {}, by that name", spec.name));
-            return Err(error.hint(format!("see: roost show {other}")));
-        }
-        if let Some(front) = plan::front_of(&world.snapshot, &spec.name) {
-            let (kind, front) = (front.spec.kind().word(), &front.name);
-            let error = Error::conflict(format!("{kind} {front} has {} as a backend, by that name", spec.name));
-            return Err(error.hint(format!("see: roost show {front}")));
-        }
+        admit::references::unnamed(&world.snapshot, &spec.name)?;
         let fresh = ContainerSpec { name: request.to.clone(), ..spec.as_ref().clone() };
         let decision = Decision::saying(format!("rename container {} to {}", spec.name, fresh.name))
             .delete(world, key::of(key::CONTAINERS, &spec.name))

@@ -20,6 +20,8 @@ fn a_new_volume_goes_to_its_first_container(lab: &Lab) {
     assert_eq!(script(lab, "run --rm --server s2 -v data:/www:Z,nocopy tiny", "ls /www; echo kept >/www/f"), "");
     assert_eq!(script(lab, "run --rm -v data:/d:ro tiny", "touch /d/g || cat /d/f"), "kept\n");
     refused(lab, "create --server s1 -v data:/d tiny", 6, "volume data is on s2");
+    eventually(SOON, "the containers are gone", || lab.containers().is_empty());
+    refused(lab, "server delete s2", 4, "has the data of volume data");
     assert_eq!(ok(lab, "volume inspect -f {{.Driver}}:{{.Mountpoint}} data").text(), "local:/var/lib/roost/agent/volumes/data");
     assert_eq!(ok(lab, "volume ls -f label=team=a --format {{.Name}}").text(), "data");
     assert!(ok(lab, "volume show data").stdout.contains("this driver cannot enforce one"));

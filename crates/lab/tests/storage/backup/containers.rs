@@ -24,6 +24,7 @@ fn a_container_is_saved_at_one_moment_and_checked_in_a_copy() {
     script(lab, "exec app", "rm /etc/group; until test -s /data/count; do sleep 0.1; done");
     await_volumes(lab, 1);
     assert!(ok(lab, &format!("backup add app --to {}", repository(lab))).stderr.contains("checked app"));
+    crate::refused(lab, "rename app other", 4, "backup app saves app");
     hooks(lab);
     checks(lab);
     restores(lab);

@@ -29,6 +29,8 @@ pub fn wrong_input(lab: &Lab) {
         ("addshare x s1 /var/lib", 2, "overlaps /var/lib/roost"),
         ("addshare x s1 srv", 2, "absolute path"),
         ("share media s9", 3, "s9"),
+        ("server delete s2", 4, "has the data of pool gl"),
+        ("server delete s3", 4, "has the data of share media"),
         ("unshare media s1", 3, "not shared with s1"),
         ("pool replace gl s1 s1:/srv/x", 3, "no part on s1"),
         ("pool promote gl", 2, "has no master"),
