@@ -44,13 +44,16 @@ impl Volumes for Btrfs {
         run("btrfs", &["subvolume", "create"], &[tree]).map(drop)
     }
 
-    /// A subvolume that contains others is removed file by file.
+    /// A subvolume that contains others is removed file by file. Read-only ones among those must be deleted first.
     fn remove_tree(&self, tree: &Path) -> io::Result<()> {
         if !tree.try_exists()? || run("btrfs", &["subvolume", "delete"], &[tree]).is_ok() {
-            Ok(())
-        } else {
-            Dir.remove_tree(tree)
+            return Ok(());
         }
+        // The top directory of every subvolume has this inode number.
+        let each =
+            ["-depth", "-mindepth", "1", "-type", "d", "-inum", "256", "-execdir", "btrfs", "subvolume", "delete", "{}", ";"];
+        let _ = Command::new("find").arg(tree).args(each).output();
+        Dir.remove_tree(tree)
     }
 
     fn copier(&self, from: &Path, to: &Path) -> io::Result<Box<dyn Copier>> {

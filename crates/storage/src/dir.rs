@@ -2,7 +2,7 @@
 
 use api::volume::Driver;
 use driver::volume::{Copier, Site, Volumes};
-use std::{fs, io, os::unix::fs::DirBuilderExt as _, path::Path};
+use std::{fs, io, os::unix::fs::DirBuilderExt as _, path::Path, process::Command};
 use treesync::LocalCopy;
 
 pub struct Dir;
@@ -34,6 +34,11 @@ impl Volumes for Dir {
     fn remove_tree(&self, tree: &Path) -> io::Result<()> {
         match fs::remove_dir_all(tree) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            // Even root cannot remove what is immutable or append-only.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                Command::new("chattr").args(["-R", "-f", "-i", "-a"]).arg(tree).output().map_err(|_| error)?;
+                fs::remove_dir_all(tree)
+            }
             other => other,
         }
     }

@@ -26,6 +26,8 @@ use std::{
 
 /// Deepest nesting of directories. Each level holds a file descriptor and some stack.
 const DEPTH_MAX: usize = 256;
+/// Names of a path in an error.
+const NAMES_SHOWN: usize = 12;
 
 /// One component of a path, in any encoding.
 pub type FileName = Vec<u8>;
@@ -76,9 +78,11 @@ pub fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Adds a path to an error.
+/// Adds a path to an error. Of a deep one only the first names are shown.
 pub fn located<'a>(path: impl IntoIterator<Item = &'a FileName>, error: &io::Error) -> io::Error {
-    let path: PathBuf = path.into_iter().map(|name| OsStr::from_bytes(name)).collect();
+    let mut names = path.into_iter().map(|name| OsStr::from_bytes(name));
+    let mut path: PathBuf = names.by_ref().take(NAMES_SHOWN).collect();
+    path.extend(names.next().map(|_| "…"));
     io::Error::new(error.kind(), format!("{path:?}: {error}"))
 }
 
@@ -104,6 +108,12 @@ impl Meta {
     /// The same facts, whatever order the file system lists attributes in.
     pub fn canonical(&self) -> impl Serialize {
         (self.mode, self.owner, self.modified, self.attributes.iter().collect::<BTreeSet<_>>())
+    }
+
+    /// Whether restic would lose something: it keeps times as nanoseconds in 64 bits, and names of attributes as UTF-8.
+    pub fn is_unusual(&self) -> bool {
+        self.modified.0.unsigned_abs() >= i64::MAX.unsigned_abs() / 1_000_000_000
+            || self.attributes.iter().any(|(name, _)| str::from_utf8(name).is_err())
     }
 
     /// The owner is set first, because that clears capabilities and the set-user-ID bit.

@@ -36,6 +36,8 @@ enum Fragile {
     Special(u64),
     /// A further name of something that is no regular file.
     Link(Vec<FileName>),
+    /// Something whole but for its metadata.
+    Meta,
 }
 
 impl Manifest {
@@ -68,14 +70,12 @@ impl Walk {
         let stat = fs::symlink_metadata(path)?;
         let meta = Meta::read(path, &stat)?;
         self.note(&(self.path.len(), self.path.last().cloned(), meta.canonical()))?;
-        if stat.is_dir() {
-            return self.directory(path);
-        }
-        let fragile = self.leaf(path, &stat)?;
-        if !stat.is_file() {
+        let fragile = if stat.is_dir() { self.directory(path).map(|()| None) } else { self.leaf(path, &stat) }?;
+        if !stat.is_file() && !stat.is_dir() {
             self.note(&fragile)?;
         }
-        self.manifest.fragile.extend(fragile.filter(|_| !self.path.is_empty()).map(|kind| (self.path.clone(), meta, kind)));
+        let fragile = fragile.filter(|_| !self.path.is_empty()).or(meta.is_unusual().then_some(Fragile::Meta));
+        self.manifest.fragile.extend(fragile.map(|kind| (self.path.clone(), meta, kind)));
         Ok(())
     }
 
@@ -121,12 +121,16 @@ fn reach(top: &Path, names: &[FileName]) -> io::Result<(Directory, PathBuf)> {
 }
 
 fn repair(top: &Path, names: &[FileName], meta: &Meta, kind: &Fragile) -> io::Result<()> {
+    if names.is_empty() {
+        return meta.apply(top);
+    }
     let (parent, path) = reach(top, names)?;
     let modified = parent.0.metadata()?.modified()?;
-    if !matches!(kind, Fragile::Sparse) {
+    if !matches!(kind, Fragile::Sparse | Fragile::Meta) {
         unless_gone(fs::remove_file(&path))?;
     }
     match kind {
+        Fragile::Meta => {}
         Fragile::Sparse => punch_holes(&path)?,
         Fragile::Symlink(to) => symlink(OsStr::from_bytes(to), &path)?,
         Fragile::Special(device) => mknod(&path, SFlag::from_bits_truncate(meta.mode & libc::S_IFMT), Mode::empty(), *device)?,
@@ -166,5 +170,21 @@ mod tests {
         assert!(is_new(fs::write(at("a"), "2")));
         assert!(is_new(fs::remove_file(at("b")).and(fs::hard_link(at("a"), at("b")))));
         assert!(is_new(fs::set_permissions(at("a"), fs::Permissions::from_mode(0o751))));
+    }
+
+    #[test]
+    fn far_times_and_odd_attribute_names_are_put_back() {
+        let top = tempfile::tempdir().unwrap();
+        let at = |name: &str| top.path().join(name);
+        let (odd, far) = (OsStr::from_bytes(b"user.caf\xe9"), UNIX_EPOCH + std::time::Duration::from_secs(10_500_000_000));
+        fs::create_dir(at("d")).and(fs::write(at("d/far"), "1")).and(fs::write(at("odd"), "2")).unwrap();
+        let date = |time| ["", "d", "d/far"].iter().for_each(|name| File::open(at(name)).unwrap().set_modified(time).unwrap());
+        xattr::set(at("odd"), odd, b"x").unwrap();
+        date(far);
+        let saved = Manifest::of(top.path()).unwrap();
+        xattr::remove(at("odd"), odd).unwrap();
+        date(UNIX_EPOCH);
+        saved.repair(top.path()).unwrap();
+        assert_eq!(Manifest::of(top.path()).unwrap().digest, saved.digest);
     }
 }

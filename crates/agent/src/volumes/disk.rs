@@ -192,8 +192,14 @@ impl Disk {
     /// Deletes a snapshot. It is unlisted first, so a part of it is never taken for the whole.
     pub fn forget(&self, folder: &str, name: &str) -> io::Result<()> {
         self.clear_work()?;
-        rename(&self.tree(folder).join(name), &self.tree(WORK))?;
-        self.clear_work()
+        let place = self.tree(folder).join(name);
+        match rename(&place, &self.tree(WORK)) {
+            // A full btrfs has no room for a rename, but deletes a subvolume in one step.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull && self.site.storage.size.is_some() => {
+                self.driver.remove_tree(&place.join(DATA)).map(|()| drop(fs::remove_dir_all(place)))
+            }
+            renamed => renamed.and_then(|()| self.clear_work()),
+        }
     }
 
     pub fn clear_work(&self) -> io::Result<()> {

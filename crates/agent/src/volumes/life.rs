@@ -41,7 +41,10 @@ pub fn create(inner: &Arc<Inner>, order: &Create) -> Result<()> {
                 .then_some(())
                 .ok_or_else(|| io::Error::other(Error::conflict(format!("volume {name} exists already"))));
         }
-        build(inner, &disk, |tree| from.as_ref().map_or_else(|| own(tree, storage), |origin| clone(inner, origin, &disk, tree)))
+        build(inner, &disk, |tree| match from {
+            Some(origin) => clone(inner, origin, &disk, tree),
+            None => own(tree, storage).and_then(|()| disk.set_note(UNUSED, &())),
+        })
     });
     created.map_err(failed(inner, name))
 }
@@ -95,7 +98,6 @@ pub(super) fn replace(inner: &Arc<Inner>, works: &[Work<'_>]) -> io::Result<()> 
             exchange(work)?;
             work.keep(SNAPSHOTS, &disk.dated("before-restore", Some(REPLACED_KEPT)))?;
         } else {
-            disk.set_note(UNUSED, &())?;
             disk::rename(data, &disk.site.live())?;
         }
         disk.link()?;

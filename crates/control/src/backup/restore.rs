@@ -96,6 +96,13 @@ impl Restore {
         if let Some(holder) = record.and_then(|volume| volume.holder.as_ref()).filter(|holder| **holder != self.server) {
             return Err(Error::conflict(format!("{subject} belongs to server {holder}: restore beside it with --as")));
         }
+        let share =
+            record.filter(|volume| volume.storage.is_whole_share(&volume.name)).and_then(|own| own.storage.source.as_ref());
+        if let Some(inner) = share.and_then(|share| plan::shared::volumes(snapshot, share).find(|one| one.name != share.as_str()))
+        {
+            let error = format!("{subject} is a share that also holds volume {}, which would be overwritten", inner.name);
+            return Err(Error::conflict(error).hint("restore beside it with --as, and copy back what you need"));
+        }
         match survey::servers(snapshot, subject) {
             Err(error) if error.kind != api::Kind::NotFound => Err(error),
             Ok(_) if !self.replace => {

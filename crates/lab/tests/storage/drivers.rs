@@ -74,6 +74,10 @@ fn dir_keeps_every_file_and_uses_reflinks_where_it_can() {
     if lab::is_long() {
         suite(&lab, "--driver dir");
     }
+    for line in ["volume add void --server s1", "run --rm -v void:/www tiny rm /www/index.html", "volume clone void void2"] {
+        ok(&lab, line);
+    }
+    assert_eq!(ok(&lab, "run --rm -v void2:/www tiny ls /www").stdout, "", "a clone is not filled from the image");
     ok(&lab, "volume add big --server s1");
     on(&lab, "s1", "yes | head -c 30M >volumes/big/f; sync -f volumes");
     tree::fill(&volume(&lab, "s1", "big"));
@@ -100,6 +104,11 @@ fn btrfs_keeps_every_file_and_holds_its_size() {
     ok(&lab, "volume snapshot nest");
     ok(&lab, "volume restore nest snap0");
     assert_eq!(on(&lab, "s1", "cat volumes/nest/inner/f"), "deep\n");
+    on(
+        &lab,
+        "s1",
+        "cd volumes/nest; btrfs subvolume create w; echo x >w/f; btrfs subvolume snapshot -r w r; touch i; chattr +i i",
+    );
     ok(&lab, "volume rm nest");
     assert!(stored(&lab, "s1").is_empty());
 }
@@ -111,10 +120,14 @@ fn the_size_holds_after_a_snapshot_and_grows(lab: &Lab) {
     assert!(fits("a"));
     ok(lab, "volume snapshot q");
     assert!(!fits("b"));
+    script(lab, "exec c", "for n in $(seq 2000); do head -c 3000 /dev/zero >/q/s$n || break; done; sync");
+    ok(lab, "volume delete q@snap0");
+    assert!(snapshots(lab, "q").is_empty());
     refused(lab, "volume grow q 40M", 2, "cannot shrink");
     refused(lab, "volume grow q 900T", 1, "to spare");
     refused(lab, "volume grow q 128M", 2, "less than 256M");
     ok(lab, "volume grow q 256M");
+    script(lab, "exec c", "rm -f /q/s*");
     assert!(fits("b"));
     assert!(volume(lab, "s2", ".store").join("q/pool.img").metadata().unwrap().blocks() * 512 >= 256 << 20);
 }

@@ -88,6 +88,8 @@ fn shared_volumes_come_back_in_place_and_as_local_ones() {
     let is_back = || lab.roost(&words("exec user cat /files/file")).text() == "kept";
     assert!(is_back());
     assert_eq!(tree::describe(&lab.files().join("files")), fixture);
+    ok(lab, "volume add inner --source files");
+    crate::refused(lab, "backup restore cluster --only volume/files --replace", 4, "also holds volume inner");
     for line in ["down -y", &format!("restore {from}")] {
         lab.typed_on("s1", &words(line)).run().must(0);
     }
