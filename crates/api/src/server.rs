@@ -93,6 +93,9 @@ pub struct ServerFacts {
     pub version: String,
     /// Things this kernel can do: `overlay`, `vxlan`, `nftables`, `wireguard`, `lxc`.
     pub features: Vec<String>,
+    /// The IPv4 subnets of its own interfaces, which no network of containers may overlap.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub subnets: Vec<ipnet::Ipv4Net>,
     /// What others know it by on encrypted links, as `wg` prints it. The private half never leaves the server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]

@@ -98,6 +98,7 @@ pub fn facts() -> ServerFacts {
         cgroups: cgroups().to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         features: features(),
+        subnets: net::connected_subnets(),
         // Its agent has it.
         wireguard: None,
     }

@@ -47,6 +47,7 @@ mod wires;
 
 pub use error::Error;
 pub use ports::ServerPorts;
+pub use reach::connected_subnets;
 pub use rules::{Ruleset, render_changes, render_whole};
 pub use wires::host_link;
 

@@ -67,7 +67,7 @@ impl Netfilter {
 
     /// Forgets UDP flows to these ports that go elsewhere than where the ports lead now, so that their next packet is led there. Says
     /// how many.
-    pub fn forget_strays(&mut self, ports: &BTreeMap<u16, Vec<SocketAddrV4>>) -> Result<usize> {
+    pub fn forget_strays(&mut self, ports: &UdpLeads) -> Result<usize> {
         if ports.is_empty() {
             return Ok(0);
         }
@@ -94,6 +94,9 @@ impl Netfilter {
         self.0.send(kind, flags, [libc::AF_INET as u8, 0, 0, 0], attributes)
     }
 }
+
+/// Where UDP ports lead: those of a virtual address, and those of the server.
+pub type UdpLeads = BTreeMap<(Option<std::net::Ipv4Addr>, u16), Vec<SocketAddrV4>>;
 
 /// A filter for flows of UDP: `CTA_TUPLE_PROTO` with `CTA_PROTO_NUM`.
 fn only_udp() -> Vec<u8> {
@@ -123,8 +126,11 @@ impl Flow {
 
     /// Whether it goes elsewhere than where its port leads: to a pod that is not behind it, or still to the server itself, where nobody
     /// answers. What is answered without being led anywhere is somebody else's.
-    fn is_stray(&self, ports: &BTreeMap<u16, Vec<SocketAddrV4>>) -> bool {
-        let Some(targets) = ports.get(&self.to.port()) else { return false };
+    fn is_stray(&self, ports: &UdpLeads) -> bool {
+        let Some(targets) = ports.get(&(Some(*self.to.ip()), self.to.port())).or_else(|| ports.get(&(None, self.to.port())))
+        else {
+            return false;
+        };
         if self.led_to == self.to { !self.answered && !targets.is_empty() } else { !targets.contains(&self.led_to) }
     }
 }
@@ -172,7 +178,12 @@ mod tests {
 
     #[test]
     fn flows_that_go_elsewhere_than_their_port_are_strays() {
-        let ports = [(53, vec!["10.88.1.5:53".parse().unwrap()]), (54, vec![])].into();
+        let ports = [
+            ((None, 53), vec!["10.88.1.5:53".parse().unwrap()]),
+            ((None, 54), vec![]),
+            ((Some([10, 88, 0, 9].into()), 55), vec![]),
+        ]
+        .into();
         for (to, led_to, answered, stray) in [
             ("10.0.0.1:53", "10.88.1.5:53", true, false),
             ("10.0.0.1:53", "10.88.1.6:53", true, true),
@@ -181,6 +192,7 @@ mod tests {
             ("10.0.0.1:54", "10.88.1.6:53", false, true),
             ("10.0.0.1:54", "10.0.0.1:54", false, false),
             ("10.0.0.1:55", "10.88.1.6:53", true, false),
+            ("10.88.0.9:55", "10.88.1.6:53", true, true),
         ] {
             assert_eq!(flow(to, led_to, answered).is_stray(&ports), stray, "{to} to {led_to}");
         }

@@ -2,6 +2,8 @@
 
 mod neighbour;
 
+pub use neighbour::connected_subnets;
+
 use crate::{
     KernelNetwork,
     error::{Error, Result},

@@ -18,7 +18,10 @@ mod spread;
 
 pub use bridge::CLEAR as CLEAR_BRIDGE;
 
-use crate::ours::{MARK_BASE, MARK_MASK, WAY_PREFIX, WAY_RANGE, mark};
+use crate::{
+    nfnetlink::UdpLeads,
+    ours::{MARK_BASE, MARK_MASK, WAY_PREFIX, WAY_RANGE, mark},
+};
 use api::{
     assignment::Backend,
     dataplane::{Crossing, Dataplane, TUNNEL},
@@ -30,7 +33,7 @@ use spread::spread;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
-    net::{IpAddr, Ipv4Addr, SocketAddrV4},
+    net::{IpAddr, Ipv4Addr},
 };
 
 /// Where each published port leads.
@@ -110,6 +113,8 @@ struct Fixed {
     control_ports: Vec<u16>,
     /// There are further networks here, or IPv6, which needs their chains.
     further: bool,
+    /// Routers outside lead to the cluster's network.
+    open: bool,
     /// A network here has IPv6.
     ipv6: bool,
     /// A network here is on a physical LAN.
@@ -147,6 +152,7 @@ impl Ruleset {
             range: dataplane.range.trunc(),
             control_ports: control_ports.to_vec(),
             further: !dataplane.segments.is_empty() || dataplane.ipv6.is_some(),
+            open: dataplane.speaker.as_ref().is_some_and(|speaker| !speaker.routers.is_empty()),
             ipv6: dataplane.prefixes().next().is_some(),
             lan: dataplane.segments.iter().any(|segment| segment.lan().is_some()),
             carried: overlay.filter(|overlay| overlay.kind == NetworkType::Wireguard).map(|overlay| overlay.vni),
@@ -186,17 +192,15 @@ impl Ruleset {
 
     /// Published ports of UDP that lead elsewhere than by `former` rules, with where they lead now: flows begun before would go on as
     /// they did for as long as somebody sends. All of them when the former rules are not known.
-    pub fn udp_changes(&self, former: Option<&Self>) -> BTreeMap<u16, Vec<SocketAddrV4>> {
-        let udp = |ruleset: &Self| -> BTreeMap<u16, Vec<SocketAddrV4>> {
-            let own = |published: &Published| published.protocol == Proto::Udp && published.vip.is_none();
-            let routes = ruleset.routes.iter().filter(|(published, _)| own(published));
-            routes.map(|(published, lead)| (published.port, lead.targets.iter().map(|to| to.address).collect())).collect()
+    pub(crate) fn udp_changes(&self, former: Option<&Self>) -> UdpLeads {
+        let udp = |ruleset: &Self| -> UdpLeads {
+            let routes = ruleset.routes.iter().filter(|(published, _)| published.protocol == Proto::Udp);
+            routes.map(|(own, lead)| ((own.vip, own.port), lead.targets.iter().map(|to| to.address).collect())).collect()
         };
         let (mut changes, former) = (udp(self), former.map(udp).unwrap_or_default());
         changes.retain(|port, targets| former.get(port) != Some(targets));
-        let gone = former
-            .into_keys()
-            .filter(|port| !self.routes.contains_key(&Published { protocol: Proto::Udp, port: *port, vip: None }));
+        let gone =
+            former.into_keys().filter(|&(vip, port)| !self.routes.contains_key(&Published { protocol: Proto::Udp, port, vip }));
         changes.extend(gone.map(|port| (port, Vec::new())).collect::<Vec<_>>());
         changes
     }
@@ -382,7 +386,8 @@ impl Fixed {
         )
     }
 
-    /// `arrive` and `depart` lead published ports to pods, but never questions to the bridge's own DNS server.
+    /// `arrive` and `depart` lead published ports to pods, but never questions to the bridge's own DNS server. A port of 127.0.0.1
+    /// is closed to neighbours that send packets for that address.
     fn routing(&self) -> String {
         let to_routes = format!(
             "ip daddr {} meta l4proto {{ tcp, udp }} th dport 53 accept
@@ -393,6 +398,7 @@ impl Fixed {
         format!(
             "  chain arrive {{
     type nat hook prerouting priority dstnat; policy accept;
+    ip daddr 127.0.0.0/8 accept
     {to_routes}
   }}
   chain depart {{

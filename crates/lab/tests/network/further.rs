@@ -111,6 +111,7 @@ fn networks_are_made_joined_left_and_deleted_while_containers_run() {
 
 fn refusals(lab: &Lab) {
     for (line, code, said) in [
+        ("network add red --subnet 10.200.0.64/26", 4, "overlaps 10.200.0.0/24, which server s1 is connected to"),
         ("network add red --subnet 10.9.0.0/25", 4, "subnet 10.9.0.0/25 of network red overlaps 10.9.0.0/24 of network blue"),
         ("network add red --subnet 10.9.1.1/24", 2, "10.9.1.1/24 is an address and no subnet"),
         ("network add red --subnet x", 2, "is no subnet"),

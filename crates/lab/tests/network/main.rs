@@ -76,6 +76,23 @@ fn a_published_port_shows_the_clients_own_address() {
 }
 
 #[test]
+fn a_neighbour_with_routes_reaches_only_what_is_published() {
+    let lab = Lab::with_tiny(2);
+    run(&lab, "s1:near", &["-p", "127.0.0.1:8081:80", "-p", "8082:80"]);
+    run(&lab, "s2:far", &[]);
+    let outside = |script: &str| lab.inside(OUTSIDE, &["sh", "-ec", script]).run();
+    outside("ip route add 10.0.0.0/16 via 10.200.0.1").must(0);
+    outside("curl -m 5 10.200.0.1:8082").must(0);
+    for name in ["near", "far"] {
+        outside(&format!("curl -m 1 {}", lab.container(name).address.unwrap())).must(28);
+    }
+    outside("dig +time=1 +tries=1 @10.0.1.1 near.internal").must(9);
+    let loopback = "ip link set lo down; ip address flush lo; echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet; \
+                    ip route add 127.0.0.1 via 10.200.0.1; curl -m 1 127.0.0.1:8081";
+    outside(loopback).must(28);
+}
+
+#[test]
 fn a_jobs_port_is_on_every_server_and_leads_to_every_instance() {
     let lab = Lab::with_tiny(3);
     let job =

@@ -67,6 +67,8 @@ fn a_rule_can_be_about_one_port_and_refuse_what_another_allows() {
     assert!(!pings(&lab, "vxlan1", &to), "only the port");
     let check = || lab.typed_on("s1", &["network", "check", "vxlan1", "routed2"]).run();
     check().must(0);
+    lab.ok(&["rule", "add", "deny", "routed", "vxlan"]);
+    assert!(reads(&lab, "vxlan1", &to, "80"), "answers come back");
     lab.ok(&["rule", "add", "deny", "vxlan", "routed"]);
     assert!(check().must(1).to_string().contains("no rule connects"));
     eventually(SOON, "it is not any more", || !reads(&lab, "vxlan1", &to, "80"));
@@ -92,6 +94,25 @@ fn a_rule_can_be_about_one_port_and_refuse_what_another_allows() {
     ] {
         assert!(lab.refused(&[&["rule", "add"], words].concat(), code).stderr.contains(why), "{words:?}");
     }
+}
+
+#[test]
+fn a_denial_holds_for_open_connections_and_virtual_addresses() {
+    let lab = &Lab::with_tiny(1);
+    for line in
+        ["network add blue", "rule add allow blue default", "addjob tiny 1 --name web --vip 10.0.0.80 --vip-port 80 -- httpd -f"]
+    {
+        lab::line::ok(lab, line);
+    }
+    run(lab, "client", &["--network", "blue"]);
+    eventually(SOON, "the virtual address answers", || reads(lab, "client", "10.0.0.80", "80"));
+    let ping = lab.typed(&["exec", "client", "ping", "-i", "0.1", "-w", "100", &address(lab, "web/1")]).start();
+    eventually(SOON, "the flow is open", || ping.stdout().matches("ttl=").count() > 2);
+    lab.ok(&["rule", "add", "deny", "blue", "default", "--name", "closed"]);
+    eventually(SOON, "the virtual address is closed", || !reads(lab, "client", "10.0.0.80", "80"));
+    let before = ping.stdout();
+    std::thread::sleep(Duration::from_millis(500));
+    assert_eq!(ping.stdout(), before);
 }
 
 #[test]

@@ -23,11 +23,22 @@ const PATIENCE: Duration = Duration::from_millis(150);
 /// The Ethernet type of ARP, and the start of a request about IPv4 over Ethernet (RFC 826).
 const REQUEST: [u8; 10] = [8, 6, 0, 1, 8, 0, 6, 4, 0, 1];
 
+/// The addresses of the server's links, without those that Roost has made.
+fn own_links() -> io::Result<Vec<InterfaceAddress>> {
+    let is_ours = |name: &str| name == BRIDGE || name.starts_with(SEGMENT_PREFIX) || name.starts_with("roost-");
+    Ok(getifaddrs()?.filter(|one| one.flags.contains(InterfaceFlags::IFF_BROADCAST) && !is_ours(&one.interface_name)).collect())
+}
+
+/// The subnets in which this server has neighbours.
+pub fn connected_subnets() -> Vec<Ipv4Net> {
+    let all = own_links().into_iter().flatten().filter_map(|one| subnet(&one));
+    let shared = all.filter(|own| own.prefix_len() < 32 && !own.addr().is_link_local()).map(|own| own.trunc());
+    shared.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+}
+
 /// Fine: somebody has the address, perhaps this server. Silent: nobody has. Refused: no machine on these links can have it.
 pub fn ask(address: Ipv4Addr) -> io::Result<Outcome> {
-    let is_ours = |name: &str| name == BRIDGE || name.starts_with(SEGMENT_PREFIX) || name.starts_with("roost-");
-    let all: Vec<_> =
-        getifaddrs()?.filter(|one| one.flags.contains(InterfaceFlags::IFF_BROADCAST) && !is_ours(&one.interface_name)).collect();
+    let all = own_links()?;
     let subnets: Vec<(&str, Ipv4Net)> =
         all.iter().filter_map(|one| Some((one.interface_name.split(':').next()?, subnet(one)?))).collect();
     if subnets.iter().any(|(_, own)| own.addr() == address) {

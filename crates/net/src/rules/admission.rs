@@ -1,13 +1,17 @@
 //! Rules that close the ports of managers, agents and tunnels to containers. Pure.
 
 use super::Fixed;
-use crate::ours::WAY_PREFIX;
+use crate::{ours::WAY_PREFIX, wires::FURTHER_PREFIX};
+use api::dataplane::SEGMENT_PREFIX;
 
 impl Fixed {
-    /// `protect` and `pass` keep pods and builds from managers, agents and the tunnel itself, and everybody from builds.
+    /// `protect` and `pass` keep pods and builds from managers, agents and the tunnel itself, and everybody from builds. They keep machines
+    /// outside from the DNS server and from what is not published. An invalid packet is not masqueraded, so it must not leave.
     pub(super) fn admission(&self) -> String {
-        let Self { bridge, tunnel_port, range, .. } = self;
-        let links = self.links();
+        let Self { bridge, tunnel_port, range, gateway, .. } = self;
+        let (links, outside) = (self.links(), self.outside());
+        let closed = format!("\n    ct state new {outside} ct original ip daddr {range} ip saddr . ip daddr != @crossed drop");
+        let closed = if self.open { "" } else { &closed };
         let input = [format!("iifname \"{bridge}\""), format!("iifname != \"lo\" ip saddr {range}")];
         let input = input.map(|from| self.no_control(&from)).concat();
         let forward = self.no_control(&format!("iifname \"{bridge}\" ip daddr @peers"));
@@ -22,15 +26,24 @@ impl Fixed {
     type filter hook input priority filter; policy accept;{input}
     iifname {links} udp dport {tunnel_port} drop
     ct state new meta l4proto . th dport @refused jump refuse{way_input}
+    ip daddr {gateway} meta l4proto {{ tcp, udp }} th dport 53 {outside} drop
   }}
   chain pass {{
     type filter hook forward priority filter; policy accept;{forward}
     iifname "{bridge}" ip daddr @peers udp dport {tunnel_port} drop{way_forward}
-    oifname "{WAY_PREFIX}*" ct state new drop
+    oifname "{WAY_PREFIX}*" ct state new drop{closed}
+    ct state invalid iifname "{bridge}" oifname != {links} ip daddr != {range} ip saddr . ip daddr != @crossed drop
     ct state new ip daddr . meta l4proto . th dport @vacant jump refuse
   }}
 "#
         )
+    }
+
+    /// Matches what comes from neither a container nor a server of the cluster.
+    pub(super) fn outside(&self) -> String {
+        let ours = [SEGMENT_PREFIX, WAY_PREFIX].into_iter().chain(self.lan.then_some(FURTHER_PREFIX));
+        let ours: String = ours.map(|prefix| format!("iifname != \"{prefix}*\" ")).collect();
+        format!("iifname != \"lo\" iifname != {} {ours}ip saddr != {} ip saddr != @peers", self.links(), self.range)
     }
 
     /// Closes the ports of managers and agents to what comes from there.

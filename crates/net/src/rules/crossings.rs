@@ -3,22 +3,25 @@
 use api::{dataplane::Crossing, spec::Protocol};
 use std::collections::BTreeSet;
 
-/// What [`elements`] fills.
+/// What [`elements`] fills, and the chain of `deny` rules. That chain also sees open connections and those to virtual addresses.
 pub const SETS: &str = "  set allowed { type ipv4_addr . ipv4_addr; flags interval; }
   set allowed_ports { type ipv4_addr . ipv4_addr . inet_proto . inet_service; flags interval; }
   set denied { type ipv4_addr . ipv4_addr; flags interval; }
   set denied_ports { type ipv4_addr . ipv4_addr . inet_proto . inet_service; flags interval; }
+  chain denials {
+    ip saddr . ip daddr @denied drop
+    ip saddr . ip daddr . ip protocol . th dport @denied_ports drop
+  }
 ";
 
 /// Rules for what is forwarded. Answers may come another way than what they answer went, so a server that sees only these knows no
-/// connection: what begins none is let back.
-pub const CHAIN: &str = "    ip saddr . ip daddr @denied drop
-    ip saddr . ip daddr . ip protocol . th dport @denied_ports drop
+/// connection: what begins none is let back, also when the other direction is denied.
+pub const CHAIN: &str = "    tcp flags & (syn | ack) != syn ip daddr . ip saddr @allowed accept
+    tcp flags & (syn | ack) != syn ip daddr . ip saddr . ip protocol . th sport @allowed_ports accept
+    jump denials
     ip saddr . ip daddr @allowed accept
     ip saddr . ip daddr . ip protocol . th dport @allowed_ports accept
-    tcp flags & (syn | ack) != syn ip daddr . ip saddr @allowed accept
     meta l4proto { icmp, udp } ip daddr . ip saddr @allowed accept
-    tcp flags & (syn | ack) != syn ip daddr . ip saddr . ip protocol . th sport @allowed_ports accept
     meta l4proto udp ip daddr . ip saddr . ip protocol . th sport @allowed_ports accept
 ";
 

@@ -89,15 +89,13 @@ const SETS: &str = "  set peers6 { type ipv6_addr; }
 
 /// As [`super::crossings::CHAIN`]. Each protocol has its own sets: nft 1.0.6 cannot look up `meta l4proto` beside ranges, and an extension
 /// header would get past `ip6 nexthdr`.
-const CROSSINGS: &str = "    ip6 saddr . ip6 daddr @denied6 drop
-    ip6 saddr . ip6 daddr . tcp dport @denied_tcp6 drop
-    ip6 saddr . ip6 daddr . udp dport @denied_udp6 drop
+const CROSSINGS: &str = "    tcp flags & (syn | ack) != syn ip6 daddr . ip6 saddr @allowed6 accept
+    tcp flags & (syn | ack) != syn ip6 daddr . ip6 saddr . tcp sport @allowed_tcp6 accept
+    jump denials6
     ip6 saddr . ip6 daddr @allowed6 accept
     ip6 saddr . ip6 daddr . tcp dport @allowed_tcp6 accept
     ip6 saddr . ip6 daddr . udp dport @allowed_udp6 accept
-    tcp flags & (syn | ack) != syn ip6 daddr . ip6 saddr @allowed6 accept
     meta l4proto { ipv6-icmp, udp } ip6 daddr . ip6 saddr @allowed6 accept
-    tcp flags & (syn | ack) != syn ip6 daddr . ip6 saddr . tcp sport @allowed_tcp6 accept
     ip6 daddr . ip6 saddr . udp sport @allowed_udp6 accept
 ";
 
@@ -127,9 +125,15 @@ impl Fixed {
   chain shield6 {{
     type filter hook input priority filter; policy accept;{input}
   }}
+  chain denials6 {{
+    ip6 saddr . ip6 daddr @denied6 drop
+    ip6 saddr . ip6 daddr . tcp dport @denied_tcp6 drop
+    ip6 saddr . ip6 daddr . udp dport @denied_udp6 drop
+  }}
   chain apart6 {{{forward}
     ip6 saddr @networks6 ip6 daddr @peers6 udp dport {port} drop
     oifname != {bridges} oifname != "{ENCRYPTED}" ip6 saddr @encrypted6 ip6 daddr @encrypted6 drop
+    ct state established ct direction original jump denials6
     ct state established,related accept
     ip6 saddr fe80::/10 accept
     ip6 daddr {{ fe80::/10, ff00::/8 }} accept

@@ -54,7 +54,8 @@ impl Fixed {
     /// containers are still kept from it, by the server that they are on.
     pub(super) fn segments(&self) -> String {
         let (links, port) = (self.links(), self.tunnel_port);
-        let (sets, crossings) = (crossings::SETS, crossings::CHAIN);
+        let (sets, crossings, outside) = (crossings::SETS, crossings::CHAIN, self.outside());
+        let (range, gateway) = (self.range, self.gateway);
         let relayed = super::carried::relayed();
         let here = format!("iifname \"{SEGMENT_PREFIX}*\"");
         let fence6 =
@@ -77,11 +78,14 @@ impl Fixed {
   chain shield {{
     type filter hook input priority filter; policy accept;{input}
     {here} udp dport {port} drop
+    meta l4proto {{ tcp, udp }} th dport 53 ip daddr @networks {outside} ip saddr != @networks drop
   }}
   chain apart {{
     type filter hook forward priority filter; policy accept;{apart6}{forward}
     {here} ip daddr @peers udp dport {port} drop
     oifname != "{SEGMENT_PREFIX}*" oifname != "{ENCRYPTED}" ip saddr . ip daddr @encrypted drop
+    ct state established ct direction original ct status & dnat == 0 jump denials
+    ct status dnat ct direction original ct original ip daddr {range} ct original ip daddr != {gateway} jump denials
     ct state established,related accept
     ct status dnat accept
 {crossings}    ip saddr . ip daddr @within accept
@@ -93,6 +97,7 @@ impl Fixed {
     oifname "{ENCRYPTED}" drop
     {here} oifname {links} drop
     oifname "{SEGMENT_PREFIX}*" drop
+    ct state invalid {here} ip saddr != @open drop
   }}
   chain hide {{
     type nat hook postrouting priority srcnat; policy accept;

@@ -6,6 +6,7 @@ use api::{
     dataplane::{Bridge, Overlay, Remote, tunnel_mac},
 };
 use proptest::prelude::*;
+use std::net::SocketAddrV4;
 
 fn route(protocol: Protocol, port: u16, targets: &[&str]) -> Route {
     Route {
@@ -142,9 +143,12 @@ fn only_changed_ports_of_udp_have_flows_to_forget() {
     );
     let new = ruleset(vec![], vec![route(Protocol::Udp, 53, &["10.88.1.3:53"]), route(Protocol::Udp, 54, &["10.88.1.4:53"])]);
     let left = vec!["10.88.1.3:53".parse().unwrap()];
-    assert_eq!(new.udp_changes(Some(&old)), [(53, left), (55, vec![])].into());
+    assert_eq!(new.udp_changes(Some(&old)), [((None, 53), left), ((None, 55), vec![])].into());
     assert_eq!(new.udp_changes(Some(&new)), [].into());
-    assert_eq!(new.udp_changes(None).into_keys().collect::<Vec<_>>(), [53, 54]);
+    assert_eq!(new.udp_changes(None).into_keys().collect::<Vec<_>>(), [(None, 53), (None, 54)]);
+    let vip = Some([10, 88, 0, 9].into());
+    let at_vip = ruleset(vec![], vec![Route { vip, ..route(Protocol::Udp, 53, &[]) }]);
+    assert_eq!(at_vip.udp_changes(None), [((vip, 53), vec![])].into());
 }
 
 fn any_routes() -> impl Strategy<Value = Vec<Route>> {

@@ -180,9 +180,12 @@ fn overlap(snapshot: &Snapshot, subnet: Ipv4Net, is_lan: bool) -> Option<String>
     if let Some((name, other)) = others.next() {
         return Some(format!("{other} of network {name}"));
     }
-    let mut servers = snapshot.servers.values();
-    let server = servers.find(|server| matches!(server.address, IpAddr::V4(address) if !is_lan && subnet.contains(&address)))?;
-    Some(format!("the address {} of server {}", server.address, server.name))
+    let servers = || snapshot.servers.values().filter(|_| !is_lan);
+    if let Some(server) = servers().find(|server| matches!(server.address, IpAddr::V4(address) if subnet.contains(&address))) {
+        return Some(format!("the address {} of server {}", server.address, server.name));
+    }
+    let (server, own) = servers().find_map(|server| Some((server, server.facts.subnets.iter().find(|own| meets(**own))?)))?;
+    Some(format!("{own}, which server {} is connected to", server.name))
 }
 
 fn free(snapshot: &Snapshot, prefix: u8) -> Result<Ipv4Net> {
