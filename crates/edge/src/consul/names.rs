@@ -5,6 +5,7 @@ mod zone;
 
 use super::{Endpoint, cannot_listen};
 use crate::dns::{
+    alias,
     forward::Forwarder,
     question::{Question, Transport, Verdict, refusal},
     serve::{Answers, start},
@@ -65,7 +66,8 @@ impl Answers for Names {
             return Verdict::Reply(refusal(bytes, ResponseCode::ServFail));
         }
         let turn = self.turn(&what);
-        Verdict::Reply(self.zone.reply(&state, &Asked { question: &question, how, what }, turn))
+        let reply = self.zone.reply(&state, &Asked { question: &question, how, what }, turn);
+        if alias::is_bare(&reply) && self.is_client(from) { Verdict::Alias(reply) } else { Verdict::Reply(reply) }
     }
 
     fn forwarder(&self) -> &Forwarder {
@@ -79,9 +81,13 @@ impl Answers for Names {
 
 impl Names {
     /// Others are asked for clients of ours only.
-    fn elsewhere(&self, question: &[u8], from: IpAddr) -> Verdict {
+    fn is_client(&self, from: IpAddr) -> bool {
         let from = from.to_canonical();
-        if !from.is_loopback() && !self.endpoint.options.clients.iter().any(|range| range.contains(&from)) {
+        from.is_loopback() || self.endpoint.options.clients.iter().any(|range| range.contains(&from))
+    }
+
+    fn elsewhere(&self, question: &[u8], from: IpAddr) -> Verdict {
+        if !self.is_client(from) {
             return Verdict::Reply(refusal(question, ResponseCode::Refused));
         }
         self.cache.find(question, base::env::instant()).map_or(Verdict::Forward, Verdict::Reply)

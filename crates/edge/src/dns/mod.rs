@@ -5,6 +5,7 @@
 //! SOA. Addresses of the cluster's range have PTR records, or do not exist. Everything else goes to the server's own resolvers.
 //! Every reply carries its question.
 
+pub(crate) mod alias;
 pub(crate) mod answer;
 mod datagrams;
 pub(crate) mod forward;

@@ -37,6 +37,8 @@ pub enum Transport {
 pub enum Verdict {
     /// Send this.
     Reply(Vec<u8>),
+    /// Send this CNAME, with what others know of its target.
+    Alias(Vec<u8>),
     /// Ask others.
     Forward,
     /// Not a question: no answer, or two servers could answer each other for ever.

@@ -1,6 +1,7 @@
 //! Sockets: questions in, answers out. What we know is answered in the loop itself; only what others must answer becomes a job.
 
 use super::{
+    alias,
     datagrams::Inbox,
     forward::Forwarder,
     question::{HEADER, Transport, Verdict, refusal},
@@ -9,6 +10,7 @@ use super::{
 use base::supervise::Scope;
 use hickory_proto::op::ResponseCode;
 use std::{
+    collections::HashMap,
     io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -22,6 +24,8 @@ use tokio::{
 
 /// TCP connections at once, per address.
 const CONNECTIONS_MAX: usize = 128;
+/// Of these, from one client (RFC 7766, 6.2.2). A further one is closed, so that one container cannot take them all.
+const CONNECTIONS_OF_ONE: usize = 32;
 /// Questions on one connection.
 const QUESTIONS_PER_CONNECTION: usize = 1000;
 /// A connection may be silent for this long (RFC 7766, 6.2.3: "a few seconds").
@@ -56,6 +60,7 @@ async fn serve_udp<A: Answers>(socket: Arc<UdpSocket>, shared: Arc<A>, scope: Sc
         let judged = inbox.serve(&socket, |question, from| match shared.judge(question, Transport::Udp, from.ip()) {
             Verdict::Reply(reply) => Some(reply),
             Verdict::Forward => forward_udp(Asker { socket: Arc::clone(&socket), address: from }, &shared, question, &scope),
+            Verdict::Alias(reply) => complete_udp(Asker { socket: Arc::clone(&socket), address: from }, &shared, reply, &scope),
             Verdict::Ignore => None,
         });
         if let Err(error) = judged.await {
@@ -93,13 +98,30 @@ fn forward_udp<A: Answers>(asker: Asker, shared: &Arc<A>, question: &[u8], scope
     None
 }
 
+fn complete_udp<A: Answers>(asker: Asker, shared: &Arc<A>, reply: Vec<u8>, scope: &Scope) -> Option<Vec<u8>> {
+    let Some(turn) = shared.forwarder().turn() else { return Some(reply) };
+    let shared = Arc::clone(shared);
+    scope.job(async move {
+        asker.answer(&alias::complete(shared.forwarder(), reply, Transport::Udp).await).await;
+        drop(turn);
+    });
+    None
+}
+
 async fn serve_tcp<A: Answers>(listener: TcpListener, shared: Arc<A>, scope: Scope) -> Result<(), String> {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    // Each connection holds a reference to its client's entry.
+    let mut clients: HashMap<IpAddr, Arc<()>> = HashMap::new();
     loop {
         let place = Arc::clone(&room).acquire_owned().await.map_err(|e| e.to_string())?;
         match listener.accept().await {
             Ok((stream, from)) => {
-                let shared = Arc::clone(&shared);
+                clients.retain(|_, entry| Arc::strong_count(entry) > 1);
+                let entry = clients.entry(from.ip()).or_default();
+                if Arc::strong_count(entry) > CONNECTIONS_OF_ONE {
+                    continue;
+                }
+                let (shared, place) = (Arc::clone(&shared), (place, Arc::clone(entry)));
                 scope.job(async move {
                     // The client went away, or was silent for too long: nobody is left to be told.
                     let _ = converse(stream, from.ip(), &*shared).await;
@@ -123,6 +145,7 @@ async fn converse(mut stream: TcpStream, from: IpAddr, shared: &impl Answers) ->
         let verdict = shared.judge(&question, Transport::Tcp, from);
         let reply = match verdict {
             Verdict::Reply(reply) => reply,
+            Verdict::Alias(reply) => alias::complete(shared.forwarder(), reply, Transport::Tcp).await,
             Verdict::Ignore => return Ok(()),
             Verdict::Forward => match shared.forwarder().turn() {
                 Some(_turn) => shared.forwarder().ask(&question, Transport::Tcp).await,

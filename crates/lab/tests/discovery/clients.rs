@@ -132,6 +132,22 @@ fn haproxy_nginx_and_prometheus_find_who_offers_a_service_and_nobody_else() {
 }
 
 #[test]
+fn a_service_at_a_host_name_resolves_and_one_client_cannot_take_all_connections() {
+    let lab = cluster();
+    lab.ok(&["run", "-d", "--name", "c1", "tiny", "sleep", "600"]);
+    for (name, address) in [("named", "c1.internal"), ("circle", "circle.service.consul")] {
+        let (service, url) = (format!(r#"{{"Name": "{name}", "Address": "{address}"}}"#), format!("{ENDPOINT}:8500"));
+        lab.inside("s1", &["curl", "-fXPUT", "-d", &service, &format!("{url}/v1/agent/service/register")]).run().must(0);
+    }
+    let dig = |words: &[&str]| lab.inside("s1", &[&["dig", "+short", "+tries=1", "@10.0.4.1"], words].concat()).run().stdout;
+    let expected = format!("c1.internal.\n{}\n", lab.container("c1").address.unwrap());
+    eventually(SOON, "the address comes with the name", || dig(&["named.service.consul"]) == expected);
+    assert_eq!(dig(&["circle.service.consul"]), "circle.service.consul.\n");
+    let _held: Vec<_> = lab.place("s1").run(|| (0..140).map(|_| std::net::TcpStream::connect("10.0.4.1:53")).collect());
+    assert_eq!(dig(&["+tcp", "-b", "10.200.0.1", "named.service.consul"]), expected);
+}
+
+#[test]
 fn a_library_for_python_does_all_that_it_can_do_with_a_consul() {
     let lab = cluster();
     // Python as Debian has it, whatever else is in the path.
