@@ -24,7 +24,7 @@ fn keeps_its_data(engine: &str, app: &str) {
     access(lab, ann);
     users(lab, ann);
     crash(lab, ann);
-    backup(lab, ann);
+    settings_outlive(lab, engine, || backup(lab, ann));
     promotion(lab, ann);
     upgrade(lab, ann);
     let before = ann.ask(lab, "s1", CONTENT);
@@ -108,6 +108,27 @@ fn crash(lab: &Lab, ann: Login<'_>) {
     assert_eq!(ann.ask(lab, "s1", &format!("SELECT count(*) FROM t WHERE n <= {acknowledged}")), acknowledged.to_string());
 }
 
+/// What was set on the database itself, and granted by hand, is as before after a restore.
+fn settings_outlive(lab: &Lab, engine: &str, restore: impl FnOnce()) {
+    let (set, read, expected) = match engine {
+        "mysql" => {
+            ("CREATE PROCEDURE p() SELECT 1; ALTER DATABASE COLLATE utf8mb4_bin", "SELECT @@collation_database", "utf8mb4_bin")
+        }
+        _ => (
+            "SET ROLE postgres; ALTER DATABASE my_shop SET timezone = 'Asia/Tokyo'; CREATE ROLE viewer; \
+             GRANT CONNECT ON DATABASE my_shop TO viewer; GRANT SELECT ON t TO viewer",
+            "SELECT current_setting('timezone') WHERE has_table_privilege('viewer', 't', 'SELECT') \
+             AND has_database_privilege('viewer', 'my_shop', 'CONNECT')",
+            "Asia/Tokyo",
+        ),
+    };
+    let shell = |sql: &str| lab.typed(&words("db shell db my_shop")).stdin(sql).run().must(0);
+    shell(set);
+    restore();
+    let found = shell(read);
+    assert!(found.stdout.contains(expected), "{found}");
+}
+
 fn backup(lab: &Lab, ann: Login<'_>) {
     let (before, whole, cut) = (ann.ask(lab, "s1", CONTENT), file(lab, "whole"), file(lab, "cut"));
     assert!(ok(lab, &format!("db backup db -f {whole}")).stderr.contains("checked by restoring"));
@@ -132,9 +153,14 @@ fn backup(lab: &Lab, ann: Login<'_>) {
 
 fn promotion(lab: &Lab, ann: Login<'_>) {
     ok(lab, "db replica db s3");
+    if ann.engine == "postgresql" {
+        // The replica has to raise this too, or it stops replaying.
+        lab.typed(&words("db shell db")).stdin("ALTER SYSTEM SET max_connections = 120").run().must(0);
+        ["stop", "start"].iter().for_each(|verb| drop(ok(lab, &format!("db {verb} db"))));
+    }
     ann.ask(lab, "s1", "INSERT INTO t VALUES (0, 'last')");
     let (before, replica) = (ann.ask(lab, "s1", CONTENT), Login { instance: "db-replica", ..ann });
-    eventually(SOON, "the replica follows", || replica.ask(lab, "s1", CONTENT) == before);
+    eventually(SOON, "the replica follows", || replica.client(lab, "s1", CONTENT).run().text() == before);
     assert!(replica.client(lab, "s1", "DELETE FROM t").run().stderr.contains("read-only"));
     refused(lab, &[("db promote db", 4, "still runs on s2")]);
     lab.sandbox(&["kill", "s2"]).run().must(0);

@@ -31,7 +31,12 @@ fn an_address_has_one_holder_whatever_becomes_of_its_servers() {
             ("addvip s2 s2 10.200.0.102", 2, "different servers"),
         ],
     );
+    let is_keepalived = |process: &lab::Process| process.argv.first().is_some_and(|program| program == "keepalived");
+    let hung: Vec<_> = lab.processes("s3").into_iter().filter(is_keepalived).collect();
+    assert!(!hung.is_empty());
+    hung.iter().for_each(|process| process.signal(Signal::SIGSTOP));
     ok(lab, "delvip vip2");
+    hung.iter().for_each(|process| process.try_signal(Signal::SIGCONT));
     assert!(holders(lab, "10.200.0.101").is_empty());
     fails_over(lab);
     ok(lab, "kill vip1-vrrp-s2");

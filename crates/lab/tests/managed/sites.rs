@@ -24,6 +24,9 @@ fn sites_have_paths_redirects_limits_and_users() {
     assert!(ask(&format!("-d {} x.example", "x".repeat(2_000))).contains("413"));
     assert!(ask(&format!("-H Cookie:{} www.x.example", "a".repeat(12_000))).contains("301"));
     assert!(ask("-H Upgrade:websocket x.example/cgi-bin/env").contains("HTTP_CONNECTION=upgrade"));
+    let forged =
+        ask("--request-target http://x.example/cgi-bin/env -H Host:admin.example:81 -H Proxy:evil -H Forwarded:evil x.example");
+    assert!(forged.contains("HTTP_HOST=x.example:81") && !forged.contains("evil"), "{forged}");
     let hash = lab.inside(OUTSIDE, &words("openssl passwd -6 open-sesame")).run().must(0).stdout;
     std::fs::write(file(lab, "users"), format!("ali:{hash}")).unwrap();
     ok(lab, &format!("pubapp ws x.example a.app:80 --auth {}", file(lab, "users")));

@@ -61,6 +61,9 @@ fn http(spec: &Lb, https: Https<'_>) -> Vec<String> {
         lines.push(format!("http-request redirect code 301 prefix https://%[hdr(host),field(1,:)]{port} unless {{ ssl_fc }}"));
     }
     lines.push(format!("http-request set-header X-Forwarded-Proto {}", if https.tls.is_some() { "https" } else { "http" }));
+    // Apps trust these, and a client can write them.
+    let forged = ["X-Real-IP", "X-Forwarded-Host", "X-Forwarded-Port", "Forwarded", "Proxy"];
+    lines.extend(forged.map(|header| format!("http-request del-header {header}")));
     lines
 }
 

@@ -194,7 +194,7 @@ fn relay(name: &str) -> String {
     format!(
         "\nserver {{\n    listen {};\n    access_log off;\n    keepalive_timeout 0;\n    error_page 502 504 = @failed;\n    location @failed {{\n        return 444;\n    }}\n    \
          location / {{\n        set $backend {name};\n        \
-         proxy_set_header Host $asked_host;\n        proxy_set_header Upgrade $http_upgrade;\n        \
+         proxy_set_header Host $host$asked_port;\n        proxy_set_header Upgrade $http_upgrade;\n        \
          proxy_set_header Connection $connection_upgrade;\n        proxy_pass http://$backend;\n    }}\n}}\n",
         socket(name)
     )

@@ -88,7 +88,12 @@ is_level() {
     for one in $all; do [[ $(sql -e "SELECT MASTER_GTID_WAIT('${one//[^0-9-]/}', 0)") == 0 ]]; done
 }
 
-dump() { mariadb-dump --single-transaction --routines --events --hex-blob --max-allowed-packet=1G -- "$1"; }
+# A dump of one database lacks that database's own collation.
+dump() {
+    sql -e "SELECT CONCAT('ALTER DATABASE COLLATE ', @@collation_database, ';')" -- "$1"
+    mariadb-dump --single-transaction --routines --events --hex-blob --max-allowed-packet=1G -- "$1"
+}
+
 drop() { sql -e "DROP DATABASE IF EXISTS \`$1\`"; }
 shell() { exec mariadb "$@"; }
 
@@ -119,6 +124,8 @@ verify() {
     (umask 077 && cat > "$volume/spool")
     [[ $(tail -c 200 "$volume/spool" | tr -d '\0') == *'-- Dump completed'* ]] || { echo 'it is cut off, or not made by mariadb-dump' >&2 && return 1; }
     adopt "$1"
+    # A routine with another collation is wrapped in statements that name the database it came from.
+    ! grep -aq '^ALTER DATABASE `' "$volume/spool" || sed -i -E 's/^ALTER DATABASE `[^`]+`/ALTER DATABASE/' "$volume/spool"
     unlogged -e 'CREATE OR REPLACE DATABASE roost_scratch; CREATE OR REPLACE USER roost_scratch@localhost;
         GRANT ALL ON roost_scratch.* TO roost_scratch@localhost; GRANT SET USER, BINLOG ADMIN ON *.* TO roost_scratch@localhost'
     unlogged --user=roost_scratch roost_scratch < "$volume/spool"

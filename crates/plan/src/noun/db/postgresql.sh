@@ -28,16 +28,37 @@ prepare() {
     sync "$volume"
 }
 
+# A replica cannot replay the log while one of these settings is lower than on the primary. Succeeds if one was.
+raise_limits() {
+    local one name needed raised=1
+    for one in max_connections max_worker_processes max_wal_senders max_prepared_transactions max_locks_per_transaction; do
+        name=${one/transaction/xact}
+        needed=$(LC_ALL=C pg_controldata "$data" | sed -n "s/^$name setting: *//p")
+        ((needed > $("${own[@]}" postgres -D "$data" -C $one))) || continue
+        echo "$one = '$needed'" >> "$data/postgresql.auto.conf"
+        raised=0
+    done
+    return $raised
+}
+
 # A replica that is away holds back up to 10 GB of the log, and cannot fill the primary's disk.
 serve() {
     local follow=()
+    [[ ! -e $data/standby.signal ]] || raise_limits || true
     [[ $role == primary ]] || follow=(-c "primary_conninfo=$source" -c primary_slot_name=roost_replica)
     exec "${own[@]}" postgres -D "$data" -c 'listen_addresses=0.0.0.0' -c hba_file=/etc/roost/pg_hba.conf -c max_slot_wal_keep_size=10GB \
         -c wal_retrieve_retry_interval=1s -c wal_receiver_timeout=10s -c wal_sender_timeout=10s "${follow[@]}"
 }
 
 become_primary() { sql -c 'SELECT pg_promote(true, 3600) WHERE pg_is_in_recovery()' > /dev/null; }
-become_replica() { :; }
+
+# Replay pauses when the primary has raised a limit. The container starts again with the new one.
+become_replica() {
+    (
+        until [[ $(sql -c 'SELECT pg_is_wal_replay_paused()') == t ]] && raise_limits; do sleep 5; done
+        "${own[@]}" pg_ctl -D "$data" stop
+    ) &
+}
 
 # The replica gets users from the primary. No statement with a password is logged.
 apply() {
@@ -59,7 +80,8 @@ status() {
     if [[ $role == primary ]]; then
         sql -c "SELECT json_build_object('connections', count(*)) FROM pg_stat_activity WHERE client_addr IS NOT NULL AND datname IS NOT NULL"
     else
-        sql -c "SELECT json_build_object('replicating', EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'),
+        sql -c "SELECT json_build_object('replicating', EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')
+            AND NOT pg_is_wal_replay_paused(),
             'lag', CASE WHEN $applied THEN 0 ELSE greatest(0, extract(epoch FROM now() - pg_last_xact_replay_timestamp()) * 1000)::bigint END)"
     fi
 }
@@ -89,16 +111,30 @@ shell() {
 
 # Loads a dump into a scratch database. All of it belongs to one role then, whoever owned it before.
 verify() {
-    trap 'drop roost_scratch' EXIT
+    trap 'rm -f "$volume/spool"; drop roost_scratch' EXIT
     drop roost_scratch
     sql -c 'CREATE DATABASE roost_scratch TEMPLATE template0' -c 'REVOKE ALL ON DATABASE roost_scratch FROM PUBLIC'
     "${own[@]}" pg_restore --dbname=roost_scratch --no-owner --no-acl --no-subscriptions --role=roost_scratch --exit-on-error
 }
 
+# Gives the scratch database the dump's grants, except to roles that do not exist here, and the old database's own settings and grants.
+carry_over() {
+    pg_restore --list "$volume/spool" | sed -nE '/^[0-9]+; [0-9]+ [0-9]+ (DEFAULT )?ACL /p' > /dev/shm/grants
+    [[ ! -s /dev/shm/grants ]] ||
+        pg_restore --use-list=/dev/shm/grants --no-owner --file=- "$volume/spool" | sql -d roost_scratch -v ON_ERROR_STOP=0 > /dev/null
+    sql -v old="$1" <<< "
+        INSERT INTO pg_db_role_setting SELECT new.oid, setrole, setconfig FROM pg_db_role_setting, pg_database old, pg_database new
+            WHERE setdatabase = old.oid AND old.datname = :'old' AND new.datname = 'roost_scratch';
+        SELECT format('GRANT %s ON DATABASE roost_scratch TO %s', privilege_type, grantee::regrole)
+            FROM pg_database, aclexplode(datacl) WHERE datname = :'old' AND grantee <> 0 \gexec"
+}
+
 # The scratch database takes the place of the old one in one transaction.
 restore() {
-    verify
+    (umask 077 && cat > "$volume/spool")
+    verify < "$volume/spool"
     sql -d roost_scratch -c "REASSIGN OWNED BY roost_scratch TO \"roost_owner_$1\"" -c "ALTER DATABASE roost_scratch OWNER TO \"roost_owner_$1\""
+    carry_over "$1"
     drop roost_replaced
     # The first rename locks new clients out, and waits 5 s for the present ones to go.
     sql -1 -c "ALTER DATABASE \"$1\" RENAME TO roost_replaced" -c "ALTER DATABASE roost_scratch RENAME TO \"$1\"" &
@@ -110,6 +146,7 @@ restore() {
 }
 
 finish() {
+    rm -f "$volume/spool"
     "$0" apply
     drop roost_scratch
     drop roost_replaced

@@ -22,17 +22,28 @@ configure() {
     mv /dev/shm/next.conf /dev/shm/keepalived.conf
 }
 
+# A keepalived that hangs or has crashed does not remove its address. It gets two seconds to do so.
+give_up() {
+    kill $main 2> /dev/null || true
+    for _ in {1..40}; do kill -0 $main 2> /dev/null && sleep 0.05 || break; done
+    ip -4 address flush to "$address/32"
+}
+
 case $1 in
 start)
     # A keepalived that was killed has left its address behind.
     ip -4 address flush to "$address/32"
     rm -f /dev/shm/*.pid /dev/shm/status
     configure
-    exec keepalived --dont-fork --log-console --no-syslog --vrrp -f /dev/shm/keepalived.conf -p /dev/shm/main.pid -r /dev/shm/vrrp.pid
+    keepalived --dont-fork --log-console --no-syslog --vrrp -f /dev/shm/keepalived.conf -p /dev/shm/main.pid -r /dev/shm/vrrp.pid &
+    main=$!
+    trap give_up EXIT
+    trap 'exit 0' TERM INT
+    wait $main
     ;;
 apply)
     configure
-    kill -HUP 1
+    kill -HUP "$(< /dev/shm/main.pid)"
     ;;
 accepts)
     exec 2> /dev/null 3<> "/dev/tcp/$own/$2"
