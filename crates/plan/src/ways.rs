@@ -145,12 +145,22 @@ impl<'a> End<'a> {
         all
     }
 
+    fn denial(&self, snapshot: &'a Snapshot, to: &End<'a>) -> Option<&'a Name> {
+        let denies = |own| to.addresses(snapshot).into_iter().find_map(|(other, _)| noun::rule::denying(snapshot, own, other));
+        self.addresses(snapshot).into_iter().find_map(|(own, _)| denies(own))
+    }
+
     /// The way to a container of another network. None: rules allow only the opposite direction, or only UDP, which cannot be tried.
     fn across(&self, snapshot: &'a Snapshot, to: &End<'a>, way: Way) -> Option<Way> {
         let rules = self.rules_to(snapshot, to);
         if rules.is_empty() && to.rules_to(snapshot, self).is_empty() {
-            let message = format!("{} and {} have no network in common, and no rule connects theirs", self.name, to.name);
-            let hint = format!("roost rule add allow <network> <network>, or roost network join <network> {}", to.name);
+            let (message, hint) = match self.denial(snapshot, to).or_else(|| to.denial(snapshot, self)) {
+                Some(rule) => (format!("rule {rule} denies it"), format!("roost rule delete {rule}")),
+                None => (
+                    format!("{} and {} have no network in common, and no rule connects theirs", self.name, to.name),
+                    format!("roost rule add allow <network> <network>, or roost network join <network> {}", to.name),
+                ),
+            };
             return Some(Way { known: Some(way.view(Some((Hop::Route, message, hint)))), ..way });
         }
         let trials = rules.into_iter().filter_map(|(rule, address)| match rule.port {

@@ -276,7 +276,10 @@ fn whole_job(look: &Look<'_>, spec: &JobSpec) -> Why {
         one.wanted == Wanted::Run && !matches!(look.sight(one), Sight::Serving | Sight::Lost | Sight::Completed)
     };
     let bad = plan.placements.iter().filter(bad).take(FACTS_MAX);
-    facts.extend(bad.map(|one| placed(look, &format!("{name}/{}", one.slot), one).answer));
+    facts.extend(bad.map(|one| {
+        let said = look.report(one).and_then(|report| report.message.as_ref()).map(|message| format!(": {message}"));
+        placed(look, &format!("{name}/{}", one.slot), one).answer + &said.unwrap_or_default()
+    }));
     let pauses = |slot: u32| plan.failures.iter().any(|one| one.slot == slot && look.now < job::retry_at(one));
     let placeless = plan.waiting.iter().find(|waiting| waiting.after.is_none() && !pauses(waiting.slot));
     let fix = placeless.and_then(|waiting| no_place(look, Job { spec, plan: &plan }, waiting.slot).fix);

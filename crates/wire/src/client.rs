@@ -46,6 +46,11 @@ impl Client {
         Self::new(Endpoint::Unix(path.into()))
     }
 
+    /// Its Unix socket, if it speaks over one.
+    pub fn socket(&self) -> Option<&std::path::Path> {
+        if let Endpoint::Unix(path) = &self.pool.endpoint { Some(path) } else { None }
+    }
+
     /// With a server of the cluster that this identity belongs to, whichever it is.
     pub fn tls(address: SocketAddr, identity: &Identity) -> Result<Self> {
         Ok(Self::new(Endpoint::Tls(Remote::new(address, identity, None)?)))

@@ -44,6 +44,11 @@ pub async fn of_url(client: &Client, text: &str) -> Result<Chain> {
     let view = meant.unwrap_or(first);
     let own = addresses(view, &servers).first().map(|address| SocketAddr::new(*address, port));
     let mut chain: Chain = client.get(&format!("{}/{}?host={}", path::CHAINS, view.record.name, path::segment(&host))).await?;
+    // A sandbox's addresses are somebody else's on this machine.
+    if client.socket().is_some_and(|socket| socket.starts_with(path::SANDBOX_DIR)) {
+        crate::say::note(&format!("for a real request, type this in the sandbox: roost sandbox enter s1 -- roost why {url}"));
+        return Ok(chain);
+    }
     let answer = match found.or(own) {
         Some(at) => Some(ask(&url, at).await),
         None => None,

@@ -57,7 +57,7 @@ pub enum ContextCommand {
 ///
 /// An administrator makes the link: roost token create --role admin --link
 ///
-/// The link is tried before it is saved. The first context becomes the current one. A new link to the same cluster replaces the old one.
+/// The link is tried before it is saved. The first context becomes the current one. To replace a context, name it with --name.
 ///
 /// Example: roost context add --name production
 #[derive(Args)]

@@ -44,9 +44,12 @@ pub enum Command {
     Show {
         #[command(flatten)]
         show: noun::ShowArgs,
-        /// Print generated passwords instead. Each is shown once; a single one is printed bare
+        /// Print generated passwords instead. Each is shown once. Of several, choose one with --user, or all with -o json
         #[arg(long)]
         password: bool,
+        /// Whose password
+        #[arg(long, requires = "password")]
+        user: Option<String>,
     },
     /// Delete instances. Their data stays in its volume, where an instance of the same name finds it again
     ///
@@ -152,8 +155,8 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
         Command::List(args) => managed::list(client, &TABLE, &args).await,
-        Command::Show { show, password: false } => noun::show(client, Kind::Db, &show).await,
-        Command::Show { show, password: true } => passwords(client, &show).await.map(|()| 0),
+        Command::Show { show, password: false, .. } => noun::show(client, Kind::Db, &show).await,
+        Command::Show { show, password: true, user } => passwords(client, &show, user).await.map(|()| 0),
         Command::Delete(args) => delete(client, &args).await,
         Command::Shell { name, database } => {
             noun::get::<Db>(client, Kind::Db, &name).await?;
@@ -214,9 +217,20 @@ async fn finds_its_data(client: &Client, name: &Name, server: &Name) -> Result<(
     Ok(())
 }
 
-async fn passwords(client: &Client, args: &noun::ShowArgs) -> Result<()> {
+async fn passwords(client: &Client, args: &noun::ShowArgs, user: Option<String>) -> Result<()> {
+    // The output is often piped into a secret, which must not get the passwords of others.
+    let (_, spec): (_, Db) = noun::get(client, Kind::Db, &args.name).await?;
+    let unseen: Vec<&str> = spec.users.iter().filter(|(_, own)| own.unseen).map(|(user, _)| user.as_str()).collect();
+    if unseen.len() > 1 && user.is_none() && args.output != Format::Json {
+        return Err(api::Error::usage(format!(
+            "{} has new passwords of {}: choose one with --user",
+            args.name,
+            unseen.join(", ")
+        )));
+    }
+    let whose = user.map(|user| format!("?user={}", api::path::segment(&user))).unwrap_or_default();
     let all: BTreeMap<String, String> =
-        client.send(Method::POST, &format!("{}/passwords", noun::one(Kind::Db, &args.name)), &()).await?;
+        client.send(Method::POST, &format!("{}/passwords{whose}", noun::one(Kind::Db, &args.name)), &()).await?;
     match all.first_key_value() {
         Some((_, only)) if all.len() == 1 && args.output != Format::Json => output::print(&format!("{only}\n")),
         _ => output::one(all, &[], args.output),

@@ -168,6 +168,9 @@ async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
             );
         }
         args.merge(&asked, site);
+        if args.url.starts_with("https://") && !is_secure(site) {
+            return Err(Error::usage(format!("{host} has no certificate for HTTPS: add --acme EMAIL, -c and -k, or -s")));
+        }
         secure.set(is_secure(site));
         Ok(())
     };

@@ -54,7 +54,8 @@ pub fn check(snapshot: &Snapshot, template: &PodTemplate) -> Result<()> {
 pub fn unowned(snapshot: &Snapshot, name: &str) -> Result<()> {
     let Some((kind, owner)) = snapshot.owners.get(name) else { return Ok(()) };
     let error = Error::usage(format!("{name} belongs to {} {owner}, and changes with it", kind.word()));
-    Err(error.hint(format!("see: {}", kind.command("show", owner))))
+    let stop = if *kind == Kind::Db { format!("; to stop it: {}", kind.command("stop", owner)) } else { String::new() };
+    Err(error.hint(format!("see: {}{stop}; to remove it: {}", kind.command("show", owner), kind.command("delete", owner))))
 }
 
 /// The error for a noun that is not there, with the ones that are.

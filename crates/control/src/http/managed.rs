@@ -67,29 +67,43 @@ pub async fn certificates(State(control): State<Control>) -> Json<Vec<Certificat
     )
 }
 
+/// Whose password is meant.
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+pub struct Whose {
+    /// Default: every user's.
+    user: Option<String>,
+}
+
 /// Generated passwords that nobody has seen, by user. Of two who ask at once, one gets them.
-async fn passwords(State(control): State<Control>, Path(name): Path<Name>) -> Answer<BTreeMap<String, String>> {
+async fn passwords(
+    State(control): State<Control>,
+    Path(name): Path<Name>,
+    Query(whose): Query<Whose>,
+) -> Answer<BTreeMap<String, String>> {
     let shown = Mutex::default();
     let changed = change(&control, false, |world| {
         let found = world.snapshot.records.get(Kind::Db, &name);
         let mut record = Record::clone(found.ok_or_else(|| absent(&world.snapshot, Kind::Db, &name))?);
-        *shown.lock().unwrap_or_else(PoisonError::into_inner) = take_unseen(&control, &mut record)?;
+        *shown.lock().unwrap_or_else(PoisonError::into_inner) = take_unseen(&control, &mut record, whose.user.as_ref())?;
         nouns::revise(&control, world, &name, record.spec)
     });
     changed.await?;
     Ok(Json(shown.into_inner().unwrap_or_else(PoisonError::into_inner)))
 }
 
-fn take_unseen(control: &Control, record: &mut Record) -> api::Result<BTreeMap<String, String>> {
+fn take_unseen(control: &Control, record: &mut Record, only: Option<&String>) -> api::Result<BTreeMap<String, String>> {
     let (name, mut all) = (&record.name, BTreeMap::new());
     if let Spec::Db(db) = &mut record.spec {
-        for (user, account) in db.users.iter_mut().filter(|(_, account)| account.unseen) {
+        for (user, account) in
+            db.users.iter_mut().filter(|(user, account)| account.unseen && only.is_none_or(|only| only == *user))
+        {
             account.unseen = false;
             all.insert(user.clone(), opened(&account.password, &control.secrets)?);
         }
     }
     if all.is_empty() {
-        let error = Error::not_found(format!("{name} has no generated password that was not shown yet"));
+        let whose = only.map(|user| format!(" of {user}")).unwrap_or_default();
+        let error = Error::not_found(format!("{name} has no generated password{whose} that was not shown yet"));
         return Err(error.hint(format!("make a new one: roost db password {name} <user>")));
     }
     Ok(all)

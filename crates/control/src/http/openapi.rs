@@ -277,6 +277,7 @@ const OPERATIONS: &[Operation] = &[
     get("/v1/certificates", "list_certificates", "List the certificates of sites and load balancers")
         .answers::<Vec<CertificateView>>(),
     post("/v1/dbs/{name}/passwords", "take_passwords", "Show generated passwords, each once")
+        .query::<super::managed::Whose>()
         .answers::<std::collections::BTreeMap<String, String>>(),
     get("/v1/settled", "settled", "Wait until names and routes of now are everywhere").answers::<Settled>(),
     post("/v1/agent/hello", "agent_hello", "An agent says what its server has, and where it is")

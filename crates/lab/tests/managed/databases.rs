@@ -78,6 +78,10 @@ fn users(lab: &Lab, ann: Login<'_>) {
     let is_refused = |login: Login<'_>| login.client(lab, "s1", "SELECT 1").run().code != 0;
     // As a pattern, my_shop would match it.
     ok(lab, "db grant db bob my-shop");
+    ok(lab, "db grant db eve my-shop");
+    refused(lab, &[("db show db --password", 2, "of bob, eve: choose one")]);
+    assert_eq!(ok(lab, "db show db --password --user eve").stdout.lines().count(), 1);
+    ok(lab, "db revoke db eve");
     let shown = ok(lab, "db show db --password");
     lab.refused(&words("db show db --password"), 3);
     let bob = Login { user: "bob", password: shown.text(), ..ann };

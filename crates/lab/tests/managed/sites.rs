@@ -39,6 +39,7 @@ fn sites_have_paths_redirects_limits_and_users() {
     refused(
         lab,
         &[
+            ("pubapp ws https://z.example b.app:80", 2, "has no certificate"),
             ("pubapp ws x.example/a;b b.app:80", 2, "is not a path"),
             ("pubapp ws z.example --redirect http://$host", 2, "is not a URL"),
             ("pubapp ws x.example/open a.app:80 --auth none", 2, "all of x.example"),

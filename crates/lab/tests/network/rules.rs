@@ -70,7 +70,7 @@ fn a_rule_can_be_about_one_port_and_refuse_what_another_allows() {
     lab.ok(&["rule", "add", "deny", "routed", "vxlan"]);
     assert!(reads(&lab, "vxlan1", &to, "80"), "answers come back");
     lab.ok(&["rule", "add", "deny", "vxlan", "routed"]);
-    assert!(check().must(1).to_string().contains("no rule connects"));
+    assert!(check().must(1).to_string().contains("rule vxlan-routed denies it"));
     eventually(SOON, "it is not any more", || !reads(&lab, "vxlan1", &to, "80"));
     lab.ok(&["rule", "delete", "vxlan-routed"]);
     eventually(SOON, "it is again", || reads(&lab, "vxlan1", &to, "80"));

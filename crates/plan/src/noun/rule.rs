@@ -58,6 +58,12 @@ pub(crate) fn allowing<'a>(snapshot: &'a Snapshot, from: &str, to: &str) -> Vec<
     allows
 }
 
+/// A `deny` rule from one network to another.
+pub(crate) fn denying<'a>(snapshot: &'a Snapshot, from: &str, to: &str) -> Option<&'a Name> {
+    let denies = |rule: &Rule| rule.action == Action::Deny && rule.from.as_str() == from && rule.to.as_str() == to;
+    all(snapshot).find(|(_, rule)| denies(rule)).map(|(name, _)| name)
+}
+
 /// What a network's parts are told.
 pub(super) fn crossings(snapshot: &Snapshot, network: &Name) -> Vec<Crossing> {
     let crossing = |(_, rule): (&Name, &Rule)| {

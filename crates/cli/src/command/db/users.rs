@@ -120,7 +120,12 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
                 spec.allow = ranges.iter().map(|range| range.0).collect();
                 Ok(())
             };
-            managed::edit(client, which(&name), allow, &change).await
+            let (_, before): (_, Db) = noun::get(client, Kind::Db, &name).await?;
+            let code = managed::edit(client, which(&name), allow, &change).await?;
+            for gone in before.allow.iter().filter(|old| !change.dry_run && !ranges.iter().any(|range| range.0.contains(*old))) {
+                say::note(&format!("the new list replaces the old one, which had {gone}"));
+            }
+            Ok(code)
         }
     }
 }
