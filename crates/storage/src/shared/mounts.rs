@@ -17,13 +17,3 @@ pub fn all() -> io::Result<Vec<(PathBuf, String)>> {
 pub fn is_mounted(path: &Path) -> io::Result<bool> {
     Ok(all()?.iter().any(|(point, _)| point == path))
 }
-
-/// Whether the kernel has dropped the name of the directory that is bound here, as it does after a GlusterFS pool has changed. Such a
-/// mount still works, but cannot be bound again.
-pub fn is_unlinked(at: &Path) -> io::Result<bool> {
-    let is_it = |line: &str| {
-        let mut fields = line.split(' ').skip(3);
-        fields.next().is_some_and(|root| root.ends_with("//deleted")) && fields.next() == at.to_str()
-    };
-    Ok(String::from_utf8_lossy(&fs::read("/proc/self/mountinfo")?).lines().any(is_it))
-}

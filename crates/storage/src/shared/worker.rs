@@ -186,6 +186,14 @@ fn create(root: &Path, volume: &str, storage: &Storage) -> io::Result<()> {
     fs::set_permissions(".", fs::Permissions::from_mode(storage.mode.unwrap_or(0o755)))
 }
 
+/// After a GlusterFS pool has changed, the kernel drops the names above a bound directory. The mount still works, but no container can
+/// bind it again. Only a try shows that.
+fn can_be_bound(source: &Path, probe: &Path) -> io::Result<bool> {
+    fs::create_dir_all(probe)?;
+    let bound = mount(Some(source), probe, None::<&str>, MsFlags::MS_BIND, None::<&str>);
+    unmount(probe, false).map(|()| bound.is_ok())
+}
+
 fn bind(root: &Path, volume: Option<&str>, at: &Path) -> io::Result<()> {
     enter_source(root)?;
     if let Some(volume) = volume {
@@ -198,7 +206,7 @@ fn bind(root: &Path, volume: Option<&str>, at: &Path) -> io::Result<()> {
     let turn = private_directory(binds).and_then(|()| File::open(binds))?;
     turn.lock()?;
     let identity = |path: &Path| path.metadata().map(|stat| (stat.dev(), stat.ino()));
-    if identity(at).ok() != Some(identity(Path::new("."))?) || mounts::is_unlinked(at)? {
+    if identity(at).ok() != Some(identity(Path::new("."))?) || !can_be_bound(at, &binds.join(".probe"))? {
         unmount(at, false).and_then(|()| fs::create_dir(at))?;
         mount(Some("."), at, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
     }
