@@ -1,6 +1,7 @@
 //! What the API answers, and what it is asked: the stable JSON contract behind every list and every `-o json`.
 
 mod image;
+mod job;
 mod outcome;
 mod service;
 mod state;
@@ -10,6 +11,7 @@ pub use image::{
     ArchiveFormat, BootstrapRequest, CloneRequest, CommitOrder, CommitRequest, Login, LoginRequest, Pruned, PullRequest,
     PushRequest, SnapshotRequest,
 };
+pub use job::{JobMade, JobRequest, ScaleRequest, UpgradeRequest};
 pub use service::{OutsideCheck, PublishRequest, ServiceKind, ServiceView};
 pub use state::InstanceState;
 pub use whoami::Whoami;
@@ -18,7 +20,7 @@ use crate::{
     image::ImageConfig,
     name::{InstanceId, Name},
     plan::{Lease, Rollout, Wanted},
-    quantity::{Bytes, Cpu, Span, Timestamp},
+    quantity::{Bytes, Cpu, Timestamp},
     registry::Access,
     report::{Health, InstanceStats, Phase, Sample},
     server::{Liveness, ServerFacts, ServerSpec},
@@ -287,97 +289,6 @@ impl LimitsRequest {
     }
 }
 
-/// Make a job. `base` may be a container, whose template is taken, or an image.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct JobRequest {
-    /// A container or an image.
-    pub base: String,
-    /// Name of the job; the base's last part when absent.
-    #[serde(default)]
-    pub name: Option<Name>,
-    /// As typed, so that `-1` gets a sentence.
-    pub count: i64,
-    /// Changes to the base's template; its image is ignored.
-    pub template: Option<PodTemplate>,
-    /// Where instances go.
-    #[serde(default)]
-    pub placement: crate::spec::PlacementRules,
-    /// How upgrades proceed.
-    #[serde(default)]
-    pub update: crate::spec::UpdateRules,
-    /// One address for all instances.
-    #[serde(default)]
-    pub vip: Option<crate::spec::Vip>,
-    /// Only say what would be done.
-    #[serde(default)]
-    pub dry_run: bool,
-}
-
-/// Scale a job.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ScaleRequest {
-    /// The number, or the difference.
-    pub count: i64,
-    /// `count` is a difference.
-    #[serde(default)]
-    pub relative: bool,
-    /// New group.
-    #[serde(default)]
-    pub group: Option<Name>,
-    /// New limit of instances on one server.
-    #[serde(default)]
-    pub per_server: Option<u32>,
-    /// Only say what would be done.
-    #[serde(default)]
-    pub dry_run: bool,
-}
-
-/// Upgrade a job.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct UpgradeRequest {
-    /// New image; the base looked at afresh when absent.
-    #[serde(default)]
-    pub image: Option<String>,
-    /// Wait between batches.
-    #[serde(default)]
-    pub interval: Option<Span>,
-    /// Instances at a time.
-    #[serde(default)]
-    pub parallel: Option<u32>,
-    /// How long new instances must stay healthy, in this upgrade. When absent, at least ten seconds; a rollback to what ran
-    /// before is not watched.
-    #[serde(default)]
-    pub monitor: Option<Span>,
-    /// Environment added or replaced.
-    #[serde(default)]
-    pub env: BTreeMap<String, String>,
-    /// Replaces the command.
-    #[serde(default)]
-    pub command: Option<Vec<String>>,
-    /// Replaces the limits that it names. The others stay.
-    #[serde(default)]
-    pub limits: Option<crate::spec::Limits>,
-    /// Configs and secrets to add. One replaces the file at its path.
-    #[serde(default)]
-    pub files: Vec<crate::spec::GivenFile>,
-    /// Configs and secrets to take away first.
-    #[serde(default)]
-    pub remove_files: Vec<crate::spec::Source>,
-    /// Go back to this revision instead (0: the one before).
-    #[serde(default)]
-    pub rollback: Option<u32>,
-    /// Only say what would be done.
-    #[serde(default)]
-    pub dry_run: bool,
-}
-
-impl UpgradeRequest {
-    /// Whether it adds or removes configs or secrets.
-    pub const fn changes_files(&self) -> bool {
-        !self.files.is_empty() || !self.remove_files.is_empty()
-    }
-}
-
 /// What a change answers: what was written, and at which revision, so that a watcher can begin there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Changed {
@@ -387,16 +298,6 @@ pub struct Changed {
     pub unchanged: bool,
     /// What was, or would be, done, a line each.
     pub summary: Vec<String>,
-}
-
-/// What making a job answers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct JobMade {
-    /// Its name, which follows from its base if none was given.
-    pub name: Name,
-    /// What was written.
-    #[serde(flatten)]
-    pub changed: Changed,
 }
 
 /// A named volume on a server. Several servers may each have one of the same name.
