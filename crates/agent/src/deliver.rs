@@ -17,6 +17,7 @@ use api::{
 use base::supervise::Scope;
 use base64::Engine as _;
 use driver::DriverError;
+use nix::fcntl::{FallocateFlags, fallocate};
 use nix::mount::{MsFlags, mount};
 use std::{
     collections::BTreeSet,
@@ -118,6 +119,10 @@ fn write(place: &Path, file: &GivenFile, text: &[u8]) -> io::Result<()> {
     let mut to = File::options().write(true).create(true).truncate(false).mode(0o600).open(place)?;
     fchown(&to, Some(file.uid), Some(file.gid))?;
     to.set_permissions(fs::Permissions::from_mode(file.mode))?;
+    // The room is taken first, so that a full tmpfs leaves the old text whole.
+    if !text.is_empty() {
+        fallocate(&to, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, (text.len() as u64).cast_signed())?;
+    }
     to.write_all(text)?;
     to.set_len(text.len() as u64)
 }

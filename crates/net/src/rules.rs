@@ -113,6 +113,8 @@ struct Fixed {
     control_ports: Vec<u16>,
     /// There are further networks here, or IPv6, which needs their chains.
     further: bool,
+    /// Containers of other servers arrive by the server's own interfaces, not only by the tunnel.
+    routed: bool,
     /// Routers outside lead to the cluster's network.
     open: bool,
     /// A network here has IPv6.
@@ -152,6 +154,7 @@ impl Ruleset {
             range: dataplane.range.trunc(),
             control_ports: control_ports.to_vec(),
             further: !dataplane.segments.is_empty() || dataplane.ipv6.is_some(),
+            routed: overlay.is_some_and(|overlay| matches!(overlay.kind, NetworkType::Routed | NetworkType::Bgp)),
             open: dataplane.speaker.as_ref().is_some_and(|speaker| !speaker.routers.is_empty()),
             ipv6: dataplane.prefixes().next().is_some(),
             lan: dataplane.segments.iter().any(|segment| segment.lan().is_some()),

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 /// The instances that run on with their old files for now. As many restart at a time as in an upgrade.
 ///
-/// Every instance that does not answer uses up a turn, so a change that breaks the first batch reaches no other instance.
+/// Every slot that does not answer uses up a turn, so a change that breaks the first batch reaches no other instance.
 pub(crate) fn waiting(snapshot: &Snapshot, workload: Workload<'_>) -> BTreeSet<InstanceId> {
     let wanted = workload.placements().iter().filter(|one| one.wanted == Wanted::Run);
     let alive = wanted.filter(|one| snapshot.liveness(&one.server) == Liveness::Alive);
@@ -18,7 +18,8 @@ pub(crate) fn waiting(snapshot: &Snapshot, workload: Workload<'_>) -> BTreeSet<I
     let is_stale = |report: &InstanceReport| {
         report.started_with.iter().any(|(key, had)| now.get(key).is_some_and(|now| now.version != *had))
     };
-    let busy = reports().filter(|(_, report)| !report.serves() && !report.has_completed()).count();
+    let well = reports().filter(|(_, report)| report.serves() || report.has_completed()).count();
+    let busy = (workload.count() as usize).saturating_sub(well);
     let stale: BTreeSet<_> = reports().filter(|(_, report)| report.serves() && is_stale(report)).map(|(id, _)| id).collect();
     stale.into_iter().skip((workload.at_a_time() as usize).saturating_sub(busy)).collect()
 }

@@ -82,6 +82,14 @@ impl<'a> Workload<'a> {
         }
     }
 
+    /// How many instances it shall have.
+    pub fn count(self) -> u32 {
+        match self.identity {
+            Identity::Kept(..) => 1,
+            Identity::Replaced(spec, _) => spec.count,
+        }
+    }
+
     /// How many of its instances may be restarted at a time.
     pub fn at_a_time(self) -> u32 {
         match self.identity {

@@ -51,14 +51,16 @@ impl State {
     fn deadlines_of(&self, key: &str, check: &Check, now: u64) -> Vec<Change> {
         let mut changes = Vec::new();
         if check.ttl > 0 {
-            changes.push(Change::put(format!("deadline/ttl/{key}"), Entry::Deadline(now + check.ttl)));
+            changes.push(Change::put(format!("deadline/ttl/{key}"), Entry::Deadline(now.saturating_add(check.ttl))));
         } else if self.deadlines.get(&format!("ttl/{key}")).is_some() {
             changes.push(Change::delete(format!("deadline/ttl/{key}")));
         }
         let name = format!("withdraw/{key}");
         let waits = self.deadlines.get(&name).is_some();
         match is_critical(check.status) && check.withdraw_after > 0 && !check.service.is_empty() {
-            true if !waits => changes.push(Change::put(format!("deadline/{name}"), Entry::Deadline(now + check.withdraw_after))),
+            true if !waits => {
+                changes.push(Change::put(format!("deadline/{name}"), Entry::Deadline(now.saturating_add(check.withdraw_after))))
+            }
             false if waits => changes.push(Change::delete(format!("deadline/{name}"))),
             _ => {}
         }

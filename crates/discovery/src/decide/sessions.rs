@@ -24,7 +24,7 @@ impl State {
     }
 
     fn until(&self, session: &Session, now: u64) -> Change {
-        Change::put(format!("deadline/session/{}", session.id), Entry::Deadline(now + session.ttl))
+        Change::put(format!("deadline/session/{}", session.id), Entry::Deadline(now.saturating_add(session.ttl)))
     }
 
     pub(super) fn renew_session(&self, id: &str, now: u64) -> Result<Vec<Change>> {
@@ -54,7 +54,8 @@ impl State {
         for key in self.held_by(id) {
             changes.extend(self.let_go(key, session.behavior));
             if session.lock_delay > 0 {
-                changes.push(Change::put(format!("deadline/lock/{key}"), Entry::Deadline(now + session.lock_delay)));
+                changes
+                    .push(Change::put(format!("deadline/lock/{key}"), Entry::Deadline(now.saturating_add(session.lock_delay))));
             }
         }
         changes

@@ -105,7 +105,7 @@ fn instances_restart_in_turns_and_a_bad_config_stops_at_the_first() {
     let lab = &Lab::with_tiny(2);
     put(lab, &["config", "add", "app"], "good one\n");
     let flags = "addjob tiny 3 --name web --config app --on-change restart --stop-timeout 100ms --health-interval 200ms";
-    let check = ["--health-cmd", "grep -q good /app", "--", "/bin/sh", "-c", "cat /app; exec sleep 600"];
+    let check = ["--health-cmd", "grep -q good /app", "--", "/bin/sh", "-c", "! grep -q fatal /app && exec sleep 600"];
     lab.ok(&[&lab::line::words(flags)[..], &check].concat());
     let saying =
         |text: &str| (1..=3).filter(|slot| lab.roost(&["exec", &format!("web/{slot}"), "cat", "/app"]).text() == text).count();
@@ -118,7 +118,11 @@ fn instances_restart_in_turns_and_a_bad_config_stops_at_the_first() {
         2
     );
     put(lab, &["config", "set", "app"], "good two\n");
-    eventually(SOON * 2, "all have the next", || saying("good two") == 3);
+    eventually(SOON * 2, "all have the next", || saying("good two") == 3 && lab.job("web").healthy == 3);
+    put(lab, &["config", "set", "app"], "fatal\n");
+    eventually(SOON * 2, "the first is given up", || lab.ok(&["events"]).stdout.contains("given up"));
+    std::thread::sleep(Duration::from_secs(1));
+    assert_eq!(saying("good two"), 2, "a slot that waits for its replacement keeps its turn");
 }
 
 /// Files below a folder that hold a text.

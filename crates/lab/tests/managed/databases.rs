@@ -88,6 +88,7 @@ fn users(lab: &Lab, ann: Login<'_>) {
     assert!(
         is_refused(bob) && is_refused(Login { database: "my-shop", ..ann }) && !is_refused(Login { database: "my-shop", ..bob })
     );
+    assert!(is_refused(Login { database: "template1", ..ann }));
     ok(lab, "db grant db bob my_shop");
     bob.ask(lab, "s1", "CREATE INDEX i ON t (n)");
     ok(lab, "db revoke db bob my_shop");

@@ -86,6 +86,11 @@ fn a_neighbour_with_routes_reaches_only_what_is_published() {
     for name in ["near", "far"] {
         outside(&format!("curl -m 1 {}", lab.container(name).address.unwrap())).must(28);
     }
+    outside(&format!(
+        "ip address add 10.0.9.9/32 dev ul0; curl -m 1 --interface 10.0.9.9 {}",
+        lab.container("near").address.unwrap()
+    ))
+    .must(28);
     outside("dig +time=1 +tries=1 @10.0.1.1 near.internal").must(9);
     let loopback = "ip link set lo down; ip address flush lo; echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet; \
                     ip route add 127.0.0.1 via 10.200.0.1; curl -m 1 127.0.0.1:8081";

@@ -43,7 +43,8 @@ impl Fixed {
     pub(super) fn outside(&self) -> String {
         let ours = [SEGMENT_PREFIX, WAY_PREFIX].into_iter().chain(self.lan.then_some(FURTHER_PREFIX));
         let ours: String = ours.map(|prefix| format!("iifname != \"{prefix}*\" ")).collect();
-        format!("iifname != \"lo\" iifname != {} {ours}ip saddr != {} ip saddr != @peers", self.links(), self.range)
+        let containers = if self.routed { format!("ip saddr != {} ", self.range) } else { String::new() };
+        format!("iifname != \"lo\" iifname != {} {ours}{containers}ip saddr != @peers", self.links())
     }
 
     /// Closes the ports of managers and agents to what comes from there.

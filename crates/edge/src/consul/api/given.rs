@@ -36,6 +36,9 @@ fn folded(value: Value) -> Value {
     }
 }
 
+/// The longest duration in Go, which counts nanoseconds in 63 bits. A deadline cannot overflow by it.
+const MILLIS_MAX: u64 = i64::MAX as u64 / 1_000_000;
+
 /// Milliseconds of a time as Go writes it: `1m30s`, `500ms`.
 pub fn duration(text: &str) -> Result<u64> {
     let wrong = || Error::usage(format!("{text:?} is no duration: write it like 10s or 1m30s"));
@@ -47,7 +50,8 @@ pub fn duration(text: &str) -> Result<u64> {
         sum += number * scale(&rest[digits..unit]).ok_or_else(wrong)?;
         rest = &rest[unit..];
     }
-    Ok(sum.round() as u64)
+    let long = || Error::usage(format!("{text:?} is longer than 292 years"));
+    Some(sum.round() as u64).filter(|millis| *millis <= MILLIS_MAX).ok_or_else(long)
 }
 
 /// Milliseconds in a unit. A number without one is seconds, as in `wait=5`.
@@ -242,7 +246,7 @@ mod tests {
         for (text, want) in [("10s", 10_000), ("1m30s", 90_000), ("500ms", 500), ("1.5h", 5_400_000), ("5", 5000), ("0", 0)] {
             assert_eq!(duration(text).unwrap(), want, "{text}");
         }
-        for text in ["s", "10x", "-1s", "1s.", "ten"] {
+        for text in ["s", "10x", "-1s", "1s.", "ten", "9999999999999999h"] {
             assert!(duration(text).is_err(), "{text}");
         }
     }

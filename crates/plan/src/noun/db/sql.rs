@@ -74,6 +74,8 @@ fn role(name: &str, rights: &str) -> String {
 pub fn postgresql(spec: &Db) -> String {
     let mut text =
         [role(REPLICA, "LOGIN REPLICATION"), role("roost_scratch", "SUPERUSER"), role("roost_users", "NOLOGIN")].concat();
+    // A client of the template blocks new databases, and what it leaves there would be in them.
+    text += "REVOKE ALL ON DATABASE template1 FROM PUBLIC;\n";
     for database in &spec.databases {
         text += &role(&format!("roost_owner_{database}"), "NOLOGIN");
         text += &format!(
