@@ -17,8 +17,10 @@ use api::{
 use base::supervise::Scope;
 use base64::Engine as _;
 use driver::DriverError;
-use nix::fcntl::{FallocateFlags, fallocate};
-use nix::mount::{MsFlags, mount};
+use nix::{
+    fcntl::{FallocateFlags, fallocate},
+    mount::{MsFlags, mount},
+};
 use std::{
     collections::BTreeSet,
     fs::{self, DirBuilder, File},
