@@ -27,7 +27,7 @@ trap 'exit 130' INT TERM
 quiet() { "$ROOST" "$@" >"$work/said" 2>&1 || { cat "$work/said" >&2 && return 1; }; }
 api() { curl -sS --fail --unix-socket "$ROOST_SOCKET" "$@"; }
 now() { echo "${EPOCHREALTIME/[.,]/}"; }
-counter() { "$ROOST" metrics | awk -v name="$1" '$1 == name { print $2 }'; }
+counter() { "$ROOST" metrics | awk -v name="$1" '$1 == name { printf "%d", $2 }'; }
 
 # Nanoseconds on a processor, of all threads of manager and agents. A thread that has ended counts no more.
 busy() {
