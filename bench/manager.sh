@@ -34,8 +34,8 @@ busy() {
     local server
     for server in s1 s2 s3; do
         "$ROOST" sandbox enter --name "$SANDBOX" "$server" -- \
-            sh -c 'for pid in $(pgrep -f "^[^ ]*roost (manager|agent)"); do cat /proc/$pid/task/*/schedstat; done'
-    done | awk '{ sum += $1 } END { printf "%.0f\n", sum }'
+            sh -c 'for pid in $(pgrep -f "^[^ ]+ (manager|agent)( |$)"); do cat /proc/$pid/task/*/schedstat; done'
+    done | awk '{ sum += $1 } END { printf "%.0f\n", sum; exit !sum }'
 }
 
 idle() {
@@ -44,7 +44,9 @@ idle() {
     sleep 20
     commits=$(counter roost_store_revision) plans=$(counter roost_plans_total)
     sleep 11 # the threads that answered end
-    used=$(busy) && sleep 60 && used=$(($(busy) - used))
+    used=$(busy)
+    sleep 60
+    used=$(($(busy) - used))
     echo "idle for a minute: $(($(counter roost_store_revision) - commits)) commits, $(($(counter roost_plans_total) - plans)) plans," \
         "$(awk -v used="$used" 'BEGIN { printf "%.2f", used / 6e8 }') % of a core"
     quiet deljob idle
