@@ -226,6 +226,9 @@ fn nobody_is_awaited_for_ever_nor_beyond_a_stop() {
     let (left, stopped) = (awaited(&bed, "echo quick; exit 5"), awaited(&bed, "echo quick; exit 5"));
     bed.rt().ensure(&left).unwrap();
     bed.rt().ensure(&stopped).unwrap();
+    // The stop is to end only the wait for a reader. It would kill a program that has not had its turn yet.
+    let runs = |pid| std::fs::read_link(format!("/proc/{pid}/exe")).is_ok();
+    crate::bed::until("the program has ended", || !bed.status(stopped.id).pid.is_some_and(runs));
     let begin = Instant::now();
     bed.rt().stop(stopped.id, NO_GRACE).unwrap();
     assert!(begin.elapsed() < Duration::from_secs(5));
