@@ -41,7 +41,7 @@ busy() {
 idle() {
     local commits plans used
     quiet addjob tiny 100 --name idle --stop-timeout 0 -- busybox sleep 86400
-    sleep 20
+    sleep 65 # a new cluster plans once more, after about a minute
     commits=$(counter roost_store_revision) plans=$(counter roost_plans_total)
     sleep 11 # the threads that answered end
     used=$(busy)
