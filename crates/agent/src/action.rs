@@ -33,7 +33,7 @@ use std::{path::PathBuf, sync::Arc};
 pub enum Action {
     Pull(Vec<String>, Arc<dyn BlobSource>),
     Link(api::dataplane::PodLink),
-    Run(Box<PodRun>, Arc<dyn Runtime>, Record),
+    Run(Box<PodRun>, Arc<dyn Runtime>, Record, Delivery),
     Stop(Arc<dyn Runtime>, Span),
     Revive(Arc<dyn Runtime>, Span, Record),
     Freeze(Arc<dyn Runtime>, bool),
@@ -121,7 +121,8 @@ impl Action {
             volumes: told.template.volumes().map(str::to_owned).collect(),
             leases,
         };
-        Ok(Self::Run(Box::new(run), runtime, record))
+        // The files are those that the record names, also if others are told before they are written.
+        Ok(Self::Run(Box::new(run), runtime, record, Delivery::of(told, None, &inner.given.join(id.to_string()))))
     }
 
     /// Takes the step.
@@ -147,13 +148,9 @@ impl Action {
         Ok(match self {
             Self::Pull(digests, source) => Done::Pulled(pull(inner, &digests, source.as_ref())?),
             Self::Link(link) => Done::Linked(network.ensure_pod(&link)?, link.address, link.further),
-            Self::Run(run, runtime, record) => {
+            Self::Run(run, runtime, record, delivery) => {
                 inner.ledger.write_record(id, &record).map_err(|error| DriverError::retryable(error.to_string()))?;
-                let (asked, delivery) = {
-                    let state = inner.lock();
-                    let told = state.told(id).ok_or_else(untold)?;
-                    (volumes::directories(told.template), Delivery::of(told, None, &inner.given.join(id.to_string())))
-                };
+                let asked = volumes::directories(inner.lock().told(id).ok_or_else(untold)?.template);
                 delivery.write(&inner.secrets)?;
                 volumes::make_directories(&asked, &run, inner.drivers.inspect.as_ref())?;
                 volumes::make(inner, &run)?;

@@ -16,6 +16,9 @@ use std::{
 /// What a pod has been given: versions by source, as in [`api::assignment::Assignment::given`].
 pub type Versions = BTreeMap<String, u64>;
 
+/// The version of a file that may have been written, or whose program may not have been told.
+const UNKNOWN: u64 = u64::MAX;
+
 fn keys(container: &ContainerTemplate) -> impl Iterator<Item = String> {
     container.files.iter().filter_map(|file| file.from.key())
 }
@@ -24,6 +27,12 @@ fn keys(container: &ContainerTemplate) -> impl Iterator<Item = String> {
 pub fn versions(template: &PodTemplate, given: &BTreeMap<String, Given>) -> Versions {
     let all = template.containers.iter().flat_map(keys);
     all.filter_map(|key| given.get(&key).map(|given| (key, given.version))).collect()
+}
+
+/// What is known of a pod while it is being given the versions `has`.
+pub fn under_way(had: &Versions, has: &Versions) -> Versions {
+    let version = |key: &String| had.get(key).filter(|old| has.get(key) == Some(old)).copied().unwrap_or(UNKNOWN);
+    had.keys().chain(has.keys()).map(|key| (key.clone(), version(key))).collect()
 }
 
 /// Those of a pod's versions whose change restarts it.

@@ -2,9 +2,10 @@
 
 use crate::{
     action::{Action, Done},
-    health,
+    given, health,
     inner::Inner,
     ledger::{Failure, Record},
+    pod::Pod,
     probe,
     state::State,
     steps::Step,
@@ -99,8 +100,9 @@ fn decide(inner: &Arc<Inner>, id: InstanceId, held: Option<Pool>) -> Next {
     let mut state = inner.lock();
     let step = state.step(id, now);
     let idle = matches!(step, Step::Rest | Step::AwaitNetwork | Step::Wait(_));
+    let changes = state.doubt(id, &step);
     let Some(pod) = state.pods.get_mut(&id) else { return Next::End };
-    if idle && pod.unsaved() {
+    if (idle || changes) && pod.unsaved() {
         return Next::Save(pod.record.clone());
     }
     match (step, held) {
@@ -128,9 +130,9 @@ fn prepare(inner: &Arc<Inner>, state: &mut State, id: InstanceId, step: Step) ->
     pod.turn |= matches!(step, Step::Pull(_) | Step::Link | Step::Run);
     pod.acting = matches!(step, Step::Run | Step::Stop(_) | Step::Revive(_) | Step::Freeze(_) | Step::Proceed(_) | Step::Remove);
     match action {
-        Ok(Action::Run(run, runtime, record)) => {
+        Ok(Action::Run(run, runtime, record, files)) => {
             pod.starting(&record);
-            Next::Act(step, Action::Run(run, runtime, record))
+            Next::Act(step, Action::Run(run, runtime, record, files))
         }
         Ok(Action::Revive(runtime, grace, record)) => {
             pod.reviving(&record);
@@ -195,6 +197,19 @@ fn settle(inner: &Arc<Inner>, id: InstanceId, step: &Step, result: Result<Done, 
 
 /// What becomes of a step.
 impl State {
+    /// Forgets what the step is about to change in a running pod; false if it changes nothing there. The step may fail halfway. If the
+    /// change is then taken back, a record of the old state would say that nothing is to be done.
+    fn doubt(&mut self, id: InstanceId, step: &Step) -> bool {
+        let has = self.told(id).filter(|_| *step == Step::Deliver).map(|told| given::versions(told.template, told.given));
+        let Some(Pod { record, .. }) = self.pods.get_mut(&id) else { return false };
+        match (step, has) {
+            (_, Some(has)) => record.given = record.given.as_ref().map(|had| given::under_way(had, &has)),
+            (Step::Limit, _) => record.limits = Some(Vec::new()),
+            _ => return false,
+        }
+        true
+    }
+
     /// The step worked. When a run began: its number, and how many checks begin.
     fn worked(&mut self, id: InstanceId, step: &Step, done: Done, now: Instant) -> Option<(u64, usize)> {
         let mut checks = Vec::new();

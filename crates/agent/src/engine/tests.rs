@@ -629,6 +629,20 @@ async fn limits_change_while_it_runs_and_the_report_says_which_hold() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn limits_that_failed_halfway_and_were_taken_back_are_set_again() {
+    let bed = Bed::new();
+    let agent = bed.agent().await;
+    agent.tell(1, |_| ()).await;
+    agent.phase(ONE, Phase::Running).await;
+    bed.runtime.faults.fail("limit", 1, DriverError::retryable("more than that is in use"));
+    agent.tell(2, |told| template(told, |template| template.containers[0].limits.pids = Some(7))).await;
+    agent.until(ONE, "why not yet", |report| report.message.is_some()).await;
+    agent.tell(3, |_| ()).await;
+    agent.until(ONE, "the old limits", |report| report.limits == [Limits::default()] && report.message.is_none()).await;
+    assert!(bed.runtime.faults.count("limit") >= 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn after_the_server_went_down_those_in_line_come_up_one_after_the_other() {
     let bed = Bed::new();
     let rules = [(1, Some(9), 0), (2, Some(1), 5000), (3, Some(5), 1000), (4, None, 0)];

@@ -1,6 +1,7 @@
 //! Web servers: many sites at one address, on a real Nginx.
 
 use lab::{Client, Lab, OUTSIDE, Output, Requests, eventually, is_long};
+use nix::sys::signal::Signal;
 use std::{net::SocketAddr, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
@@ -51,6 +52,7 @@ fn sites_come_and_go_while_requests_go_on() {
     many_sites(&lab);
     secure(&lab);
     follows_its_container(&lab);
+    a_change_that_failed_halfway_is_taken_back(&lab);
     refusals(&lab);
     let listed = lab.json(&["listws"]);
     assert_eq!((&listed[0]["runs"][0]["state"], &listed[0]["spec"]["server"]), (&"running".into(), &"s1".into()));
@@ -114,6 +116,22 @@ fn follows_its_container(lab: &Lab) {
     lab.sandbox(&["kill", "s1"]).run().must(0);
     lab.sandbox(&["start", "s1"]).run().must(0);
     eventually(SOON, "it is there after a start", || page(lab, "s1", "https://safe.example").text() == "wordpress");
+}
+
+/// Nginx has read the new files, but the agent was told that it has not. The files after that are the old ones again.
+fn a_change_that_failed_halfway_is_taken_back(lab: &Lab) {
+    for agent_dies in [false, true] {
+        lab.ok(&["exec", "nginx1", "mv", "/bin/grep", "/bin/away"]);
+        lab.refused(&["pubapp", "nginx1", "half.example", "minio.app:8000"], 1);
+        lab.ok(&["exec", "nginx1", "sh", "-c", "kill -HUP 1"]);
+        eventually(SOON, "the site is served", || page(lab, "s1", "http://half.example").code == 0);
+        if agent_dies {
+            lab.own("s1", "agent").unwrap().signal(Signal::SIGKILL);
+        }
+        lab.roost(&["delapp", "nginx1", "half.example"]);
+        eventually(SOON, "grep is back", || lab.roost(&["exec", "nginx1", "mv", "/bin/away", "/bin/grep"]).code == 0);
+        eventually(SOON, "the site is gone", || page(lab, "s1", "http://half.example").code != 0);
+    }
 }
 
 fn refusals(lab: &Lab) {
