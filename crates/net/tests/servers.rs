@@ -13,6 +13,8 @@ use std::{
 };
 
 const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a port that must be closed is tried. Too short for an open one: a new link may lose its first ARP request, which costs a second.
+const BRIEFLY: Duration = Duration::from_millis(400);
 const TCP: api::spec::Protocol = api::spec::Protocol::Tcp;
 const UDP: api::spec::Protocol = api::spec::Protocol::Udp;
 
@@ -156,22 +158,19 @@ fn a_builds_command_reaches_the_world_and_nobody_reaches_it() {
     let before = lab.server(1).inside(lab::everything);
     let server = lab.server(1);
     let way = |id, connected| server.network(move |net| WayOut::open(net, InstanceId(id), connected).unwrap());
-    let within = |way: &Way, to: &'static str| {
-        let path = way.path.clone();
-        server.inside(move || lab::in_namespace(&std::fs::File::open(&path).unwrap(), || say_within(to)))
-    };
+    let namespace = |way: &Way| server.inside(|| std::fs::File::open(&way.path).unwrap());
+    let says = |way: &Way, to: &str| lab::in_namespace(&namespace(way), || say(TCP, to));
+    let reaches = |way: &Way, to: &str| lab::in_namespace(&namespace(way), || connects(to, BRIEFLY));
     let (one, two, none) = (way(1, true), way(2, true), way(3, false));
-    assert_eq!(within(&one, "10.200.0.100:80").as_deref(), Some("9 10.200.0.1"), "the world sees the server's address");
-    assert_eq!(within(&two, "10.200.0.2:7500").as_deref(), Some("2 10.200.0.1"));
+    assert_eq!(says(&one, "10.200.0.100:80"), "9 10.200.0.1", "the world sees the server's address");
+    assert_eq!(says(&two, "10.200.0.2:7500"), "2 10.200.0.1");
     for closed in ["10.88.1.1:7443", "10.200.0.1:7444", "10.200.0.2:7443", "10.88.2.1:7444"] {
-        assert_eq!(within(&one, closed), None, "a build reached {closed}");
+        assert!(!reaches(&one, closed), "a build reached {closed}");
     }
-    assert_eq!(within(&none, "10.200.0.100:80"), None);
+    assert!(!reaches(&none, "10.200.0.100:80"));
     // A listener inside is for nobody outside.
-    let path = two.path.clone();
-    server.inside(move || lab::in_namespace(&std::fs::File::open(&path).unwrap(), || reply_with_peer(90, 5)));
-    let address = SocketAddr::from((two.address, 90));
-    let reach = move || TcpStream::connect_timeout(&address, Duration::from_millis(400)).is_ok();
+    lab::in_namespace(&namespace(&two), || reply_with_peer(90, 5));
+    let reach = || connects(&format!("{}:90", two.address), BRIEFLY);
     assert!(!server.pod(2, reach) && !lab.client().inside(reach));
     server.network(|net| [1, 2, 3].map(|id| WayOut::close(net, InstanceId(id)).unwrap()));
     assert_eq!(server.inside(lab::everything), before, "nothing is left");
@@ -181,12 +180,8 @@ fn a_builds_command_reaches_the_world_and_nobody_reaches_it() {
     assert_eq!(server.inside(lab::everything), before);
 }
 
-/// What a server says, if it is reached.
-fn say_within(to: &str) -> Option<String> {
-    let mut stream = TcpStream::connect_timeout(&to.parse().unwrap(), Duration::from_millis(400)).ok()?;
-    let mut text = String::new();
-    std::io::Read::read_to_string(&mut stream, &mut text).ok()?;
-    Some(text)
+fn connects(to: &str, within: Duration) -> bool {
+    TcpStream::connect_timeout(&to.parse().unwrap(), within).is_ok()
 }
 
 #[test]
@@ -203,19 +198,19 @@ fn pods_do_not_reach_managers_and_agents_of_any_server() {
             }
         });
     }
-    let reach =
-        |to: String| move || TcpStream::connect_timeout(&to.parse::<SocketAddr>().unwrap(), Duration::from_millis(400)).is_ok();
+    // What is open comes first: a link that is not up yet would make everything look closed.
+    let server = lab.server(1);
+    for to in ["10.88.1.1:7500", "10.200.0.1:7500", "10.88.2.1:7500", "10.200.0.2:7500"] {
+        assert!(server.pod(2, || connects(to, PATIENCE)), "a pod could not reach {to}");
+        assert!(server.inside(|| connects(to, PATIENCE)));
+    }
     for address in ["10.88.1.1", "10.200.0.1", "10.88.2.1", "10.88.2.0", "10.200.0.2", "127.0.0.1"] {
         for port in [7443, 7444] {
-            assert!(!lab.server(1).pod(2, reach(format!("{address}:{port}"))), "a pod reached {address}:{port}");
+            assert!(!server.pod(2, || connects(&format!("{address}:{port}"), BRIEFLY)), "a pod reached {address}:{port}");
         }
     }
-    for address in ["10.88.1.1", "10.200.0.1", "10.88.2.1", "10.200.0.2"] {
-        assert!(lab.server(1).pod(2, reach(format!("{address}:7500"))), "a pod could not reach {address}:7500");
-        assert!(lab.server(1).inside(reach(format!("{address}:7500"))));
-    }
-    assert!(lab.server(1).inside(reach("10.200.0.2:7443".into())));
-    assert!(lab.client().inside(reach("10.200.0.2:7443".into())));
+    assert!(server.inside(|| connects("10.200.0.2:7443", PATIENCE)));
+    assert!(lab.client().inside(|| connects("10.200.0.2:7443", PATIENCE)));
 }
 
 #[test]
