@@ -323,7 +323,7 @@ impl Pod {
 
     /// A step worked.
     pub fn worked(&mut self, step: &Step) {
-        if self.retry.as_ref().is_some_and(|retry| retry.step == discriminant(step)) {
+        if self.has_failed(step) {
             (self.retry, self.message) = (None, None);
         }
     }
@@ -352,6 +352,11 @@ impl Pod {
     /// A step of it has failed and will be tried again.
     pub const fn is_retrying(&self) -> bool {
         self.retry.is_some()
+    }
+
+    /// This step has failed, and has not worked since.
+    pub fn has_failed(&self, step: &Step) -> bool {
+        self.retry.as_ref().is_some_and(|retry| retry.step == discriminant(step))
     }
 
     /// How long this step, which has failed, is not to be tried yet.

@@ -1,6 +1,12 @@
 //! The report: what this server says it is, computed from what the agent knows. Pure.
 
-use crate::{given, health::Tracker, pod::Pod, state::State, steps};
+use crate::{
+    given,
+    health::Tracker,
+    pod::Pod,
+    state::State,
+    steps::{self, Step},
+};
 use api::{
     mesh::KeyReport,
     name::{InstanceId, Name},
@@ -72,6 +78,7 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
         limits: pod.record.limits.clone().filter(|_| pod.is_up()).unwrap_or_default(),
         checks: state.offered.of(id),
         started_with: had.map(|(told, had)| given::restarting(told.template, had)).unwrap_or_default(),
+        undelivered: pod.is_up() && pod.has_failed(&Step::Deliver),
     }
 }
 

@@ -276,6 +276,9 @@ pub struct RecordView {
     /// Containers that it comes to.
     #[serde(default)]
     pub runs: Vec<Runs>,
+    /// Of a config or secret: the instances that could not be given its text or told of it, each with the reason.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub undelivered: std::collections::BTreeMap<String, String>,
     /// The health of a share or pool.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<health::StorageHealth>,

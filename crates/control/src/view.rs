@@ -131,6 +131,16 @@ pub fn runs(snapshot: &Snapshot, record: &Record) -> Vec<Runs> {
     own.filter_map(|(name, _)| one(name)).collect()
 }
 
+/// The instances of a container or job whose new files have not been delivered, each with the reason.
+pub fn undelivered(snapshot: &Snapshot, user: &Name) -> impl Iterator<Item = (String, String)> {
+    let lone = snapshot.containers.get(user).map(|spec| container(snapshot, spec));
+    let instances = job(snapshot, user).into_iter().flat_map(|job| job.instances);
+    lone.into_iter().chain(instances).filter_map(|view| {
+        let report = snapshot.reports.get(view.server.as_ref()?)?.instances.get(&view.id?)?;
+        report.undelivered.then_some((view.name, view.message?))
+    })
+}
+
 /// What is known of a container is about its predecessor, or about the run before a restart.
 fn is_outdated(snapshot: &Snapshot, spec: &ContainerSpec) -> bool {
     let Some(placement) = snapshot.container_plans.get(&spec.name).and_then(|plan| plan.placement.as_ref()) else { return false };

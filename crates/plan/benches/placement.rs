@@ -188,6 +188,7 @@ fn all_serve(mut snapshot: Snapshot) -> Snapshot {
         limits: Vec::new(),
         checks: BTreeMap::new(),
         started_with: BTreeMap::new(),
+        undelivered: false,
     };
     let mut instances: BTreeMap<Name, BTreeMap<_, _>> =
         snapshot.servers.keys().map(|name| (name.clone(), BTreeMap::new())).collect();

@@ -61,7 +61,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
             noun::add(client, noun::Which { kind: Kind::Config, name: &args.name }, &config(&args)?, &args.change).await
         }
         Command::Set(args) => {
-            noun::set(client, noun::Which { kind: Kind::Config, name: &args.name }, &config(&args)?, &args.change).await
+            versions::set(client, noun::Which { kind: Kind::Config, name: &args.name }, &config(&args)?, &args.change).await
         }
         Command::List(args) => noun::list(client, Kind::Config, &args).await,
         Command::Show(args) => noun::show(client, Kind::Config, &args).await,

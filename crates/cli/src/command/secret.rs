@@ -65,7 +65,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
             noun::add(client, noun::Which { kind: Kind::Secret, name: &args.name }, &secret(&args)?, &args.change).await
         }
         Command::Set(args) => {
-            noun::set(client, noun::Which { kind: Kind::Secret, name: &args.name }, &secret(&args)?, &args.change).await
+            versions::set(client, noun::Which { kind: Kind::Secret, name: &args.name }, &secret(&args)?, &args.change).await
         }
         Command::List(args) => noun::list(client, Kind::Secret, &args).await,
         Command::Show(args) => noun::show(client, Kind::Secret, &args).await,

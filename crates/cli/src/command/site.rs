@@ -118,7 +118,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Delete { webserver, urls, change } => {
             let absent = |url| Error::not_found(format!("{webserver} has no site {url}"));
             let all = |spec: &mut Webserver| urls.iter().try_for_each(|url| remove(spec, url).ok_or_else(|| absent(url)));
-            noun::edit(client, Which { kind: Kind::Webserver, name: &webserver }, all, &change).await
+            managed::edit(client, Which { kind: Kind::Webserver, name: &webserver }, all, &change).await
         }
     }
 }

@@ -1,15 +1,19 @@
-//! `history` and `rollback` of configs and secrets.
+//! `set`, `history` and `rollback` of configs and secrets.
 
-use super::{To, change, noun};
+use super::{
+    To, change,
+    noun::{self, Which},
+};
 use crate::{
     flags::TryArgs,
     output::{self, Column, Format, ListArgs, column, or_dash},
 };
 use api::{
-    Name, Result,
-    noun::{Kind, Record},
+    Error, Name, Result,
+    noun::{Kind, Record, RecordView},
 };
 use clap::Args;
+use serde::Serialize;
 use wire::client::Client;
 
 /// Arguments of `history`.
@@ -49,5 +53,23 @@ pub async fn history(client: &Client, kind: Kind, args: &HistoryArgs) -> Result<
 /// Restores one.
 pub async fn rollback(client: &Client, kind: Kind, args: &RollbackArgs) -> Result<u8> {
     let query = args.to.map(|version| format!("?version={version}")).unwrap_or_default();
-    change(client, To::post(&format!("{}/rollback{query}", noun::one(kind, &args.name))), &(), args.change.dry_run).await
+    let path = format!("{}/rollback{query}", noun::one(kind, &args.name));
+    let code = change(client, To::post(&path), &(), args.change.dry_run).await?;
+    if args.change.dry_run { Ok(code) } else { delivered(client, Which { kind, name: &args.name }).await }
+}
+
+/// Makes the next version.
+pub async fn set<S: Serialize + Sync>(client: &Client, which: Which<'_>, spec: &S, change: &TryArgs) -> Result<u8> {
+    let code = noun::set(client, which, spec, change).await?;
+    if change.dry_run { Ok(code) } else { delivered(client, which).await }
+}
+
+/// Fails if a running container has not taken in the newest version.
+async fn delivered(client: &Client, Which { kind, name }: Which<'_>) -> Result<u8> {
+    let RecordView { undelivered, .. } = client.get(&noun::one(kind, name)).await?;
+    let Some((first, why)) = undelivered.first_key_value() else { return Ok(0) };
+    let others = if undelivered.len() > 1 { format!(" and {} more", undelivered.len() - 1) } else { String::new() };
+    Err(Error::failed(format!("{first}{others}: {why}"))
+        .detail("the new version is kept, and its delivery is tried again")
+        .hint(format!("see: roost why {first}")))
 }

@@ -94,9 +94,12 @@ pub fn routes() -> Router<Control> {
 
 fn view(snapshot: &Snapshot, record: &Record) -> RecordView {
     let (kind, name) = (record.spec.kind(), &record.name);
+    let used_by = plan::users(snapshot, kind, name);
+    let given = used_by.iter().filter(|_| matches!(kind, Kind::Config | Kind::Secret));
     RecordView {
         record: record.shown(),
-        used_by: plan::users(snapshot, kind, name),
+        undelivered: given.flat_map(|user| crate::view::undelivered(snapshot, user)).collect(),
+        used_by,
         runs: crate::view::runs(snapshot, record),
         health: plan::shared::health(snapshot, record),
     }

@@ -79,6 +79,7 @@ fn a_program_is_told_by_a_command_or_started_again() {
     assert_eq!((after[0], after[2]), (before[0], before[2]));
     assert!(lab.ok(&["exec", "nothing", "ls", "-l", "/etc/app.conf"]).stdout.starts_with("-r--------"));
     lab.typed(&["exec", "nothing", "/bin/sh", "-c", "echo x > /etc/app.conf"]).run().must(1);
+    lab.ok(&["rm", "-f", "read-only"]);
     // A command that fails is said, and tried again until it works.
     lab.ok(&[
         "run",
@@ -93,7 +94,9 @@ fn a_program_is_told_by_a_command_or_started_again() {
         "sleep",
         "600",
     ]);
-    put(&lab, &["config", "set", "app"], "bad");
+    let said = lab.typed(&["config", "set", "app"]).stdin("bad").run().must(1);
+    assert!(said.stderr.contains("picky: container main has new files, and could not be told"), "{said}");
+    refused(&lab, "config rollback app", 1, "picky");
     let message = || lab.container("picky").message.unwrap_or_default();
     eventually(SOON, "its failure", || message().contains("could not be told: command grep exited with code 1"));
     put(&lab, &["config", "set", "app"], "good");

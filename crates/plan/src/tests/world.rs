@@ -550,6 +550,7 @@ pub fn report(phase: Phase, health: Health) -> InstanceReport {
         limits: Vec::new(),
         checks: BTreeMap::new(),
         started_with: BTreeMap::new(),
+        undelivered: false,
     }
 }
 
