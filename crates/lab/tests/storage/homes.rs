@@ -95,9 +95,13 @@ fn a_job_with_a_volume_waits_for_its_server_and_has_its_data_again() {
 #[test]
 fn of_two_volumes_with_one_name_none_is_picked_by_chance() {
     let lab = Lab::with_tiny(2);
-    for server in ["s1", "s2"] {
-        lab.ok(&["run", "--rm", "--server", server, "-v", "data:/data", "tiny", "/bin/true"]);
-    }
+    let run = |server| lab.ok(&["run", "--rm", "--server", server, "-v", "data:/data", "tiny", "/bin/true"]).stderr;
+    assert_eq!(run("s1"), "");
+    eventually(SOON, "it is listed", || lab.ok(&["volume", "list"]).stdout.contains("data"));
+    assert_eq!(
+        (run("s1").as_str(), run("s2").trim()),
+        ("", "the data of volume data is on s1; s2 gets a new volume of that name")
+    );
     eventually(SOON, "both are listed", || lab.ok(&["volume", "list"]).stdout.matches("data").count() == 2);
     assert!(lab.refused(&["run", "--rm", "-v", "data:/data", "tiny", "/bin/true"], 2).stderr.contains("each have a volume"));
 }
