@@ -279,9 +279,13 @@ async fn rename(
         admit::container::free(&world.snapshot, &request.to)?;
         admit::references::unnamed(&world.snapshot, &spec.name)?;
         let fresh = ContainerSpec { name: request.to.clone(), ..spec.as_ref().clone() };
-        let decision = Decision::saying(format!("rename container {} to {}", spec.name, fresh.name))
+        let mut decision = Decision::saying(format!("rename container {} to {}", spec.name, fresh.name))
             .delete(world, key::of(key::CONTAINERS, &spec.name))
             .put(world, key::of(key::CONTAINERS, &fresh.name), &fresh)?;
+        if let Some(schedule) = world.schedules.get(&spec.name) {
+            let [from, to] = [&spec.name, &fresh.name].map(|name| key::of(key::SCHEDULES, name));
+            decision = decision.delete(world, from).put(world, to, schedule.as_ref())?;
+        }
         match world.snapshot.container_plans.get(&spec.name) {
             Some(plan) => decision.delete(world, key::of(key::CONTAINER_PLANS, &spec.name)).put(
                 world,

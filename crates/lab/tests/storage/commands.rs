@@ -102,7 +102,10 @@ fn schedules_take_and_expire(lab: &Lab) {
     snapshotting.wait(SOON).must(0);
     ok(lab, "snapshot delete app during");
     ok(lab, "volume set data --snapshot-every 0");
-    ok(lab, "snapshot schedule app --every 0");
+    ok(lab, "rename app renamed");
+    eventually(SOON, "the schedule follows", || !ok(lab, "snapshot list renamed -q").stdout.is_empty());
+    ok(lab, "snapshot schedule renamed --every 0");
+    ok(lab, "rename renamed app");
     eventually(SOON, "all have expired", || {
         snapshots(lab, "data") == ["s2:mine"] && ok(lab, "snapshot list app -q").stdout.is_empty()
     });
