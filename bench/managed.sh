@@ -55,6 +55,9 @@ speed() {
     quietly addlb l4 s1 --port 8005 -b $BACKEND:5201
     quietly addlb haproxy s1 --tcp -p 9005:80 -b $BACKEND:5201
     compare 'l4, beside haproxy --tcp, Gbit/s' gigabits 8005 9005
+    # No balancer can be faster than none: this server listens on s1 itself.
+    inside s1 iperf3 --server --port 9006 >/dev/null 2>&1 &
+    compare 'l4, beside no balancer, Gbit/s' gigabits 8005 9006
 }
 
 sites() {
