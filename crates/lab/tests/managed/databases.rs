@@ -176,22 +176,42 @@ fn promotion(lab: &Lab, ann: Login<'_>) {
     assert_eq!(lab.dig("s1", "db.internal"), [lab.container("db").address.unwrap()]);
     ann.ask(lab, "s1", "INSERT INTO t VALUES (-1, 'promoted')");
     if is_long() {
-        // The old primary comes back as a replica, and takes over again.
-        lab.sandbox(&["start", "s2"]).run().must(0);
-        eventually(SOON, "s2 is back", || lab.server_views().iter().all(|view| view.liveness == api::server::Liveness::Alive));
-        ok(lab, "db replica db s2");
-        lab.sandbox(&["cut", "s2"]).run().must(0);
-        ann.ask(lab, "s1", "INSERT INTO t VALUES (-2, 'back')");
-        ok(lab, "db stop db");
-        lab.sandbox(&["heal", "s2"]).run().must(0);
-        eventually(SOON, "a replica that is behind is refused", || {
-            lab.refused(&words("db promote db"), 4).stderr.contains("lacks")
-        });
-        ok(lab, "db start db");
-        eventually(SOON, "the replica catches up", || replica.ask(lab, "s1", "SELECT count(*) FROM t WHERE n < 0") == "2");
-        ["stop", "promote"].iter().for_each(|verb| drop(ok(lab, &format!("db {verb} db"))));
-        assert_eq!(ann.ask(lab, "s1", "SELECT count(*) FROM t WHERE n < 0"), "2");
+        the_old_primary_takes_over_again(lab, ann, replica);
     }
+}
+
+/// It comes back as a replica, and is not promoted while it lacks a transaction.
+fn the_old_primary_takes_over_again(lab: &Lab, ann: Login<'_>, replica: Login<'_>) {
+    let fault = |verb| drop(lab.sandbox(&[verb, "s2"]).run().must(0));
+    let is_back = || lab.server_views().iter().all(|view| view.liveness == api::server::Liveness::Alive);
+    let count = "SELECT count(*) FROM t WHERE n < 0";
+    let misses = |row: i32, [harm, cure]: [&'static str; 2]| {
+        fault(harm);
+        ann.ask(lab, "s1", &format!("INSERT INTO t VALUES (-{row}, 'back')"));
+        ok(lab, "db stop db");
+        fault(cure);
+        eventually(SOON, "the replica answers", || is_back() && replica.client(lab, "s1", count).run().code == 0);
+    };
+    let catches_up = |rows: &str| {
+        ok(lab, "db start db");
+        eventually(SOON, "the replica catches up", || replica.ask(lab, "s1", count) == rows);
+    };
+    fault("start");
+    eventually(SOON, "s2 is back", is_back);
+    ok(lab, "db replica db s2");
+    misses(2, ["kill", "start"]);
+    refused(lab, &[("db promote db", 4, "lacks")]);
+    catches_up("2");
+    // After a cut, the kernel may still deliver what the stopped primary had sent.
+    misses(3, ["cut", "heal"]);
+    let first = lab.roost(&words("db promote db"));
+    eprintln!("{first}");
+    if first.code != 0 {
+        assert!(first.code == 4 && first.stderr.contains("lacks"), "{first}");
+        catches_up("3");
+        ["stop", "promote"].iter().for_each(|verb| drop(ok(lab, &format!("db {verb} db"))));
+    }
+    assert_eq!(ann.ask(lab, "s1", count), "3");
 }
 
 fn upgrade(lab: &Lab, ann: Login<'_>) {
