@@ -165,7 +165,7 @@ fn promotion(lab: &Lab, ann: Login<'_>) {
     }
     ann.ask(lab, "s1", "INSERT INTO t VALUES (0, 'last')");
     let (before, replica) = (ann.ask(lab, "s1", CONTENT), Login { instance: "db-replica", ..ann });
-    eventually(SOON, "the replica follows", || replica.client(lab, "s1", CONTENT).run().text() == before);
+    eventually(SOON, "the replica follows", || replica.client(lab, "s1", CONTENT).run().text() == before && is_ready(lab));
     assert!(replica.client(lab, "s1", "DELETE FROM t").run().stderr.contains("read-only"));
     refused(lab, &[("db promote db", 4, "still runs on s2")]);
     lab.sandbox(&["kill", "s2"]).run().must(0);
@@ -180,6 +180,11 @@ fn promotion(lab: &Lab, ann: Login<'_>) {
     }
 }
 
+/// A replica that has just started answers before its check has passed.
+fn is_ready(lab: &Lab) -> bool {
+    lab.container("db-replica").health == Some(api::report::Health::Healthy)
+}
+
 /// It comes back as a replica, and is not promoted while it lacks a transaction.
 fn the_old_primary_takes_over_again(lab: &Lab, ann: Login<'_>, replica: Login<'_>) {
     let fault = |verb| drop(lab.sandbox(&[verb, "s2"]).run().must(0));
@@ -190,7 +195,9 @@ fn the_old_primary_takes_over_again(lab: &Lab, ann: Login<'_>, replica: Login<'_
         ann.ask(lab, "s1", &format!("INSERT INTO t VALUES (-{row}, 'back')"));
         ok(lab, "db stop db");
         fault(cure);
-        eventually(SOON, "the replica answers", || is_back() && replica.client(lab, "s1", count).run().code == 0);
+        eventually(SOON, "the replica answers", || {
+            is_back() && replica.client(lab, "s1", count).run().code == 0 && is_ready(lab)
+        });
     };
     let catches_up = |rows: &str| {
         ok(lab, "db start db");
