@@ -102,6 +102,11 @@ impl World {
         store::Guard::Unchanged { key: key.to_owned(), revision: self.revisions.get(key).copied().unwrap_or(0) }
     }
 
+    /// Whether a write changes nothing: it deletes a key that is not there.
+    pub fn is_void(&self, write: &store::Write) -> bool {
+        matches!(write, store::Write::Delete { key } if !self.revisions.contains_key(key))
+    }
+
     /// Takes one change of the store in. `None`: the key is gone.
     pub fn take(&mut self, key: &str, value: Option<(&[u8], u64)>) -> Result<(), Decode> {
         match value {

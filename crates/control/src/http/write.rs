@@ -166,6 +166,10 @@ pub async fn change(control: &Control, dry_run: bool, decide: impl Fn(&World) ->
         if dry_run || decision.unchanged {
             return Ok(Changed { revision: 0, unchanged: decision.unchanged, summary });
         }
+        // Watchers are not told of a commit that changes nothing, so the wait for the world would last until the next one.
+        if decision.writes.iter().all(|write| world.is_void(write)) {
+            return Ok(Changed { revision: 0, unchanged: true, summary });
+        }
         let mut commit = Commit { guards: decision.guards, writes: decision.writes };
         crate::keyring::fence(control, &world, &mut commit).await?;
         match control.store.commit(commit).await {

@@ -89,6 +89,8 @@ fn a_container_is_restored_with_its_volumes(lab: &Lab) {
 }
 
 fn schedules_take_and_expire(lab: &Lab) {
+    // There is no schedule yet, and nothing else changes in the cluster.
+    ok(lab, "snapshot schedule app --every 0");
     ok(lab, "volume snapshot data mine");
     ok(lab, "volume set data --snapshot-every 1s --snapshot-expire 1s");
     ok(lab, "snapshot schedule app --every 1s --expire 1s --volumes");
