@@ -4,7 +4,7 @@ use crate::command::{
     apps, build, commit, container, context, events, files, get, hosts, https, image, inspect, ip, job, list, login, logs, noun,
     own, prune, ps, publish, registry, run, server, service, site, start, stats, stream, system, token, transfer, volume, wait,
 };
-use crate::flags::Global;
+use crate::{deferred::Deferred, flags::Global};
 use api::{Name, noun::NetworkType, quantity::Span};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::{net::IpAddr, path::PathBuf};
@@ -68,45 +68,45 @@ pub enum Command {
     Unpublish(publish::UnpublishArgs),
     /// Jobs: N instances of a pod, placed, healed and upgraded
     #[command(subcommand)]
-    Job(job::JobCommand),
+    Job(Deferred<job::JobCommand>),
     /// Images: what containers are made of
     #[command(subcommand)]
-    Image(image::ImageCommand),
+    Image(Deferred<image::ImageCommand>),
     /// Servers of the cluster
     #[command(subcommand)]
-    Server(server::ServerCommand),
+    Server(Deferred<server::ServerCommand>),
     Login(login::LoginArgs),
     Logout(login::LogoutArgs),
     /// The built-in image registry for docker, podman and skopeo, and how other registries are reached
     #[command(subcommand)]
-    Registry(registry::RegistryCommand),
+    Registry(Deferred<registry::RegistryCommand>),
     #[command(flatten)]
     Noun(noun::Nouns),
     /// Addresses of containers
     #[command(subcommand)]
-    Ip(ip::IpCommand),
+    Ip(Deferred<ip::IpCommand>),
     /// Sites of web servers: a host name, and the app that it leads to
     #[command(subcommand)]
-    Site(site::Command),
+    Site(Deferred<site::Command>),
     Certificates(https::CertificatesArgs),
     /// Entries of this machine's hosts file, to try sites without DNS
     #[command(subcommand)]
-    Hosts(hosts::Command),
+    Hosts(Deferred<hosts::Command>),
     /// Services that containers offer: others find them by name
     #[command(subcommand)]
-    Service(service::ServiceCommand),
+    Service(Deferred<service::ServiceCommand>),
     /// Checks of what containers offer
     #[command(subcommand)]
-    Check(service::CheckCommand),
+    Check(Deferred<service::CheckCommand>),
     /// Named volumes: files that outlive containers
     #[command(subcommand)]
-    Volume(volume::VolumeCommand),
+    Volume(Deferred<volume::VolumeCommand>),
     /// Contexts: use a cluster from another machine, without root
     #[command(subcommand)]
-    Context(context::ContextCommand),
+    Context(Deferred<context::ContextCommand>),
     /// Tokens for the API, for the registry, and for servers that join
     #[command(subcommand)]
-    Token(token::TokenCommand),
+    Token(Deferred<token::TokenCommand>),
     Events(events::EventsArgs),
     Why(events::WhyArgs),
     /// Show metrics in the Prometheus format

@@ -10,6 +10,7 @@ mod connect;
 mod contexts;
 mod conversation;
 mod credentials;
+mod deferred;
 mod docker;
 mod filter;
 mod flags;

@@ -222,6 +222,13 @@ fn strings(value: &ContextValue) -> Vec<String> {
 mod tests {
     use super::*;
 
+    #[test]
+    fn a_group_is_defined_only_when_it_is_typed() {
+        let outline = crate::outline();
+        let eager = outline.get_subcommands().filter(|group| group.has_subcommands()).map(|group| group.get_name());
+        assert_eq!(eager.collect::<Vec<_>>(), ["sandbox", "transfer"], "only these small ones are not deferred");
+    }
+
     fn said(line: &str) -> String {
         let error = crate::definition().try_get_matches_from(line.split(' ')).unwrap_err();
         let error = sentence(&error).unwrap();

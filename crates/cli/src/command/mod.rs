@@ -59,7 +59,7 @@ pub mod wait;
 pub mod webhook;
 pub mod webserver;
 
-use crate::{args::Command, connect, flags::Global};
+use crate::{args::Command, connect, deferred::Deferred, flags::Global};
 use api::{Result, view::Changed};
 use http::Method;
 use wire::client::Client;
@@ -74,8 +74,8 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Apps(args) => return apps::run(global, args).await,
         Command::Search(args) => return apps::search(&args),
         Command::Logout(args) => return login::logout(&args).map(|()| 0),
-        Command::Hosts(command) => return hosts::run(command),
-        Command::Context(command) => return context::run(global, command).await,
+        Command::Hosts(Deferred(command)) => return hosts::run(command),
+        Command::Context(Deferred(command)) => return context::run(global, command).await,
         other => other,
     };
     let client = &connect::client(global)?;
@@ -84,7 +84,7 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Run(args) => run::run(client, args).await,
         Command::Create(args) => run::create(client, args).await,
         Command::Exec(args) => stream::exec(client, args).await,
-        Command::Job(args) => job::run(client, args).await,
+        Command::Job(Deferred(args)) => job::run(client, args).await,
         Command::Inspect(args) => inspect::inspect(client, args).await,
         Command::Wait(args) => wait::wait(client, args).await,
         Command::Start(args) => start::start(client, args).await,
@@ -106,17 +106,17 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Cp(args) => files::cp(client, args).await,
         Command::Publish(args) => publish::publish(client, args).await,
         Command::Unpublish(args) => publish::unpublish(client, args).await,
-        Command::Image(args) => image::run(client, args).await,
-        Command::Server(args) => server::run(client, args).await,
-        Command::Registry(args) => registry::run(client, args).await,
-        Command::Token(args) => token::run(client, args).await,
-        Command::Volume(args) => volume::run(client, args).await,
+        Command::Image(Deferred(args)) => image::run(client, args).await,
+        Command::Server(Deferred(args)) => server::run(client, args).await,
+        Command::Registry(Deferred(args)) => registry::run(client, args).await,
+        Command::Token(Deferred(args)) => token::run(client, args).await,
+        Command::Volume(Deferred(args)) => volume::run(client, args).await,
         Command::Noun(noun) => noun::run(client, noun).await,
-        Command::Ip(args) => ip::run(client, args).await,
-        Command::Site(args) => site::run(client, args).await,
+        Command::Ip(Deferred(args)) => ip::run(client, args).await,
+        Command::Site(Deferred(args)) => site::run(client, args).await,
         Command::Why(args) => events::why(client, args).await,
-        Command::Service(args) => service::run(client, args).await,
-        Command::Check(args) => service::check(client, args).await,
+        Command::Service(Deferred(args)) => service::run(client, args).await,
+        Command::Check(Deferred(args)) => service::check(client, args).await,
         shows => show(client, shows).await.map(|()| 0),
     }
 }

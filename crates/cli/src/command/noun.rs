@@ -1,6 +1,7 @@
 //! What the commands of all nouns have in common: those of the list in [`api::noun`] are listed, shown, made, changed and deleted alike.
 
 use crate::{
+    deferred::Deferred,
     flags::TryArgs,
     output::{self, Column, Format, ListArgs, column, or_dash, wide},
     progress::{self, Awaited},
@@ -21,12 +22,12 @@ macro_rules! commands {
         /// Every noun, with the commands in its own file.
         #[derive(Subcommand)]
         pub enum Nouns {
-            $(#[command(subcommand, about = concat!("Make, change, list and delete ", $many, ": ", $about))] $noun(super::$word::Command),)*
+            $(#[command(subcommand, about = concat!("Make, change, list and delete ", $many, ": ", $about))] $noun(Deferred<super::$word::Command>),)*
         }
 
         /// Runs a command about one.
         pub async fn run(client: &Client, command: Nouns) -> Result<u8> {
-            match command { $(Nouns::$noun(command) => super::$word::run(client, command).await),* }
+            match command { $(Nouns::$noun(Deferred(command)) => super::$word::run(client, command).await),* }
         }
     };
 }
