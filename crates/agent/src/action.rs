@@ -121,7 +121,7 @@ impl Action {
             volumes: told.template.volumes().map(str::to_owned).collect(),
             leases,
         };
-        // The files are those that the record names, also if others are told before they are written.
+        // The files and the record come from one assignment, so the record names the versions that are written.
         Ok(Self::Run(Box::new(run), runtime, record, Delivery::of(told, None, &inner.given.join(id.to_string()))))
     }
 

@@ -29,7 +29,7 @@ pub fn versions(template: &PodTemplate, given: &BTreeMap<String, Given>) -> Vers
     all.filter_map(|key| given.get(&key).map(|given| (key, given.version))).collect()
 }
 
-/// What is known of a pod while it is being given the versions `has`.
+/// The versions to record during a delivery from `had` to `has`. Each file that changes is [`UNKNOWN`].
 pub fn under_way(had: &Versions, has: &Versions) -> Versions {
     let version = |key: &String| had.get(key).filter(|old| has.get(key) == Some(old)).copied().unwrap_or(UNKNOWN);
     had.keys().chain(has.keys()).map(|key| (key.clone(), version(key))).collect()

@@ -107,7 +107,7 @@ pub struct InstanceReport {
     /// The versions that it was started with, of the files whose change restarts it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub started_with: BTreeMap<String, u64>,
-    /// It could not be given its new files, or its program could not be told of them. `message` says why.
+    /// The agent could not write the new files, or could not tell the program of them. `message` says why.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub undelivered: bool,
 }
