@@ -49,6 +49,7 @@ fn sites_come_and_go_while_requests_go_on() {
     assert_eq!(page(&lab, "s1", "http://mywordpress.org").must(0).text(), "wordpress");
     assert_eq!(page(&lab, "s1", "http://myminio.org").must(0).text(), "minio");
     assert_ne!(page(&lab, "s1", "http://other.org").code, 0);
+    connections_close_only_during_a_reload(&lab);
     many_sites(&lab);
     secure(&lab);
     follows_its_container(&lab);
@@ -59,6 +60,20 @@ fn sites_come_and_go_while_requests_go_on() {
     lab.ok(&["delws", "nginx1"]);
     eventually(SOON, "it is gone", || lab.containers().len() == 2);
     lab.ok(&["run", "-d", "-p", "80:8000", "--name", "s1:after", "tiny", "sleep", "600"]);
+}
+
+/// Without the directory, Nginx is as it is during a reload. What it has cached of the directory must not hide that.
+fn connections_close_only_during_a_reload(lab: &Lab) {
+    let urls = format!("http://{}/?[1-200]", lab.address("s1"));
+    let closed = || {
+        let answers = lab.inside(OUTSIDE, &["curl", "-sSi", "-H", "Host: myminio.org", &urls]).run().must(0);
+        answers.stdout.matches("Connection: close").count()
+    };
+    assert_eq!(closed(), 0);
+    lab.ok(&["exec", "nginx1", "--", "sh", "-c", "rm -r /dev/shm/steady; sleep 0.02"]);
+    assert_eq!(closed(), 200);
+    lab.ok(&["exec", "nginx1", "/etc/roost/control", "apply"]);
+    assert_eq!(closed(), 0);
 }
 
 fn many_sites(lab: &Lab) {

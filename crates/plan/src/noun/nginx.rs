@@ -11,8 +11,8 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// See `apply` in the script. Each request looks for the file, which is quickest in the working directory.
-const CLOSING: &str = "    if (!-f steady) {\n        set $closing close;\n    }\n";
+/// See `apply` in the script, and `$tick` in `common.conf`.
+const CLOSING: &str = "    if (!-d steady/$tick) {\n        set $closing close;\n    }\n";
 
 /// One Nginx.
 #[derive(Default)]

@@ -4,13 +4,14 @@ set -eu
 
 # Workers that accept connections. One that is shutting down has a longer title.
 workers() { grep -lsx -z 'nginx: worker process *' "$@" || true; }
+steady() { mkdir -p /dev/shm/steady && (cd /dev/shm/steady && mkdir -p $(seq -w 0 99)); }
 
 case $1 in
 start)
     # A balancer that may move learns its DNS server only here.
     sed -n 's/^nameserver \([0-9.]*\)$/resolver \1 valid=1s ipv6=off;/p' /etc/resolv.conf | head -n 1 > /dev/shm/resolver.conf
     rm -f /dev/shm/relay.*
-    : > /dev/shm/steady
+    steady
     exec nginx -c /etc/roost/nginx.conf -g 'daemon off;'
     ;;
 check)
@@ -20,10 +21,11 @@ check)
     nginx -t -q -e /dev/null -c "$trial/nginx.conf" || exit 78
     ;;
 apply)
-    # Old workers close idle connections, and a client that sends just then loses its request. While this file is missing, every answer
-    # asks the client to close the connection itself. Each request looks for the file, and tmpfs caches only lookups that succeed.
-    trap ': > /dev/shm/steady' EXIT
-    rm -f /dev/shm/steady
+    # Old workers close idle connections, and a client that sends just then loses its request. While this directory is missing, every
+    # answer asks the client to close the connection itself. Workers notice that within a hundredth of a second.
+    trap steady EXIT
+    rm -rf /dev/shm/steady
+    sleep 0.01
     old=$(workers /proc/[0-9]*/cmdline)
     [ -n "$old" ]
     kill -HUP 1
