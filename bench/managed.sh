@@ -2,7 +2,7 @@
 # Load balancers and web servers. Leaves nothing behind, also when it fails. Arguments choose parts; without any, all run:
 #
 #   speed   requests a second beside the same program with a hand-written configuration; the kernel's balancer beside HAProxy in TCP mode
-#   sites   500 sites with a certificate each: SNI, and how long a reload takes
+#   sites   500 sites with a certificate each: SNI, and how long a reload takes, with the Nginx of each of Debian's RELEASES
 #   churn   failed requests of wrk while BACKENDS backends are added and removed one by one, at all four kinds at once
 #
 # ROOST=<path> uses that binary. ROUNDS and SECONDS_EACH: how often and how long each is measured.
@@ -11,7 +11,7 @@ set -euo pipefail
 
 here=$(realpath "$(dirname "$0")")
 ROOST=$(realpath "${ROOST:-$here/../target/x86_64-unknown-linux-gnu/release/roost}")
-ROUNDS=${ROUNDS:-5} SECONDS_EACH=${SECONDS_EACH:-2} BACKENDS=${BACKENDS:-1000}
+ROUNDS=${ROUNDS:-5} SECONDS_EACH=${SECONDS_EACH:-2} BACKENDS=${BACKENDS:-1000} RELEASES=${RELEASES:-bookworm trixie}
 SANDBOX=managed$$ BACKEND=10.0.1.100 SERVER=10.200.0.1
 export ROOST_SOCKET=/var/lib/roost-sandbox/$SANDBOX/s1/run/roost/api.sock
 work=$(mktemp -d /var/tmp/roost-managed.XXXXXX)
@@ -60,26 +60,44 @@ speed() {
     compare 'l4, beside no balancer, Gbit/s' gigabits 8005 9006
 }
 
-sites() {
-    local number right=0 began
-    quietly addws s1 -n many -p 443:443
-    for number in $(seq 500); do
-        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj "/CN=s$number.example" -keyout "$work/key" \
-            -out "$work/$number.crt" 2>/dev/null
-        printf '{"s%s.example": {"backend": "backend.app:80", "tls": {"certificate": "%s", "key": {"value": "%s"}}}}' \
-            "$number" "$(sed -z 's/\n/\\n/g' "$work/$number.crt")" "$(base64 -w0 "$work/key")"
-    done >"$work/sites"
+milliseconds() {
+    local began
+    began=$(date +%s%3N) && quietly "$@" && echo $(($(date +%s%3N) - began))
+}
+
+# Nginx reads every certificate again at a reload, and the version of OpenSSL decides how long that takes.
+sites_on() {
+    local number right=0
+    unshare --mount mmdebstrap --quiet --variant=essential --dpkgopt=force-unsafe-io --include=nginx-light "$1" "$work/root.tar" \
+        "$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)"
+    quietly image import "$work/root.tar" --name "nginx-$1"
+    quietly addws s1 -n many -p 443:443 --image "nginx-$1"
     "$ROOST" webserver show many -o json | jq --slurpfile all "$work/sites" '.spec | .sites = ($all | add)' |
         curl -sS --fail-with-body --unix-socket "$ROOST_SOCKET" -X PUT --json @- http://roost/v1/webservers/many >>"$work/said"
     quietly pubapp many one.example backend.app:80
     for number in $(seq 500); do
         [[ $(inside outside curl -s --cacert "$work/$number.crt" --connect-to "::$SERVER:" "https://s$number.example") != ok ]] || right=$((right + 1))
     done
-    began=$(date +%s%3N) && quietly exec many /etc/roost/control apply
-    echo "500 sites: $right show their own certificate; a reload takes $(($(date +%s%3N) - began)) ms"
-    began=$(date +%s%3N) && quietly pubapp many two.example backend.app:80
-    echo "           pubapp with its check and its reload takes $(($(date +%s%3N) - began)) ms"
+    for number in $(seq "$ROUNDS"); do
+        milliseconds exec many /etc/roost/control apply >>"$work/$1.reload"
+        milliseconds exec many -- nginx -t -q -c /etc/roost/nginx.conf >>"$work/$1.read"
+        milliseconds pubapp many "more$number.example" backend.app:80 >>"$work/$1.pubapp"
+    done
+    echo "500 sites on $1, $("$ROOST" exec many -- nginx -V 2>&1 | grep -oE 'nginx/[0-9.]+|OpenSSL [0-9.]+' | sed -n '1p;$p' | xargs):"
+    echo "  $right show their own certificate; a reload takes $(median <"$work/$1.reload") ms, nginx -t alone $(median <"$work/$1.read") ms"
+    echo "  pubapp with its check and its reload takes $(median <"$work/$1.pubapp") ms"
     quietly webserver delete many
+}
+
+sites() {
+    local number release
+    for number in $(seq 500); do
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj "/CN=s$number.example" -keyout "$work/key" \
+            -out "$work/$number.crt" 2>/dev/null
+        printf '{"s%s.example": {"backend": "backend.app:80", "tls": {"certificate": "%s", "key": {"value": "%s"}}}}' \
+            "$number" "$(sed -z 's/\n/\\n/g' "$work/$number.crt")" "$(base64 -w0 "$work/key")"
+    done >"$work/sites"
+    for release in $RELEASES; do sites_on "$release"; done
 }
 
 # churn_of <name> <port>. Each client pauses between requests: a connection that is idle just then is what a reload endangers.
