@@ -11,7 +11,7 @@ use std::{net::IpAddr, path::PathBuf};
 
 /// Run containers on one to some hundreds of servers as if they were one
 ///
-/// Start here: roost up -d, then roost run -d web <image> -p 8080:80.
+/// Start here: roost up -d, then roost run -d --name web -p 8080:80 <image>.
 #[derive(Parser)]
 #[command(name = "roost", version, max_term_width = 110, infer_subcommands = false, arg_required_else_help = true)]
 #[command(after_help = "Flockport's flat commands work as well: roost addjob web 6 is roost job add web 6.")]

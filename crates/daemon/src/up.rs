@@ -58,7 +58,7 @@ pub fn run(request: Up) -> Result<u8> {
         path::STATE_DIR
     ));
     base::out::note(&format!("  containers get {}, names end in .{}", server.spec.subnet, config.domain));
-    base::out::note("  next: roost run -d web <image> -p 8080:80        add a server: roost server add s2 root@<address>");
+    base::out::note("  next: roost run -d --name web -p 8080:80 <image>    add a server: roost server add s2 root@<address>");
     Ok(0)
 }
 
