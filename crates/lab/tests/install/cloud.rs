@@ -37,13 +37,16 @@ fn by_hand(bed: &Bed, data: &Value) {
 }
 
 /// cloud-init is unpacked only inside the sandbox, because it would reconfigure the machine that runs the tests.
+/// `init` runs no module here. It makes the link by which `scripts_user` finds what `runcmd` wrote.
 fn by_cloud_init(bed: &Bed, text: &str) {
     fs::write(format!("{}/user-data", bed.folder), text).unwrap();
     let fetch = "mkdir -p $0/partial; apt-get install -qqy --reinstall --download-only --no-install-recommends -o Dir::Cache::archives=$0 cloud-init";
     crate::local(&["sh", "-ec", fetch, &format!("{}/debs", bed.folder)]).run().must(0);
     bed.sh("for deb in debs/*.deb; do dpkg-deb -x $deb unpacked; done; cp -a unpacked/usr/. /usr; cp -a unpacked/etc/cloud /etc
-            echo 'datasource_list: [None]' >/etc/cloud/cloud.cfg.d/99.cfg
+            echo '{datasource_list: [None], cloud_init_modules: [], network: {config: disabled}, preserve_hostname: true}' \
+                >/etc/cloud/cloud.cfg.d/99.cfg
             cloud-init schema --config-file user-data
             cp user-data /etc/cloud/cloud.cfg.d/user.cfg
+            cloud-init init
             for module in write_files runcmd scripts_user; do cloud-init single --name $module; done");
 }
