@@ -7,8 +7,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Shortest time between two answers of one watch.
-const PAUSE: Duration = Duration::from_millis(20);
+/// Shortest time between two answers of a watch of this age. Who waits for one instance hears of it at once. Who has waited for
+/// seconds does not notice a twentieth of one, and each answer about many instances takes time from starting them.
+fn pause(age: Duration) -> Duration {
+    (age / 32).clamp(Duration::from_millis(2), Duration::from_millis(50))
+}
 
 /// Query of everything that can be watched.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -24,10 +27,10 @@ where
     T: Serialize + PartialEq + Clone + Send + Sync + 'static,
 {
     let worlds = control.world.listen();
-    let state = (worlds, None::<T>, look);
-    wire::server::ndjson(stream::unfold(state, |(mut worlds, last, look)| async move {
+    let (state, began) = ((worlds, None::<T>, look), base::env::timer());
+    wire::server::ndjson(stream::unfold(state, move |(mut worlds, last, look)| async move {
         if last.is_some() {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(pause(began.elapsed())).await;
         }
         loop {
             let world = worlds.borrow_and_update().clone();
