@@ -107,6 +107,9 @@ pub struct JobPlan {
     /// Slots whose instances failed lately, for back-off.
     #[serde(default)]
     pub failures: Vec<SlotFailures>,
+    /// How the latest of them failed, if its program ended: a sentence, then its last lines. Its log is removed with the instance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<String>,
     /// Where the volumes of slots are, in order of slots.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub homes: Vec<Home>,
@@ -147,6 +150,9 @@ pub struct Waiting {
     /// It waits for this container or job, not for a place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Name>,
+    /// Its instance failed, and it waits for the pause before the next try, not for a place.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
 }
 
 /// Failures of a slot's instances in a row.

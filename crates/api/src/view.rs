@@ -223,6 +223,9 @@ pub struct JobView {
     /// They wait for something that will not come by itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stuck: bool,
+    /// How the instance that failed last has ended: a sentence, then its last lines. Absent once all slots have served for a while.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_failure: Option<String>,
     /// The upgrade under way or last ended.
     pub rollout: Option<Rollout>,
     /// Every instance.

@@ -4,7 +4,7 @@ use api::{
     Error, Kind, Name, Result,
     image::ImageProgress,
     path,
-    plan::{Rollout, RolloutState, Wanted},
+    plan::{Rollout, RolloutState, Waiting, Wanted},
     report::{Health, Phase},
     view::InstanceState,
     view::{ContainerView, JobView, Settled},
@@ -310,14 +310,29 @@ pub fn job(view: &JobView, asked: Asked) -> Standing {
 /// Why the job will not become what was asked for: an instance without a place, or one that failed.
 fn hopeless(view: &JobView) -> Option<Error> {
     // What comes after something else has its turn, unless that has ended.
-    let waiting: Vec<_> = view.waiting.iter().filter(|waiting| waiting.after.is_none() || view.stuck).collect();
+    let waiting = view.waiting.iter().filter(|waiting| waiting.after.is_none() || view.stuck);
+    let (paused, waiting): (Vec<_>, Vec<_>) = waiting.partition(|waiting| waiting.paused);
+    let (name, count) = (&view.spec.name, view.spec.count);
     if let Some(first) = waiting.first() {
-        let (name, count) = (&view.spec.name, view.spec.count);
         let mut error = Error::not_placed(format!("cannot place {} of {count} instances of {name}", waiting.len()));
         error.details.clone_from(&first.reasons);
         return Some(error.hint(format!("see: roost why {name}/{}", first.slot)));
     }
-    view.instances.iter().find(|v| v.phase == Some(Phase::Failed) && v.wanted == Some(Wanted::Run)).map(ContainerView::failure)
+    let failed = view.instances.iter().find(|v| v.phase == Some(Phase::Failed) && v.wanted == Some(Wanted::Run));
+    failed.map(ContainerView::failure).or_else(|| paused.first().map(|first| failing(view, first)))
+}
+
+/// An instance has failed and is gone already: the job remembers how.
+fn failing(view: &JobView, slot: &Waiting) -> Error {
+    let name = &view.spec.name;
+    let mut lines = view.last_failure.iter().flat_map(|failure| failure.lines());
+    let what = lines.next().map_or_else(|| format!("{name}/{} is unhealthy", slot.slot), str::to_owned);
+    let mut error = Error::not_placed(format!("an instance of {name} failed: {what}"));
+    error.details = lines.map(|line| format!("  {line}")).collect();
+    if !error.details.is_empty() {
+        error.details.insert(0, "last lines:".to_owned());
+    }
+    error.detail("the job stays, and tries again with growing pauses").hint(format!("see: roost why {name}"))
 }
 
 fn rolled_back(view: &JobView, from: u32, why: &str) -> Error {

@@ -298,6 +298,7 @@ pub fn job(snapshot: &Snapshot, name: &Name) -> Option<JobView> {
         running: u32::try_from(running).unwrap_or(u32::MAX),
         completed: u32::try_from(completed).unwrap_or(u32::MAX),
         waiting: plan.map(|plan| plan.waiting.clone()).unwrap_or_default(),
+        last_failure: plan.and_then(|plan| plan.last_failure.clone()),
         rollout: plan.and_then(|plan| plan.rollout.clone()),
         instances,
         deleting,

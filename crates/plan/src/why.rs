@@ -120,6 +120,7 @@ fn waiting(look: &Look<'_>, job @ Job { spec, plan }: Job<'_>, slot: u32) -> Why
     if let Some(failures) = failures.filter(|failures| look.now < job::retry_at(failures)) {
         let next = job::retry_at(failures).since(look.now);
         let answer = format!("{display} is waiting: it failed {}, next try in {next}", times(failures.count));
+        facts.extend(last_failure(plan));
         return Why { answer, facts, fix: Some(format!("roost logs {display}")) };
     }
     let template = template_of(spec, effective_revision(spec, Some(plan))).unwrap_or(&spec.template);
@@ -280,10 +281,16 @@ fn whole_job(look: &Look<'_>, spec: &JobSpec) -> Why {
         let said = look.report(one).and_then(|report| report.message.as_ref()).map(|message| format!(": {message}"));
         placed(look, &format!("{name}/{}", one.slot), one).answer + &said.unwrap_or_default()
     }));
-    let pauses = |slot: u32| plan.failures.iter().any(|one| one.slot == slot && look.now < job::retry_at(one));
-    let placeless = plan.waiting.iter().find(|waiting| waiting.after.is_none() && !pauses(waiting.slot));
+    facts.extend(last_failure(&plan));
+    let placeless = plan.waiting.iter().find(|waiting| waiting.after.is_none() && !waiting.paused);
     let fix = placeless.and_then(|waiting| no_place(look, Job { spec, plan: &plan }, waiting.slot).fix);
     Why { answer: format!("{name} has {healthy} of {count} instances healthy, on revision {revision}"), facts, fix }
+}
+
+/// How the instance that failed last has ended, and its last lines.
+fn last_failure(plan: &JobPlan) -> impl Iterator<Item = String> {
+    let lines = plan.last_failure.iter().flat_map(|failure| failure.lines()).enumerate();
+    lines.map(|(at, line)| if at == 0 { format!("failed last: {line}") } else { format!("  {line}") })
 }
 
 /// Instances named one by one in an answer.

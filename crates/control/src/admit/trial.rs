@@ -7,7 +7,7 @@ use api::{
 use plan::Proposal;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Plans a snapshot that has the new spec in it, and refuses when anything of `name` would have to wait. `before` slots waited already.
+/// Plans a snapshot that has the new spec in it, and refuses when anything of `name` would have to wait.
 pub fn place(snapshot: &Snapshot, name: &Name, now: Timestamp) -> Result<Proposal> {
     let mut snapshot = snapshot.clone();
     at_once(&mut snapshot, name);
@@ -18,11 +18,11 @@ pub fn place(snapshot: &Snapshot, name: &Name, now: Timestamp) -> Result<Proposa
         plan::remedy(&plan::apply(snapshot, &proposal), &target, now)
     };
     let job = proposal.jobs.iter().find(|(job, _)| job == name).and_then(|(_, plan)| plan.as_ref());
-    if let Some(plan) = job
-        && let Some(first) = plan.waiting.first()
-    {
+    // A slot that pauses after a failure has not been refused a place.
+    let placeless: Vec<_> = job.iter().flat_map(|plan| &plan.waiting).filter(|waiting| !waiting.paused).collect();
+    if let Some(first) = placeless.first() {
         let count = snapshot.jobs.get(name).map_or(0, |spec| spec.count);
-        let error = Error::not_placed(format!("cannot place {} of {count} instances of {name}", plan.waiting.len()));
+        let error = Error::not_placed(format!("cannot place {} of {count} instances of {name}", placeless.len()));
         return Err(helped(error, &first.reasons, fix(Some(first.slot))));
     }
     let lone = proposal.containers.iter().find(|(container, _)| container == name).and_then(|(_, plan)| plan.as_ref());

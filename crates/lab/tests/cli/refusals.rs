@@ -197,6 +197,22 @@ fn what_cannot_be_started_says_why_at_once() {
 }
 
 #[test]
+fn a_job_whose_program_ends_is_told_by_its_last_lines_and_not_as_a_lack_of_room() {
+    let lab = Lab::with_tiny(1);
+    let fails = ["--health-http", "80/", "--", "/bin/sh", "-c", "echo no such directory; exit 3"];
+    let out = lab.roost(&[&["job", "add", "tiny", "1", "--name", "web"], &fails[..]].concat()).must(6);
+    assert!(out.stderr.contains("no such directory") && !out.stderr.contains("cannot place"), "{out}");
+    let soon = std::time::Duration::from_secs(30);
+    for target in ["web", "web/1"] {
+        lab::eventually(soon, "why has the last lines", || lab.ok(&["why", target]).stdout.contains("no such directory"));
+    }
+    lab::eventually(soon, "the slot pauses", || lab.job("web").waiting.iter().any(|slot| slot.paused));
+    let out = lab.roost(&["job", "scale", "web", "2"]).must(6);
+    assert!(out.stderr.contains("no such directory") && !out.stderr.contains("cannot place"), "{out}");
+    assert_eq!(lab.job("web").spec.count, 2, "the pause of one slot does not refuse another");
+}
+
+#[test]
 fn jobs() {
     let lab = with_web();
     let httpd = ["--", "/bin/httpd", "-f", "-p", "80", "-h", "/www"];

@@ -156,6 +156,7 @@ impl<'a> Draft<'a> {
         self.pace_rollout(look);
         self.hold_back(look);
         self.keep_order(look);
+        self.plan.last_failure.take_if(|_| self.plan.failures.is_empty());
     }
 
     /// Asks for a look at this time at the latest.
@@ -218,15 +219,17 @@ impl<'a> Draft<'a> {
                 placement.wanted = Wanted::Stop;
             } else if sight == Sight::Ended {
                 placement.wanted = Wanted::Stop;
-                failed.push(placement.slot);
+                failed.push(placement.clone());
             }
         }
-        for slot in failed.into_iter().filter(|slot| *slot <= self.spec.count) {
-            self.count_failure(slot, look.now);
+        for placement in failed.iter().filter(|placement| placement.slot <= self.spec.count) {
+            self.count_failure(placement.slot, look.now);
+            self.plan.last_failure = Some(self.failure_of(look, placement, Sight::Ended, false));
         }
     }
 
     pub(super) fn count_failure(&mut self, slot: u32, now: Timestamp) {
+        self.plan.last_failure = None;
         match self.plan.failures.iter_mut().find(|failures| failures.slot == slot) {
             Some(failures) => {
                 failures.count = failures.count.saturating_add(1);
@@ -290,7 +293,7 @@ impl<'a> Draft<'a> {
         let Some(after) = order::awaited(look, template) else { return };
         for need in self.needs.extract_if(.., |need| matches!(need.cause, Cause::New | Cause::Failed | Cause::Lost(_))) {
             let reasons = vec![order::reason(look, after)];
-            self.plan.waiting.push(Waiting { slot: need.slot, reasons, after: Some(after.name.clone()) });
+            self.plan.waiting.push(Waiting { slot: need.slot, reasons, after: Some(after.name.clone()), paused: false });
             self.slots.paused += 1;
         }
     }
@@ -314,7 +317,12 @@ pub(crate) fn retry_at(failures: &SlotFailures) -> Timestamp {
 pub(super) fn paused(failures: &SlotFailures) -> Waiting {
     let times = if failures.count == 1 { "once".to_owned() } else { format!("{} times in a row", failures.count) };
     let pause = retry_pause(failures.count);
-    Waiting { slot: failures.slot, reasons: vec![format!("failed {times}: tried again after a pause of {pause}")], after: None }
+    Waiting {
+        slot: failures.slot,
+        reasons: vec![format!("failed {times}: tried again after a pause of {pause}")],
+        after: None,
+        paused: true,
+    }
 }
 
 /// Is everything as it should be? Says no in doubt; then the whole of [`Draft::settle`] finds that nothing changes.

@@ -390,7 +390,7 @@ pub(crate) fn explain_waiting(draft: &mut Draft<'_>, look: &Look<'_>, fleet: &Fl
         let why = |slot| reasons(Ground { look, fleet, groups }, job, slot).reasons;
         let own = !draft.homes(look, slot).is_empty();
         let reasons = if own { why(slot) } else { common.get_or_insert_with(|| why(0)).clone() };
-        draft.plan.waiting.push(Waiting { slot, reasons, after: None });
+        draft.plan.waiting.push(Waiting { slot, reasons, after: None, paused: false });
     }
     draft.plan.waiting.sort_by_key(|waiting| waiting.slot);
 }

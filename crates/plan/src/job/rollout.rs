@@ -143,8 +143,8 @@ impl Draft<'_> {
         self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running).map(|rollout| rollout.to)
     }
 
-    /// What went wrong with a new instance: a sentence, then its last lines.
-    fn failure_of(&self, look: &Look<'_>, placement: &Placement, sight: Sight, relapsed: bool) -> String {
+    /// What went wrong with an instance: a sentence, then its last lines.
+    pub(super) fn failure_of(&self, look: &Look<'_>, placement: &Placement, sight: Sight, relapsed: bool) -> String {
         let report = look.report(placement);
         let late = match relapsed {
             true => "healthy at first, and then no longer".to_owned(),

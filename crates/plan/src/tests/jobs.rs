@@ -150,8 +150,11 @@ fn a_failed_instance_is_replaced_elsewhere_with_growing_pauses() {
     web/1 #2 s2 r1 Stop -
     web/1 waits: failed 2 times in a row: tried again after a pause of 500ms
     "#);
+    let plan = world.plan("web");
+    assert!(plan.waiting[0].paused && plan.last_failure.as_ref().unwrap().starts_with("web/1 on s2 at "), "{plan:?}");
     world.settle();
     assert!(world.plan("web").failures.is_empty(), "one that lives has put its failures behind it");
+    assert_eq!(world.plan("web").last_failure, None);
 }
 
 #[test]

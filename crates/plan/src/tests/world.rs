@@ -478,6 +478,7 @@ impl World {
             waiting: Vec::new(),
             rollout: None,
             failures: Vec::new(),
+            last_failure: None,
             homes: Vec::new(),
             completed: Vec::new(),
         };

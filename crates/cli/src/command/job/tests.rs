@@ -61,3 +61,20 @@ fn an_upgrade_that_was_taken_back_is_told_to_who_asked_for_it_only() {
     more.waiting = serde_json::from_value(json!([{"slot": 4, "reasons": ["no room"]}])).unwrap();
     assert!(matches!(job(&more, Asked::Count), Standing::Never(_)));
 }
+
+#[test]
+fn a_pause_after_a_failure_is_not_told_as_a_lack_of_room() {
+    let told = |waiting, last_failure: Option<&str>| {
+        let mut view = web(0, 1, None);
+        (view.spec.count, view.last_failure) = (2, last_failure.map(str::to_owned));
+        view.waiting = serde_json::from_value(waiting).unwrap();
+        let Standing::Never(error) = job(&view, Asked::Count) else { panic!("it is waited for") };
+        [vec![error.message], error.details].concat()
+    };
+    let (paused, full) =
+        (json!({"slot": 1, "reasons": ["failed once"], "paused": true}), json!({"slot": 2, "reasons": ["no room"]}));
+    let ended = told(json!([paused]), Some("web/1 on s1: exit code 3\nno such directory"));
+    assert_eq!(ended[..3], ["an instance of web failed: web/1 on s1: exit code 3", "last lines:", "  no such directory"]);
+    assert_eq!(told(json!([paused]), None)[0], "an instance of web failed: web/1 is unhealthy");
+    assert_eq!(told(json!([paused, full]), None), ["cannot place 1 of 2 instances of web", "no room"]);
+}
