@@ -7,6 +7,7 @@
 # create` would wait 5 s longer to see whether they stay, so it is told not to wait, and its API is asked every 20 ms.
 #
 # ROOST=<path> uses that binary (a release build, or the figures mean nothing). ROUNDS, UPGRADES, STARTS: how often each is measured.
+# BEFORE=<path> measures another build of Roost as well, in the same turns, and prints it beside this one.
 # Needs root, the packages of packages.txt and of bench/packages.txt.
 set -euo pipefail
 
@@ -32,7 +33,25 @@ die() {
 now() { echo "${EPOCHREALTIME/./}"; } # microseconds
 roost() { "$ROOST" "$@"; }
 
+# The name under which the figures of $ROOST are kept.
+BUILD=roost
+# before <command…>: runs it with the build to compare with, which has a sandbox of its own. Does nothing if there is none.
+before() {
+    [[ -n ${BEFORE:-} ]] || return 0
+    local BUILD=before ROOST=$BEFORE SANDBOX=before$$
+    local -x ROOST_SOCKET=/var/lib/roost-sandbox/$SANDBOX/s1/run/roost/api.sock
+    "$@"
+}
+# both <round> <command…>: the builds take turns in going first, since the kernel still cleans up after whoever came before.
+both() {
+    if (($1 % 2 == 0)); then before "${@:2}"; fi
+    "${@:2}"
+    if (($1 % 2 == 1)); then before "${@:2}"; fi
+}
+
 # --- cleaning up -----------------------------------------------------------------------------------------------------------
+
+roost_down() { roost sandbox down --name "$SANDBOX" >/dev/null 2>&1; }
 
 clean_up() {
     local code=$?
@@ -42,7 +61,7 @@ clean_up() {
     # The first process of Docker's process namespace: the kernel ends the rest with it.
     [[ -z $docker_init ]] || kill -KILL "$docker_init" 2>/dev/null
     wait 2>/dev/null
-    roost sandbox down --name "$SANDBOX" >/dev/null 2>&1
+    both 1 roost_down
     ip netns delete "$NETWORK" 2>/dev/null
     # `ip netns add` mounts this directory on itself.
     [[ $netns_was_there == yes ]] || { umount /run/netns && rmdir /run/netns; } 2>/dev/null
@@ -128,8 +147,10 @@ SERVE='trap "exit 0" TERM; httpd -f -p 80 -h /www & wait'
 roost_up() {
     roost sandbox up --name "$SANDBOX" --servers 1 2>/dev/null
     roost image import "$work/tiny.tar" --name tiny 2>/dev/null
-    roost_init=$(roost sandbox list -o json | jq ".[] | select(.name == \"$SANDBOX\").servers[0].init")
+    roost sandbox list -o json | jq ".[] | select(.name == \"$SANDBOX\").servers[0].init" >"$work/$BUILD.init"
 }
+# roost_memory <figure> <pattern>: keeps how much those of its processes use.
+roost_memory() { processes "$(<"$work/$BUILD.init")" "$2" | memory >"$work/$BUILD.$1"; }
 roost_api() { curl --silent --unix-socket "$ROOST_SOCKET" "http://roost/v1/$1"; }
 roost_runs() { roost_api "jobs/$1" | jq -e "(.running == $2) and (.instances | length == $2)" >/dev/null; }
 roost_empty() { roost_api containers | jq -e 'length == 0' >/dev/null; }
@@ -152,7 +173,7 @@ roost_upgrade() {
     roost addjob tiny 20 --name bench -p 8080:80 --health-http 80/ -e VERSION=1 -- sh -c "$SERVE" 2>/dev/null
     # The program itself and not the function, which would be a shell of its own that is killed instead of it.
     "$ROOST" sandbox enter --name "$SANDBOX" outside -- curl --silent --output /dev/null --max-time 5 --rate 100/s \
-        --header 'Connection: close' --write-out '%{stderr}%{http_code} %{errormsg}\n' 'http://10.200.0.1:8080/?[1-60000]' 2>>"$work/load" &
+        --header 'Connection: close' --write-out '%{stderr}%{http_code} %{errormsg}\n' 'http://10.200.0.1:8080/?[1-60000]' 2>>"$work/$BUILD.load" &
     load=$!
     sleep 0.5
     began=$(now)
@@ -161,7 +182,7 @@ roost_upgrade() {
     await 300 "Roost's upgrade" roost_upgraded
     echo $(($(now) - began))
     sleep 0.5
-    kill "$load" || die "the client had ended: $(tail -n 1 "$work/load")"
+    kill "$load" || die "the client had ended: $(tail -n 1 "$work/$BUILD.load")"
     wait "$load" || true
     load=''
 }
@@ -253,21 +274,30 @@ row() { printf '%-44s %12s %12s %9s   %s\n' "$@"; }
 
 measure_idle() {
     sleep 2
-    roost_idle=$(processes "$roost_init" "$OURS" | memory)
+    both 1 roost_memory idle "$OURS"
     docker_idle=$(processes "$docker_first" "$THEIRS" | memory)
 }
+
+our_place() {
+    roost_place "$1" >>"$work/$BUILD.$1"
+    if (($1 == 100)) && [[ ! -e $work/$BUILD.busy ]]; then
+        roost_memory shims ' shim '
+        roost_memory busy "$OURS"
+    fi
+    roost_remove
+}
+our_upgrade() {
+    roost_upgrade >>"$work/$BUILD.upgrade"
+    roost_remove
+}
+our_start() { roost_start >>"$work/$BUILD.start"; }
 
 measure_places() {
     local count round
     for count in 1 10 100; do
         for ((round = 1; round <= ROUNDS; round++)); do
             say "placing $count, round $round of $ROUNDS"
-            roost_place "$count" >>"$work/roost.$count"
-            if ((count == 100 && round == 1)); then
-                roost_shims=$(processes "$roost_init" ' shim ' | memory)
-                roost_busy=$(processes "$roost_init" "$OURS" | memory)
-            fi
-            roost_remove
+            both "$round" our_place "$count"
             docker_place "$count" >>"$work/docker.$count"
             if ((count == 100 && round == 1)); then docker_shims=$(processes "$docker_first" 'containerd-shim' | memory); fi
             docker_remove
@@ -279,8 +309,7 @@ measure_upgrades() {
     local round
     for ((round = 1; round <= UPGRADES; round++)); do
         say "upgrading 20, round $round of $UPGRADES"
-        roost_upgrade >>"$work/roost.upgrade"
-        roost_remove
+        both "$round" our_upgrade
         docker_upgrade >>"$work/docker.upgrade"
         docker_remove
     done
@@ -290,13 +319,14 @@ measure_starts() {
     local round
     say "starting one container, $STARTS rounds"
     for ((round = 1; round <= STARTS; round++)); do
-        roost_start >>"$work/roost.start"
+        both "$round" our_start
         docker_start >>"$work/docker.start"
     done
 }
 
 report() {
-    local count ours theirs
+    local count ours theirs roost_idle roost_busy roost_shims
+    roost_idle=$(<"$work/roost.idle") roost_busy=$(<"$work/roost.busy") roost_shims=$(<"$work/roost.shims")
     printf '\n%s, %s cores, kernel %s, load %s before\n%s; Docker %s\n\n' "$(uname -m)" "$(nproc)" "$(uname -r)" "$load_before" \
         "$(roost --version)" "$(docker version --format '{{.Server.Version}}')"
     row "median of $ROUNDS" Roost Docker ratio wanted
@@ -307,8 +337,8 @@ report() {
     done
     ours=$(median <"$work/roost.upgrade") theirs=$(median <"$work/docker.upgrade")
     row "rolling upgrade of 20 (median of $UPGRADES), s" "$(seconds "$ours")" "$(seconds "$theirs")" "$(ratio "$ours" "$theirs")" "ratio 5 or more"
-    row "  requests lost, of $(wc -l <"$work/load")" "$(grep -cv '^200 ' "$work/load" || true)" - - "0"
-    grep -v '^200 ' "$work/load" | sort | uniq -c >&2 || true
+    row "  requests lost, of $(wc -l <"$work/roost.load")" "$(grep -cv '^200 ' "$work/roost.load" || true)" - - "0"
+    grep -v '^200 ' "$work/roost.load" | sort | uniq -c >&2 || true
     ours=$(median <"$work/roost.start") theirs=$(median <"$work/docker.start")
     row "request to first instruction (of $STARTS), ms" "$(awk "BEGIN { printf \"%.1f\", $ours / 1e3 }")" \
         "$(awk "BEGIN { printf \"%.1f\", $theirs / 1e3 }")" "$(ratio "$ours" "$theirs")" "under 40 ms"
@@ -318,12 +348,29 @@ report() {
 }
 mb() { awk -v kb="$1" -v by="${2:-1}" 'BEGIN { printf "%.1f", kb / 1024 / by }'; }
 
+# compared <what> <figure> <by what it is divided>
+compared() {
+    awk -v what="$1" -v by="$3" -v now="$(median <"$work/roost.$2")" -v before="$(median <"$work/before.$2")" \
+        'BEGIN { printf "%-44s %12.1f %12.1f %9.2f\n", what, now / by, before / by, before / now }'
+}
+report_before() {
+    local count
+    echo
+    row "the same, beside BEFORE" Roost before ratio ""
+    for count in 1 10 100; do compared "$count instances, ms" "$count" 1000; done
+    compared "rolling upgrade of 20, ms" upgrade 1000
+    compared "request to first instruction, ms" start 1000
+    compared "manager and agent idle, MB" idle 1024
+    compared "ours for 100 containers, MB" shims 1024
+}
+
 load_before=$(cut -d' ' -f1 /proc/loadavg)
 make_image
-roost_up
+both 1 roost_up
 docker_up
 measure_idle
 measure_starts
 measure_places
 measure_upgrades
 report
+before report_before
