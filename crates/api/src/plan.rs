@@ -107,7 +107,7 @@ pub struct JobPlan {
     /// Slots whose instances failed lately, for back-off.
     #[serde(default)]
     pub failures: Vec<SlotFailures>,
-    /// How the latest of them failed, if its program ended: a sentence, then its last lines. Its log is removed with the instance.
+    /// The latest failure, if a program ended: a sentence, then the last lines of its log. The log is removed with the instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
     /// Where the volumes of slots are, in order of slots.
@@ -150,7 +150,7 @@ pub struct Waiting {
     /// It waits for this container or job, not for a place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Name>,
-    /// Its instance failed, and it waits for the pause before the next try, not for a place.
+    /// The slot is in back-off after a failed instance. It does not wait for a place.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
 }

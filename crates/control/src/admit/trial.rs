@@ -7,7 +7,7 @@ use api::{
 use plan::Proposal;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Plans a snapshot that has the new spec in it, and refuses when anything of `name` would have to wait.
+/// Plans a snapshot that has the new spec in it, and refuses when anything of `name` would have to wait for a place.
 pub fn place(snapshot: &Snapshot, name: &Name, now: Timestamp) -> Result<Proposal> {
     let mut snapshot = snapshot.clone();
     at_once(&mut snapshot, name);

@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Shortest time between two answers of a watch of this age. Who waits for one instance hears of it at once. Who has waited for
-/// seconds does not notice a twentieth of one, and each answer about many instances takes time from starting them.
+/// Shortest time between two answers of a watch of this age. A young watch answers quickly, so that a short wait stays short.
+/// An old watch answers less often, because large answers use CPU time that starting instances need.
 fn pause(age: Duration) -> Duration {
     (age / 32).clamp(Duration::from_millis(2), Duration::from_millis(50))
 }
