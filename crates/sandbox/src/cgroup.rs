@@ -4,7 +4,7 @@
 
 use crate::{
     error::{Result, SandboxError},
-    process::{self, wait_until},
+    process::{self, Process, wait_until},
 };
 use nix::sys::signal::Signal;
 use std::{
@@ -116,13 +116,30 @@ impl Groups {
     }
 
     /// Lets frozen processes run, for in a v1 freezer not even a kill gets through.
-    pub fn thaw(&self, group: &str) {
+    fn thaw(&self, group: &str) {
         for dir in self.directories(group).flat_map(|dir| tree(&dir)) {
             let state = dir.join("freezer.state");
             if fs::read_to_string(&state).is_ok_and(|now| now.trim() != "THAWED") {
                 let _ = fs::write(state, "THAWED");
             }
         }
+    }
+
+    /// Kills the first processes of servers in the group, and waits until they are dead.
+    ///
+    /// A first process ends only after all others of its server. An agent can freeze a container until it dies itself, so the group is
+    /// thawed at every look.
+    pub fn kill_first(&self, group: &str, first: &[Process]) -> Result<()> {
+        first.iter().for_each(|process| process.signal(Signal::SIGKILL));
+        let mut alive = None;
+        wait_until(GONE, || {
+            self.thaw(group);
+            alive = first.iter().find(|process| process.alive());
+            alive.is_none()
+        });
+        alive.map_or(Ok(()), |process| {
+            Err(SandboxError::Stays { what: format!("process {}", process.pid), seconds: GONE.as_secs() })
+        })
     }
 
     /// Waits until no process is left in the group or below.

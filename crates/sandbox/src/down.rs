@@ -4,21 +4,15 @@ use crate::{
     cgroup::Groups,
     error::{Result, SandboxError},
     layout::{Layout, Lock},
-    process::wait_until,
     state::State,
 };
-use nix::{
-    mount::{MntFlags, umount2},
-    sys::signal::Signal,
-};
+use nix::mount::{MntFlags, umount2};
 use std::{
     fs, io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-/// How long a killed process may take to die.
-const DEATH: Duration = Duration::from_secs(10);
 /// How often removing files is tried again while something still writes them.
 const REMOVE_TRIES: u32 = 5;
 
@@ -28,12 +22,7 @@ pub fn destroy(layout: &Layout) -> Result<()> {
     // The first processes first: the kernel then kills all else in their servers. A state that cannot be read does not
     // matter, because everything is found again by control group.
     if let Ok(state) = State::load(layout) {
-        state.processes().for_each(|process| process.signal(Signal::SIGKILL));
-        groups.thaw(&layout.cgroup);
-        let alive: Vec<i32> = living(&state, DEATH);
-        if !alive.is_empty() {
-            return Err(SandboxError::Stays { what: format!("processes {alive:?}"), seconds: DEATH.as_secs() });
-        }
+        groups.kill_first(&layout.cgroup, &state.processes().collect::<Vec<_>>())?;
     }
     if groups.exists(&layout.cgroup) {
         groups.kill(&layout.cgroup)?;
@@ -41,15 +30,6 @@ pub fn destroy(layout: &Layout) -> Result<()> {
     }
     unmount_below(&layout.dir)?;
     remove_dir(&layout.dir)
-}
-
-fn living(state: &State, limit: Duration) -> Vec<i32> {
-    let mut alive = Vec::new();
-    wait_until(limit, || {
-        alive = state.processes().filter(|process| process.alive()).map(|process| process.pid).collect();
-        alive.is_empty()
-    });
-    alive
 }
 
 /// Removes the lock, and the base directory after the last sandbox.

@@ -7,11 +7,7 @@ use crate::{
     network::{self, Network},
     state::{Link, Server, State},
 };
-use nix::sys::signal::Signal;
-use std::{fs, io, path::Path, time::Duration};
-
-/// How long a server's first process may take to die.
-const DEATH: Duration = Duration::from_secs(10);
+use std::{fs, io, path::Path};
 
 impl Sandbox {
     /// Power off: every process of the server dies at once and its cable is gone; its disk stays. Fine if it is off.
@@ -52,11 +48,7 @@ impl Sandbox {
     /// Leaves nothing of a running server.
     fn power_off(&self, server: &Server) -> Result<()> {
         let (groups, group) = (Groups::find()?, self.layout.group(&server.name));
-        if let Some(init) = server.init {
-            init.signal(Signal::SIGKILL);
-            groups.thaw(&group);
-            init.kill(DEATH)?;
-        }
+        groups.kill_first(&group, server.init.as_slice())?;
         // The kernel kills the rest with the first process; what is left after that is ours to kill.
         if !groups.wait_empty(&group) {
             groups.kill(&group)?;

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests, outside of test functions")]
 
 mod bed;
+mod frozen;
 
 use bed::{Bed, argv, eventually, in_namespaces, moment, namespaces, pings, run, text};
 use sandbox::{OUTSIDE, Sandbox, SandboxError, ServerState};

@@ -1,0 +1,81 @@
+//! A container is frozen while its server is being killed, as an agent does for a snapshot.
+//!
+//! On cgroups v1 a frozen process does not die, and the server's first process waits for it. On v2 it dies, so nothing is tried there.
+
+use crate::bed::{Bed, eventually, text};
+use sandbox::{Sandbox, SandboxError};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+const FREEZER: &str = "/sys/fs/cgroup/freezer";
+
+/// Keeps a process frozen outside of its sandbox, so that it acts on a kill as late as on a busy machine.
+struct Delay {
+    group: PathBuf,
+    /// The group that the process was in.
+    home: PathBuf,
+    pid: i32,
+}
+
+impl Delay {
+    fn of(pid: i32) -> Self {
+        let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap();
+        let home = Path::new(FREEZER).join(groups.lines().find_map(|line| line.split_once(":freezer:/")).unwrap().1);
+        let delay = Self { group: Path::new(FREEZER).join(format!("roost-test-delay-{pid}")), home, pid };
+        fs::create_dir(&delay.group).unwrap();
+        fs::write(delay.group.join("cgroup.procs"), pid.to_string()).unwrap();
+        freeze(&delay.group);
+        delay
+    }
+}
+
+impl Drop for Delay {
+    /// The process runs again in its own group.
+    fn drop(&mut self) {
+        let _ = fs::write(self.home.join("cgroup.procs"), self.pid.to_string());
+        let _ = fs::remove_dir(&self.group);
+    }
+}
+
+fn is(group: &Path, state: &str) -> bool {
+    fs::read_to_string(group.join("freezer.state")).unwrap().trim() == state
+}
+
+fn freeze(group: &Path) {
+    eventually("the group is frozen", || {
+        fs::write(group.join("freezer.state"), "FROZEN").unwrap();
+        is(group, "FROZEN")
+    });
+}
+
+fn ends_in_spite_of_a_late_freeze(end: fn(Sandbox) -> Result<(), SandboxError>) {
+    if !Path::new(FREEZER).exists() {
+        return;
+    }
+    let bed = Bed::new();
+    let sandbox = bed.up(1);
+    let script = format!("sleep 300 >/dev/null 2>&1 & mkdir {FREEZER}/x; echo $! >{FREEZER}/x/cgroup.procs");
+    text(&sandbox, "s1", &["sh", "-c", &script]);
+    let delay = Delay::of(crate::init_of(&bed, 0));
+    let container = delay.home.join("x");
+    freeze(&container);
+    let ending = std::thread::spawn(move || end(sandbox));
+    eventually("the container is thawed", || is(&container, "THAWED"));
+    freeze(&container);
+    drop(delay);
+    ending.join().unwrap().unwrap();
+    Sandbox::remove(bed.options.clone()).unwrap();
+    assert_eq!(bed.left(), Vec::<String>::new());
+}
+
+#[test]
+fn a_late_freeze_does_not_hold_up_down() {
+    ends_in_spite_of_a_late_freeze(Sandbox::down);
+}
+
+#[test]
+fn a_late_freeze_does_not_hold_up_a_power_off() {
+    ends_in_spite_of_a_late_freeze(|sandbox| sandbox.kill("s1"));
+}
