@@ -37,6 +37,8 @@ use zone::Zone;
 pub const TTL: u32 = 1;
 /// Connections waiting to be accepted, per address.
 const BACKLOG: i32 = 128;
+/// How many ports are tried when any free port will do.
+const PORT_TRIES: usize = 16;
 
 /// How names are served.
 #[derive(Clone, Debug)]
@@ -135,11 +137,25 @@ impl DnsServer {
 /// Sockets for UDP and TCP at an address that may appear later (`IP_FREEBIND`, ip(7)).
 pub(crate) fn sockets(address: SocketAddr) -> Result<(UdpSocket, TcpListener, SocketAddr), Error> {
     let failed = |source: io::Error| Error::Bind { address, source };
-    let udp = UdpSocket::from(bound(address, SockType::Datagram).map_err(failed)?);
-    let address = udp.local_addr().map_err(failed)?;
-    let tcp = bound(address, SockType::Stream).map_err(failed)?;
-    Backlog::new(BACKLOG).and_then(|backlog| listen(&tcp, backlog)).map_err(|e| failed(e.into()))?;
-    Ok((udp, TcpListener::from(tcp), address))
+    // The kernel picks a port that is free for UDP, and TCP may be using it. Such ports are held, so that none is picked twice.
+    let mut unfit = Vec::new();
+    loop {
+        let udp = UdpSocket::from(bound(address, SockType::Datagram).map_err(failed)?);
+        let chosen = udp.local_addr().map_err(failed)?;
+        match listening(chosen) {
+            Ok(tcp) => return Ok((udp, tcp, chosen)),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && address.port() == 0 && unfit.len() + 1 < PORT_TRIES => {
+                unfit.push(udp);
+            }
+            Err(error) => return Err(failed(error)),
+        }
+    }
+}
+
+fn listening(address: SocketAddr) -> io::Result<TcpListener> {
+    let tcp = bound(address, SockType::Stream)?;
+    listen(&tcp, Backlog::new(BACKLOG)?)?;
+    Ok(tcp.into())
 }
 
 fn bound(address: SocketAddr, kind: SockType) -> io::Result<OwnedFd> {
@@ -156,4 +172,27 @@ fn bound(address: SocketAddr, kind: SockType) -> io::Result<OwnedFd> {
     }
     bind(std::os::fd::AsRawFd::as_raw_fd(&fd), &SockaddrStorage::from(address))?;
     Ok(fd)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use nix::sched::{CloneFlags, unshare};
+
+    #[test]
+    fn any_free_port_is_free_for_both_protocols() {
+        // The thread has a network of its own with eight ports to choose from. TCP uses seven of them.
+        let chosen = std::thread::spawn(|| {
+            unshare(CloneFlags::CLONE_NEWNET).unwrap();
+            std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40007").unwrap();
+            let any = |port| SocketAddr::from(([0, 0, 0, 0], port));
+            let _taken: Vec<_> = (40000..40007).map(|port| TcpListener::bind(any(port)).unwrap()).collect();
+            assert!(matches!(sockets(any(40000)), Err(Error::Bind { address, .. }) if address == any(40000)));
+            let ports = [(); 20].map(|()| sockets(any(0)).unwrap().2.port());
+            let _last = TcpListener::bind(any(40007)).unwrap();
+            assert!(sockets(any(0)).is_err());
+            ports
+        });
+        assert_eq!(chosen.join().unwrap(), [40007; 20]);
+    }
 }
