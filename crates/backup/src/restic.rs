@@ -35,12 +35,15 @@ pub struct Restic {
     variables: Vec<(&'static str, String)>,
     secrets: Vec<File>,
     scratch: PathBuf,
+    /// Where ssh writes its messages. restic would pass them on, but it can exit before it has read them.
+    ssh_log: Option<String>,
 }
 
 impl Restic {
     /// The cache is in `scratch`, so no earlier session can hide damage to the repository.
     pub fn new(access: &Access, scratch: &Path) -> Result<Self> {
-        let mut restic = Self { options: Vec::new(), variables: Vec::new(), secrets: Vec::new(), scratch: scratch.to_owned() };
+        let mut restic =
+            Self { options: Vec::new(), variables: Vec::new(), secrets: Vec::new(), scratch: scratch.to_owned(), ssh_log: None };
         let passphrase = restic.file(&access.passphrase)?;
         restic.options = vec![format!("--repo={}", access.repository), format!("--password-file={passphrase}")];
         let credentials = access.credentials.as_ref().map(|text| restic.file(text)).transpose()?;
@@ -52,8 +55,10 @@ impl Restic {
                 let key = credentials.map(|file| format!(" -o IdentitiesOnly=yes -i {file}"));
                 let hosts = hosts.map(|file| format!(" -o StrictHostKeyChecking=yes -o UserKnownHostsFile={file}"));
                 let more: String = [key, hosts, port.map(|port| format!(" -p {port}"))].into_iter().flatten().collect();
+                let log = restic.file("")?;
                 // restic splits this at spaces, without a shell.
-                restic.options.push(format!("--option=sftp.command={SSH}{more} {host} -s sftp"));
+                restic.options.push(format!("--option=sftp.command={SSH}{more} -E {log} {host} -s sftp"));
+                restic.ssh_log = Some(log);
             }
         }
         Ok(restic)
@@ -95,8 +100,19 @@ impl Restic {
             complaints.join().unwrap_or_default()
         });
         let status = child.wait().map_err(cannot("wait for restic"))?;
+        let details = [self.take_ssh_log(), details].concat();
         let details = if details.is_empty() { vec![format!("restic ended with {status}")] } else { details };
         if status.success() { Ok(()) } else { Err(Error { details, ..Error::failed(failure) }) }
+    }
+
+    /// What ssh has said since the last call: the first and the last line, without its frames of `@`.
+    fn take_ssh_log(&self) -> Vec<String> {
+        let Some(log) = &self.ssh_log else { return Vec::new() };
+        let text = String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default()).into_owned();
+        // If this fails, a later error shows these lines again.
+        let _ = std::fs::write(log, "");
+        let mut said = text.lines().map(|line| line.trim_matches(['@', ' ', '\r'])).filter(|line| !line.is_empty());
+        [said.next(), said.next_back()].into_iter().flatten().map(|line| sentence(format!("ssh: {line}"))).collect()
     }
 
     /// Runs it, and returns its output without the ends of lines.
