@@ -101,7 +101,10 @@ struct Pod<'a> {
 /// template is gone with its job.
 fn pods(snapshot: &Snapshot) -> impl Iterator<Item = Pod<'_>> {
     let planned = expand(snapshot).flat_map(|workload| {
-        let shall_exist = workload.placements().iter().filter(|placement| placement.wanted != Wanted::Stop);
+        let shall_exist = workload
+            .placements()
+            .iter()
+            .filter(move |placement| placement.wanted != Wanted::Stop && !workload.has_outlived(placement));
         let waiting = renewal::waiting(snapshot, workload);
         shall_exist.filter_map(move |placement| {
             let template = workload.template_of(placement)?;

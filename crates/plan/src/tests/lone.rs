@@ -122,6 +122,17 @@ fn one_made_anew_in_its_own_place_gets_its_address_back() {
 }
 
 #[test]
+fn a_predecessor_never_gets_the_orders_of_one_made_anew() {
+    let mut world = three("container a server=s2\nsettle");
+    let told = |snapshot: &api::Snapshot| crate::assignment(snapshot, &name("s2"), &Default::default()).unwrap().pods.len();
+    assert_eq!(told(&world.snapshot), 1);
+    let mut spec = world.snapshot.containers["a"].as_ref().clone();
+    spec.created = api::Timestamp(world.snapshot.container_plans["a"].placement.as_ref().unwrap().placed.0 + 1);
+    world.snapshot.containers.insert(name("a"), spec.into());
+    assert_eq!(told(&world.snapshot), 0, "also before the planner has looked");
+}
+
+#[test]
 fn one_to_be_removed_at_its_end_goes_with_its_spec() {
     let mut world = three("container a rm=1\nsettle\nexit a");
     let proposal = world.look();

@@ -27,6 +27,8 @@ attend() {
 
 case $1 in
 start)
+    # Bash would drop an INT that comes while it waits for a command, and the stop would take its whole grace period.
+    trap 'exit 0' INT
     # After a promotion the replica's container may still be shutting down. The server inherits the lock.
     exec 8> "$volume/lock"
     flock 8
