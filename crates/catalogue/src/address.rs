@@ -32,6 +32,11 @@ impl Address {
         digits.split('/').next()?.parse().ok()
     }
 
+    /// Whether more than a slash follows its host and port.
+    pub fn has_path(&self) -> bool {
+        self.rest.contains('/')
+    }
+
     /// A part of it as text.
     pub fn part(&self, part: UrlPart) -> String {
         match part {

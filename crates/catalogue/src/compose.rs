@@ -114,6 +114,9 @@ impl<'a> Order<'a> {
         if reach.https && !reach.site {
             return Err(Error::usage(format!("{url} is not served: HTTPS needs a host name without a port")));
         }
+        if reach.site && !is_known && Address::parse(url).is_some_and(|address| address.has_path()) {
+            return Err(Error::usage(format!("{url} is not served: an app gets a whole host name, so leave out the path")));
+        }
         let web = app.web.or_else(|| app.packaged().and_then(|packaged| packaged.web));
         let web =
             web.ok_or_else(|| Error::usage(format!("{} answers no HTTP: leave -u out", app.id)).hint("publish a port with -p"))?;

@@ -8,7 +8,7 @@ use crate::noun::{
 use api::{
     Name, Snapshot,
     chain::{Chain, Link, Part, Status, Vrrp},
-    noun::{Backend, Db, Record, Runs, Spec, Vip, https::Front, lb::Traffic, webserver::Destination},
+    noun::{Backend, Db, Record, Runs, Spec, Vip, backend::Place, https::Front, lb::Traffic, webserver::Destination},
     reach::Outcome,
     server::Liveness,
     spec::NetworkMode,
@@ -192,7 +192,13 @@ impl Picture<'_> {
 
     fn backend(&self, backend: &Backend, members: &[Member], found: &Findings) -> Vec<Link> {
         if members.is_empty() {
-            return vec![Link::new(Part::Backend, backend, "").unless(Some("it has no healthy instance".to_owned()))];
+            let why = match &backend.place {
+                Place::Job(name, _) if !self.snapshot.jobs.contains_key(name) && !self.snapshot.containers.contains_key(name) => {
+                    format!("there is no job {name}")
+                }
+                _ => "it has no healthy instance".to_owned(),
+            };
+            return vec![Link::new(Part::Backend, backend, "").unless(Some(why))];
         }
         let link = |member: &Member| {
             let detail = if backend.place.to_string() == member.at { String::new() } else { format!("at {}", member.at) };

@@ -9,6 +9,7 @@ mod haproxy;
 mod lb;
 pub(crate) mod network;
 mod nginx;
+mod ports;
 pub(crate) mod rule;
 pub(crate) mod segment;
 mod vip;
@@ -83,6 +84,7 @@ pub fn followed(snapshot: &Snapshot) -> Followed {
 /// A record with all that nobody has asked for, in the place of another; refused when what is there stands against it.
 pub fn settle(snapshot: &Snapshot, record: Record, before: Option<&Record>) -> Result<Record> {
     let before = before.map(|before| &before.spec);
+    ports::check(&record.name, &record.spec, before)?;
     let spec = match (record.spec.clone(), before) {
         (Spec::Db(spec), Some(Spec::Db(before))) => db::settle(snapshot, &record, spec, Some(before))?.into(),
         (Spec::Db(spec), _) => db::settle(snapshot, &record, spec, None)?.into(),

@@ -345,6 +345,9 @@ fn lone(look: &Look<'_>, spec: &ContainerSpec, one: Option<&Placement>) -> Why {
         why.facts.push(format!("{name} is a container of its own: it keeps its place and its files, and is not moved by itself"));
         let lost = look.server(&one.server).is_some_and(|server| server.liveness == Liveness::Lost);
         why.fix = Some(match lost {
+            true if crate::noun::db::has_replica(look.snapshot, name) => {
+                format!("start {} again, or make sure that it is off and use the replica: roost db promote {name}", one.server)
+            }
             true => format!("start {} again: {name} comes back with it, and with its files", one.server),
             false => format!("make it a job, which is, once it is stopped: roost stop {name} && roost job add {name} 1"),
         });

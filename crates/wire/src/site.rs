@@ -3,8 +3,8 @@
 use crate::authority::{Period, params};
 use api::{Error, Result, Timestamp};
 use rcgen::{KeyPair, SanType};
-use rustls::{crypto::ring::sign::any_supported_type, sign::CertifiedKey};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
+use rustls::{client::verify_server_name, crypto::ring::sign::any_supported_type, server::ParsedCertificate, sign::CertifiedKey};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _};
 use std::time::Duration;
 
 /// Browsers take no certificate for longer (Apple's limit for those that no public authority has signed).
@@ -25,6 +25,14 @@ pub fn expiry(chain: &str) -> Option<Timestamp> {
     let first = CertificateDer::from_pem_slice(chain.as_bytes()).ok()?;
     let (_, certificate) = x509_parser::parse_x509_certificate(&first).ok()?;
     Some(Timestamp(u64::try_from(certificate.validity().not_after.timestamp()).ok()? * 1_000))
+}
+
+/// Whether clients accept the first certificate of a chain in PEM for a host name, which may be a wildcard. Only names are looked at.
+pub fn covers(chain: &str, host: &str) -> bool {
+    let (first, name) = (CertificateDer::from_pem_slice(chain.as_bytes()), ServerName::try_from(host.replace('*', "any-label")));
+    first.ok().zip(name.ok()).is_some_and(|(first, name)| {
+        ParsedCertificate::try_from(&first).is_ok_and(|parsed| verify_server_name(&parsed, &name).is_ok())
+    })
 }
 
 /// Only the certificates of a text in PEM. People keep the key in the same file, and certificates are shown to everybody.
@@ -54,6 +62,20 @@ pub fn check_pair(certificate: &str, key: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_certificate_covers_its_own_names() {
+        for (made_for, host, expected) in [
+            ("blog.example", "blog.example", true),
+            ("blog.example", "shop.example", false),
+            ("*.a.example", "b.a.example", true),
+            ("*.a.example", "*.a.example", true),
+            ("*.a.example", "a.example", false),
+            ("b.a.example", "*.a.example", false),
+        ] {
+            assert_eq!(covers(&self_signed(made_for).unwrap().0, host), expected, "{made_for} for {host}");
+        }
+    }
 
     #[test]
     fn a_pair_belongs_together_and_what_does_not_is_said() {

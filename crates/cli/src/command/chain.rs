@@ -6,7 +6,7 @@ use api::{
     Error, Kind as ErrorKind, Name, Result,
     chain::{Chain, Link, Part},
     error::printable,
-    noun::{Kind, RecordView},
+    noun::{Backend, Kind, RecordView},
     path,
     view::ServerView,
 };
@@ -29,6 +29,19 @@ pub async fn find(client: &Client, name: &str) -> Result<Option<Chain>> {
     }
 }
 
+/// Warns of those of these backends of a service that take no requests now. They are kept, since they may come later.
+pub async fn mention_broken(client: &Client, name: &Name, backends: &[Backend]) -> Result<()> {
+    let chain = find(client, name.as_str()).await?.unwrap_or_default();
+    for backend in backends.iter().map(Backend::to_string) {
+        let faults: Option<Vec<_>> =
+            chain.of(Part::Backend).filter(|link| link.name == backend).map(|link| link.fault.as_ref()).collect();
+        if let Some(why) = faults.into_iter().flatten().next() {
+            crate::say::note(&format!("warning: backend {backend} takes no requests now: {}", printable(why)));
+        }
+    }
+    Ok(())
+}
+
 /// The chain of a URL as this machine sees it: DNS, the service that has the site, and a real request.
 pub async fn of_url(client: &Client, text: &str) -> Result<Chain> {
     let url = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
@@ -45,8 +58,9 @@ pub async fn of_url(client: &Client, text: &str) -> Result<Chain> {
     let own = addresses(view, &servers).first().map(|address| SocketAddr::new(*address, port));
     let mut chain: Chain = client.get(&format!("{}/{}?host={}", path::CHAINS, view.record.name, path::segment(&host))).await?;
     // A sandbox's addresses are somebody else's on this machine.
-    if client.socket().is_some_and(|socket| socket.starts_with(path::SANDBOX_DIR)) {
-        crate::say::note(&format!("for a real request, type this in the sandbox: roost sandbox enter s1 -- roost why {url}"));
+    if let Some(sandbox) = client.socket().and_then(|socket| socket.strip_prefix(path::SANDBOX_DIR).ok()?.iter().next()) {
+        let sandbox = sandbox.display();
+        crate::say::note(&format!("for a real request, type: roost sandbox enter --name {sandbox} s1 -- roost why {url}"));
         return Ok(chain);
     }
     let answer = match found.or(own) {

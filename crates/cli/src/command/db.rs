@@ -22,7 +22,7 @@ use api::{
         db::{Engine, volume},
     },
     path,
-    view::VolumeView,
+    view::{ServerView, VolumeView},
 };
 use clap::{Args, Subcommand, ValueEnum};
 use http::Method;
@@ -191,7 +191,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     };
     managed::prepare(client, &mut spec, &servers, &args.change).await?;
     let name = &managed::name(client, args.name, Kind::Db, engine.word()).await?;
-    finds_its_data(client, name, &spec.server).await?;
+    finds_its_data(client, name, &spec).await?;
     let code = noun::add(client, which(name), &spec, &args.change).await?;
     if !args.change.dry_run {
         life::serving(client, name).await?;
@@ -200,13 +200,20 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     Ok(code)
 }
 
-/// Refuses to begin empty under a name whose data is on another server.
-async fn finds_its_data(client: &Client, name: &Name, server: &Name) -> Result<()> {
+/// Refuses to begin empty under a name whose data is on another server, and warns when several servers have data of that name.
+async fn finds_its_data(client: &Client, name: &Name, Db { server, engine, .. }: &Db) -> Result<()> {
     let all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
     let homes: Vec<Name> =
         all.into_iter().filter(|one| one.name == volume(name) && one.used_by.is_empty()).filter_map(|one| one.server).collect();
     if homes.contains(server) {
-        say::note(&format!("  {name} takes over the data in volume {}", volume(name)));
+        say::note(&format!("  {name} takes over the {} data in volume {}, if there is any", engine.word(), volume(name)));
+        for other in homes.iter().filter(|home| *home != server) {
+            say::note(&format!(
+                "warning: {other} has a volume {} too. If the last primary ran there, the data on {server} is older: \
+                 delete {name}, and add it on {other}",
+                volume(name)
+            ));
+        }
     } else if !homes.is_empty() {
         let error = api::Error::conflict(format!(
             "the data of an earlier {name} is on {}: use that server, or another name",
@@ -238,9 +245,41 @@ async fn passwords(client: &Client, args: &noun::ShowArgs, user: Option<String>)
 }
 
 async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
+    let before = noun::all(client, &[Kind::Db]).await?;
     let code = managed::delete(client, Kind::Db, args).await?;
-    for name in args.names.iter().filter(|_| code == 0) {
-        say::note(&format!("the data of {name} is kept; to delete it: roost volume delete {}", volume(name)));
+    let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
+    for record in before.iter().map(|view| &view.record).filter(|record| code == 0 && args.names.contains(&record.name)) {
+        if let (name, Spec::Db(spec)) = (&record.name, &record.spec) {
+            say::note(&kept(name, spec, |server| servers.iter().any(|view| view.spec.name == *server)));
+        }
     }
     Ok(code)
+}
+
+/// Where the data of a deleted instance is. The hint names the server, so that it cannot delete a replica's copy instead.
+fn kept(name: &Name, Db { server, replica, .. }: &Db, is_member: impl Fn(&Name) -> bool) -> String {
+    if is_member(server) {
+        return format!(
+            "the data of {name} is kept on {server}; to delete it: roost volume delete {} --server {server}",
+            volume(name)
+        );
+    }
+    let copy = replica.as_ref().filter(|replica| is_member(replica));
+    let copy = copy.map(|replica| format!("; its replica's copy is kept on {replica}, in volume {}", volume(name)));
+    format!("the data of {name} was on {server}, which is no longer in the cluster{}", copy.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_hint_deletes_the_only_copy_that_is_left() {
+        let spec = r#"{"engine": "mysql", "server": "s2", "replica": "s1", "image": {"name": "a"}, "replication": {}}"#;
+        let (name, spec) = ("db".parse().unwrap(), serde_json::from_str(spec).unwrap());
+        assert!(kept(&name, &spec, |_| true).ends_with("db.db --server s2"));
+        let said = kept(&name, &spec, |server| server.as_str() == "s1");
+        assert!(said.contains("copy is kept on s1") && !said.contains("delete"), "{said}");
+        assert!(!kept(&name, &spec, |_| false).contains("kept"));
+    }
 }

@@ -76,15 +76,16 @@ impl AcmeArgs {
 
 impl HttpsArgs {
     /// The certificate that is brought along or made here.
-    pub fn tls(&self, host: &str) -> Result<Option<Tls>> {
+    pub fn tls(&self, host: Option<&str>) -> Result<Option<Tls>> {
         let (chain, secret) = match (&self.certificate, &self.key) {
             (Some(certificate), Some(key)) => {
                 let (chain, secret) = (certificates(certificate)?, text(key)?);
                 site::check_pair(&chain, &secret)
                     .map_err(|why| Error::usage(format!("{certificate} and {key}: {}", why.message)))?;
+                host.iter().for_each(|host| mention_other_name(&chain, host));
                 (chain, secret)
             }
-            _ if self.self_signed => site::self_signed(host)?,
+            _ if self.self_signed => site::self_signed(host.unwrap_or("localhost"))?,
             _ => return Ok(None),
         };
         Ok(Some(Tls { certificate: chain.into(), key: managed::secret(secret) }))
@@ -93,6 +94,13 @@ impl HttpsArgs {
     /// The CA that is to issue one.
     pub fn acme(&self) -> Result<Option<Acme>> {
         self.ca.of(self.acme.as_deref())
+    }
+}
+
+/// Warns of a certificate that is for other host names. It is not refused: a CDN in front may ask for just that one.
+pub fn mention_other_name(chain: &str, host: &str) {
+    if !site::covers(chain, host) {
+        say::note(&format!("warning: {host} is not among the certificate's alternative names: browsers will refuse it"));
     }
 }
 

@@ -3,6 +3,7 @@
 mod change;
 
 use super::{
+    chain,
     https::{self, HttpsArgs},
     managed::{self, Row, Table, cell},
     noun::{self, DeleteArgs, ShowArgs, Which},
@@ -201,7 +202,7 @@ impl AddArgs {
             backends: self.backend.clone(),
             check: self.check.clone(),
             proxy_protocol: self.proxy_protocol,
-            tls: self.https.tls(url.as_deref().unwrap_or("localhost"))?,
+            tls: self.https.tls(url.as_deref())?,
             acme: self.https.acme()?,
             url,
             publish: self.publish.iter().map(|PortArg(port)| *port).collect(),
@@ -234,7 +235,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         https::issued(client, host).await?;
     }
     announce(name, &spec, &runs);
-    Ok(0)
+    chain::mention_broken(client, name, &spec.backends).await.map(|()| 0)
 }
 
 fn announce(name: &Name, spec: &Lb, runs: &[Runs]) {

@@ -18,7 +18,7 @@ use api::{
 };
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use std::num::NonZeroU16;
+use std::{cell::Cell, num::NonZeroU16};
 use wire::client::Client;
 
 #[derive(Subcommand)]
@@ -155,8 +155,9 @@ async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
     }
     let asked = args.site(&host)?;
     let aliases = other_names(client, &asked.backend).await?;
-    let secure = std::cell::Cell::new(false);
+    let (secure, is_closed) = (Cell::new(false), Cell::new(false));
     let add = |spec: &mut Webserver| {
+        is_closed.set(!spec.publish.is_empty() && !spec.publish.iter().any(|port| port.container == 443));
         let site = spec.sites.entry(host.clone()).or_default();
         // Who gives a site its first certificate publishes it anew, at another port.
         let is_anew = args.replace || is_secure(&asked) && !is_secure(site);
@@ -180,6 +181,11 @@ async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
             https::issued(client, &host).await?;
         }
         say::done(&format!("{host}{path} is at {name} · {}://{host}{path}", if secure.get() { "https" } else { "http" }));
+        if secure.get() && is_closed.get() {
+            say::note(&format!(
+                "warning: requests are redirected to HTTPS, whose port is not published: roost pub {name} 8443:443"
+            ));
+        }
     }
     Ok(code)
 }
@@ -198,7 +204,7 @@ impl SiteArgs {
         Ok(Site {
             backend: self.redirect.as_ref().map(|url| format!("{REDIRECT}{url}")).or(self.backend.clone()).unwrap_or_default(),
             paths: Default::default(),
-            tls: self.https.tls(host)?,
+            tls: self.https.tls(Some(host))?,
             acme: self.https.acme()?,
             max_body: self.max_body,
             rate: self.rate.and_then(NonZeroU16::new),

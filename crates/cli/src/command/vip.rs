@@ -95,8 +95,19 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Add(args) => add(client, args).await,
         Command::List(args) => managed::list(client, &TABLE, &args).await,
         Command::Show(args) => noun::show(client, Kind::Vip, &args).await,
-        Command::Delete(args) => managed::delete(client, Kind::Vip, &args).await,
+        Command::Delete(args) => delete(client, &args).await,
     }
+}
+
+/// The list also has the floating IPs of load balancers, which are no records of their own.
+async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
+    let balancers = noun::all(client, &[Kind::Lb]).await?;
+    let mut owners = balancers.iter().filter(|view| view.record.spec.floating().is_some()).map(|view| &view.record.name);
+    if let Some(name) = owners.find(|name| args.names.contains(name)) {
+        return Err(Error::conflict(format!("this floating IP belongs to the load balancer {name}"))
+            .hint(format!("delete both: roost dellb {name}")));
+    }
+    managed::delete(client, Kind::Vip, args).await
 }
 
 /// A new floating IP.

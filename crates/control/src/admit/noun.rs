@@ -47,7 +47,7 @@ pub fn check(snapshot: &Snapshot, record: &Record, now: Timestamp) -> Result<()>
     }
     for spec in expansion.containers {
         match snapshot.containers.get(&spec.name).filter(|_| snapshot.owners.get(&spec.name) == Some(&own)) {
-            Some(known) => changed(snapshot, known, &spec)?,
+            Some(known) => changed(snapshot, known, spec, now)?,
             None => drop(container::create(snapshot, spec, now)?),
         }
     }
@@ -55,7 +55,7 @@ pub fn check(snapshot: &Snapshot, record: &Record, now: Timestamp) -> Result<()>
     expansion.forward.iter().try_for_each(|wanted| forward(snapshot, &record.name, wanted))
 }
 
-fn changed(snapshot: &Snapshot, known: &ContainerSpec, spec: &ContainerSpec) -> Result<()> {
+fn changed(snapshot: &Snapshot, known: &ContainerSpec, spec: ContainerSpec, now: Timestamp) -> Result<()> {
     let moves = known.server != spec.server;
     // One that is made anew says so by its time.
     if moves && known.created == spec.created {
@@ -64,7 +64,15 @@ fn changed(snapshot: &Snapshot, known: &ContainerSpec, spec: &ContainerSpec) -> 
     spec.server.iter().filter(|_| moves).try_for_each(|server| container::present(snapshot, server))?;
     validate::check(validate::pod(&spec.template))?;
     let new = spec.template.publish.iter().filter(|port| moves || !known.template.publish.contains(port));
-    are_free(snapshot, &new.copied().collect::<Vec<_>>(), &spec.name, Reach::On(spec.server.as_ref()))
+    are_free(snapshot, &new.copied().collect::<Vec<_>>(), &spec.name, Reach::On(spec.server.as_ref()))?;
+    if !moves {
+        return Ok(());
+    }
+    // A promotion removes both primary and replica, so the new primary must be sure of its place.
+    let (mut trial, name) = (snapshot.clone(), spec.name.clone());
+    trial.container_plans.remove(&name);
+    trial.containers.insert(name.clone(), Arc::new(spec));
+    place(&trial, &name, now).map(drop)
 }
 
 fn job(snapshot: &Snapshot, spec: JobSpec, now: Timestamp) -> Result<()> {

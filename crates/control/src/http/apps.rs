@@ -202,12 +202,14 @@ fn unused(world: &World, name: &Name) -> api::Result<Arc<AppRecord>> {
 async fn remove_volumes(control: &Control, snapshot: &Snapshot, record: &AppRecord) -> api::Result<()> {
     let alive = |server: &Name| snapshot.liveness(server) == Liveness::Alive;
     // Of one that has just been made nobody may have written down yet where it was.
-    let homes = |part: &AppPart| match &part.server {
-        Some(server) => vec![server.clone()],
-        None => snapshot.servers.keys().filter(|server| alive(server)).cloned().collect(),
+    // A managed database also leaves data on the servers of its replicas and former primaries.
+    let homes = |part: &AppPart| {
+        let is_anywhere = part.server.is_none() || part.volumes.contains_key(&api::noun::db::volume(&part.container));
+        let is_home = |server: &&Name| part.server.as_ref() == Some(*server) || is_anywhere && alive(server);
+        snapshot.servers.keys().filter(is_home).cloned().collect::<Vec<_>>()
     };
     let placed = record.parts.iter().flat_map(|part| homes(part).into_iter().map(move |server| (part, server)));
-    for (part, server) in placed.filter(|(_, server)| snapshot.servers.contains_key(server)) {
+    for (part, server) in placed {
         let server = &server;
         let agent = proxy::agent(control, snapshot, server)?;
         for volume in part.volumes.keys() {

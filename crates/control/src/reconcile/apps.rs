@@ -9,7 +9,11 @@ use crate::{
     },
     world::World,
 };
-use api::{Name, Snapshot, app::AppRecord, key};
+use api::{
+    Name, Snapshot,
+    app::{AppPart, AppRecord},
+    key,
+};
 use base::reconcile::Outcome;
 use std::time::Duration;
 
@@ -32,7 +36,7 @@ pub fn start(control: &Control) {
     control.scope.clone().component("places of apps", async move {
         let mut worlds = control.world.listen();
         loop {
-            let due = worlds.borrow_and_update().snapshot.apps.values().any(|record| is_open(record));
+            let due = is_due(&worlds.borrow_and_update().snapshot);
             if due && look(&control).await == Outcome::Failed {
                 tracing::warn!("places of apps are not written down yet");
             }
@@ -42,8 +46,17 @@ pub fn start(control: &Control) {
     });
 }
 
-fn is_open(record: &AppRecord) -> bool {
-    record.parts.iter().any(|part| part.server.is_none())
+fn is_due(snapshot: &Snapshot) -> bool {
+    snapshot.apps.values().flat_map(|record| &record.parts).any(|part| new_home(snapshot, part).is_some())
+}
+
+/// The server of a part's container, if the record has none or another. A move or a promotion takes the data along. Somebody's
+/// container of the same name, which does not mount the part's volumes, says nothing about them.
+fn new_home<'a>(snapshot: &'a Snapshot, part: &AppPart) -> Option<&'a Name> {
+    let spec = snapshot.containers.get(&part.container)?;
+    let placement = snapshot.container_plans.get(&part.container)?.placement.as_ref().filter(|one| one.placed >= spec.created)?;
+    let has_data = || spec.template.volumes().any(|volume| part.volumes.contains_key(volume));
+    part.server.as_ref().is_none_or(|known| *known != placement.server && has_data()).then_some(&placement.server)
 }
 
 async fn look(control: &Control) -> Outcome {
@@ -61,15 +74,14 @@ async fn look(control: &Control) -> Outcome {
     outcome
 }
 
-/// The record with the servers of containers that have a place since. None: there is no news.
+/// The record with the servers of containers that have a new place. None: there is no news.
 fn noted(snapshot: &Snapshot, name: &Name) -> Option<AppRecord> {
     let mut record = snapshot.apps.get(name)?.as_ref().clone();
     let mut news = false;
-    for part in record.parts.iter_mut().filter(|part| part.server.is_none()) {
-        let spec = snapshot.containers.get(&part.container);
-        let placement = snapshot.container_plans.get(&part.container).and_then(|plan| plan.placement.as_ref());
-        part.server = spec.zip(placement).filter(|(spec, one)| one.placed >= spec.created).map(|(_, one)| one.server.clone());
-        news |= part.server.is_some();
+    for part in &mut record.parts {
+        if let Some(server) = new_home(snapshot, part) {
+            (part.server, news) = (Some(server.clone()), true);
+        }
     }
     news.then_some(record)
 }

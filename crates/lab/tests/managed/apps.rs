@@ -308,6 +308,7 @@ fn what_cannot_be_is_refused_and_leaves_nothing() {
         (&["get", "notess"][..], 3, "there is no app notess (did you mean notes?)"),
         (&["get", "notes", "Bad"], 2, "\"Bad\""),
         (&["get", "notes", "-s", "TOKN=x"], 2, "notes has no setting TOKN (did you mean TOKEN?)"),
+        (&["get", "notes", "-u", "a.example/notes"], 2, "a.example/notes is not served: an app gets a whole host name"),
         (&["get", "notes", "-u", "https://a.example"], 2, "https://a.example is not served: apps answer HTTP only"),
         (&["get", "notes", "-u", "a b"], 2, "\"a b\" is not an address"),
         (&["get", "notes", "-u", "blog"], 2, "\"blog\" is not a host name"),

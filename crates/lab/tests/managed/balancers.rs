@@ -127,6 +127,7 @@ fn wrong_input(lab: &Lab) {
             ("addlb haproxy s9", 3, "no server s9"),
             ("addlb haproxy s1 -n web", 4, "there is a job web already"),
             ("addlb haproxy s1 -p 80", 4, "port 80 is taken"),
+            ("addlb haproxy s1 -p 8006", 2, "publish 8006:80"),
             ("addlb nginx s1 -b a.app:80", 2, "needs a host name"),
             ("addlb haproxy s1 --vip 10.200.0.100", 2, "needs 2 to 8 different servers"),
             ("pub s2:lb 81", 3, "lb"),

@@ -31,8 +31,11 @@ fn keeps_its_data(engine: &str, app: &str) {
     let found = lab.inside("s3", &words("grep -rlF }~äß€ /var/lib/roost/agent")).run();
     assert_eq!(found.stdout, "", "the password is in no file");
     let home = lab.container("db").server.unwrap();
-    ok(lab, "deldb db");
-    ok(lab, &format!("adddb {engine} {home} ann my_shop -n db -p new -a 10.0.0.0/16"));
+    let logs = ok(lab, "logs db");
+    assert!(!logs.to_string().contains("Peer authentication failed"), "{logs}");
+    assert!(ok(lab, "deldb db").stderr.contains(&format!("is kept on {home};")));
+    let added = ok(lab, &format!("adddb {engine} {home} ann my_shop -n db -p new -a 10.0.0.0/16"));
+    assert!(added.stderr.contains("has a volume db.db too"), "{added}");
     assert_eq!(Login { password: "new", ..ann }.ask(lab, "s1", CONTENT), before);
 }
 
@@ -50,6 +53,7 @@ fn wrong_input(lab: &Lab, engine: &str) {
             ("db allow db 10.0.1.1/24", 2, "did you mean 10.0.1.0/24"),
             ("db show db --password", 3, "no generated password"),
             ("db promote db", 4, "has no replica"),
+            ("pub db 9999", 2, "nothing listens at port 9999"),
             ("db drop db my_shop", 2, "add -y"),
         ],
     );
@@ -152,7 +156,8 @@ fn backup(lab: &Lab, ann: Login<'_>) {
     ok(lab, &format!("db restore db -f {whole} -y"));
     assert_eq!(ann.ask(lab, "s1", CONTENT), before);
     ann.ask(lab, "s1", "CREATE TABLE later (n INT); CREATE INDEX j ON t (n)");
-    lab.typed(&words("db shell db my_shop")).stdin("CREATE TABLE by_hand AS SELECT 42 AS n").run().must(0);
+    lab.typed(&words("db shell db my_shop")).stdin("CREATE TABLE by_hand AS SELECT 42 AS n, 'é🐦' AS s").run().must(0);
+    assert_eq!(ann.ask(lab, "s1", "SELECT char_length(s) FROM by_hand"), "2");
     assert_eq!(ann.ask(lab, "s1", "SELECT n FROM by_hand"), "42");
 }
 
@@ -170,6 +175,10 @@ fn promotion(lab: &Lab, ann: Login<'_>) {
     refused(lab, &[("db promote db", 4, "still runs on s2")]);
     lab.sandbox(&["kill", "s2"]).run().must(0);
     eventually(SOON, "s2 is lost", || lab.container("db").is_unheard());
+    eventually(SOON, "why names the promotion", || lab.roost(&["why", "db"]).to_string().contains("roost db promote db"));
+    ok(lab, "server drain s3");
+    refused(lab, &[("db promote db", 6, "draining")]);
+    ok(lab, "undrain s3");
     let promoted = ok(lab, "db promote db");
     assert!(promoted.stderr.contains("lag 0"), "{promoted}");
     assert_eq!((ann.ask(lab, "s1", CONTENT), lab.container("db").server.unwrap().as_str()), (before, "s3"));

@@ -82,6 +82,9 @@ fn a_pair_of_balancers_gives_the_address_to_the_one_that_answers() {
     ok(lab, &format!("addlb haproxy s2,s3 --vip {ADDRESS} -n pair -b a.app:80"));
     assert_eq!((curl(lab, ADDRESS).as_str(), holders(lab, ADDRESS)), ("a", vec!["s2"]));
     assert_eq!(lab.dig("s1", "pair.internal").len(), 2);
+    refused(lab, &[("delvip pair", 4, "roost dellb pair")]);
+    let typo = ok(lab, "addbackends pair job:wbe:80");
+    assert!(typo.stderr.contains("takes no requests now: there is no job wbe"), "{typo}");
     // Its server lives, and its balancer accepts nothing.
     let pid = lab.container("pair-s2").pid.unwrap();
     let deaf = "table ip t { chain c { type filter hook input priority 0; tcp dport 80 drop; }; }";

@@ -2,13 +2,13 @@
 
 use super::Servers;
 use crate::workload::expand;
-use api::{Name, Snapshot};
+use api::{Name, Snapshot, noun::Kind};
 use std::collections::HashMap;
 
 /// Servers that hold an instance of a name, kept only for names that an `avoid` rule concerns.
 #[derive(Default)]
 pub(crate) struct Holders<'a> {
-    /// Both ways: who avoids whom is the same as by whom one is avoided.
+    /// Both ways: who avoids whom is the same as by whom one is avoided. A managed database has no enemies.
     enemies: HashMap<&'a str, Vec<&'a Name>>,
     servers: HashMap<&'a str, Servers>,
 }
@@ -19,7 +19,11 @@ impl<'a> Holders<'a> {
         for workload in expand(snapshot) {
             for other in workload.avoids().iter().filter(|other| *other != workload.name) {
                 made.add_pair(workload.name, other);
-                made.add_pair(other, workload.name);
+                made.servers.entry(other.as_str()).or_default();
+                // A database goes where its data is, also when its replica is promoted beside the app that avoids it.
+                if !matches!(snapshot.owners.get(other), Some((Kind::Db, _))) {
+                    made.add_pair(other, workload.name);
+                }
             }
         }
         made

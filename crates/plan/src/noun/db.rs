@@ -10,7 +10,7 @@ use api::{
     Bytes, Error, Name, Result, Snapshot, Span,
     chain::control,
     noun::{
-        Db, Record,
+        Db, Kind, Record, Spec,
         db::{DATA, Engine, History, volume},
     },
     plan::Placement,
@@ -79,6 +79,11 @@ fn placement<'a>(snapshot: &'a Snapshot, container: &Name) -> Option<&'a Placeme
 
 fn subnet(snapshot: &Snapshot, server: &Name) -> Option<Ipv4Net> {
     snapshot.servers.get(server).map(|server| server.subnet)
+}
+
+/// Whether this is the name of an instance that has a replica.
+pub fn has_replica(snapshot: &Snapshot, name: &Name) -> bool {
+    snapshot.records.get(Kind::Db, name).is_some_and(|record| matches!(&record.spec, Spec::Db(db) if db.replica.is_some()))
 }
 
 /// The address of an instance's replica, which the primary's firewall admits.

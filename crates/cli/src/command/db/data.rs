@@ -191,7 +191,9 @@ impl<'a> Database<'a> {
 
     async fn restore(&self, input: impl AsyncRead + Unpin) -> Result<()> {
         say::note("  loading the backup into a scratch database first");
-        self.run("restore", input, io::sink()).await?.or(Error::failed("the backup cannot be restored"))?;
+        let ended = self.run("restore", input, io::sink()).await;
+        let unknown = "the restore may be unfinished: repeat it, above all after a promotion";
+        ended.map_err(|error| error.detail(unknown))?.or(Error::failed("the backup cannot be restored"))?;
         say::done(&format!("{} of {} is restored", self.name, self.instance));
         Ok(())
     }

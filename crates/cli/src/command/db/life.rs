@@ -113,6 +113,9 @@ pub async fn serving(client: &Client, name: &Name) -> Result<()> {
 async fn is_level(client: &Client, name: &Name, engine: Engine, server: &Name) -> Result<()> {
     let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
     if !servers.iter().any(|view| view.spec.name == *server && view.liveness != Liveness::Lost) {
+        say::note(&format!(
+            "warning: {server} cannot be asked. If the replica was away when {server} failed, it lacks all writes since then"
+        ));
         return Ok(());
     }
     let behind = || {
@@ -176,7 +179,7 @@ impl One {
             is_level(client, name, spec.engine, &from).await?;
         }
         self.set(client, promote).await?;
-        say::note(&format!("  {name} has no replica now; for a new one: roost db replica {name} {from}"));
+        say::note(&format!("  {name} has no replica now; for a new one: roost db replica {name} <server>"));
         Ok(0)
     }
 

@@ -8,6 +8,7 @@ use crate::{
 };
 use api::{
     Error, Name, Result,
+    app::AppRecord,
     noun::{Db, Kind, db::Account},
 };
 use clap::{Args, Subcommand};
@@ -112,8 +113,10 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Revoke { who, database } => who.edit(client, |spec| who.revoke(spec, database.as_deref())).await,
         Command::Password { who, password } => {
             let new = password.account(&who.user).await?;
-            who.edit(client, |spec| who.account(spec).map(|own| (own.password, own.unseen) = (new.password.clone(), new.unseen)))
-                .await
+            let set =
+                |spec: &mut Db| who.account(spec).map(|own| (own.password, own.unseen) = (new.password.clone(), new.unseen));
+            let code = who.edit(client, set).await?;
+            who.mention_app(client).await.map(|()| code)
         }
         Command::Allow { name, ranges, change } => {
             let allow = |spec: &mut Db| {
@@ -134,6 +137,19 @@ impl UserArgs {
     async fn edit(&self, client: &Client, edit: impl Fn(&mut Db) -> Result<()>) -> Result<u8> {
         let code = managed::edit(client, which(&self.name), edit, &self.change).await?;
         mention_passwords(client, &self.name).await.map(|()| code)
+    }
+
+    /// An app has its database's password in its environment, which does not change while its container exists.
+    async fn mention_app(&self, client: &Client) -> Result<()> {
+        let apps: Vec<AppRecord> = client.get(api::path::APPS).await?;
+        for AppRecord { name, app, .. } in apps.iter().filter(|app| app.parts.iter().any(|part| part.container == self.name)) {
+            say::note(&format!(
+                "warning: app {name} keeps the old password. If it connects as {}, remove its container and get it again with the \
+                 new password as a setting; see: roost apps show {app}",
+                self.user
+            ));
+        }
+        Ok(())
     }
 
     fn account<'a>(&self, spec: &'a mut Db) -> Result<&'a mut Account> {

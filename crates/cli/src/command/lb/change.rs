@@ -2,6 +2,7 @@
 
 use crate::{
     command::{
+        chain,
         https::{self, AcmeArgs},
         managed,
         noun::{self, Which},
@@ -12,7 +13,7 @@ use crate::{
 };
 use api::{
     Error, Name, Result,
-    noun::{Backend, Kind, Lb, lb::Traffic},
+    noun::{Backend, Kind, Lb, backend::Place, lb::Traffic},
 };
 use clap::{Args, Subcommand, ValueEnum};
 use wire::client::Client;
@@ -103,7 +104,15 @@ pub async fn backends(client: &Client, command: Backends) -> Result<u8> {
             Ok(())
         }
     };
-    managed::edit(client, Which { kind: Kind::Lb, name }, edit, change).await
+    let code = managed::edit(client, Which { kind: Kind::Lb, name }, edit, change).await?;
+    // Scripts add addresses by the hundred, and each look probes all backends. Names are what people mistype.
+    if let Backends::Add { backends, .. } = &command
+        && !change.dry_run
+        && backends.iter().any(|backend| !matches!(backend.place, Place::Address(_)))
+    {
+        chain::mention_broken(client, name, backends).await?;
+    }
+    Ok(code)
 }
 
 fn add(spec: &mut Lb, backend: Backend) {
@@ -118,6 +127,12 @@ pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     let name = &args.lb;
     let code = managed::edit(client, Which { kind: Kind::Lb, name }, |spec| args.apply(spec), &args.change).await?;
     let (_, spec): (_, Lb) = noun::get(client, Kind::Lb, name).await?;
+    if let (Setting::Cert | Setting::Key | Setting::Url, Some(host), Some(tls)) = (args.setting, &spec.url, &spec.tls)
+        && spec.acme.is_none()
+        && spec.next_certificate.is_none()
+    {
+        https::mention_other_name(&tls.certificate, host);
+    }
     match (args.setting, &spec.url) {
         _ if args.change.dry_run => {}
         (Setting::Cert, _) if spec.next_certificate.is_some() => {

@@ -101,6 +101,7 @@ impl Getting {
         let parts = order.parts()?;
         let standing = order.standing(&parts, |name| seen.snapshot.containers.contains_key(name))?;
         parts.iter().try_for_each(|part| order.origin(part).map(drop))?;
+        seen.record.iter().try_for_each(|record| has_homes(&seen.snapshot, record))?;
         order.furnish(parts.clone(), &mut random)?;
         let new = parts.iter().filter(|part| !standing.contains(&part.container));
         Ok(new.map(|part| format!("make container {} ({})", part.container, part.app.id)).collect())
@@ -237,6 +238,16 @@ impl Getting {
             notes: app.and_then(|app| app.notes.clone()),
         }
     }
+}
+
+/// Refuses an app whose data was on a server that has left. To begin that part empty is the user's decision.
+fn has_homes(snapshot: &Snapshot, record: &AppRecord) -> Result<()> {
+    let absent =
+        record.parts.iter().filter(|part| !part.volumes.is_empty() && !snapshot.containers.contains_key(&part.container));
+    let mut homes = absent.filter_map(|part| Some((&part.container, part.server.as_ref()?)));
+    let Some((part, server)) = homes.find(|(_, server)| !snapshot.servers.contains_key(*server)) else { return Ok(()) };
+    Err(Error::conflict(format!("the data of {part} was on {server}, which is no longer in the cluster"))
+        .hint(format!("to forget the app and keep its other data: roost apps delete {} --keep-volumes", record.name)))
 }
 
 /// There is more than one server to choose from.

@@ -36,7 +36,14 @@ fn wordpress_keeps_its_data(lab: &Lab) {
         let shown = page(lab, &server, ("blog.example", "/")).must(0);
         assert!(shown.stdout.contains("Birds of the town"), "{shown}");
     }
-    let homes = [home(lab, "blog"), home(lab, "blog-db")];
+    // The data is on the other server after a promotion. Older data stays where the database began.
+    let other = home(lab, "blog");
+    for line in [&["replica", "blog-db", other.as_str()][..], &["stop", "blog-db"], &["promote", "blog-db"]] {
+        lab.typed(&[&["db"], line].concat()).limit(SOON * 2).run().must(0);
+    }
+    let changed = lab.roost(&["db", "password", "blog-db", "blog", "--dry-run"]).must(2);
+    assert!(changed.stderr.contains("app blog keeps the old password"), "{changed}");
+    let homes = [other.clone(), other];
     lab.ok(&["rm", "-f", "blog"]);
     lab.ok(&["deldb", "blog-db"]);
     lab.typed(&words[..3]).limit(MADE).run().must(0);
@@ -48,6 +55,7 @@ fn wordpress_keeps_its_data(lab: &Lab) {
     lab.ok(&["rm", "-f", "blog"]);
     lab.ok(&["deldb", "blog-db"]);
     lab.ok(&["apps", "delete", "blog"]);
+    assert!(lab.servers().iter().all(|server| volumes(lab, server).is_empty()));
 }
 
 /// How an app of packages shows that it works.
@@ -127,7 +135,19 @@ fn is_installed_and_answers(lab: &Lab, (app, told, answers): &(&str, &[&str], An
             eventually(SOON, app, || says().stdout.contains(text));
         }
     }
+    if *app == "dokuwiki" {
+        only_the_generated_password_opens_the_wiki(lab);
+    }
     lab.ok(&["rm", "-f", app]);
     lab.ok(&["apps", "delete", app]);
     assert!(lab.servers().iter().all(|server| volumes(lab, server).is_empty()), "{app}");
+}
+
+fn only_the_generated_password_opens_the_wiki(lab: &Lab) {
+    let opens = |password: &str| {
+        let path = format!("/doku.php?u=admin&p={password}");
+        page(lab, "s1", ("app.example", &path)).stdout.contains("Logged in as")
+    };
+    let generated = lab.ok(&["exec", "dokuwiki", "printenv", "DOKUWIKI_ADMIN_PASSWORD"]);
+    assert!(opens(generated.text()) && !opens("fix-your-debconf-settings"));
 }

@@ -95,7 +95,8 @@ dump() {
 }
 
 drop() { sql -e "DROP DATABASE IF EXISTS \`$1\`"; }
-shell() { exec mariadb "$@"; }
+# The container has no locale, and the client would take its input for Latin-1.
+shell() { exec mariadb --default-character-set=utf8mb4 "$@"; }
 
 tidy() {
     rm -f "$volume/spool"

@@ -6,7 +6,8 @@ own=(setpriv --reuid=postgres --regid=postgres --init-groups)
 source="host=$primary user=roost_replica passfile=/dev/shm/pgpass connect_timeout=5"
 
 sql() { PGOPTIONS='-c client_min_messages=warning' "${own[@]}" psql -XqAt -v ON_ERROR_STOP=1 "$@"; }
-answers() { pg_isready -q -U postgres; }
+# The server would log a failed login for each check by root.
+answers() { "${own[@]}" pg_isready -q; }
 
 prepare() {
     install -d -o postgres -g postgres /run/postgresql
