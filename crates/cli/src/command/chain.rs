@@ -29,7 +29,7 @@ pub async fn find(client: &Client, name: &str) -> Result<Option<Chain>> {
     }
 }
 
-/// Warns of those of these backends of a service that take no requests now. They are kept, since they may come later.
+/// Warns of each given backend that takes no requests now. The service keeps such a backend, because it may start later.
 pub async fn mention_broken(client: &Client, name: &Name, backends: &[Backend]) -> Result<()> {
     let chain = find(client, name.as_str()).await?.unwrap_or_default();
     for backend in backends.iter().map(Backend::to_string) {

@@ -50,8 +50,8 @@ fn is_due(snapshot: &Snapshot) -> bool {
     snapshot.apps.values().flat_map(|record| &record.parts).any(|part| new_home(snapshot, part).is_some())
 }
 
-/// The server of a part's container, if the record has none or another. A move or a promotion takes the data along. Somebody's
-/// container of the same name, which does not mount the part's volumes, says nothing about them.
+/// The server of a part's container, if the record names no server or a different one. A move or a promotion takes the data along.
+/// A container of the same name that mounts none of the part's volumes does not change a known server.
 fn new_home<'a>(snapshot: &'a Snapshot, part: &AppPart) -> Option<&'a Name> {
     let spec = snapshot.containers.get(&part.container)?;
     let placement = snapshot.container_plans.get(&part.container)?.placement.as_ref().filter(|one| one.placed >= spec.created)?;

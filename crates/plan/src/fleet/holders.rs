@@ -8,7 +8,7 @@ use std::collections::HashMap;
 /// Servers that hold an instance of a name, kept only for names that an `avoid` rule concerns.
 #[derive(Default)]
 pub(crate) struct Holders<'a> {
-    /// Both ways: who avoids whom is the same as by whom one is avoided. A managed database has no enemies.
+    /// Both ways: who avoids whom is the same as by whom one is avoided. Only a managed database ignores who avoids it.
     enemies: HashMap<&'a str, Vec<&'a Name>>,
     servers: HashMap<&'a str, Servers>,
 }
