@@ -163,7 +163,7 @@ impl Engine {
         let versions = |told: &Assignment| told.given.iter().map(|(key, given)| (key.clone(), given.version)).collect::<Vec<_>>();
         if state.told.as_ref().is_some_and(|old| versions(old) != versions(&told)) {
             // A program that could not be told of the texts before is given the new ones now.
-            state.pods.values_mut().filter(|pod| pod.is_retrying()).for_each(Pod::try_again_now);
+            state.pods.values_mut().for_each(Pod::try_again_now);
         }
         if state.told.as_ref().is_none_or(|old| old.volumes != told.volumes) {
             self.0.storage.wake();

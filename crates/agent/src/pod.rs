@@ -81,8 +81,18 @@ pub struct Pod {
     restart: Backoff,
     restart_at: Option<Instant>,
     retry: Option<Retry>,
+    attempt: Attempt,
     drain: Option<DrainWatch>,
     exit: watch::Sender<Option<i32>>,
+}
+
+/// What the newest step began with. A failure says nothing about orders that arrived while the step ran.
+#[derive(Default)]
+struct Attempt {
+    /// The count of restarts that had been asked for.
+    asked: Option<u32>,
+    /// What the step depends on has changed since.
+    is_overtaken: bool,
 }
 
 struct Retry {
@@ -130,6 +140,7 @@ impl Pod {
             restart: Backoff::new(RESTART.0, RESTART.1),
             restart_at: None,
             retry: None,
+            attempt: Attempt::default(),
             drain: None,
             exit: watch::Sender::new(None),
         }
@@ -155,8 +166,14 @@ impl Pod {
         (self.saved, self.unwritten) = (Some(record), !written);
     }
 
-    /// A step that failed may work now.
+    /// A step begins, when `asked` restarts have been asked for.
+    pub const fn attempting(&mut self, asked: Option<u32>) {
+        self.attempt = Attempt { asked, is_overtaken: false };
+    }
+
+    /// A step that failed may work now. So may one that is under way and is going to fail.
     pub fn try_again_now(&mut self) {
+        self.attempt.is_overtaken = true;
         if let Some(retry) = &mut self.retry {
             (retry.at, retry.backoff) = (None, Backoff::new(RETRY.0, RETRY.1));
         }
@@ -203,10 +220,10 @@ impl Pod {
         }
     }
 
-    /// It cannot be started, whatever happens: only a restart that is asked for from now on is another try.
-    pub fn give_up(&mut self, asked: Option<u32>, failure: Failure) {
+    /// It cannot be started, whatever happens: only a restart that is asked for after the step began is another try.
+    pub fn give_up(&mut self, failure: Failure) {
         let (record, code) = (&mut self.record, failure.exit_code.unwrap_or(-1));
-        (record.asked, record.halted, record.starting) = (asked, false, false);
+        (record.asked, record.halted, record.starting) = (self.attempt.asked, false, false);
         self.message = None;
         record.failed = Some(failure);
         self.exit.send_replace(Some(code));
@@ -313,7 +330,7 @@ impl Pod {
             Some(retry) if retry.step == kind => retry.backoff,
             _ => Backoff::new(RETRY.0, RETRY.1),
         };
-        let at = Some(now + backoff.pause());
+        let at = (!self.attempt.is_overtaken).then(|| now + backoff.pause());
         self.retry = Some(Retry { step: kind, at, backoff });
         self.message = Some(why);
         if *step == Step::Run {

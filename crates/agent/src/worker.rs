@@ -126,7 +126,9 @@ fn decide(inner: &Arc<Inner>, id: InstanceId, held: Option<Pool>) -> Next {
 fn prepare(inner: &Arc<Inner>, state: &mut State, id: InstanceId, step: Step) -> Next {
     let action = Action::of(inner, state, id, &step);
     let is_barred = state.bar(id, base::env::timer()).is_some();
+    let asked = state.told(id).map(|told| told.pod.restarts);
     let Some(pod) = state.pods.get_mut(&id) else { return Next::End };
+    pod.attempting(asked);
     pod.turn |= matches!(step, Step::Pull(_) | Step::Link | Step::Run);
     pod.acting = matches!(step, Step::Run | Step::Stop(_) | Step::Revive(_) | Step::Freeze(_) | Step::Proceed(_) | Step::Remove);
     match action {
@@ -254,11 +256,10 @@ impl State {
     /// The step failed: again later, or, when a start cannot work whatever happens, never.
     fn failed(&mut self, id: InstanceId, step: &Step, error: DriverError, now: Instant) {
         tracing::warn!(%id, ?step, %error, "step failed");
-        let asked = self.told(id).map(|told| told.pod.restarts);
         let Some(pod) = self.pods.get_mut(&id) else { return };
         let start = matches!(step, Step::Pull(_) | Step::Link | Step::Run) && !pod.is_up();
         if start && !error.retryable {
-            pod.give_up(asked, Failure { message: error.message, last_lines: Vec::new(), exit_code: error.exit_code });
+            pod.give_up(Failure { message: error.message, last_lines: Vec::new(), exit_code: error.exit_code });
         } else {
             pod.postpone(step, error.message, now);
         }

@@ -6,12 +6,15 @@ use crate::testing::{
     bed::{Agent, Bed, ONE, config, told},
 };
 use api::{
-    assignment::{NameTable, PodAssignment},
+    assignment::{Given, GivenText, NameTable, PodAssignment},
     image::ImageConfig,
     plan::Wanted,
     quantity::{Span, Timestamp},
     report::{Health, InstanceReport, Phase},
-    spec::{After, Condition, ContainerTemplate, HealthCheck, Limits, PodTemplate, Power, Probe, Probes, Restart},
+    spec::{
+        After, Condition, ContainerTemplate, GivenFile, HealthCheck, Limits, OnChange, PodTemplate, Power, Probe, Probes,
+        Restart, Source,
+    },
     stream::LogLine,
 };
 use driver::{DriverError, Images};
@@ -678,4 +681,54 @@ async fn after_the_server_went_down_those_in_line_come_up_one_after_the_other() 
     assert!(first < 1000 && free < 1000, "{first} {free}");
     assert!((5000..6000).contains(&second), "{second}");
     assert!((6000..7500).contains(&last), "{last}");
+}
+
+/// Holds the next call of `verb`. `first` leads to that call, and `second` arrives while it is held.
+async fn overtake(bed: &Bed, agent: &Agent, verb: &str, [first, second]: [Assignment; 2]) {
+    let faults = &bed.runtime.faults;
+    faults.delay(verb, Duration::from_secs(60));
+    agent.engine.assign(first).await.unwrap();
+    for _ in (0..30_000).take_while(|_| faults.count(verb) == 0) {
+        std::thread::sleep(Duration::from_millis(1));
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(faults.count(verb), 1);
+    agent.engine.assign(second).await.unwrap();
+    faults.heal();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_to_tell_of_an_older_text_is_not_reported_of_the_newer_one() {
+    let version = |version| {
+        told(version, |told| {
+            let from = Source::Config(testing::name("app"));
+            template(told, |template| {
+                template.containers[0].files = vec![GivenFile { path: "/a".to_owned(), from, mode: 0o444, uid: 0, gid: 0 }];
+                template.containers[0].on_change = OnChange::Signal("HUP".to_owned());
+            });
+            told.given.insert("config/app".to_owned(), Given { version, text: GivenText::Plain("".into()) });
+        })
+    };
+    let bed = Bed::new();
+    let agent = bed.agent().await;
+    agent.engine.assign(version(1)).await.unwrap();
+    agent.phase(ONE, Phase::Running).await;
+    bed.runtime.faults.fail("signal", 1, DriverError::retryable("not listening"));
+    overtake(&bed, &agent, "signal", [version(2), version(3)]).await;
+    let mut wakes = agent.engine.reports();
+    while agent.engine.report().applied != 3 {
+        wakes.changed().await.unwrap();
+    }
+    assert!(!agent.instance(ONE).unwrap().undelivered);
+    assert_eq!(bed.runtime.faults.count("signal"), 2);
+}
+
+#[tokio::test]
+async fn a_restart_that_is_asked_for_while_a_start_fails_for_good_is_another_try() {
+    let bed = Bed::new();
+    let agent = bed.agent().await;
+    let again = told(2, |told| told.pods.get_mut(&ONE).unwrap().restarts = 1);
+    bed.runtime.faults.fail("ensure", 1, DriverError::fatal("no such program"));
+    overtake(&bed, &agent, "ensure", [told(1, |_| ()), again]).await;
+    agent.phase(ONE, Phase::Running).await;
 }
