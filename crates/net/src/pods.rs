@@ -16,14 +16,13 @@ use crate::{
     namespace::{self, Mother, Namespace},
     netlink::{Netlink, Request},
     ours::address_mac,
-    paths::{MAIN_TABLE, Path as Way, Policy},
+    paths::Policy,
     repairs::{changes, without_ipv6},
     rules, table,
     wires::{Wire, host_link, names, parse_host_link, wires},
 };
 
 use api::{InstanceId, dataplane::PodLink};
-use ipnet::Ipv4Net;
 use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_EXCL},
     packet_route::{
@@ -87,6 +86,9 @@ impl Pods<'_> {
         }
         bridged.into_iter().try_for_each(|(wire, bridge)| self.join(&namespace, wire, bridge))?;
         ports.iter().try_for_each(|port| furnish_lan(port, pod))?;
+        if !namespace.new {
+            wires.iter().filter(|wire| wire.is_further()).try_for_each(|wire| remove_old_routes(&namespace.netlink, wire))?;
+        }
         let sources: BTreeSet<Policy> = wires.iter().filter_map(Wire::source).collect();
         if !(namespace.new && sources.is_empty()) {
             let seen = namespace.netlink.policies()?;
@@ -329,18 +331,26 @@ fn furnish(wire: &Wire<'_>, index: u32, mtu: u32) -> Vec<Request> {
     switch_on(&mut inside);
     inside.attributes.push(LinkAttribute::Address(address_mac(wire.address).to_vec()));
     inside.attributes.push(LinkAttribute::Mtu(mtu));
-    let routes = wire.routes.iter().map(|to| match to.prefix_len() {
-        0 => default_route_request(index, wire.gateway),
-        _ => path_request(Change::Add, index, Way { table: MAIN_TABLE, to: *to, via: wire.gateway }),
-    });
+    let default = wire.source().is_none().then(|| default_route_request(index, wire.gateway));
     let first = [
         switch_on_loopback(),
         without_ipv6(&wire.inside, index),
         link_request(format!("switch on {}", wire.inside), inside, 0),
         address_request(Change::Add, index, wire.address, wire.prefix),
     ];
-    let back = wire.source().map(|_| Way { table: wire.table(), to: Ipv4Net::default(), via: wire.gateway });
-    first.into_iter().chain(routes).chain(back.map(|way| path_request(Change::Add, index, way))).collect()
+    first.into_iter().chain(default).chain(wire.paths().into_iter().map(|path| path_request(Change::Add, index, path))).collect()
+}
+
+/// Removes our routes that a link is to have no more. A link outlives them when the pod joins or leaves another network, or a rule goes.
+fn remove_old_routes(inside: &Netlink, wire: &Wire<'_>) -> Result<()> {
+    let index = index(inside, &wire.inside)?;
+    let mut orders: Vec<_> =
+        inside.paths(index)?.difference(&wire.paths()).map(|old| path_request(Change::Remove, index, *old)).collect();
+    if let Some((items, _)) = wire.ipv6.map(|settings| wanted::of_pod(wire, settings)) {
+        let old = inside.routes6()?.into_iter().filter(|(link, item)| *link == index && !items.contains(item));
+        orders.extend(old.map(|(_, item)| ipv6::request(Change::Remove, index, item)));
+    }
+    inside.batch(orders)
 }
 
 /// The same for IPv6.

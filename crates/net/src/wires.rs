@@ -1,13 +1,13 @@
 //! What a pod's links are called and to whom they lead, as values. Pure.
 
-use crate::paths::{Policy, PolicyAction};
+use crate::paths::{MAIN_TABLE, Path, Policy, PolicyAction};
 use api::{
     InstanceId,
     dataplane::{LinkIpv6, LinkLan, PodLink},
     spec::{Attachment, NetworkMode},
 };
 use ipnet::Ipv4Net;
-use std::net::Ipv4Addr;
+use std::{collections::BTreeSet, net::Ipv4Addr};
 
 /// Links to further networks are numbered with so many bits.
 const NUMBER_BITS: u32 = 3;
@@ -58,7 +58,14 @@ impl Wire<'_> {
         (!leads_out).then(|| Policy { priority, from: Some(self.address.into()), mark: None, invert: false, action })
     }
 
-    /// The routing table for that.
+    /// Its routes through the gateway, except the default route of the main table.
+    pub fn paths(&self) -> BTreeSet<Path> {
+        let path = |table, to| Path { table, to, via: self.gateway };
+        let main = self.routes.iter().filter(|to| to.prefix_len() > 0).map(|to| path(MAIN_TABLE, *to));
+        main.chain(self.source().map(|_| path(self.table(), Ipv4Net::default()))).collect()
+    }
+
+    /// The routing table for what comes from its address.
     pub fn table(&self) -> u32 {
         SOURCE_TABLES + u32::from(self.number)
     }

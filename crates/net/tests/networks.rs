@@ -245,22 +245,51 @@ fn whatever_has_come_and_gone_there_is_what_the_value_names_and_nothing_more() {
     let all = prop::collection::vec((0..6u8, 2..8u16, 1..4u32), steps..=steps);
     let config = Config { cases, failure_persistence: None, max_shrink_iters: 30, ..Config::default() };
     let law = TestRunner::new(config).run(&all, |steps| {
-        let (lab, fresh, mut model) = (Lab::new(1), Lab::new(1), Model::default());
-        lab.server(1).network(|net| {
-            net.ensure(&model.plane()).unwrap();
-            for step in &steps {
-                // A stopped pod is gone with all its links before another takes its place.
-                if step.0 == 0 && model.pods.remove(&step.1).is_some() {
-                    model.make(net, std::iter::once(step.1));
-                }
-                let changed = model.step(*step);
-                model.make(net, changed.into_iter());
-            }
-        });
-        fresh.server(1).network(|net| model.make(net, model.pods.keys().copied()));
-        let pods = model.pods.keys().copied().collect();
-        prop_assert_eq!(state(lab.server(1), &pods), state(fresh.server(1), &pods));
+        let [lived, fresh] = after(&steps);
+        prop_assert_eq!(lived, fresh);
         Ok(())
     });
     law.unwrap();
+}
+
+/// The state of a server that went through these steps, and of one that was given only their result.
+fn after(steps: &[(u8, u16, u32)]) -> [Vec<String>; 2] {
+    let (lab, fresh, mut model) = (Lab::new(1), Lab::new(1), Model::default());
+    lab.server(1).network(|net| {
+        net.ensure(&model.plane()).unwrap();
+        for step in steps {
+            // A stopped pod is gone with all its links before another takes its place.
+            if step.0 == 0 && model.pods.remove(&step.1).is_some() {
+                model.make(net, std::iter::once(step.1));
+            }
+            let changed = model.step(*step);
+            model.make(net, changed.into_iter());
+        }
+    });
+    fresh.server(1).network(|net| model.make(net, model.pods.keys().copied()));
+    let pods = model.pods.keys().copied().collect();
+    [state(lab.server(1), &pods), state(fresh.server(1), &pods)]
+}
+
+#[test]
+fn a_link_that_gets_the_default_route_and_one_that_loses_it_keep_no_old_route() {
+    for steps in [&[(0, 2, 2), (2, 2, 1), (4, 2, 1)][..], &[(0, 2, 2), (2, 2, 3), (4, 2, 2)], &[(0, 2, 3), (2, 2, 2)]] {
+        let [lived, fresh] = after(steps);
+        assert_eq!(lived, fresh, "{steps:?}");
+    }
+}
+
+#[test]
+fn a_route_to_another_network_goes_with_its_rule() {
+    let (lab, fresh) = (Lab::new(1), Lab::new(1));
+    let (plane, plain) = (with(1, vec![segment(1, 1, &[])]), attached(1, 2, &[1]));
+    let mut crossing = plain.clone();
+    crossing.further[0].routes.push(net("10.103.0.0/24".to_owned()));
+    for (lab, links) in [(&lab, &[&crossing, &plain][..]), (&fresh, &[&plain])] {
+        lab.server(1).network(|net| {
+            net.ensure(&plane).unwrap();
+            links.iter().for_each(|link| drop(net.ensure_pod(link).unwrap()));
+        });
+    }
+    assert_eq!(state(lab.server(1), &[2].into()), state(fresh.server(1), &[2].into()));
 }
