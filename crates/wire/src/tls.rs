@@ -268,7 +268,8 @@ fn explain_alert(alert: AlertDescription, remote: &Remote) -> Error {
 }
 
 /// Looks through a chain of causes; an `io::Error` hides its own from `source`.
-fn find_tls<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::Error> {
+/// The error of TLS among the causes of an error.
+pub(crate) fn find_tls<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::Error> {
     let mut next = Some(error);
     while let Some(cause) = next {
         if let Some(found) = cause.downcast_ref::<rustls::Error>() {
@@ -280,7 +281,8 @@ fn find_tls<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::Error
     None
 }
 
-fn day(at: Timestamp) -> String {
+/// A time as people read it.
+pub(crate) fn day(at: Timestamp) -> String {
     let millis = i64::try_from(at.0).unwrap_or(i64::MAX);
     jiff::Timestamp::from_millisecond(millis).map_or_else(|_| "?".to_owned(), |at| at.strftime("%Y-%m-%d %H:%M UTC").to_string())
 }

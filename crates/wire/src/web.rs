@@ -1,5 +1,8 @@
 //! Single requests to web servers that are not Roost: health checks, and `roost why <url>`.
 
+use crate::tls;
+use api::Timestamp;
+use rustls::CertificateError;
 use std::{collections::BTreeMap, net::SocketAddr};
 
 /// Bytes of a body that are read.
@@ -58,6 +61,29 @@ pub(crate) fn builder() -> reqwest::ClientBuilder {
 }
 
 /// The innermost cause of an error: the outer ones only say that a request failed.
-pub(crate) fn cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), cause)
+pub(crate) fn cause(error: &(dyn std::error::Error + 'static)) -> String {
+    tls::find_tls(error).and_then(in_words).unwrap_or_else(|| error.source().map_or_else(|| error.to_string(), cause))
+}
+
+/// A sentence for the failures of TLS that the library knows only by their names.
+fn in_words(error: &rustls::Error) -> Option<String> {
+    use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage};
+    Some(match error {
+        InvalidCertificate(CertificateError::UnknownIssuer) => {
+            "the certificate is self-signed, lacks its chain, or is from a CA that this machine does not trust".to_owned()
+        }
+        // The verifier reports a self-signed certificate that is marked as a CA in this way.
+        InvalidCertificate(CertificateError::Other(why)) => {
+            format!("the certificate is self-signed or not made for a web server ({why})")
+        }
+        InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
+            format!("the certificate expired on {}", tls::day(Timestamp(not_after.as_secs().saturating_mul(1000))))
+        }
+        InvalidCertificate(CertificateError::NotValidForNameContext { expected, .. }) => {
+            format!("the certificate is not for {}", expected.to_str())
+        }
+        AlertReceived(rustls::AlertDescription::UnrecognisedName) => "the server has no certificate for this name".to_owned(),
+        InvalidMessage(_) => "what listens at this port does not speak TLS".to_owned(),
+        _ => return None,
+    })
 }

@@ -76,3 +76,18 @@ impl Remote {
         }
     }
 }
+
+#[tokio::test]
+async fn a_web_request_says_in_words_why_tls_failed() {
+    let authority = Authority::create("c").unwrap();
+    let (untrusted, _scope) = serve(server_identity(&authority, "s1", tomorrow())).await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (plain, scope) = (listener.local_addr().unwrap(), Scope::new());
+    scope.job(async move { drop(axum::serve(listener, Router::new()).await) });
+    for (at, words) in [(untrusted, "a CA that this machine does not trust"), (plain, "does not speak TLS")] {
+        let url = format!("https://a.example:{}/", at.port());
+        let get = crate::web::Get { url: &url, at, headers: &Default::default(), verify: true, body: false };
+        let why = get.send().await.map(drop).unwrap_err();
+        assert!(why.contains(words), "{why}");
+    }
+}
