@@ -237,7 +237,7 @@ pub fn later(view: &ContainerView) -> Standing {
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// Says once how it stands, where nobody is shown it.
-async fn tell(name: &str, last: &std::cell::RefCell<String>) -> std::convert::Infallible {
+pub async fn tell(name: &str, last: &std::cell::RefCell<String>) -> std::convert::Infallible {
     tokio::time::sleep(SILENCE).await;
     if !std::io::stderr().is_terminal() && !last.borrow().is_empty() {
         crate::say::note(&format!("  waiting for {name}: {}", last.borrow()));

@@ -1,14 +1,14 @@
 //! Images on their way, as people see it.
 
 use crate::{
-    progress::{Line, heard},
+    progress::{Line, heard, tell},
     say,
 };
 use api::{
     Error, Result,
     image::{ImageProgress, ImageRecord},
 };
-use std::time::Duration;
+use std::{cell::RefCell, time::Duration};
 use wire::client::Lines;
 
 /// How it ended well.
@@ -55,19 +55,30 @@ pub async fn arrival(lines: Lines<ImageProgress>, name: &str) -> Result<(ImageRe
 }
 
 /// The same, for whoever says it in other words.
-pub async fn end(mut lines: Lines<ImageProgress>, name: &str) -> Result<(End, Duration)> {
+pub async fn end(lines: Lines<ImageProgress>, name: &str) -> Result<(End, Duration)> {
+    let last = RefCell::default();
+    tokio::select! {
+        end = shown(lines, name, &last) => end,
+        never = tell(name, &last) => match never {},
+    }
+}
+
+/// Keeps the words of the progress line in `last`.
+async fn shown(mut lines: Lines<ImageProgress>, name: &str, last: &RefCell<String>) -> Result<(End, Duration)> {
     let (line, mut waiting) = (Line::new(name), None);
+    let show = |done, total, text: &str| {
+        last.replace(text.chars().take(60).collect());
+        line.set(done, total, &last.borrow());
+    };
     while let Some(progress) = heard(&mut lines, &mut waiting).await {
         match progress? {
-            ImageProgress::Fetching { done, total, .. } => line.set(done, total, &api::Bytes(done).to_string()),
-            ImageProgress::Working { message } | ImageProgress::Waiting { message } => {
-                line.set(0, 0, &message.chars().take(60).collect::<String>())
-            }
+            ImageProgress::Fetching { done, total, .. } => show(done, total, &api::Bytes(done).to_string()),
+            ImageProgress::Working { message } | ImageProgress::Waiting { message } => show(0, 0, &message),
             ImageProgress::Failed { error } => {
                 line.end();
                 return Err(error);
             }
-            ImageProgress::Step { text, .. } => line.set(0, 0, &text.chars().take(60).collect::<String>()),
+            ImageProgress::Step { text, .. } => show(0, 0, &text),
             ImageProgress::Output { .. } => {}
             ImageProgress::Pushed { digest } => return Ok((End::Pushed(digest), line.end())),
             ImageProgress::Loaded { images } => return Ok((End::Loaded(images), line.end())),
