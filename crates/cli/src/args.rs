@@ -128,7 +128,7 @@ pub enum HostCommand {
     ///
     /// Example: roost down -y
     Down {
-        /// Answer yes to the question
+        /// Changes nothing: the command asks no question
         #[arg(short, long)]
         yes: bool,
     },
@@ -138,7 +138,7 @@ pub enum HostCommand {
     ///
     /// Example: roost leave -y
     Leave {
-        /// Answer yes to the question
+        /// Leave even if the server has volumes, and delete their data
         #[arg(short, long)]
         yes: bool,
     },

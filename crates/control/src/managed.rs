@@ -85,8 +85,10 @@ pub async fn try_out(control: &Control, snapshot: &Snapshot, record: &Record) ->
     let known = before.map(|before| wanted_ports(&before.spec)).unwrap_or_default();
     let new: Vec<_> = wanted_ports(&record.spec).into_iter().filter(|port| !known.contains(port)).collect();
     ports::look(control, &new, None).await;
-    if let Some(vip) = record.spec.floating().filter(|_| before.is_none_or(|before| before.spec.floating().is_none())) {
-        try_join_all(vip.servers.iter().map(|server| is_vacant(control, vip, server))).await?;
+    if let Some(vip) = record.spec.floating() {
+        let known = before.and_then(|before| before.spec.floating());
+        let new = vip.servers.iter().filter(|server| known.is_none_or(|known| !known.servers.contains(server)));
+        try_join_all(new.map(|server| may_hold(control, vip, server, known.is_some()))).await?;
     }
     is_valid(control, snapshot, record).await
 }
@@ -100,12 +102,15 @@ fn wanted_ports(spec: &Spec) -> Vec<PublishedPort> {
     }
 }
 
-async fn is_vacant(control: &Control, vip: &Vip, server: &Name) -> Result<()> {
+/// Refuses an address outside the server's subnets, and one that a machine answers for unless it `is_ours` already.
+async fn may_hold(control: &Control, vip: &Vip, server: &Name, is_ours: bool) -> Result<()> {
     let address = vip.address;
     match attempt(control, server, vec![Attempt { from: None, what: Trial::Neighbour(address) }]).await?.pop() {
-        Some(Outcome::Fine) => Err(Error::conflict(format!("a machine has {address} already: choose a free address"))),
+        Some(Outcome::Fine) if !is_ours => {
+            Err(Error::conflict(format!("a machine has {address} already: choose a free address")))
+        }
         Some(Outcome::Refused(why)) => Err(Error::usage(format!("{address} is outside the subnets of {server}: {why}"))),
-        Some(Outcome::Silent) | None => Ok(()),
+        Some(Outcome::Fine | Outcome::Silent) | None => Ok(()),
     }
 }
 

@@ -31,11 +31,16 @@ pub fn run() -> Result<u8> {
 }
 
 /// `roost leave`: tells the cluster first.
-pub fn leave() -> Result<u8> {
+pub fn leave(with_volumes: bool) -> Result<u8> {
     let config = config::require()?;
     if config.manager {
         return Err(Error::conflict(format!("{} is the cluster's manager", config.name))
             .hint("end the whole cluster, on each server: roost down"));
+    }
+    let volumes = volumes();
+    if !volumes.is_empty() && !with_volumes {
+        return Err(Error::conflict(format!("server {} still has volumes: {}", config.name, volumes.join(", ")))
+            .hint("move them to another server first, or delete them with the rest: roost leave -y"));
     }
     let identity = Identity::load(&config::identity())?;
     let asked = crate::up::block_on(async {
@@ -49,6 +54,15 @@ pub fn leave() -> Result<u8> {
         other => drop(other.map_err(|error| error.hint("if the cluster is gone for ever: roost down"))?),
     }
     run()
+}
+
+/// The names of this server's volumes, in order. They are read from the disk, so the agent need not run.
+fn volumes() -> Vec<String> {
+    let entries = fs::read_dir(config::state("agent").join(driver::volume::DIRECTORY)).into_iter().flatten().flatten();
+    let mut names: Vec<_> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+    names.retain(|name| !name.starts_with('.'));
+    names.sort();
+    names
 }
 
 /// Ends the daemon and with it manager and agent. Containers live on until [`clear`].

@@ -32,7 +32,10 @@ pub enum Request {
     /// Restore a cluster from its backup.
     Restore(api::backup::Recovery),
     /// Leave it.
-    Leave,
+    Leave {
+        /// Also when this server has volumes, whose data is deleted.
+        with_volumes: bool,
+    },
     /// What can this machine do?
     Doctor,
     /// Sandboxes.
@@ -121,9 +124,9 @@ pub fn run(request: Request) -> Result<u8> {
             root()?;
             down::run()
         }
-        Request::Leave => {
+        Request::Leave { with_volumes } => {
             root()?;
-            down::leave()
+            down::leave(with_volumes)
         }
     }
 }

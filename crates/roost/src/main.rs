@@ -61,7 +61,7 @@ fn request(command: HostCommand) -> api::Result<Request> {
             labels: join.label,
         }),
         HostCommand::Down { .. } => Request::Down,
-        HostCommand::Leave { .. } => Request::Leave,
+        HostCommand::Leave { yes } => Request::Leave { with_volumes: yes },
         HostCommand::Doctor | HostCommand::Completion { .. } | HostCommand::Man { .. } => Request::Doctor,
         HostCommand::Sandbox(verb) => Request::Sandbox(sandbox(verb)),
     })

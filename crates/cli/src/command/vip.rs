@@ -142,7 +142,7 @@ pub async fn held(client: &Client, name: &Name, spec: &Vip) -> Result<()> {
         }
         if is_late {
             let why = chain.links.into_iter().find_map(|link| link.fault).unwrap_or_default();
-            return Err(Error::not_placed(format!("{name} was made, but {why}")).hint(format!("see: roost show {name}")));
+            return Err(Error::not_placed(format!("{name} is stored, but {why}")).hint(format!("see: roost show {name}")));
         }
         tokio::time::sleep(LOOK).await;
     }

@@ -13,7 +13,7 @@ use crate::{
     world::World,
 };
 use api::{
-    Error, Name, Timestamp,
+    Error, Name, Snapshot, Timestamp,
     event::Noun,
     key, path,
     plan::ContainerPlan,
@@ -157,10 +157,8 @@ async fn remove(State(control): State<Control>, Path(name): Path<Name>, Query(qu
         if spec.manager {
             return Err(Error::conflict(format!("server {name} is the cluster's manager and cannot leave it")));
         }
-        let holds = snapshot.placements().filter(|(_, placement)| placement.server == name).count();
-        if holds > 0 && !query.force && snapshot.liveness(&name) != Liveness::Lost {
-            return Err(Error::conflict(format!("server {name} still has {holds} containers"))
-                .hint(format!("roost drain {name}, or repeat with --force")));
+        if !query.force && snapshot.liveness(&name) != Liveness::Lost {
+            is_empty(snapshot, spec)?;
         }
         let lone = |plan: &ContainerPlan| plan.placement.as_ref().is_some_and(|placement| placement.server == name);
         if let Some((first, _)) = snapshot.container_plans.iter().find(|(_, plan)| lone(plan)).filter(|_| !query.force) {
@@ -174,6 +172,19 @@ async fn remove(State(control): State<Control>, Path(name): Path<Name>, Query(qu
         Ok(Decision::saying(format!("remove server {name}")).delete(world, key::of(key::SERVERS, &name)))
     });
     Ok(Json(changed.await?))
+}
+
+/// Refuses a server that has containers.
+fn is_empty(snapshot: &Snapshot, server: &ServerSpec) -> api::Result<()> {
+    let name = &server.name;
+    let held: Vec<_> = snapshot.placements().filter(|(_, placement)| placement.server == *name).collect();
+    let Some((first, _)) = held.first() else { return Ok(()) };
+    let count = if held.len() == 1 { "1 container".to_owned() } else { format!("{} containers", held.len()) };
+    let step = match server.draining {
+        true => format!("the drain has not moved {}: wait for it, move or remove what stays", first.name()),
+        false => format!("roost drain {name}"),
+    };
+    Err(Error::conflict(format!("server {name} still has {count}")).hint(format!("{step}, or repeat with --force")))
 }
 
 async fn list_tokens(State(control): State<Control>) -> Answer<Vec<Token>> {

@@ -380,6 +380,25 @@ fn a_server_that_is_down() {
 }
 
 #[test]
+fn a_server_with_data_is_not_given_up_unasked() {
+    let lab = Lab::with_tiny(2);
+    lab.ok(&["run", "-d", "--name", "s2:c1", "-v", "data:/data", "--stop-timeout", "0", "tiny", "sleep", "600"]);
+    assert_snapshot!(lab.typed_on("s2", &["leave"]).run().must(4).stderr, @r"
+    error: server s2 still has volumes: data
+      move them to another server first, or delete them with the rest: roost leave -y
+    ");
+    lab.ok(&["exec", "c1", "ls", "/data"]);
+    assert!(no(&lab, "server delete s2", 4).contains("roost drain s2"));
+    lab.ok(&["drain", "s2"]);
+    assert_snapshot!(no(&lab, "server delete s2", 4), @r"
+    error: server s2 still has 1 container
+      the drain has not moved c1: wait for it, move or remove what stays, or repeat with --force
+    ");
+    lab.typed_on("s2", &["leave", "-y"]).run().must(0);
+    assert_eq!(lab.server_views().len(), 1);
+}
+
+#[test]
 fn no_server_has_an_address_in_the_range_for_containers() {
     let lab = Lab::up(2);
     lab.typed_on("s2", &["leave", "-y"]).run().must(0);

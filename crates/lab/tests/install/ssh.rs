@@ -126,7 +126,7 @@ fn the_last_run_finishes(bed: &Bed) {
 
 fn deletion(bed: &Bed) {
     bed.lab.ok(&words("run -d --stop-timeout 0 -v data:/srv s2:one tiny -- /bin/sleep 600"));
-    says(&bed.server("delete s2 -y").run().must(4), &["still has 1 containers"]);
+    says(&bed.server("delete s2 -y").run().must(4), &["still has 1 container\n"]);
     bed.lab.ok(&words("rm -f one"));
     says(&bed.server("delete s2 -y").run().must(4), &["still has volumes: data"]);
     says(&bed.server("delete s2 root@10.200.0.1 -y --force").run().must(4), &["is not server s2"]);

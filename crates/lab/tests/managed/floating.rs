@@ -91,6 +91,24 @@ fn a_pair_of_balancers_gives_the_address_to_the_one_that_answers() {
     lab.inside("s2", &["nsenter", &format!("--net=/proc/{pid}/ns/net"), "nft", deaf]).run().must(0);
     eventually(SOON, "s3 takes over", || holders(lab, ADDRESS) == ["s3"] && curl(lab, ADDRESS) == "a");
     assert!(ok(lab, "show pair").stdout.contains("server s2: a checked port accepts no connection"));
+    a_server_is_replaced(lab);
     ok(lab, "dellb pair");
     assert_eq!((holders(lab, ADDRESS).len(), lab.containers().len()), (0, 1));
+}
+
+fn a_server_is_replaced(lab: &Lab) {
+    refused(
+        lab,
+        &[
+            ("setlb pair servers s3", 2, "2 to 8 different servers"),
+            ("setlb pair servers s3,s9", 3, "no server s9"),
+            ("setlb pair servers s3,s3", 2, "s3"),
+        ],
+    );
+    let before = lab.container("pair-s3").pid;
+    ok(lab, "setlb pair servers s1,s3");
+    eventually(SOON, "s1 alone holds it", || holders(lab, ADDRESS).is_empty() && curl(lab, ADDRESS) == "a");
+    assert_eq!(lab.container("pair-s3").pid, before);
+    ok(lab, "setlb pair servers s3,s1");
+    eventually(SOON, "s3 holds it again", || holders(lab, ADDRESS) == ["s3"] && curl(lab, ADDRESS) == "a");
 }

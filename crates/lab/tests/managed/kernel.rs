@@ -31,6 +31,10 @@ fn connections_are_spread_by_weight_or_source_and_keep_their_address() {
     ok(lab, "stop a");
     assert_eq!(pages(lab, url, 12), ["b"]);
     assert!(ok(lab, "listlbs").stdout.contains("1/2"));
+    ok(lab, "setlb k servers s2");
+    assert_eq!((curl(lab, "http://10.200.0.2:8000/").as_str(), curl(lab, url).contains("connect")), ("b", true));
+    ok(lab, "setlb k servers none");
+    assert_eq!(curl(lab, url), "b");
     ok(lab, "dellb k");
     assert!(curl(lab, url).contains("connect"));
 }

@@ -23,9 +23,7 @@ use std::{num::NonZeroU16, sync::Arc};
 
 /// Refuses what the cluster stands against, and fills in what the floating IP checks.
 pub fn settle(snapshot: &Snapshot, name: &Name, mut spec: Lb, before: Option<&Lb>) -> Result<Lb> {
-    if before.is_some_and(|before| before.engine != spec.engine || before.servers != spec.servers) {
-        return Err(Error::usage(format!("{name} cannot change its engine or its servers")).hint("delete it, and make it anew"));
-    }
+    before.map_or(Ok(()), |before| may_follow(name, before, &spec))?;
     spec.servers.iter().try_for_each(|server| container_name(name, &spec, server).map(drop))?;
     if spec.engine == Engine::L4 {
         let resolver = Resolver::new(snapshot);
@@ -45,6 +43,18 @@ pub fn settle(snapshot: &Snapshot, name: &Name, mut spec: Lb, before: Option<&Lb
         spec.vip = Some(vip::settle(snapshot, name, floating, before.and_then(|before| before.vip.as_ref()))?);
     }
     Ok(spec)
+}
+
+/// Servers can change only where a container is named after its server: those that stay then keep theirs, and go on answering.
+fn may_follow(name: &Name, before: &Lb, spec: &Lb) -> Result<()> {
+    let why = if before.engine != spec.engine {
+        "its engine"
+    } else if before.servers != spec.servers && spec.engine != Engine::L4 && before.servers.len().min(spec.servers.len()) < 2 {
+        "its servers unless it has two or more, before and after"
+    } else {
+        return Ok(());
+    };
+    Err(Error::usage(format!("{name} cannot change {why}")).hint("delete it, and make it anew"))
 }
 
 fn container_name(name: &Name, spec: &Lb, server: &Name) -> Result<Name> {

@@ -15,18 +15,18 @@ const PRIORITY: usize = 250;
 /// Refuses an address that is taken or changes, and chooses the virtual router id.
 pub fn settle(snapshot: &Snapshot, name: &Name, spec: Vip, before: Option<&Vip>) -> Result<Vip> {
     spec.servers.iter().try_for_each(|server| container_name(name, server).map(drop))?;
-    if let Some(before) = before {
-        if before.address != spec.address {
-            return Err(Error::usage(format!("{name} cannot change its address")).hint("delete it, and make it anew"));
-        }
-        return Ok(Vip { router: before.router, ..spec });
+    if before.is_some_and(|before| before.address != spec.address) {
+        return Err(Error::usage(format!("{name} cannot change its address")).hint("delete it, and make it anew"));
     }
-    let others: Vec<_> = snapshot.records.all().filter_map(|record| Some((&record.name, record.spec.floating()?))).collect();
+    let others = snapshot.records.all().filter(|record| before.is_none() || record.name != *name);
+    let others: Vec<_> = others.filter_map(|record| Some((&record.name, record.spec.floating()?))).collect();
     if let Some((other, _)) = others.iter().find(|(_, other)| other.address == spec.address) {
         return Err(Error::conflict(format!("{} is the floating IP of {other} already", spec.address)));
     }
     let is_near = |other: &Vip| other.servers.iter().any(|server| spec.servers.contains(server));
-    let router = (1..=u8::MAX).find(|id| !others.iter().any(|(_, other)| other.router == *id && is_near(other)));
+    // The id stays, unless a server that is new to it has another floating IP with the same id.
+    let mut ids = before.map(|before| before.router).into_iter().chain(1..=u8::MAX);
+    let router = ids.find(|id| !others.iter().any(|(_, other)| other.router == *id && is_near(other)));
     let router = router.ok_or_else(|| Error::conflict("these servers have 255 floating IPs, and VRRP can tell no more apart"))?;
     Ok(Vip { router, ..spec })
 }

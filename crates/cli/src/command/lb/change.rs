@@ -6,7 +6,7 @@ use crate::{
         https::{self, AcmeArgs},
         managed,
         noun::{self, Which},
-        site,
+        site, vip,
     },
     flags::TryArgs,
     say,
@@ -82,6 +82,8 @@ pub enum Setting {
     Resolvers,
     /// A path that backends must answer
     Check,
+    /// Its servers, as in s1,s3: replaces a server of a pair
+    Servers,
     /// on or off: send the PROXY protocol to backends
     ProxyProtocol,
     /// on or off: write a log line for each request
@@ -125,6 +127,9 @@ fn add(spec: &mut Lb, backend: Backend) {
 /// `roost lb set`.
 pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     let name = &args.lb;
+    if args.setting == Setting::Servers {
+        return set_servers(client, args).await;
+    }
     let code = managed::edit(client, Which { kind: Kind::Lb, name }, |spec| args.apply(spec), &args.change).await?;
     let (_, spec): (_, Lb) = noun::get(client, Kind::Lb, name).await?;
     if let (Setting::Cert | Setting::Key | Setting::Url, Some(host), Some(tls)) = (args.setting, &spec.url, &spec.tls)
@@ -143,6 +148,21 @@ pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
         }
         (Setting::Acme | Setting::Url, Some(host)) if spec.acme.is_some() => https::issued(client, host).await?,
         _ => {}
+    }
+    Ok(code)
+}
+
+/// Changes the servers, and waits until the balancer serves on each.
+async fn set_servers(client: &Client, args: &SetArgs) -> Result<u8> {
+    let which = Which { kind: Kind::Lb, name: &args.lb };
+    let code = noun::edit(client, which, |spec| args.apply(spec), &args.change).await?;
+    if args.change.dry_run {
+        return Ok(code);
+    }
+    managed::up(client, which).await?;
+    let (_, spec): (_, Lb) = noun::get(client, Kind::Lb, &args.lb).await?;
+    if let Some(floating) = &spec.vip {
+        vip::held(client, &args.lb, floating).await?;
     }
     Ok(code)
 }
@@ -171,6 +191,10 @@ impl SetArgs {
             Setting::Resolvers => {
                 let all = value.iter().flat_map(|value| value.split([',', ' '])).map(str::parse);
                 spec.resolvers = all.collect::<Result<_, _>>().map_err(|_| wrong("IPv4 addresses, as in 192.0.2.1,192.0.2.2"))?;
+            }
+            Setting::Servers => {
+                spec.servers = value.iter().flat_map(|value| value.split(',')).map(str::parse).collect::<Result<_>>()?;
+                spec.vip.iter_mut().for_each(|vip| vip.servers.clone_from(&spec.servers));
             }
             Setting::Check => spec.check = value.map(str::to_owned),
             Setting::ProxyProtocol => spec.proxy_protocol = switch()?,
