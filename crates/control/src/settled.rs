@@ -51,7 +51,11 @@ pub async fn settled(control: &Control) -> Vec<Name> {
         }
     };
     let _ = tokio::time::timeout(PATIENCE, all).await;
-    waiting.servers.into_keys().collect()
+    let behind: Vec<Name> = waiting.servers.into_keys().collect();
+    if !behind.is_empty() {
+        tracing::warn!(?behind, "servers have not followed a change in time");
+    }
+    behind
 }
 
 /// Servers that are waited for.
