@@ -35,6 +35,11 @@ pub struct Placement {
 }
 
 impl Placement {
+    /// Whether it was placed for the container or job that was `created` then, and not for a predecessor of the same name.
+    pub fn belongs_to(&self, created: Timestamp) -> bool {
+        self.placed >= created
+    }
+
     /// The address of its own that leads to it first. None: it has none yet.
     pub fn own_address(&self, mode: NetworkMode) -> Option<Ipv4Addr> {
         match mode {

@@ -146,7 +146,7 @@ fn is_outdated(snapshot: &Snapshot, spec: &ContainerSpec) -> bool {
     let Some(placement) = snapshot.container_plans.get(&spec.name).and_then(|plan| plan.placement.as_ref()) else { return false };
     let asked = snapshot.report_of(placement).and_then(|report| report.asked);
     let restarts = spec.power == Power::On && snapshot.liveness(&placement.server) != Liveness::Lost;
-    placement.placed < spec.created || restarts && asked.is_some_and(|asked| asked < spec.restarts)
+    !placement.belongs_to(spec.created) || restarts && asked.is_some_and(|asked| asked < spec.restarts)
 }
 
 fn instance(snapshot: &Snapshot, job: &Name, spec: Option<&Arc<JobSpec>>, placement: &Placement) -> ContainerView {

@@ -104,7 +104,7 @@ fn sums(snapshot: &Snapshot) -> Sums<'_> {
         // Of an instance older than its job, whose name was used before, nobody knows what it reserved. An instance that has done its work
         // reserves nothing.
         let done = |one: &Placement| plan.completed.iter().any(|done| (done.slot, done.revision) == (one.slot, one.revision));
-        let needs = |one: &&Placement| one.placed >= spec.created && !done(one);
+        let needs = |one: &&Placement| one.belongs_to(spec.created) && !done(one);
         for one in plan.placements.iter().filter(needs) {
             let (memory, cpu) = *known.entry(one.revision).or_insert_with(|| template(spec, one.revision).map_or((0, 0), limits));
             let sum = sums.entry(one.server.as_str()).or_default();
@@ -113,7 +113,7 @@ fn sums(snapshot: &Snapshot) -> Sums<'_> {
     }
     for (name, plan) in &snapshot.container_plans {
         if let (Some(one), Some(spec)) = (&plan.placement, snapshot.containers.get(name))
-            && one.placed >= spec.created
+            && one.belongs_to(spec.created)
         {
             let (memory, cpu) = limits(&spec.template);
             let sum = sums.entry(one.server.as_str()).or_default();

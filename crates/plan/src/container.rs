@@ -51,7 +51,7 @@ impl<'a> Draft<'a> {
     }
 
     fn step(&mut self, look: &Look<'_>, mut placement: Placement) -> Option<Placement> {
-        let wanted = self.spec.filter(|spec| placement.placed >= spec.created);
+        let wanted = self.spec.filter(|spec| placement.belongs_to(spec.created));
         let sight = look.sight(&placement);
         // What could never be started stays until somebody has seen why.
         let ended = matches!(sight, Sight::Ended | Sight::Completed)
@@ -172,7 +172,9 @@ fn listed(look: &Look<'_>, spec: &ContainerSpec) -> Option<Servers> {
 pub(crate) fn reasons(look: &Look<'_>, fleet: &Fleet<'_>, spec: &ContainerSpec) -> NoPlace {
     match (&spec.server, spec.address) {
         (Some(server), _) if look.index(server).is_none() => {
-            return NoPlace { reasons: vec![format!("no server {server}")], fix: None };
+            let promotion = format!("use its replica: roost db promote {}", spec.name);
+            let fix = crate::noun::db::has_replica(look.snapshot, &spec.name).then_some(promotion);
+            return NoPlace { reasons: vec![format!("no server {server}")], fix };
         }
         (None, Some(address)) if listed(look, spec).is_some_and(|servers| servers.is_empty()) => {
             return NoPlace { reasons: vec![format!("address {address} is in no server's subnet")], fix: None };

@@ -28,7 +28,7 @@ pub(crate) fn settle(snapshot: &Snapshot, proposal: &mut Proposal) {
     let mut book = Book::of(&next);
     for (name, plan) in &next.container_plans {
         let Some((spec, placement)) = next.containers.get(name).zip(plan.placement.as_ref()) else { continue };
-        let current = placement.placed >= spec.created;
+        let current = placement.belongs_to(spec.created);
         if let Some(leases) = current.then(|| book.renewed(&spec.template, placement)).flatten() {
             let placement = Some(Placement { leases, ..placement.clone() });
             put(&mut proposal.containers, name, ContainerPlan { placement, ..plan.as_ref().clone() });
@@ -37,7 +37,7 @@ pub(crate) fn settle(snapshot: &Snapshot, proposal: &mut Proposal) {
     for (name, plan) in &next.job_plans {
         let Some(spec) = next.jobs.get(name) else { continue };
         let renewed = plan.placements.iter().enumerate().filter_map(|(at, placement)| {
-            let template = template_of(spec, placement.revision).filter(|_| placement.placed >= spec.created)?;
+            let template = template_of(spec, placement.revision).filter(|_| placement.belongs_to(spec.created))?;
             Some((at, book.renewed(template, placement)?))
         });
         let renewed: Vec<(usize, Vec<Lease>)> = renewed.collect();

@@ -37,7 +37,7 @@ pub fn is_stuck(snapshot: &Snapshot, template: &PodTemplate) -> bool {
 /// How a container ended that is waited for and is not started again. A job replaces what ends.
 fn over<'s>(snapshot: &'s Snapshot, after: &After) -> Option<&'s InstanceReport> {
     let spec = snapshot.containers.get(&after.name)?;
-    let placement = snapshot.container_plans.get(&after.name)?.placement.as_ref().filter(|one| one.placed >= spec.created)?;
+    let placement = snapshot.container_plans.get(&after.name)?.placement.as_ref().filter(|one| one.belongs_to(spec.created))?;
     let report = snapshot.report_of(placement).filter(|report| matches!(report.phase, Phase::Exited | Phase::Failed))?;
     let is_met = match after.is {
         Condition::Started => report.has_run(),
@@ -81,7 +81,7 @@ fn is_met(look: &Look<'_>, after: &After) -> bool {
     let (snapshot, name) = (look.snapshot, &after.name);
     if let Some(spec) = snapshot.containers.get(name) {
         let placement = snapshot.container_plans.get(name).and_then(|plan| plan.placement.as_ref());
-        return placement.is_some_and(|one| one.placed >= spec.created && is_there(look, one, after.is));
+        return placement.is_some_and(|one| one.belongs_to(spec.created) && is_there(look, one, after.is));
     }
     snapshot.jobs.get(name).is_some_and(|spec| all_are_there(look, spec, after.is))
 }
@@ -91,7 +91,7 @@ fn all_are_there(look: &Look<'_>, spec: &JobSpec, is: Condition) -> bool {
     let plan = look.snapshot.job_plans.get(&spec.name).map_or(&none, |plan| plan.as_ref());
     let revision = effective_revision(spec, Some(plan));
     (1..=spec.count).all(|slot| {
-        let own = plan.placements.iter().filter(|one| one.slot == slot && one.placed >= spec.created);
+        let own = plan.placements.iter().filter(|one| one.slot == slot && one.belongs_to(spec.created));
         is_completed(plan, slot, revision) || own.into_iter().any(|one| is_there(look, one, is))
     })
 }

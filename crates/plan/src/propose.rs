@@ -203,7 +203,7 @@ pub(crate) fn fleet<'a>(look: &Look<'a>, drafts: &Drafts<'_>, seed: u64) -> Flee
                 .or_insert_with(|| template_of(spec, placement.revision).map_or(Room::default(), |template| Room::of(template)));
             // What the instances of a predecessor reserved is gone with its template, and who has done its work needs nothing.
             let done = plan.is_some_and(|plan| job::is_completed(plan, placement.slot, placement.revision));
-            let needs = placement.placed >= spec.created && !done;
+            let needs = placement.belongs_to(spec.created) && !done;
             let room = if needs { *room } else { Room::default() };
             hold(look, &mut fleet, Held { name, placement, room });
         }
@@ -250,7 +250,7 @@ fn hold_containers(look: &Look<'_>, fleet: &mut Fleet<'_>, drafts: &Drafts<'_>) 
     for (name, plan) in &look.snapshot.container_plans {
         let plan = changed.get(name).copied().unwrap_or(plan);
         let Some(placement) = &plan.placement else { continue };
-        let spec = look.snapshot.containers.get(name).filter(|spec| placement.placed >= spec.created);
+        let spec = look.snapshot.containers.get(name).filter(|spec| placement.belongs_to(spec.created));
         let template: Option<&PodTemplate> = spec.map(|spec| spec.template.as_ref());
         hold(look, fleet, Held { name, placement, room: template.map_or(Room::default(), Room::of) });
         if let (Some(server), Some(template)) = (look.index(&placement.server), template) {

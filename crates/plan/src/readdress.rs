@@ -30,7 +30,7 @@ fn wishes(snapshot: &Snapshot) -> impl Iterator<Item = (&Name, &ContainerPlan, I
         let (address, plan) = (spec.address?, snapshot.container_plans.get(name)?);
         let placement = plan.placement.as_ref().filter(|placement| placement.address != address)?;
         let is_current =
-            placement.wanted == Wanted::Run && placement.placed >= spec.created && !snapshot.owners.contains_key(name);
+            placement.wanted == Wanted::Run && placement.belongs_to(spec.created) && !snapshot.owners.contains_key(name);
         (is_current && is_usable(snapshot.servers.get(&placement.server)?, address)).then_some((name, plan.as_ref(), address))
     })
 }

@@ -117,7 +117,7 @@ impl<'a> Workload<'a> {
     /// Whether this is the instance of an earlier container of its name. The planner will stop it. Until then it must not get the
     /// new container's orders, which would start a database's stopped primary again.
     pub fn has_outlived(self, placement: &Placement) -> bool {
-        matches!(self.identity, Identity::Kept(spec, _) if placement.placed < spec.created)
+        matches!(self.identity, Identity::Kept(spec, _) if !placement.belongs_to(spec.created))
     }
 
     /// What an agent is told of each instance.

@@ -18,7 +18,7 @@ const BANDWIDTH_MIN: Bytes = Bytes(256 << 10);
 /// The instance of a container, if it has one that is not being replaced.
 pub fn instance<'a>(snapshot: &'a Snapshot, name: &Name) -> Option<&'a Placement> {
     let spec = snapshot.containers.get(name)?;
-    snapshot.container_plans.get(name)?.placement.as_ref().filter(|placement| placement.placed >= spec.created)
+    snapshot.container_plans.get(name)?.placement.as_ref().filter(|placement| placement.belongs_to(spec.created))
 }
 
 /// The transfer that a request asks for. It is not checked yet.

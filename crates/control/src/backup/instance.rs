@@ -38,7 +38,7 @@ pub async fn create(session: &mut Session<'_>, spec: &ContainerSpec, original: &
             .get(&spec.name)?
             .placement
             .clone()
-            .filter(|at| at.wanted == Wanted::Run && at.placed >= spec.created)
+            .filter(|at| at.wanted == Wanted::Run && at.belongs_to(spec.created))
     };
     let snapshot = until(control, |snapshot| placed(snapshot).is_some()).await;
     let details = snapshot.container_plans.get(&spec.name).map(|plan| plan.waiting.clone()).unwrap_or_default();

@@ -54,7 +54,8 @@ fn is_due(snapshot: &Snapshot) -> bool {
 /// A container of the same name that mounts none of the part's volumes does not change a known server.
 fn new_home<'a>(snapshot: &'a Snapshot, part: &AppPart) -> Option<&'a Name> {
     let spec = snapshot.containers.get(&part.container)?;
-    let placement = snapshot.container_plans.get(&part.container)?.placement.as_ref().filter(|one| one.placed >= spec.created)?;
+    let placement =
+        snapshot.container_plans.get(&part.container)?.placement.as_ref().filter(|one| one.belongs_to(spec.created))?;
     let has_data = || spec.template.volumes().any(|volume| part.volumes.contains_key(volume));
     part.server.as_ref().is_none_or(|known| *known != placement.server && has_data()).then_some(&placement.server)
 }

@@ -14,6 +14,20 @@ fn postgresql_keeps_its_data() {
     keeps_its_data("postgresql", "postgresql");
 }
 
+#[test]
+fn nobody_waits_for_a_server_that_has_left() {
+    let lab = &cluster(3, &["mariadb"]);
+    let leaves = |server: &str| drop(lab.typed_on(server, &["leave", "-y"]).run().must(0));
+    ok(lab, "adddb mysql s2 ann shop -n db --replica s3");
+    leaves("s2");
+    refused(lab, &[("db start db", 6, "roost db promote db")]);
+    eventually(SOON, "why names the promotion", || lab.roost(&["why", "db"]).to_string().contains("roost db promote db"));
+    ok(lab, "db promote db");
+    leaves("s3");
+    refused(lab, &[("db start db", 6, "the primary of db was on s3, which has left the cluster")]);
+    ok(lab, "deldb db");
+}
+
 fn keeps_its_data(engine: &str, app: &str) {
     let lab = &cluster(3, &[app]);
     let password = (' '..='~').chain("äß€".chars()).collect::<String>();

@@ -94,7 +94,7 @@ impl Groups {
 /// hold it; one that is on its way out for want of room does, until it is gone.
 fn standing(look: &Look<'_>, spec: &JobSpec, plan: &JobPlan) -> BTreeMap<u32, (InstanceId, usize)> {
     let mut newest: BTreeMap<u32, (InstanceId, usize)> = BTreeMap::new();
-    let own = plan.placements.iter().filter(|placement| placement.placed >= spec.created && placement.slot <= spec.count);
+    let own = plan.placements.iter().filter(|placement| placement.belongs_to(spec.created) && placement.slot <= spec.count);
     for (placement, server) in own.filter_map(|placement| Some((placement, stands(look, placement)?))) {
         let best = newest.entry(placement.slot).or_insert((placement.id, server));
         *best = (*best).max((placement.id, server));

@@ -168,7 +168,7 @@ impl<'a> Draft<'a> {
     fn forget_predecessor(&mut self) {
         let created = self.spec.created;
         for placement in &mut self.plan.placements {
-            if placement.placed < created && placement.wanted == Wanted::Run {
+            if !placement.belongs_to(created) && placement.wanted == Wanted::Run {
                 placement.wanted = Wanted::Stop;
             }
         }
@@ -339,7 +339,7 @@ fn is_steady(look: &Look<'_>, groups: &Groups, spec: &JobSpec, plan: &JobPlan) -
         first
             && placement.wanted == Wanted::Run
             && placement.revision == target
-            && placement.placed >= spec.created
+            && placement.belongs_to(spec.created)
             && match look.sight(placement) {
                 Sight::Serving => true,
                 Sight::Completed => is_completed(plan, placement.slot, target),

@@ -100,13 +100,30 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 
 /// Waits until an instance serves, and says where.
 pub async fn serving(client: &Client, name: &Name) -> Result<()> {
-    managed::up(client, which(name)).await?;
     let (_, spec): (_, Db) = noun::get(client, Kind::Db, name).await?;
+    has_servers(name, &spec, &client.get::<Vec<ServerView>>(path::SERVERS).await?)?;
+    managed::up(client, which(name)).await?;
     let chain = chain::find(client, name.as_str()).await?.unwrap_or_default();
     let replica = spec.replica.map(|server| format!(", replica on {server}")).unwrap_or_default();
     let at = cell(chain.of(Part::Name).map(|link| &link.name));
     say::done(&format!("{name} running on {}{replica} · {at} · for clients in {}", spec.server, cell(spec.allow)));
     Ok(())
+}
+
+/// Refuses to wait for a primary or a replica whose server has left the cluster.
+fn has_servers(name: &Name, spec: &Db, servers: &[ServerView]) -> Result<()> {
+    let has_left = |server: &Name| servers.iter().all(|view| view.spec.name != *server);
+    let (role, server, next) = match (has_left(&spec.server), &spec.replica) {
+        (true, Some(replica)) if !has_left(replica) => {
+            ("primary", &spec.server, format!("use its replica: roost db promote {name}"))
+        }
+        (true, _) => ("primary", &spec.server, format!("make it anew, and restore a backup. First: roost deldb {name}")),
+        (false, Some(replica)) if has_left(replica) => {
+            ("replica", replica, format!("go on without it: roost db replica {name} none"))
+        }
+        (false, _) => return Ok(()),
+    };
+    Err(Error::not_placed(format!("the {role} of {name} was on {server}, which has left the cluster")).hint(next))
 }
 
 /// Refuses a replica that lacks transactions of the stopped primary. A primary whose server is lost cannot be asked.
