@@ -10,11 +10,14 @@ worker() { ask 'show info' | sed -n 's/^Pid: //p'; }
 frame() { { sed '/ # dynamic$/d' haproxy.cfg && find . -name '*.crt' -exec cat {} +; } | sha256sum; }
 
 reload() {
-    local old new
+    local old new looks=0
     old=$(worker)
     rm -f /dev/shm/frame
-    kill -USR2 1
-    until new=$(worker 2> /dev/null) && [[ -n $new && $new != "$old" ]]; do sleep 0.02; done
+    until new=$(worker 2> /dev/null) && [[ -n $new && $new != "$old" ]]; do
+        # For a moment after each start and reload, the master ignores the signal although its worker answers.
+        ((looks++ % 25)) || kill -USR2 1
+        sleep 0.02
+    done
     # Both accept connections until the master has told the old worker.
     sleep 0.05
     frame > /dev/shm/frame
