@@ -24,6 +24,12 @@ pub(crate) fn settle(snapshot: &Snapshot, proposal: &mut Proposal) {
     if snapshot.records.of(Kind::Network).next().is_none() {
         return;
     }
+    // An address that is given back may be the one that somebody waits for.
+    while renew(snapshot, proposal) {}
+}
+
+/// Renews every instance's leases once. True if an address was given back.
+fn renew(snapshot: &Snapshot, proposal: &mut Proposal) -> bool {
     let next = apply(snapshot, proposal);
     let mut book = Book::of(&next);
     for (name, plan) in &next.container_plans {
@@ -47,6 +53,7 @@ pub(crate) fn settle(snapshot: &Snapshot, proposal: &mut Proposal) {
             put(&mut proposal.jobs, name, fresh);
         }
     }
+    book.has_released
 }
 
 /// Sets the plan of a name in a proposal.
@@ -62,6 +69,8 @@ struct Book<'a> {
     snapshot: &'a Snapshot,
     pools: HashMap<Ipv4Net, Pool>,
     taken: HashMap<&'a Name, Vec<Ipv4Addr>>,
+    /// An address was given back. It still counts as taken here.
+    has_released: bool,
 }
 
 impl<'a> Book<'a> {
@@ -70,7 +79,7 @@ impl<'a> Book<'a> {
         for lease in snapshot.placements().flat_map(|(_, placement)| &placement.leases) {
             taken.entry(&lease.network).or_default().push(lease.address);
         }
-        Self { snapshot, pools: HashMap::new(), taken }
+        Self { snapshot, pools: HashMap::new(), taken, has_released: false }
     }
 
     /// The addresses of a network that are free on a server.
@@ -111,6 +120,7 @@ impl<'a> Book<'a> {
             template.attachments.iter().find(fits).and_then(part).is_some_and(|part| part.contains(&lease.address))
         };
         let mut leases: Vec<Lease> = placement.leases.iter().filter(kept).cloned().collect();
+        self.has_released |= leases.len() < placement.leases.len();
         for attachment in &template.attachments {
             if leases.iter().any(|lease| lease.network == attachment.network) {
                 continue;

@@ -16,12 +16,20 @@ pub(crate) fn settle(snapshot: &Snapshot, proposal: &mut Proposal) {
     if wishes(snapshot).next().is_none() {
         return;
     }
-    let next = apply(snapshot, proposal);
+    // The address that one container leaves may be the one that another asks for.
+    while grant(snapshot, proposal) {}
+}
+
+/// Grants the wishes for free addresses. True if there was one.
+fn grant(snapshot: &Snapshot, proposal: &mut Proposal) -> bool {
+    let (next, mut granted) = (apply(snapshot, proposal), false);
     let mut taken: HashSet<Ipv4Addr> = next.placements().map(|(_, placement)| placement.address).collect();
     for (name, plan, address) in wishes(&next).filter(|(.., address)| taken.insert(*address)) {
         let placement = plan.placement.clone().map(|placement| Placement { address, ..placement });
         put(&mut proposal.containers, name, ContainerPlan { placement, ..plan.clone() });
+        granted = true;
     }
+    granted
 }
 
 /// Containers that ask for another address of their server. Those of nouns are left alone: nobody would restart them.

@@ -152,6 +152,30 @@ fn an_attachment_that_cannot_be_is_refused_in_one_sentence() {
     }
 }
 
+#[test]
+fn an_address_that_is_given_back_goes_to_who_waits_in_the_same_look() {
+    let mut world = three("network n subnet=10.9.0.0/29");
+    for number in 1..=6 {
+        world.run(&format!("container c{number} in=n\nsettle"));
+    }
+    assert!(!leases(&world).contains("c6"));
+    world.run("leave n c1\nlook");
+    assert!(leases(&world).contains("c6"));
+}
+
+#[test]
+fn a_container_gets_the_address_that_another_leaves_in_the_same_look() {
+    let mut world = three("container a server=s1\ncontainer b server=s1\nsettle");
+    let addresses = |world: &World| world.snapshot.placements().map(|(_, one)| one.address).collect::<Vec<_>>();
+    let wishes = [addresses(&world)[1], world.snapshot.servers["s1"].subnet.hosts().nth(50).unwrap()];
+    for (which, address) in ["a", "b"].into_iter().zip(wishes) {
+        let spec = api::spec::ContainerSpec { address: Some(address), ..world.snapshot.containers[which].as_ref().clone() };
+        world.snapshot.containers.insert(name(which), Arc::new(spec));
+    }
+    world.look();
+    assert_eq!(addresses(&world), wishes);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
