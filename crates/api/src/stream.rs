@@ -187,6 +187,9 @@ pub struct LogQuery {
     /// Of a job's instance that is gone: of the one before the one that is there.
     #[serde(default)]
     pub previous: bool,
+    /// Of a job: the instance with this id. During an upgrade a slot has two. Default: the one that serves, else the newest.
+    #[serde(default)]
+    pub instance: Option<crate::InstanceId>,
 }
 
 /// One line of a container's output, or a part of one. The stored form is one JSON object a line as well.

@@ -35,10 +35,21 @@ pub fn routes() -> Router<Control> {
 fn home(snapshot: &Snapshot, target: &str) -> api::Result<(Name, InstanceId)> {
     let target: Target = target.parse()?;
     let (_, placement) = proxy::resolve(snapshot, &target)?;
-    if snapshot.liveness(&placement.server) == Liveness::Lost {
-        return Err(Error::unreachable(format!("server {} does not answer, and {target} is on it", placement.server)));
+    Ok((reachable(snapshot, &target, &placement.server)?.clone(), placement.id))
+}
+
+/// The server of one instance of a target.
+fn server_of<'a>(snapshot: &'a Snapshot, target: &Target, id: InstanceId) -> api::Result<&'a Name> {
+    let found = snapshot.placements().find(|(owner, placement)| placement.id == id && *owner.name() == target.name);
+    let (_, placement) = found.ok_or_else(|| Error::not_found(format!("{target} has no instance with the id {id}")))?;
+    reachable(snapshot, target, &placement.server)
+}
+
+fn reachable<'a>(snapshot: &Snapshot, target: &Target, server: &'a Name) -> api::Result<&'a Name> {
+    if snapshot.liveness(server) == Liveness::Lost {
+        return Err(Error::unreachable(format!("server {server} does not answer, and {target} is on it")));
     }
-    Ok((placement.server.clone(), placement.id))
+    Ok(server)
 }
 
 /// Commands run in, and output is followed of, what is switched on and goes on.
@@ -86,15 +97,17 @@ async fn logs(
 ) -> Result<Response<Body>, ApiError> {
     let snapshot = state.world.now().snapshot;
     let asked: Target = target.parse()?;
+    let rest = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+    if let Some(id) = query.instance {
+        let server = server_of(&snapshot, &asked, id)?;
+        return send(&state, server, request, &format!("{}/{id}/logs{rest}", path::INSTANCES)).await;
+    }
     let is_there = || proxy::resolve(&snapshot, &asked).is_ok_and(|(_, placement)| snapshot.report_of(placement).is_some());
     if asked.slot.is_none() || !query.previous && (query.follow || is_there()) {
         return forward(state, Path(target), request, "logs").await;
     }
     match former(&state, &snapshot, &asked).await {
-        Some((server, id)) => {
-            let rest = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
-            send(&state, &server, request, &format!("{}/{id}/logs{rest}", path::FORMER)).await
-        }
+        Some((server, id)) => send(&state, &server, request, &format!("{}/{id}/logs{rest}", path::FORMER)).await,
         None if query.previous => Err(Error::not_found(format!("no log is kept of an instance that was {asked} before")).into()),
         None => forward(state, Path(target), request, "logs").await,
     }

@@ -52,3 +52,18 @@ fn whoever_follows_a_job_hears_of_instances_that_come_later() {
     lab.ok(&["job", "delete", "web"]);
     following.wait(SOON).must(0);
 }
+
+#[test]
+fn a_new_instance_is_heard_while_the_old_one_still_serves() {
+    let lab = Lab::with_tiny(1);
+    let flags = "addjob tiny 1 --name web --stop-timeout 0 --health-interval 200ms --health-start-period 60s";
+    let check = ["--health-cmd", "ls /ready", "--", "/bin/sh", "-c", "echo old; touch /ready; sleep 600"];
+    lab.ok(&[&lab::line::words(flags)[..], &check].concat());
+    let before = lab.typed(&["logs", "-f", "web"]).start();
+    eventually(SOON, "the old one", || before.stdout() == "old\n");
+    lab.ok(&["upgradejob", "web", "--detach", "--", "/bin/sh", "-c", "echo never ready; sleep 600"]);
+    eventually(SOON, "the new one", || before.stdout().contains("never ready"));
+    let during = lab.typed(&["logs", "-f", "web"]).start();
+    eventually(SOON, "both", || during.stdout().contains("old") && during.stdout().contains("never ready"));
+    assert_eq!([before, during].map(|following| following.stdout().lines().count()), [2, 2]);
+}

@@ -25,18 +25,26 @@ pub type Said = BoxStream<'static, (Arc<str>, Result<LogLine>)>;
 /// A container, and what it says.
 struct Source {
     name: Arc<str>,
+    /// Known where a job is followed.
+    id: Option<InstanceId>,
     lines: Lines<LogLine>,
 }
 
 impl Source {
+    /// Opens the instance with this id, if one is given: during an upgrade, two have the same name.
+    async fn of_instance(client: &Client, name: &str, id: Option<InstanceId>, query: &str) -> Result<Self> {
+        let instance = id.map(|id| format!("&instance={id}")).unwrap_or_default();
+        Ok(Self { id, ..Self::open(client, name, &format!("{query}{instance}")).await? })
+    }
+
     async fn open(client: &Client, name: &str, query: &str) -> Result<Self> {
         let path = format!("{}/{}/logs?{query}", path::CONTAINERS, path::segment(name));
         let lines = client.lines::<LogLine>(Method::GET, &path, None, &[]).await?;
-        Ok(Self { name: name.into(), lines })
+        Ok(Self { name: name.into(), id: None, lines })
     }
 
     fn said(self) -> Said {
-        let Self { name, lines } = self;
+        let Self { name, lines, .. } = self;
         lines.map(move |line| (Arc::clone(&name), line)).boxed()
     }
 }
@@ -76,8 +84,9 @@ pub async fn open(client: &Client, args: &LogsArgs) -> Result<Sources> {
     let (mut all, mut later) = (Vec::new(), Vec::new());
     for opened in opened {
         let Opened { there, job } = opened?;
+        let (query, known) = (format!("follow=true{}", container(args)), there.iter().filter_map(|source| source.id).collect());
+        later.extend(job.map(|job| newcomers(Followed { client: client.clone(), job: job.spec.name.to_string(), query, known })));
         all.extend(there);
-        later.extend(job.map(|job| newcomers(client.clone(), job, format!("follow=true{}", container(args)))));
     }
     Ok(Sources { there: all, later: args.follow.then(|| stream::select_all(later).boxed()) })
 }
@@ -99,8 +108,10 @@ async fn one(client: &Client, target: &str, args: &LogsArgs) -> Result<Opened> {
             None => Ok(Opened { there: vec![Source::open(client, target, &query).await?], job: None }),
         };
     };
-    let names: Vec<String> = (1..=job.spec.count).map(|slot| format!("{target}/{slot}")).collect();
-    let opened = join_all(names.iter().map(|name| Source::open(client, name, &query))).await;
+    let by_id = args.follow && !args.previous;
+    let id = |slot| job.instances.iter().filter(|one| by_id && one.slot == slot).find_map(|one| one.id);
+    let names: Vec<_> = (1..=job.spec.count).map(|slot| (format!("{target}/{slot}"), id(slot))).collect();
+    let opened = join_all(names.iter().map(|(name, id)| Source::of_instance(client, name, *id, &query))).await;
     let (there, missing): (Vec<_>, Vec<_>) = opened.into_iter().partition(Result::is_ok);
     let mut missing: Vec<Error> = missing.into_iter().filter_map(Result::err).collect();
     if there.is_empty() && !missing.is_empty() {
@@ -118,7 +129,7 @@ async fn only(client: &Client, target: &str, source: Source) -> Result<Opened> {
         Some(name) => job(client, name.as_str()).await.ok(),
         None => None,
     };
-    Ok(Opened { there: vec![Source { name: view.name.into(), ..source }], job })
+    Ok(Opened { there: vec![Source { name: view.name.into(), id: view.id, ..source }], job })
 }
 
 async fn job(client: &Client, name: &str) -> Result<JobView> {
@@ -136,9 +147,7 @@ struct Followed {
 }
 
 /// Instances of a job that begin from now on, each from its first line, until the job is gone or its work is done.
-fn newcomers(client: Client, seen: JobView, query: String) -> BoxStream<'static, Source> {
-    let known = seen.instances.iter().filter_map(|instance| instance.id).collect();
-    let followed = Followed { client, job: seen.spec.name.to_string(), query, known };
+fn newcomers(followed: Followed) -> BoxStream<'static, Source> {
     let look = async |mut followed: Followed| {
         tokio::time::sleep(LOOK).await;
         let fresh = followed.fresh().await?;
@@ -160,7 +169,7 @@ impl Followed {
         for instance in instances {
             let Some(id) = instance.id.filter(|id| !self.known.contains(id)) else { continue };
             // One that has not begun yet has its turn at the next look.
-            if let Ok(source) = Source::open(&self.client, &instance.name, &self.query).await {
+            if let Ok(source) = Source::of_instance(&self.client, &instance.name, Some(id), &self.query).await {
                 self.known.insert(id);
                 fresh.push(source);
             }
