@@ -28,6 +28,9 @@ echo \"the virtual machine's program ended with $?\"
 busybox poweroff -f
 ";
 
+/// Longest run. nextest ends the test of cgroups v2 after 900 s, and the console's output would be lost with it.
+const LIMIT: Duration = Duration::from_secs(840);
+
 /// A virtual machine that is about to run one program.
 pub struct Vm {
     parts: PathBuf,
@@ -42,7 +45,7 @@ impl Vm {
         let parts = std::env::var_os("ROOST_VM").map(PathBuf::from).or_else(beside_this_test);
         let parts = parts.unwrap_or_else(|| panic!("no folder for the virtual machine: set ROOST_VM"));
         assert!(parts.join("ready").exists(), "{} is not ready: run .ci/vm {0}", parts.display());
-        Self { parts, memory: "3072", limit: Duration::from_secs(1200) }
+        Self { parts, memory: "3072", limit: LIMIT }
     }
 
     /// Runs a program there, to its end: what it printed, and its exit code. 255 when the machine ended without it.

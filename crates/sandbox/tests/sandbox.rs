@@ -242,7 +242,7 @@ fn down_after_everything_was_killed() {
         kill_hard(i32::try_from(pid).unwrap());
     }
     eventually("all are down", || conditions(&bed) == [ServerState::Down; 2]);
-    assert!(Sandbox::list(&bed.options.base_dir).unwrap()[0].broken.is_some());
+    eventually("the switch has died too", || Sandbox::list(&bed.options.base_dir).unwrap()[0].broken.is_some());
     assert!(matches!(sandbox.start("s1"), Err(SandboxError::Broken { .. })));
     sandbox.down().unwrap();
     assert_eq!(outsider.wait().unwrap().signal(), Some(9), "what ran outside ends with the network");
