@@ -53,6 +53,9 @@ fn the_agent_opens_every_connection() {
     run("s2:two", "from-s3");
     refused(lab.roost(&["logs", "two"]), 8, "roost server set s2 roost.inbound=false");
     ok(&lab, "server set s2 roost.inbound=false");
+    // A connection that was begun before the label, such as for a copy of the image, repeats its SYN until it times out.
+    let is_calling = || !lab.inside("s1", &words("ss -Htn state syn-sent")).run().must(0).stdout.is_empty();
+    eventually(SOON, "earlier calls have ended", || !is_calling());
     let captures = ["s1", "s2", "s3"].map(|server| capture(&lab, server));
     import_on(&lab, "s2");
     run("s3:three", "from-s2");
