@@ -91,7 +91,7 @@ pub struct Pod {
 struct Attempt {
     /// The count of restarts that had been asked for.
     asked: Option<u32>,
-    /// What the step depends on has changed since.
+    /// The step's inputs have changed since it began.
     is_overtaken: bool,
 }
 
@@ -171,7 +171,7 @@ impl Pod {
         self.attempt = Attempt { asked, is_overtaken: false };
     }
 
-    /// A step that failed may work now. So may one that is under way and is going to fail.
+    /// Has a failed step tried again without a pause. This also holds for a step that is under way and fails later.
     pub fn try_again_now(&mut self) {
         self.attempt.is_overtaken = true;
         if let Some(retry) = &mut self.retry {

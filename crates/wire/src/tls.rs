@@ -267,8 +267,7 @@ fn explain_alert(alert: AlertDescription, remote: &Remote) -> Error {
     }
 }
 
-/// Looks through a chain of causes; an `io::Error` hides its own from `source`.
-/// The error of TLS among the causes of an error.
+/// Finds the TLS error in a chain of causes. An `io::Error` hides its own cause from `source`.
 pub(crate) fn find_tls<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::Error> {
     let mut next = Some(error);
     while let Some(cause) = next {

@@ -45,7 +45,7 @@ pub fn settle(snapshot: &Snapshot, name: &Name, mut spec: Lb, before: Option<&Lb
     Ok(spec)
 }
 
-/// Servers can change only where a container is named after its server: those that stay then keep theirs, and go on answering.
+/// Refuses a change of engine, and a change of servers that would rename containers. A server that stays must keep its container.
 fn may_follow(name: &Name, before: &Lb, spec: &Lb) -> Result<()> {
     let why = if before.engine != spec.engine {
         "its engine"

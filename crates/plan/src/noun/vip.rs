@@ -24,7 +24,7 @@ pub fn settle(snapshot: &Snapshot, name: &Name, spec: Vip, before: Option<&Vip>)
         return Err(Error::conflict(format!("{} is the floating IP of {other} already", spec.address)));
     }
     let is_near = |other: &Vip| other.servers.iter().any(|server| spec.servers.contains(server));
-    // The id stays, unless a server that is new to it has another floating IP with the same id.
+    // The floating IP keeps its router id, unless another floating IP has that id on one of the new servers.
     let mut ids = before.map(|before| before.router).into_iter().chain(1..=u8::MAX);
     let router = ids.find(|id| !others.iter().any(|(_, other)| other.router == *id && is_near(other)));
     let router = router.ok_or_else(|| Error::conflict("these servers have 255 floating IPs, and VRRP can tell no more apart"))?;

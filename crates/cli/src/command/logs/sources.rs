@@ -25,7 +25,7 @@ pub type Said = BoxStream<'static, (Arc<str>, Result<LogLine>)>;
 /// A container, and what it says.
 struct Source {
     name: Arc<str>,
-    /// Known where a job is followed.
+    /// The instance's id. It is known only when a job is followed.
     id: Option<InstanceId>,
     lines: Lines<LogLine>,
 }
