@@ -34,6 +34,7 @@ pub mod shared;
 pub mod snapshot;
 pub mod spec;
 pub mod stream;
+pub mod suggest;
 pub mod system;
 pub mod text;
 pub mod transfer;

@@ -69,17 +69,10 @@ pub fn no_container(snapshot: &Snapshot, target: &Target) -> Error {
         return Error::not_found(format!("{name} is a job, none of whose instances is placed"))
             .hint(format!("see: roost why {name}"));
     }
-    let start = target.name.as_str().chars().next();
-    let near: Vec<_> = snapshot
-        .containers
-        .keys()
-        .chain(snapshot.jobs.keys())
-        .filter(|name| name.as_str().chars().next() == start)
-        .take(5)
-        .map(Name::as_str)
-        .collect();
-    let error = Error::not_found(format!("no container {target}"));
-    if near.is_empty() { error.hint("see: roost ls") } else { error.hint(format!("did you mean {}?", near.join(", "))) }
+    let near =
+        api::suggest::similar(target.name.as_str(), snapshot.containers.keys().chain(snapshot.jobs.keys()).map(Name::as_str));
+    Error::not_found(format!("no container {target}"))
+        .hint(api::suggest::did_you_mean(&near).unwrap_or_else(|| "see: roost ls".to_owned()))
 }
 
 /// The agent of a server.

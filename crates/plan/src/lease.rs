@@ -205,12 +205,10 @@ pub fn attachable(snapshot: &Snapshot, who: Owner<'_>, template: &PodTemplate) -
 }
 
 fn unknown(snapshot: &Snapshot, name: &Name) -> Error {
-    let known: Vec<&str> = snapshot.records.of(Kind::Network).take(10).map(|record| record.name.as_str()).collect();
-    let hint = match known.as_slice() {
-        [] => format!("make it first: roost network add {name}"),
-        known => format!("did you mean {}?", known.join(", ")),
-    };
-    Error::not_found(format!("no network {name}")).hint(hint)
+    let known = snapshot.records.of(Kind::Network).map(|record| record.name.as_str());
+    Error::not_found(format!("no network {name}"))
+        .hint(format!("make it first: roost network add {name}"))
+        .suggest(name.as_str(), known)
 }
 
 /// An address that somebody wants in a network.

@@ -52,8 +52,7 @@ pub fn remedy(snapshot: &Snapshot, target: &Target, now: Timestamp) -> Option<St
 }
 
 fn no_server(snapshot: &Snapshot, server: &Name) -> Error {
-    let names: Vec<&str> = snapshot.servers.keys().map(Name::as_str).take(8).collect();
-    Error::not_found(format!("no server {server} (did you mean {}?)", names.join(", ")))
+    Error::not_found(format!("no server {server}")).suggest(server.as_str(), snapshot.servers.keys().map(Name::as_str))
 }
 
 fn unknown(snapshot: &Snapshot, name: &Name) -> Error {

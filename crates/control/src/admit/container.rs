@@ -157,8 +157,7 @@ pub fn present(snapshot: &Snapshot, server: &Name) -> Result<()> {
 
 /// The error for a server that is not there, with the ones that are.
 pub fn no_server(snapshot: &Snapshot, server: &Name) -> Error {
-    let known: Vec<_> = snapshot.servers.keys().map(Name::as_str).collect();
-    Error::not_found(format!("no server {server}")).hint(format!("did you mean {}?", known.join(", ")))
+    Error::not_found(format!("no server {server}")).suggest(server.as_str(), snapshot.servers.keys().map(Name::as_str))
 }
 
 /// Host names are names, outside the cluster's domain, and lead nowhere yet.

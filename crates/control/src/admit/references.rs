@@ -6,9 +6,6 @@ use api::{
     spec::{OnChange, PodTemplate, Source},
 };
 
-/// Most names in a hint.
-const NEAR: usize = 10;
-
 /// Refuses a template with texts of files that only the cluster itself gives, to what it makes of nouns.
 pub fn asked(template: &PodTemplate) -> Result<()> {
     let mut files = template.containers.iter().flat_map(|container| &container.files);
@@ -61,13 +58,9 @@ pub fn unowned(snapshot: &Snapshot, name: &str) -> Result<()> {
 /// The error for a noun that is not there, with the ones that are.
 pub fn absent(snapshot: &Snapshot, kind: Kind, name: &Name) -> Error {
     let word = kind.word();
-    let known: Vec<&str> = snapshot.records.of(kind).take(NEAR).map(|record| record.name.as_str()).collect();
-    let error = Error::not_found(format!("no {word} {name}"));
-    if known.is_empty() {
-        error.hint(format!("make it first: {}", ["roost", word, "--help"].join(" ")))
-    } else {
-        error.hint(format!("did you mean {}?", known.join(", ")))
-    }
+    let error =
+        Error::not_found(format!("no {word} {name}")).hint(format!("make it first: {}", ["roost", word, "--help"].join(" ")));
+    error.suggest(name.as_str(), snapshot.records.of(kind).map(|record| record.name.as_str()))
 }
 
 /// Refuses another name for a container that something finds by its present one.

@@ -46,19 +46,9 @@ pub fn find<'a>(snapshot: &'a Snapshot, container: &Name, name: &str) -> Result<
     if all.is_empty() && !snapshot.containers.contains_key(container) {
         return Err(proxy::no_container(snapshot, &Target { server: None, name: container.clone(), slot: None }));
     }
-    let mut known: Vec<&str> = all.iter().filter_map(|record| record.snapshot()).collect();
-    known.sort_by_key(|known| std::cmp::Reverse(alike(known, name)));
-    known.truncate(3);
     let error = Error::not_found(format!("{container} has no snapshot {name}"));
-    Err(match known.as_slice() {
-        [] => error.hint(format!("it has none; make one: roost snapshot {container}")),
-        known => error.hint(format!("did you mean {}?", known.join(", "))),
-    })
-}
-
-/// Letters that begin both.
-fn alike(one: &str, other: &str) -> usize {
-    one.chars().zip(other.chars()).take_while(|(a, b)| a == b).count()
+    let error = error.hint(format!("it has none; make one: roost snapshot {container}"));
+    Err(error.suggest(name, all.iter().filter_map(|record| record.snapshot())))
 }
 
 /// The container as it was: made again of the snapshot's image, with its name, address and place. Its present instance goes

@@ -439,7 +439,7 @@ fn snapshots_have_names_of_their_own() {
     assert_eq!(listed, ["before-upgrade", "snap0"]);
     let error = snapshot::find(&cluster, &c1, "before").unwrap_err();
     assert_eq!((error.kind, error.message.as_str()), (Kind::NotFound, "c1 has no snapshot before"));
-    assert_eq!(error.hint.as_deref(), Some("did you mean before-upgrade, snap0?"));
+    assert_eq!(error.hint.as_deref(), Some("did you mean before-upgrade?"));
     assert_eq!(refused(snapshot::find(&cluster, &name("c9"), "x")), (Kind::NotFound, "no container c9".into()));
 }
 

@@ -33,9 +33,6 @@ use serde::Deserialize;
 use std::sync::{Arc, Mutex, PoisonError};
 use wire::server::{ApiError, Body};
 
-/// Most apps named in a hint.
-const NEAR: usize = 10;
-
 pub fn routes() -> Router<Control> {
     let one = format!("{}/{{name}}", path::APPS);
     Router::new()
@@ -55,13 +52,8 @@ async fn show(State(control): State<Control>, Path(name): Path<Name>) -> Answer<
 
 fn find<'a>(snapshot: &'a Snapshot, name: &Name) -> api::Result<&'a Arc<AppRecord>> {
     snapshot.apps.get(name).ok_or_else(|| {
-        let known: Vec<&str> = snapshot.apps.keys().take(NEAR).map(Name::as_str).collect();
-        let error = Error::not_found(format!("no app {name} was got"));
-        if known.is_empty() {
-            error.hint("get one: roost get <app>")
-        } else {
-            error.hint(format!("did you mean {}?", known.join(", ")))
-        }
+        let error = Error::not_found(format!("no app {name} was got")).hint("get one: roost get <app>");
+        error.suggest(name.as_str(), snapshot.apps.keys().map(Name::as_str))
     })
 }
 

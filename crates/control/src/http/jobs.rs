@@ -83,9 +83,7 @@ fn absent(actor: &Actor, snapshot: &api::Snapshot, name: &Name) -> Error {
 
 /// The error for a job that is not there, with the ones that are.
 pub fn no_job(snapshot: &api::Snapshot, name: &Name) -> Error {
-    let known: Vec<_> = snapshot.jobs.keys().take(10).map(Name::as_str).collect();
-    let error = Error::not_found(format!("no job {name}"));
-    if known.is_empty() { error } else { error.hint(format!("did you mean {}?", known.join(", "))) }
+    Error::not_found(format!("no job {name}")).suggest(name.as_str(), snapshot.jobs.keys().map(Name::as_str))
 }
 
 fn find<'a>(snapshot: &'a api::Snapshot, name: &Name) -> api::Result<&'a Arc<JobSpec>> {

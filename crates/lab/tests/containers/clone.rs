@@ -218,7 +218,7 @@ fn each_no_is_one_sentence_and_changes_nothing() {
     says("snapshot c1 a/b", 2, "\"a/b\" is not a snapshot name");
     says("snapshot list c9", 3, "no container c9");
     says("snapshot restore c1 befor", 3, "c1 has no snapshot befor (did you mean before?)");
-    says("snapshot delete c1 x", 3, "c1 has no snapshot x (did you mean before?)");
+    says("snapshot delete c1 x", 3, "c1 has no snapshot x\n  these exist: before");
     says("snapshot restore c9 before", 3, "no container c9");
     for line in
         ["commit c1 web --dry-run", "clone c1 c2 --dry-run", "snapshot c1 --dry-run", "snapshot restore c1 before --dry-run"]

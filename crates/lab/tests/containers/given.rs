@@ -194,7 +194,7 @@ fn wrong_input_is_one_sentence_and_changes_nothing() {
     for (words, code, said) in [
         (&["config", "add", "app"][..], 4, "there is a config app already"),
         (&["config", "set", "other"], 3, "no config other"),
-        (&["config", "show", "other"], 3, "did you mean app?"),
+        (&["config", "show", "other"], 3, "these exist: app"),
         (&["config", "delete", "app"], 4, "config app is used by c1"),
         (&["secret", "delete", "db", "none"], 4, "secret db is used by c1"),
         (&["config", "add", "Nginx!"], 2, "Nginx!"),

@@ -114,8 +114,9 @@ pub(super) fn settle(snapshot: &Snapshot, name: &Name, mut spec: Network, before
 pub(super) fn check_servers(snapshot: &Snapshot, spec: &Network) -> Result<()> {
     let reflectors = spec.bgp.iter().flat_map(|bgp| &bgp.reflectors);
     if let Some(server) = spec.servers.iter().chain(reflectors).find(|server| !snapshot.servers.contains_key(*server)) {
-        let known: Vec<&str> = snapshot.servers.keys().map(Name::as_str).collect();
-        return Err(Error::not_found(format!("no server {server}")).hint(format!("did you mean {}?", known.join(", "))));
+        return Err(
+            Error::not_found(format!("no server {server}")).suggest(server.as_str(), snapshot.servers.keys().map(Name::as_str))
+        );
     }
     Ok(())
 }

@@ -150,7 +150,7 @@ fn answers_to_why() {
     error: no container, job or server c9
 
     ? s4:web
-    error: no server s4 (did you mean s1, s2, s3?)
+    error: no server s4
 
     ? c1/2
     error: c1 is a container, not a job: it has no instance c1/2

@@ -1,0 +1,90 @@
+//! Spelling suggestions for unknown commands, flags and names.
+
+use crate::Error;
+
+/// Most suggestions in one hint.
+const SUGGESTIONS_MAX: usize = 5;
+/// Most existing names in a hint that has no suggestion.
+const LISTED_MAX: usize = 10;
+/// Fewest characters that count as the beginning of a longer word.
+const PREFIX_MIN: usize = 3;
+/// Longest word, in bytes, that is compared. The comparison takes quadratic time.
+const WORD_MAX: usize = 256;
+
+/// The known words that are closest to `word`, if any is close enough to have been meant.
+///
+/// One typing error is allowed, or two in a word of eight characters or more. A word that begins with the other one comes after those.
+pub fn similar<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+    if word.len() > WORD_MAX {
+        return Vec::new();
+    }
+    let word = word.to_lowercase();
+    let length = word.chars().count();
+    let allowed = if length >= 8 { 2 } else { usize::from(length > 1) };
+    let rank = |other: &'a str| {
+        let distance = strsim::osa_distance(&word, other);
+        let is_prefix = word.len().min(other.len()) >= PREFIX_MIN && (other.starts_with(&word) || word.starts_with(other));
+        (distance <= allowed).then_some(distance).or(is_prefix.then_some(usize::MAX)).map(|rank| (rank, other))
+    };
+    let mut ranked: Vec<(usize, &str)> = known.into_iter().filter_map(rank).collect();
+    ranked.sort_unstable();
+    ranked.dedup();
+    let best = ranked.first().map(|(rank, _)| *rank);
+    ranked.into_iter().take_while(|(rank, _)| Some(*rank) == best).take(SUGGESTIONS_MAX).map(|(_, other)| other).collect()
+}
+
+/// The hint that offers these words. None if there are none.
+pub fn did_you_mean(words: &[&str]) -> Option<String> {
+    (!words.is_empty()).then(|| format!("did you mean {}?", words.join(", ")))
+}
+
+impl Error {
+    /// Suggests the known names that are close to `name`. If none is, the hint lists the known names; if there are none, the hint stays.
+    #[must_use]
+    pub fn suggest<'a>(self, name: &str, known: impl IntoIterator<Item = &'a str>) -> Self {
+        let known: Vec<&str> = known.into_iter().collect();
+        if let Some(hint) = did_you_mean(&similar(name, known.iter().copied())) {
+            return self.hint(hint);
+        }
+        match known.split_at(known.len().min(LISTED_MAX)) {
+            ([], _) => self,
+            (all, []) => self.hint(format!("these exist: {}", all.join(", "))),
+            (first, rest) => self.hint(format!("these exist: {}, and {} more", first.join(", "), rest.len())),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_close_words_are_suggested() {
+        let known = ["logout", "login", "logs", "ls", "site", "stop", "certificates", "webserver", "a"];
+        for (word, expected) in [
+            ("rollout", ""),
+            ("lst", "ls"),
+            ("lgos", "logs"),
+            ("LOGS", "logs"),
+            ("cert", "certificates"),
+            ("log", "logs"),
+            ("wbesrever", "webserver"),
+            ("x", ""),
+            ("", ""),
+        ] {
+            assert_eq!(similar(word, known).join(" "), expected, "{word}");
+        }
+    }
+
+    #[test]
+    fn names_that_are_not_close_are_listed_up_to_a_limit() {
+        let names: Vec<String> = (1..=12).map(|number| format!("job{number}")).collect();
+        let hint = |name: &str, count: usize| {
+            Error::not_found("no job").hint("add one").suggest(name, names.iter().take(count).map(String::as_str)).hint.unwrap()
+        };
+        assert_eq!(hint("jbo2", 12), "did you mean job2?");
+        assert_eq!(hint("web", 2), "these exist: job1, job2");
+        assert!(hint("web", 12).ends_with("job10, and 2 more"));
+        assert_eq!(hint("web", 0), "add one");
+    }
+}
