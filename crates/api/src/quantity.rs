@@ -5,8 +5,20 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr, time::Duration};
 
+/// Serializes each quantity as a newtype struct. JSON and YAML hold just the number, and text output finds the unit by the type's name.
+macro_rules! serialize_with_type_name {
+    ($($quantity:ident),*) => {$(
+        impl Serialize for $quantity {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+                serializer.serialize_newtype_struct(stringify!($quantity), &self.0)
+            }
+        }
+    )*};
+}
+serialize_with_type_name!(Bytes, Cpu, Span, Timestamp);
+
 /// A number of bytes; in JSON just that number. Typed as `512M`, `2G` or `1.5G`: powers of 1024; a bare number is bytes.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default, Debug, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Default, Debug, JsonSchema)]
 #[serde(transparent)]
 pub struct Bytes(pub u64);
 
@@ -62,7 +74,7 @@ impl fmt::Display for Bytes {
 }
 
 /// Processor time in thousandths of a core; in JSON just that number. Typed as cores: `0.5`, `2`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default, Debug, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Default, Debug, JsonSchema)]
 #[serde(transparent)]
 pub struct Cpu(pub u32);
 
@@ -87,7 +99,7 @@ impl fmt::Display for Cpu {
 }
 
 /// A span of time in milliseconds; in JSON just that number. Typed as `20` (seconds), `500ms`, `20s`, `5m`, `2h`, `1d`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default, Debug, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Default, Debug, JsonSchema)]
 #[serde(transparent)]
 pub struct Span(pub u64);
 
@@ -155,7 +167,7 @@ impl fmt::Display for Span {
 
 /// A point in time: milliseconds since 1970-01-01 UTC; in JSON just that number.
 // Always handed in, never read here.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default, Debug, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize, Default, Debug, JsonSchema)]
 #[serde(transparent)]
 pub struct Timestamp(pub u64);
 

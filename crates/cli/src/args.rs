@@ -2,19 +2,20 @@
 
 use crate::command::{
     apps, build, commit, container, context, events, files, get, hosts, https, image, inspect, ip, job, list, login, logs, noun,
-    own, prune, ps, publish, registry, run, server, service, site, start, stats, stream, system, token, transfer, volume, wait,
+    own, prune, ps, publish, registry, run, server, service, show, site, start, stats, stream, system, token, transfer, volume,
+    wait,
 };
 use crate::{deferred::Deferred, flags::Global};
 use api::{Name, noun::NetworkType, quantity::Span};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::{net::IpAddr, path::PathBuf};
 
-/// Run containers on one to some hundreds of servers as if they were one
+/// Run containers on one server or on hundreds
 ///
 /// Start here: roost up -d, then roost run -d --name web -p 8080:80 <image>.
 #[derive(Parser)]
 #[command(name = "roost", version, max_term_width = 110, infer_subcommands = false, arg_required_else_help = true)]
-#[command(after_help = "Flockport's flat commands work as well: roost addjob web 6 is roost job add web 6.")]
+#[command(after_help = "To learn more about a command, add --help to it, as in roost job add --help.")]
 pub struct Cli {
     #[command(subcommand)]
     pub command: Command,
@@ -33,13 +34,13 @@ pub enum Command {
     Create(run::CreateArgs),
     Ls(list::LsArgs),
     Ps(ps::PsArgs),
-    Show(list::ShowArgs),
+    Show(show::ShowArgs),
     Inspect(inspect::InspectArgs),
     Start(start::StartArgs),
     Stop(container::StopArgs),
-    Restart(container::StopArgs),
+    Restart(container::RestartArgs),
     Freeze(container::PowerArgs),
-    Unfreeze(container::PowerArgs),
+    Unfreeze(container::UnfreezeArgs),
     Wait(wait::WaitArgs),
     Port(wait::PortsOfArgs),
     Kill(container::KillArgs),
@@ -66,45 +67,45 @@ pub enum Command {
     Get(get::GetArgs),
     Publish(publish::PublishArgs),
     Unpublish(publish::UnpublishArgs),
-    /// Jobs: N instances of a pod, placed, healed and upgraded
+    /// Run several instances of an image, and scale, upgrade or roll them back
     #[command(subcommand)]
     Job(Deferred<job::JobCommand>),
-    /// Images: what containers are made of
+    /// List, import, tag and delete images
     #[command(subcommand)]
     Image(Deferred<image::ImageCommand>),
-    /// Servers of the cluster
+    /// Add, list, drain and remove servers
     #[command(subcommand)]
     Server(Deferred<server::ServerCommand>),
     Login(login::LoginArgs),
     Logout(login::LogoutArgs),
-    /// The built-in image registry for docker, podman and skopeo, and how other registries are reached
+    /// Configure the built-in image registry and access to other registries
     #[command(subcommand)]
     Registry(Deferred<registry::RegistryCommand>),
     #[command(flatten)]
     Noun(noun::Nouns),
-    /// Addresses of containers
+    /// Give a container a fixed IP address
     #[command(subcommand)]
     Ip(Deferred<ip::IpCommand>),
-    /// Sites of web servers: a host name, and the app that it leads to
+    /// Serve an app at a host name, over HTTP or HTTPS
     #[command(subcommand)]
     Site(Deferred<site::Command>),
     Certificates(https::CertificatesArgs),
-    /// Entries of this machine's hosts file, to try sites without DNS
+    /// Edit this machine's hosts file, to try sites without DNS
     #[command(subcommand)]
     Hosts(Deferred<hosts::Command>),
-    /// Services that containers offer: others find them by name
+    /// Register a container's services, so that clients find them by name
     #[command(subcommand)]
     Service(Deferred<service::ServiceCommand>),
-    /// Checks of what containers offer
+    /// Add health checks to registered services
     #[command(subcommand)]
     Check(Deferred<service::CheckCommand>),
-    /// Named volumes: files that outlive containers
+    /// Create, move and snapshot volumes, whose files outlive containers
     #[command(subcommand)]
     Volume(Deferred<volume::VolumeCommand>),
-    /// Contexts: use a cluster from another machine, without root
+    /// Use a cluster from another machine, or switch between clusters
     #[command(subcommand)]
     Context(Deferred<context::ContextCommand>),
-    /// Tokens for the API, for the registry, and for servers that join
+    /// Create and revoke tokens for the API, the registry and new servers
     #[command(subcommand)]
     Token(Deferred<token::TokenCommand>),
     Events(events::EventsArgs),
@@ -124,7 +125,7 @@ pub enum Command {
 #[command(defer = true)]
 pub enum HostCommand {
     Up(UpArgs),
-    /// Stop Roost on this machine and remove everything of it: containers, network, state
+    /// Stop Roost on this machine and delete its containers, networks and state
     ///
     /// Example: roost down -y
     Down {
@@ -134,7 +135,7 @@ pub enum HostCommand {
     },
     Join(JoinArgs),
     Restore(crate::command::backup::RecoveryArgs),
-    /// Leave the cluster: remove this server from it, and everything of Roost from this machine
+    /// Remove this server from its cluster, and delete what Roost stored on it
     ///
     /// Example: roost leave -y
     Leave {
@@ -142,10 +143,10 @@ pub enum HostCommand {
         #[arg(short, long)]
         yes: bool,
     },
-    /// A real cluster of several servers on this machine, in namespaces
+    /// Try a cluster of several servers on this machine
     #[command(subcommand)]
     Sandbox(SandboxVerb),
-    /// Find out what this machine can and cannot do for Roost
+    /// Check whether this machine has what Roost needs
     ///
     /// Example: roost doctor
     Doctor,
@@ -164,7 +165,7 @@ pub enum HostCommand {
     },
 }
 
-/// Make this machine a cluster of one server: manager and agent, nothing else needed
+/// Start a new cluster with this machine as its first server
 ///
 /// Example: roost up -d
 #[derive(Args, Clone)]
@@ -223,7 +224,7 @@ impl FirstNetwork {
     }
 }
 
-/// Join a cluster with a token from `roost token create`
+/// Add this machine to a cluster, with a token from `roost token create`
 ///
 /// Example: roost join roost-1-…
 #[derive(Args, Clone)]
@@ -299,7 +300,7 @@ pub enum SandboxVerb {
     ///
     /// Example: roost sandbox kill s2
     Kill(One),
-    /// Power it on again
+    /// Power a server on again
     ///
     /// Example: roost sandbox start s2
     Start(One),

@@ -65,6 +65,10 @@ const IRREGULAR: &[(&str, &[&str])] = &[
     ("jobs", &["job", "list"]),
 ];
 
+/// The irregular commands that have Docker's names. Pages and messages for Docker's users may teach these.
+#[cfg(test)]
+pub const FROM_DOCKER: &[&str] = &["history", "images", "import", "load", "pause", "rmi", "save", "tag", "unpause", "update"];
+
 /// Docker's nouns, whose verbs are commands of their own here, and the verbs that are called otherwise.
 const GROUPS: &[(&str, &[(&str, &str)])] = &[
     ("container", &[("ls", "ps"), ("list", "ps"), ("ps", "ps"), ("prune", "prune")]),
@@ -109,6 +113,11 @@ pub fn rewrite(mut args: Vec<OsString>) -> Vec<OsString> {
         args.splice(first..=first, words.into_iter().map(OsString::from));
     }
     args
+}
+
+/// The words of a command line from the command on, before any rewriting.
+pub fn typed_command(args: &[OsString]) -> Vec<String> {
+    args.iter().skip(first_word(args)).map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
 /// Where the command stands: behind the global flags that precede it.

@@ -16,6 +16,7 @@ mod filter;
 mod flags;
 mod flat;
 mod format;
+mod help;
 #[cfg(test)]
 mod hints;
 mod input;
@@ -54,14 +55,21 @@ pub enum Invocation {
 }
 
 /// A request to the cluster, ready to be run.
-pub struct ClientCommand(Box<Command>, flags::Global);
+pub struct ClientCommand {
+    command: Box<Command>,
+    global: flags::Global,
+    /// The hint to add if it fails, because the line looks like a command of another tool.
+    habit: Option<&'static str>,
+}
 
 /// Reads a command line. When there is nothing to run (help, a usage error), what had to be said has been said.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, ExitCode> {
-    match read(flat::rewrite(args.into_iter().collect())) {
+    let args: Vec<OsString> = args.into_iter().collect();
+    let habit = usage::habits::hint(&flat::typed_command(&args));
+    match read(flat::rewrite(args)) {
         Ok(Cli { command: Command::Host(host), global }) => on_this_machine(host, &global).map_err(|error| fail(&error)),
-        Ok(Cli { command, global }) => Ok(Invocation::Client(ClientCommand(Box::new(command), global))),
-        Err(error) => Err(usage::say(&error)),
+        Ok(Cli { command, global }) => Ok(Invocation::Client(ClientCommand { command: Box::new(command), global, habit })),
+        Err(error) => Err(usage::say(&error, habit)),
     }
 }
 
@@ -126,7 +134,7 @@ fn create_args(words: Vec<String>) -> api::Result<CreateArgs> {
 pub fn definition() -> clap::Command {
     let mut all = outline();
     all.build();
-    all
+    help::grouped(all)
 }
 
 /// One command of the first level, with all that it takes.
@@ -154,10 +162,13 @@ fn as_in_docker<A: clap::Args>(command: clap::Command) -> clap::Command {
 
 /// Runs a request to the cluster and says how it went.
 pub async fn run(command: ClientCommand) -> ExitCode {
-    let ClientCommand(command, global) = command;
+    let ClientCommand { command, global, habit } = command;
     match command::run(*command, &global).await {
         Ok(code) => ExitCode::from(code),
-        Err(error) => fail(&error),
+        Err(mut error) => {
+            error.details.extend(habit.map(str::to_owned));
+            fail(&error)
+        }
     }
 }
 

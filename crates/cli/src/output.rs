@@ -1,5 +1,7 @@
 //! Lists: table, wide, json, yaml, name, csv; filtered and sorted. Data goes to standard output.
 
+pub mod details;
+
 use api::{Error, Result};
 use clap::{
     Args, ValueEnum,
@@ -109,11 +111,12 @@ pub fn select<T>(rows: &mut Vec<T>, columns: &[Column<T>], args: &ListArgs) -> R
     Ok(())
 }
 
-/// Prints one thing: as JSON or YAML whole, else as the table's row.
+/// Prints one object: as JSON, as YAML, or for people. People get the table's row, or every field if there are no columns.
 pub fn one<T: Serialize>(row: T, columns: &[Column<T>], format: Format) -> Result<()> {
     let text = match format {
         Format::Json => json(&row)?,
-        _ if columns.is_empty() || format == Format::Yaml => yaml(&row)?,
+        Format::Yaml => yaml(&row)?,
+        _ if columns.is_empty() => details::render(&row, &[])?,
         _ => render(&[row], columns, format)?,
     };
     print(&text)

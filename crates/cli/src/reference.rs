@@ -1,5 +1,7 @@
 //! Generates the reference of commands from their definitions. `INSTA_UPDATE=always` rewrites the page.
 
+mod flat_commands;
+
 use clap::{Arg, Command};
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -10,7 +12,7 @@ const HEAD: &str = "# Commands
 <!-- Generated. To update: INSTA_UPDATE=always cargo test -p roost-cli reference -->
 
 `--help` shows the same text for each command. Write sizes as `512M` or `2G`, and durations as `500ms`, `30s`, `5m` or `7d`. Many commands have a
-[short form](#short-forms), such as `addjob` for `job add`. See also [exit codes](errors.md).
+[flat form](flat-commands.md) as well. See also [exit codes](errors.md).
 
 Every command takes these flags:
 ";
@@ -63,42 +65,32 @@ fn section(command: &Command, name: &str, page: &mut String) {
     }
 }
 
-fn short_forms(all: &Command, page: &mut String) {
-    *page += "\n## Short forms\n\n| short form | command |\n|---|---|\n";
-    for word in crate::flat::words().into_iter().collect::<std::collections::BTreeSet<_>>() {
-        let line = crate::flat::rewrite(vec!["roost".into(), word.as_str().into()]);
-        let line: Vec<_> = line.iter().skip(1).map(|word| word.to_str().unwrap()).collect();
-        // Not every noun has every verb.
-        if line
-            .iter()
-            .filter(|word| !word.starts_with('-'))
-            .try_fold(all, |command, word| command.find_subcommand(*word))
-            .is_some()
-        {
-            writeln!(page, "| `{word}` | `{}` |", line.join(" ")).unwrap();
-        }
-    }
-}
-
 fn page() -> String {
     let all = crate::definition();
     let mut page = HEAD.to_owned() + &table(all.get_arguments().filter(|arg| arg.is_global_set()));
-    page += "\n| command | purpose |\n|---|---|\n";
-    for command in visible(&all) {
-        writeln!(page, "| [{0}](#{0}) | {1} |", command.get_name(), escaped(command.get_about())).unwrap();
+    for (title, names) in crate::help::GROUPS {
+        write!(page, "\n| {title} | |\n|---|---|\n").unwrap();
+        for command in names.iter().filter_map(|name| all.find_subcommand(name)) {
+            writeln!(page, "| [{0}](#{0}) | {1} |", command.get_name(), escaped(command.get_about())).unwrap();
+        }
     }
     for command in visible(&all) {
         section(command, command.get_name(), &mut page);
     }
-    short_forms(&all, &mut page);
     page
+}
+
+/// Checks that a generated page has this text, or rewrites it.
+#[track_caller]
+fn check_page(path: &str, text: &str) {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path);
+    if std::env::var_os("INSTA_UPDATE").is_some_and(|mode| mode == "always") {
+        fs::write(&file, text).unwrap();
+    }
+    assert!(fs::read_to_string(file).unwrap() == text, "{path} is out of date: run this test with INSTA_UPDATE=always");
 }
 
 #[test]
 fn the_page_matches_the_command_line() {
-    let (file, page) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(PAGE), page());
-    if std::env::var_os("INSTA_UPDATE").is_some_and(|mode| mode == "always") {
-        fs::write(&file, &page).unwrap();
-    }
-    assert!(fs::read_to_string(file).unwrap() == page, "{PAGE} is out of date: run this test with INSTA_UPDATE=always");
+    check_page(PAGE, &page());
 }

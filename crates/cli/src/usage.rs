@@ -1,13 +1,15 @@
 //! What is wrong with a command line, in a sentence of ours: the parser's own words are for programmers.
 
+pub mod habits;
+
 use crate::say;
-use api::Error;
+use api::{Error, suggest};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::{ffi::OsStr, process::ExitCode};
 
 /// Says what the parser has to say (help is an answer, everything else a usage error), and gives the exit code.
-pub fn say(error: &clap::Error) -> ExitCode {
-    match sentence(error) {
+pub fn say(error: &clap::Error, habit: Option<&str>) -> ExitCode {
+    match explain(error, habit) {
         Some(ours) => {
             say::error(&ours);
             ExitCode::from(ours.kind.exit_code())
@@ -17,6 +19,15 @@ pub fn say(error: &clap::Error) -> ExitCode {
             ExitCode::from(if error.use_stderr() { 2 } else { 0 })
         }
     }
+}
+
+/// The parser's error as one of ours, with the hint for a command of another tool in the place of its own. None for help and versions.
+fn explain(error: &clap::Error, habit: Option<&str>) -> Option<Error> {
+    let ours = sentence(error)?;
+    Some(match habit {
+        Some(hint) => ours.hint(hint),
+        None => ours,
+    })
 }
 
 /// Refuses names and paths that are empty, as a variable of a script that was never set leaves them. A container's own command may have
@@ -135,50 +146,39 @@ fn plain(why: &(dyn std::error::Error + 'static)) -> String {
     }
 }
 
-/// An unknown word with the nearest known ones. A flag's neighbours are its own command's.
+/// The error for an unknown command or flag, with the known ones that are spelled almost alike.
 fn unknown(what: &str, word: &str, error: &clap::Error) -> Error {
-    let known = [ContextKind::SuggestedSubcommand, ContextKind::SuggestedArg].into_iter().filter_map(|kind| error.get(kind));
-    let mut near: Vec<_> = known.flat_map(strings).map(|text| name(&command(error), flag(&text))).rev().collect();
+    let path = command(error);
+    let top = path.get(1).map_or_else(|| Some(crate::outline()), |verb| crate::defined(verb));
+    let parent = top.as_ref().and_then(|top| path.iter().skip(2).try_fold(top, |command, word| command.find_subcommand(word)));
+    let near = match parent {
+        Some(parent) if what == "flag" => similar_flags(parent, word),
+        Some(parent) => similar_commands(parent, word, path.len() <= 1),
+        None => Vec::new(),
+    };
+    let hint = suggest::did_you_mean(&near.iter().map(String::as_str).collect::<Vec<_>>());
+    Error::usage(format!("there is no {what} {word}")).hint(hint.unwrap_or_else(|| see(error)))
+}
+
+fn similar_flags(command: &clap::Command, word: &str) -> Vec<String> {
+    let known = command.get_arguments().filter(|arg| !arg.is_hide_set()).filter_map(clap::Arg::get_long);
+    suggest::similar(word.trim_start_matches('-'), known).into_iter().map(|name| format!("--{name}")).collect()
+}
+
+/// The commands below `parent` that `word` may mean. At the top level, flat commands are suggested if no other one is close.
+fn similar_commands(parent: &clap::Command, word: &str, is_top_level: bool) -> Vec<String> {
+    let visible = parent.get_subcommands().filter(|command| !command.is_hide_set());
+    let known = visible.flat_map(|command| std::iter::once(command.get_name()).chain(command.get_visible_aliases()));
+    let found = suggest::similar(word, known).into_iter().filter_map(|name| parent.find_subcommand(name));
+    let mut near: Vec<String> = found.map(|command| command.get_name().to_owned()).collect();
+    near.sort();
     near.dedup();
-    if what == "command" && command(error).len() <= 1 {
-        let flat: Vec<_> = crate::flat::words().into_iter().filter(|known| strsim::levenshtein(known, word) <= NEAR).collect();
-        near = if flat.is_empty() { near } else { flat };
+    if near.is_empty() && is_top_level {
+        let flat = crate::flat::words();
+        near.extend(suggest::similar(word, flat.iter().map(String::as_str)).into_iter().map(str::to_owned));
     }
-    let error_of_ours = Error::usage(format!("there is no {what} {word}"));
-    if let Some((_, instead)) =
-        ELSEWHERE.iter().find(|(theirs, _)| what == "command" && command(error).len() <= 1 && *theirs == word)
-    {
-        return error_of_ours.hint(*instead);
-    }
-    if near.is_empty() {
-        error_of_ours.hint(see(error))
-    } else {
-        error_of_ours.hint(format!("did you mean {}?", near.join(", ")))
-    }
+    near
 }
-
-/// What a command below one is called, if the word is short for it.
-fn name(above: &[String], word: &str) -> String {
-    let top = above.get(1).map_or_else(|| Some(crate::outline()), |verb| crate::defined(verb));
-    let above = top.as_ref().and_then(|top| above.iter().skip(2).try_fold(top, |command, word| command.find_subcommand(word)));
-    let command = above.and_then(|command| command.find_subcommand(word));
-    command.map_or(word, |command| command.get_name()).to_owned()
-}
-
-/// Commands of docker that are none here, and what to do instead.
-const ELSEWHERE: &[(&str, &str)] = &[
-    ("compose", "make a container or a job of each service: roost run, roost job add; they find each other by name"),
-    ("service", "see: roost job --help"),
-    ("stack", "make a job of each service: roost job add"),
-    ("node", "see: roost server --help"),
-    ("swarm", "make a cluster: roost up -d; add a server: roost token create, then there: roost join <token>"),
-    ("info", "see: roost version, roost server list, roost doctor"),
-    ("system", "see: roost image prune, roost server list, roost events"),
-    ("builder", "see: roost image prune"),
-];
-
-/// Letters that may be wrong in a flat command for it to be meant.
-const NEAR: usize = 1;
 
 /// `--memory <SIZE>` without its value.
 fn flag(argument: &str) -> &str {
@@ -239,7 +239,11 @@ mod tests {
     #[test]
     fn one_sentence_each() {
         let table = [
-            ("roost lst", "there is no command lst | did you mean ls, site, stop?"),
+            ("roost lst", "there is no command lst | did you mean ls?"),
+            ("roost rollout", "there is no command rollout | see: roost --help"),
+            ("roost job lst", "there is no command lst | did you mean list?"),
+            ("roost cert", "there is no command cert | did you mean certificates?"),
+            ("roost ls --format x", "there is no flag --format | see: roost ls --help"),
             ("roost qqqq", "there is no command qqqq | see: roost --help"),
             ("roost adjob web 3", "there is no command adjob | did you mean addjob?"),
             ("roost job ad web 3", "there is no command ad | did you mean add?"),

@@ -51,8 +51,8 @@ pub enum AppsVerb {
 pub struct ShowArgs {
     /// Its name
     pub app: String,
-    /// json or yaml
-    #[arg(short, long, value_parser = output::only(output::WHOLE), default_value = "yaml")]
+    /// Output format; table is text for people
+    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
     pub output: Format,
 }
 
@@ -81,7 +81,7 @@ pub struct DeleteArgs {
     pub change: TryArgs,
 }
 
-/// Find apps of the store by words of their names, categories and summaries
+/// Search the app store by name, category and summary
 ///
 /// Example: roost search wiki
 #[derive(Args)]
@@ -256,8 +256,7 @@ async fn got(global: &Global, args: GotArgs) -> Result<()> {
     };
     let record: AppRecord = client.get(&format!("{}/{name}", path::APPS)).await?;
     let record = if args.secrets { record } else { record.without_secrets() };
-    let format = if args.list.output == Format::Table { Format::Yaml } else { args.list.output };
-    output::one(record, &[], format)
+    output::one(record, &[], args.list.output)
 }
 
 async fn delete(global: &Global, args: DeleteArgs) -> Result<u8> {

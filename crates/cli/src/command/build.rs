@@ -1,9 +1,12 @@
 //! `build`: an image out of a Dockerfile or a recipe, and the folder it lies in.
 
+mod brief;
 mod commands;
 mod context;
 mod given;
 mod show;
+
+pub use brief::watch_briefly;
 
 use super::image;
 use crate::{
@@ -25,7 +28,6 @@ use base::supervise::Scope;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::{Args, ValueEnum};
 use commands::{CommandsArgs, ProgressArg};
-use futures_util::Stream;
 use given::Given;
 use http::Method;
 use recipe::{Ignore, Kind, Options, Plan, Platform};
@@ -35,7 +37,6 @@ use std::{
     io::Read as _,
     os::fd::OwnedFd,
     path::{Path, PathBuf},
-    time::Duration,
 };
 use wire::client::{Client, Lines};
 
@@ -223,14 +224,6 @@ async fn renew(client: &Client, plan: &Plan) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Shows how an image comes, until it is there.
-pub async fn watch<S>(lines: S, name: &str) -> Result<(ImageRecord, Duration)>
-where
-    S: Stream<Item = Result<ImageProgress>> + Unpin,
-{
-    show::follow(lines, name, ProgressArg::Auto).await
 }
 
 /// Builds an image of files that are at hand: an app's recipe and what it copies.

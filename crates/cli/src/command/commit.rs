@@ -33,7 +33,7 @@ pub struct PauseArgs {
     pub pause: bool,
 }
 
-/// Make an image of a container as it stands
+/// Save a container's files as an image
 ///
 /// Example: roost commit s2:c1 web
 ///
@@ -59,7 +59,9 @@ pub struct CommitArgs {
     pub change: TryArgs,
 }
 
-/// Copy a container with its files and volumes; the copy has an address of its own, and no published ports
+/// Copy a container with its files and volumes
+///
+/// The copy has its own address and no published ports.
 ///
 /// Example: roost clone c1 s3:c2 --start
 #[derive(Args)]
@@ -77,7 +79,7 @@ pub struct CloneArgs {
     pub change: ChangeArgs,
 }
 
-/// Take a snapshot of a container's files, list snapshots, restore one
+/// Take, list and restore snapshots of a container's files
 ///
 /// A snapshot is an image of the container: image list -a shows it.
 ///

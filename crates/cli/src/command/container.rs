@@ -17,7 +17,7 @@ use http::Method;
 use std::time::Duration;
 use wire::client::Client;
 
-/// Freeze or unfreeze containers, wherever they are
+/// Suspend all processes of containers, and keep their memory
 ///
 /// Example: roost freeze s2:c1 c2
 #[derive(Args)]
@@ -29,9 +29,27 @@ pub struct PowerArgs {
     pub change: ChangeArgs,
 }
 
-/// Stop or restart containers, wherever they are
+/// Resume the processes of frozen containers
 ///
-/// Each is asked to end, and killed when it takes longer than its own time to stop, or -t.
+/// Example: roost unfreeze s2:c1 c2
+#[derive(Args)]
+pub struct UnfreezeArgs {
+    #[command(flatten)]
+    pub containers: PowerArgs,
+}
+
+/// Stop containers and start them again
+///
+/// Example: roost restart -t 30 s2:c1 c2
+#[derive(Args)]
+pub struct RestartArgs {
+    #[command(flatten)]
+    pub containers: StopArgs,
+}
+
+/// Stop containers
+///
+/// Each container gets its stop signal. It is killed if it still runs after its stop timeout, or after -t.
 ///
 /// Example: roost stop -t 30 s2:c1 c2
 #[derive(Args)]

@@ -13,7 +13,7 @@ use http::Method;
 use std::time::Duration;
 use wire::client::Client;
 
-/// Show what happened
+/// Show the cluster's recent events
 ///
 /// Example: roost events -f
 #[derive(Args)]
@@ -35,7 +35,7 @@ pub struct EventsArgs {
     pub output: Format,
 }
 
-/// Explain the state of a container, instance, job or server, and say how to change it
+/// Explain the state of a container, job or server, and how to fix it
 ///
 /// For a URL or a managed service, each hop from the name to the backends is probed, and the exit code is 1 if one is broken.
 ///

@@ -158,7 +158,7 @@ async fn arrival(lines: &mut Lines<GetProgress>, name: &str, first: ImageProgres
         _ => Err(Error::failed("the image is not there yet, and something else was said")),
     });
     let all = stream::iter([Ok(first)]).chain(rest);
-    if let Ok((image, took)) = build::watch(all, name).await {
+    if let Ok((image, took)) = build::watch_briefly(all, name).await {
         announce(&image, took);
     }
 }

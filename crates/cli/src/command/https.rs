@@ -173,7 +173,7 @@ pub async fn issued(client: &Client, host: &str) -> Result<()> {
     Err(error.detail("the site is kept, and the order is repeated later").hint("see: roost certificates"))
 }
 
-/// List the certificates of sites and load balancers: when they expire, and when they are renewed
+/// List TLS certificates with their dates of expiry and renewal
 ///
 /// Example: roost certificates
 #[derive(Args)]

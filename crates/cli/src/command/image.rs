@@ -58,8 +58,8 @@ pub enum ImageCommand {
 pub struct ShowArgs {
     /// Its name
     pub name: String,
-    /// json or yaml
-    #[arg(short, long, value_parser = output::only(output::WHOLE), default_value = "yaml")]
+    /// Output format; table is text for people
+    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
     pub output: Format,
 }
 

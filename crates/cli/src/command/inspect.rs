@@ -17,7 +17,7 @@ use clap::{Args, ValueEnum};
 use serde_json::Value;
 use wire::client::Client;
 
-/// Show containers and images as docker inspect does
+/// Print containers and images as JSON, in the format of docker inspect
 ///
 /// Everything that Roost itself knows of them is in: roost show.
 ///

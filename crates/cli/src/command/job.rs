@@ -244,14 +244,17 @@ async fn show(client: &Client, args: ShowArgs) -> Result<()> {
     if matches!(args.output, Format::Json | Format::Yaml) {
         return output::one(job, COLUMNS, args.output);
     }
-    let rollout = job.rollout.as_ref().and_then(|rollout| rollout.message.clone());
-    let waiting = job.waiting.clone();
-    let instances = job.instances.clone();
-    output::one(job, COLUMNS, args.output)?;
+    output::one(job.clone(), COLUMNS, args.output)?;
     output::print("\n")?;
-    output::list(instances, INSTANCES, &ListArgs { output: args.output, ..ListArgs::default() })?;
-    for slot in waiting {
-        output::print(&format!("{}/{} waits: {}\n", args.name, slot.slot, slot.reasons.join("; ")))?;
+    print_instances(job, args.output)
+}
+
+/// Prints the table of a job's instances, why others are waiting, and how the last upgrade ended.
+pub fn print_instances(job: JobView, format: Format) -> Result<()> {
+    let rollout = job.rollout.as_ref().and_then(|rollout| rollout.message.clone());
+    output::list(job.instances, INSTANCES, &ListArgs { output: format, ..ListArgs::default() })?;
+    for slot in job.waiting {
+        output::print(&format!("{}/{} waits: {}\n", job.spec.name, slot.slot, slot.reasons.join("; ")))?;
     }
     rollout.map_or(Ok(()), |message| output::print(&format!("last upgrade: {message}\n")))
 }

@@ -1,4 +1,4 @@
-//! `ls`, `show`, `version`, `metrics`.
+//! `ls`, `version`, `metrics`.
 
 use crate::{
     format::Template,
@@ -9,16 +9,16 @@ use api::{
     image::ImageRecord,
     path,
     report::Health,
-    spec::{ContainerKind, PodTemplate},
-    view::{ContainerDetail, ContainerView, InstanceState, JobView, ServerView, SizeView, StatsView, Version},
+    spec::ContainerKind,
+    view::{ContainerView, InstanceState, SizeView, StatsView, Version},
 };
 use clap::Args;
 use http::Method;
 use serde::Serialize;
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 use wire::client::Client;
 
-/// List containers and instances, anywhere in the cluster
+/// List the containers and job instances of the cluster
 ///
 /// Example: roost ls, roost ls s2:, roost ls --filter state=running
 #[derive(Args)]
@@ -30,22 +30,6 @@ pub struct LsArgs {
     pub all: bool,
     #[command(flatten)]
     pub list: ListArgs,
-}
-
-/// Show everything about a container, instance, job, server or image, or an app of the store
-///
-/// A load balancer, web server, database or floating IP is drawn as the chain from its address to its backends.
-///
-/// Only values of environments are left out, since passwords are among them: roost inspect has those of containers.
-///
-/// Example: roost show web/3
-#[derive(Args)]
-pub struct ShowArgs {
-    /// Its name
-    pub name: String,
-    /// json or yaml. Default: yaml, or a picture of a managed service
-    #[arg(short, long, value_parser = output::only(output::WHOLE))]
-    pub output: Option<Format>,
 }
 
 /// A single thing with a format.
@@ -208,52 +192,6 @@ pub async fn ls(client: &Client, args: LsArgs) -> Result<()> {
         output::print("\n")?;
     }
     Ok(())
-}
-
-/// Stands for a value that is not shown.
-const HIDDEN: &str = "(see roost inspect)";
-
-/// `roost show`.
-pub async fn show(client: &Client, args: ShowArgs) -> Result<()> {
-    if let Some(chain) = super::chain::find(client, &args.name).await? {
-        return super::chain::print(&chain, args.output.unwrap_or_default());
-    }
-    let format = args.output.unwrap_or(Format::Yaml);
-    let segment = path::segment(&args.name);
-    let error = match client.get::<ContainerDetail>(&format!("{}/{segment}/detail", path::CONTAINERS)).await {
-        Ok(mut container) => {
-            hide(&mut container.template);
-            return output::one(container, &[], format);
-        }
-        Err(error) => error,
-    };
-    if !matches!(error.kind, Kind::NotFound | Kind::Usage) {
-        return Err(error);
-    }
-    if let Ok(mut job) = client.get::<JobView>(&format!("{}/{segment}", path::JOBS)).await {
-        hide(&mut job.spec.template);
-        return output::one(job, &[], format);
-    }
-    if let Ok(server) = client.get::<ServerView>(&format!("{}/{segment}", path::SERVERS)).await {
-        return output::one(server, &[], format);
-    }
-    if let Ok(image) = client.get::<api::image::ImageRecord>(&format!("{}/{segment}", path::IMAGES)).await {
-        return output::one(image, &[], format);
-    }
-    if let Some(app) = super::apps::known(&args.name) {
-        return output::one(app, &[], format);
-    }
-    Err(if error.kind == Kind::NotFound {
-        Error { message: format!("nothing here is named {}", args.name), ..error }
-    } else {
-        error
-    })
-}
-
-/// Without the values of its environment, where passwords are: what is shown lands in tickets and chats.
-fn hide(template: &mut Arc<PodTemplate>) {
-    let containers = &mut Arc::make_mut(template).containers;
-    containers.iter_mut().flat_map(|one| one.env.values_mut()).for_each(|value| *value = HIDDEN.to_owned());
 }
 
 /// `roost metrics`.

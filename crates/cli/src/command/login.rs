@@ -12,7 +12,7 @@ use clap::Args;
 use http::Method;
 use wire::client::Client;
 
-/// Log in to a registry: pulls, pushes and builds ask it as this user from then on
+/// Log in to a registry for later pulls, pushes and builds
 ///
 /// The login is checked first, and then kept and found where docker keeps it.
 ///
@@ -35,7 +35,7 @@ pub struct LoginArgs {
     pub insecure: bool,
 }
 
-/// Forget the login at a registry
+/// Delete the saved login of a registry
 ///
 /// Example: roost logout registry.example
 #[derive(Args)]

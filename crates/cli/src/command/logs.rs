@@ -11,7 +11,7 @@ use screen::Screen;
 use std::time::Duration;
 use wire::client::Client;
 
-/// Show a container's output
+/// Show the output of a container or job
 ///
 /// With -f it goes on with what comes, until the program has ended and nothing starts it again by itself.
 ///

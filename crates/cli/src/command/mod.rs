@@ -44,6 +44,7 @@ pub mod server;
 pub mod service;
 pub mod share;
 mod shared;
+pub mod show;
 pub mod site;
 pub mod start;
 pub mod stats;
@@ -90,9 +91,9 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Wait(args) => wait::wait(client, args).await,
         Command::Start(args) => start::start(client, args).await,
         Command::Stop(args) => container::stop(client, args, container::Verb::Stop).await,
-        Command::Restart(args) => container::stop(client, args, container::Verb::Restart).await,
+        Command::Restart(args) => container::stop(client, args.containers, container::Verb::Restart).await,
         Command::Freeze(args) => container::power(client, args, container::Verb::Freeze).await,
-        Command::Unfreeze(args) => container::power(client, args, container::Verb::Unfreeze).await,
+        Command::Unfreeze(args) => container::power(client, args.containers, container::Verb::Unfreeze).await,
         Command::Kill(args) => container::kill(client, args).await,
         Command::Rm(args) => container::remove(client, args).await,
         Command::Prune(args) => prune::prune(client, args).await,
@@ -127,7 +128,7 @@ async fn show(client: &Client, command: Command) -> Result<()> {
     match command {
         Command::Ls(args) => list::ls(client, args).await,
         Command::Ps(args) => ps::ps(client, args).await,
-        Command::Show(args) => list::show(client, args).await,
+        Command::Show(args) => show::show(client, args).await,
         Command::Port(args) => wait::port(client, args).await,
         Command::Logs(args) => logs::logs(client, args).await,
         Command::Diff(args) => own::diff(client, args).await,

@@ -22,7 +22,7 @@ macro_rules! commands {
         /// Every noun, with the commands in its own file.
         #[derive(Subcommand)]
         pub enum Nouns {
-            $(#[command(subcommand, about = concat!("Make, change, list and delete ", $many, ": ", $about))] $noun(Deferred<super::$word::Command>),)*
+            $(#[command(subcommand, about = summary(Kind::$noun))] $noun(Deferred<super::$word::Command>),)*
         }
 
         /// Runs a command about one.
@@ -32,6 +32,25 @@ macro_rules! commands {
     };
 }
 api::nouns!(commands);
+
+/// The description of a kind's commands in the top-level help.
+const fn summary(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Backup => "Back up data on a schedule, test the backups, and restore from them",
+        Kind::Config => "Store configuration files that containers mount",
+        Kind::Db => "Run MariaDB and PostgreSQL, with users, replicas and backups",
+        Kind::Endpoint => "Run discovery endpoints, which answer DNS and the Consul API",
+        Kind::Lb => "Balance connections over backends with HAProxy, Nginx or the kernel",
+        Kind::Network => "Create networks that isolate containers, and check connections",
+        Kind::Pool => "Run replicated storage for volumes on GlusterFS or MooseFS",
+        Kind::Rule => "Allow or deny traffic between networks",
+        Kind::Secret => "Store passwords and keys that only chosen containers can read",
+        Kind::Share => "Share a directory of one server with other servers over NFS",
+        Kind::Vip => "Keep a floating IP on a working server",
+        Kind::Webhook => "Send the cluster's events to a URL",
+        Kind::Webserver => "Run Nginx web servers, each of which serves many sites",
+    }
+}
 
 /// Arguments that make or change one that is the content of a file.
 #[derive(Args)]
@@ -49,8 +68,8 @@ pub struct ContentArgs {
 pub struct ShowArgs {
     /// Its name
     pub name: Name,
-    /// json or yaml
-    #[arg(short, long, value_parser = output::only(output::WHOLE), default_value = "yaml")]
+    /// Output format; table is text for people
+    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
     pub output: Format,
 }
 
@@ -112,7 +131,7 @@ pub async fn listed<T: Serialize + DeserializeOwned>(
 
 /// Shows one.
 pub async fn show(client: &Client, kind: Kind, args: &ShowArgs) -> Result<u8> {
-    output::one(client.get::<RecordView>(&one(kind, &args.name)).await?, COLUMNS, args.output).map(|()| 0)
+    output::one(client.get::<RecordView>(&one(kind, &args.name)).await?, &[], args.output).map(|()| 0)
 }
 
 /// Deletes them, one after the other.

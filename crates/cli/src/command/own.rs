@@ -48,7 +48,7 @@ fn line(change: &FileChange) -> String {
     format!("{letter} {}\n", printable(&change.path))
 }
 
-/// Write all files of a container as tar, without what is mounted in it
+/// Write a container's files to a tar archive, without its volumes
 ///
 /// Example: roost export web -o web.tar
 #[derive(Args)]

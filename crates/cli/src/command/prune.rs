@@ -14,7 +14,7 @@ use api::{Error, Result, path, view::ContainerView};
 use clap::Args;
 use wire::client::Client;
 
-/// Remove every container that does not run, and its files
+/// Remove all stopped containers and their files
 ///
 /// Those of jobs stay. Volumes with a name stay as well.
 ///

@@ -21,7 +21,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use wire::client::Client;
 
-/// List the containers that run, anywhere in the cluster; with -a all of them
+/// List running containers, with the flags of docker ps
 ///
 /// Filters are docker's (status, name, label, ancestor, health, exited, publish, volume), or a column of the table. A container's name is
 /// its ID.

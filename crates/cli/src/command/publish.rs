@@ -15,7 +15,9 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 use wire::client::Client;
 
-/// Publish a port of a container on its server, or a port of a job on every server; --list shows all published ports
+/// Forward a port of the servers to a container or job
+///
+/// A container's port is published on its server, and a job's port on every server. --list shows all published ports.
 ///
 /// Example: roost pub s1:ha1 80, roost publish web 8080:80
 #[derive(Args)]

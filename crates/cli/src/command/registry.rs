@@ -93,8 +93,8 @@ const COLUMNS: &[Column<Row>] = &[
 /// Example: roost registry show
 #[derive(Args)]
 pub struct ShowArgs {
-    /// json or yaml
-    #[arg(short, long, value_parser = output::only(output::WHOLE), default_value = "yaml")]
+    /// Output format; table is text for people
+    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
     pub output: Format,
 }
 

@@ -27,7 +27,7 @@ use http::Method;
 use std::{cell::Cell, net::Ipv4Addr, sync::Arc, time::Duration};
 use wire::client::Client;
 
-/// Run a container: make it, start it, and show its output until it ends
+/// Create and start a container
 ///
 /// Everything behind the image is the command, as in docker. The name may stand before the image instead of behind --name; then flags may
 /// follow the image. With -it the program has this terminal, and Ctrl-P Ctrl-Q detaches from it. The program's exit code is passed through.
@@ -74,7 +74,7 @@ pub struct PlaceArgs {
     pub ip: Option<Ipv4Addr>,
 }
 
-/// Make a container without starting it
+/// Create a container without starting it
 ///
 /// Name, image and command as in roost run.
 ///

@@ -99,9 +99,13 @@ pub async fn list(client: &Client, kind: Kind, args: &ListArgs) -> Result<u8> {
 }
 
 pub async fn show(client: &Client, kind: Kind, args: &ShowArgs) -> Result<u8> {
-    let view: RecordView = client.get(&noun::one(kind, &args.name)).await?;
-    if args.output != Format::Table {
-        return output::one(view, COLUMNS, args.output).map(|()| 0);
+    print(client.get(&noun::one(kind, &args.name)).await?, args.output).map(|()| 0)
+}
+
+/// Prints a share or pool with the state of its parts.
+pub fn print(view: RecordView, format: Format) -> Result<()> {
+    if format != Format::Table {
+        return output::one(view, COLUMNS, format);
     }
     let StorageHealth { parts, pending, problems, fix, .. } = health(&view);
     let line = |label: &str, text: String| format!("{label:<12}{text}\n");
@@ -113,7 +117,7 @@ pub async fn show(client: &Client, kind: Kind, args: &ShowArgs) -> Result<u8> {
     };
     text.extend(problems.into_iter().map(|problem| line("problem", problem)).chain(fix.map(|fix| line("fix", fix))));
     output::print(&format!("{text}\n"))?;
-    output::list(parts, PARTS, &ListArgs::default()).map(|()| 0)
+    output::list(parts, PARTS, &ListArgs::default())
 }
 
 pub async fn delete(client: &Client, kind: Kind, args: &DeleteArgs) -> Result<u8> {

@@ -20,7 +20,7 @@ use wire::client::Client;
 /// Longest wait for the exit code of a program that has ended.
 const KNOWN: Duration = Duration::from_secs(10);
 
-/// Start containers, wherever they are
+/// Start stopped containers
 ///
 /// Example: roost start s2:c1 c2
 #[derive(Args)]

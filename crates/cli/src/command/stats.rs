@@ -1,6 +1,7 @@
 //! `stats` and `top`: use of resources.
 
 mod past;
+mod select;
 
 use crate::{
     format::Template,
@@ -17,12 +18,14 @@ use serde::Serialize;
 use std::{collections::BTreeMap, io::IsTerminal, time::Duration};
 use wire::client::Client;
 
-/// Show what containers use now, measured over half a second, or what they have used lately
+/// Show the CPU, memory and network use of containers and jobs
 ///
-/// Example: roost stats web/1 --since 1h
+/// The CPU is measured over half a second. A job stands for all of its instances.
+///
+/// Example: roost stats web --since 1h
 #[derive(Args)]
 pub struct StatsArgs {
-    /// Only these
+    /// Only these containers, jobs, or servers written as s2:
     pub names: Vec<String>,
     /// Those that do not run as well, which use nothing
     #[arg(short, long)]
@@ -43,7 +46,7 @@ pub struct StatsArgs {
     pub list: ListArgs,
 }
 
-/// Show the containers that use most, again and again
+/// Watch the containers that use the most CPU or memory
 ///
 /// Example: roost top
 #[derive(Args)]
@@ -168,19 +171,12 @@ impl Listed {
     }
 }
 
-/// One that does not run uses nothing; one that is not there is a mistake.
-async fn exist(client: &Client, names: &[String], found: &[&StatsView]) -> Result<()> {
-    for name in names.iter().filter(|name| !found.iter().any(|found| found.name == **name)) {
-        client.get::<ContainerView>(&format!("{}/{}", path::CONTAINERS, path::segment(name))).await?;
-    }
-    Ok(())
-}
-
 /// `roost stats`.
 pub async fn stats(client: &Client, args: StatsArgs) -> Result<()> {
     if let Some(MomentArg(since)) = args.since {
-        let all = past::ask(client, &args.names, since).await?;
-        exist(client, &args.names, &all.iter().collect::<Vec<_>>()).await?;
+        let names = if args.names.is_empty() { Vec::new() } else { select::containers(client, &args.names).await? };
+        let is_none_selected = names.is_empty() && !args.names.is_empty();
+        let all = if is_none_selected { Vec::new() } else { past::ask(client, &names, since).await? };
         return past::show(all, &args.list);
     }
     let template = Template::asked(args.format.as_deref())?;
@@ -190,8 +186,8 @@ pub async fn stats(client: &Client, args: StatsArgs) -> Result<()> {
             rows.extend(still(client, &rows).await?);
         }
         if !args.names.is_empty() {
-            rows.retain(|row| args.names.contains(&row.now.name));
-            exist(client, &args.names, &rows.iter().map(|row| &row.now).collect::<Vec<_>>()).await?;
+            let names = select::containers(client, &args.names).await?;
+            rows.retain(|row| names.contains(&row.now.name));
         }
         match &template {
             Some(template) => {

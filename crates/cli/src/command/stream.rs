@@ -14,7 +14,9 @@ use clap::Args;
 use std::path::PathBuf;
 use wire::client::Client;
 
-/// Run a command in a container, wherever it is; its exit code is passed through
+/// Run a command in a container
+///
+/// The exit code is that of the command.
 ///
 /// Example: roost exec s2:c1 -- hostname
 ///
@@ -58,7 +60,7 @@ pub struct ExecArgs {
     pub command: Vec<String>,
 }
 
-/// Attach to a container: show its output from now on, and send it what you type
+/// Connect this terminal to a container's input and output
 ///
 /// With a terminal (run -t), every key goes to the program, Ctrl-C as well; Ctrl-P Ctrl-Q detaches and leaves it running. Without one,
 /// Ctrl-C only ends the watching. The program's exit code is passed through.

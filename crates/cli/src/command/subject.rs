@@ -49,6 +49,9 @@ impl SubjectArgs {
         let first = words.next().unwrap_or_default();
         let rest: Vec<String> = words.collect();
         let command = &crate::defined(verb).unwrap_or_default();
+        if self.name.is_none() && names_a_server(client, &first).await? {
+            return on_server(first, &rest, command);
+        }
         // Only behind an image that has a name before it, a flag can be misspelt.
         let slip = rest.get(1).is_some_and(|word| docker::is_slip(word, command));
         let form = match &self.name {
@@ -69,13 +72,38 @@ impl SubjectArgs {
             let name = self.name.clone().unwrap_or_else(|| invented(&first));
             return Ok(Subject { name, image: first, command, flags: Vec::new() });
         }
-        let mut line = docker::split(&rest[1..], command, Unknown::IsWord);
-        if line.words.first().is_some_and(|word| docker::is_slip(word, command)) {
-            line = docker::split(&rest[1..], command, Unknown::IsFlag);
-        }
-        let Line { flags, words } = line;
+        let Line { flags, words } = behind_image(&rest[1..], command);
         Ok(Subject { name: first, image: rest[0].clone(), command: words, flags })
     }
+}
+
+/// Splits the words behind the image of a named container into flags and the command. A misspelt flag counts as a flag.
+fn behind_image(words: &[String], command: &clap::Command) -> Line {
+    let line = docker::split(words, command, Unknown::IsWord);
+    if line.words.first().is_some_and(|word| docker::is_slip(word, command)) {
+        docker::split(words, command, Unknown::IsFlag)
+    } else {
+        line
+    }
+}
+
+/// Whether a word is `server:name` and not `image:tag`. An image that the cluster has, or a tag such as `7` or `latest`, stays an image.
+async fn names_a_server(client: &Client, word: &str) -> Result<bool> {
+    let is_name = |name: &str| name.starts_with(|c: char| c.is_ascii_alphabetic()) && name != "latest";
+    Ok(word.split_once(':').is_some_and(|(_, name)| is_name(name))
+        && may_be_named(client, word).await?
+        && !is_image(client, word).await?)
+}
+
+/// Reads `server:name [flags] image [flags] [command]`.
+fn on_server(name: String, rest: &[String], command: &clap::Command) -> Result<Subject> {
+    let before = docker::split(rest, command, Unknown::IsFlag);
+    let Some((image, behind)) = before.words.split_first() else {
+        let error = Error::usage(format!("IMAGE is missing: {name} names a container on a server"));
+        return Err(error.hint(format!("if it is an image, pull it first: roost image pull {name}")));
+    };
+    let Line { flags, words } = behind_image(behind, command);
+    Ok(Subject { name, image: image.clone(), command: words, flags: [before.flags.clone(), flags].concat() })
 }
 
 /// Whether an image has its own name in front, with nothing but flags behind.

@@ -27,7 +27,7 @@ pub enum Verbs {
     Move(MoveArgs),
     Push(PushEither),
     Pull(PullEither),
-    /// Moves and copies of containers between servers
+    /// List or cancel moves and copies of containers between servers
     #[command(subcommand)]
     Transfer(TransferCommand),
 }
@@ -61,7 +61,7 @@ pub struct MoveArgs {
     change: TryArgs,
 }
 
-/// Copy a container to a server, or push an image to a registry
+/// Push an image to a registry, or copy a container to another server
 ///
 /// With a server as the destination, the container is copied with its image, files and volumes. Without a destination, or with one
 /// that contains a slash, an image is pushed.
@@ -77,7 +77,7 @@ pub struct PushEither {
     copy: CopyFlags,
 }
 
-/// Copy a container to this server, or pull an image from a registry
+/// Pull an image from a registry, or copy a container to this server
 ///
 /// SERVER:CONTAINER is copied with its image, files and volumes. Anything else is the name of an image.
 ///

@@ -7,6 +7,8 @@ mod snapshots;
 
 pub use args::VolumeCommand;
 
+pub use show::show_if_exists;
+
 use super::To;
 use crate::{filter, flags::TryArgs, output, ports::PairArg, progress::Line, say, several::Several};
 use api::{

@@ -48,7 +48,7 @@ async fn ended(client: &Client, target: &str) -> Result<i32> {
     code.ok_or_else(|| Error::not_found(format!("container {target} was removed before its exit code was known")))
 }
 
-/// Show which ports of the server lead to a container
+/// List the published ports of a container
 ///
 /// Example: roost port web 80
 #[derive(Args)]

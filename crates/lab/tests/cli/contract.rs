@@ -186,8 +186,11 @@ fn below(command: &[String]) -> Vec<Vec<String>> {
     let mut words: Vec<&str> = command.iter().map(String::as_str).collect();
     words.push("--help");
     let help = alone(&words).must(0).stdout;
-    let Some((_, list)) = help.split_once("\nCommands:\n") else { return Vec::new() };
-    let names = list.lines().take_while(|line| !line.is_empty()).filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    // The top-level help has several groups of commands, and the options follow them.
+    let first = if command.is_empty() { "\nCommon commands:\n" } else { "\nCommands:\n" };
+    let Some((_, list)) = help.split_once(first) else { return Vec::new() };
+    let lines = list.lines().take_while(|line| !["Options:", "Arguments:"].contains(line));
+    let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     let named = names.filter(|name| !name.is_empty() && *name != "help");
     named.map(|name| [command, &[name.to_owned()]].concat()).collect()
 }

@@ -17,8 +17,9 @@ fn call(lab: &Lab, route: &str, body: &str) -> (u16, Value) {
 #[test]
 fn the_output_formats_of_the_first_release_are_accepted() {
     let lab = &Lab::up(1);
-    let table = ok(lab, "server show s1 -o table");
-    assert!(table.stdout.contains("name: s1") && table.stderr.contains("prints yaml"), "{table}");
+    assert!(ok(lab, "server show s1 -o table").stdout.starts_with("name "));
+    let csv = ok(lab, "server show s1 -o csv");
+    assert!(csv.stdout.starts_with("name ") && csv.stderr.contains("prints table"), "{csv}");
     assert_eq!(ok(lab, "version -o wide").stdout, ok(lab, "version").stdout);
     lab::line::refused(lab, "version -o xml", 2, "xml");
 }

@@ -6,4 +6,5 @@ mod contract;
 mod deprecated;
 mod files;
 mod lists;
+mod newcomer;
 mod refusals;

@@ -249,14 +249,20 @@ fn jobs() {
     assert_snapshot!(no(&lab, "scalejob front x", 2), @r#"error: "x" is not a number of instances: write a number, +2 or -2"#);
     assert_snapshot!(no(&lab, "scalejob front -9", 2), @"error: -7 is not a number of instances: use 0 to 100000");
     assert_snapshot!(no(&lab, "scalejob fornt 3", 3), @"error: no job fornt (did you mean front?)");
-    assert_snapshot!(no(&lab, "upgradejob nojob", 3), @"error: no job nojob (did you mean front?)");
+    assert_snapshot!(no(&lab, "upgradejob nojob", 3), @r"
+    error: no job nojob
+      these exist: front
+    ");
     assert_snapshot!(no(&lab, "upgradejob front -i x", 2), @r#"error: --interval: "x" is not a duration: write seconds, or a number and ms, s, m, h or d, as in 20s"#);
     assert_snapshot!(no(&lab, "rollbackjob front", 3), @"error: job front has no earlier revision to go back to");
     assert_snapshot!(no(&lab, "rollbackjob front 7", 3), @r"
     error: job front has no revision 7
       it has had no other
     ");
-    assert_snapshot!(no(&lab, "deljob nojob", 3), @"error: no job nojob (did you mean front?)");
+    assert_snapshot!(no(&lab, "deljob nojob", 3), @r"
+    error: no job nojob
+      these exist: front
+    ");
     assert_snapshot!(no(&lab, "stop front/1", 2), @r"
     error: front/1 belongs to job front, which would only replace it
       change the job: roost job scale front <count>, or roost job delete front
@@ -325,7 +331,7 @@ fn servers_and_subnets() {
 #[test]
 fn words_that_are_none() {
     let lab = Lab::up(1);
-    assert_snapshot!(no(&lab, "lst", 2), @"error: there is no command lst (did you mean ls, site, stop?)");
+    assert_snapshot!(no(&lab, "lst", 2), @"error: there is no command lst (did you mean ls?)");
     assert_snapshot!(no(&lab, "adjob web 3", 2), @"error: there is no command adjob (did you mean addjob?)");
     assert_snapshot!(no(&lab, "job lst", 2), @"error: there is no command lst (did you mean list?)");
     assert_snapshot!(no(&lab, "run -d c1 tiny --memry 4M", 2), @"error: there is no flag --memry (did you mean --memory?)");

@@ -67,6 +67,7 @@ const PROSE: &[&str] = &[
     "docs/performance.md",
     "docs/reference/commands.md",
     "docs/reference/files.md",
+    "docs/reference/flat-commands.md",
     "docs/reference/ports.md",
     "docs/shared-storage.md",
 ];

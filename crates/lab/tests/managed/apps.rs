@@ -54,7 +54,8 @@ fn the_catalogue_is_there_without_a_cluster() {
     let found = alone(&["search", "wiki"]).must(0);
     assert!(found.stdout.lines().next().unwrap().starts_with("NAME"), "{found}");
     assert!(found.stdout.lines().any(|line| line.starts_with("dokuwiki ")), "{found}");
-    let shown = alone(&["apps", "show", "wordpress"]).must(0);
+    assert!(alone(&["apps", "show", "wordpress"]).must(0).stdout.contains("  docker.io/library/wordpress:"));
+    let shown = alone(&["apps", "show", "wordpress", "-o", "yaml"]).must(0);
     for fact in ["image: docker.io/library/wordpress:", "WORDPRESS_DB_HOST", "- mysql", "licence: GPL-2.0-or-later"] {
         assert!(shown.stdout.contains(fact), "{fact}: {shown}");
     }

@@ -295,7 +295,9 @@ impl Keys {
     }
 }
 
-/// Restore a cluster from its backup on this bare machine: its state, secrets, images, containers and volumes
+/// Rebuild a whole cluster on this machine from its backup
+///
+/// The machine must not run Roost yet. It gets the state, secrets, images, containers and volumes.
 ///
 /// Example: roost restore /mnt/backups/roost
 #[derive(Args, Clone)]

@@ -37,8 +37,8 @@ pub struct ScheduleArgs {
     every: Option<Span>,
     #[command(flatten)]
     keeping: Keeping,
-    /// How to show it
-    #[arg(short, long, default_value = "yaml", value_parser = output::only(output::WHOLE))]
+    /// Output format; table is text for people
+    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
     output: Format,
     #[command(flatten)]
     change: TryArgs,

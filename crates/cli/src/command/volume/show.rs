@@ -70,8 +70,19 @@ pub async fn list(client: &Client, VolumeListArgs { format, mut list }: VolumeLi
 }
 
 pub async fn show(client: &Client, args: &ShowArgs) -> Result<u8> {
-    let details = details(client, &args.volume, args.server.as_ref()).await?;
-    if args.output == Format::Table { output::print(&text(&details)) } else { output::one(details, &[], args.output) }.map(|()| 0)
+    print(&details(client, &args.volume, args.server.as_ref()).await?, args.output).map(|()| 0)
+}
+
+/// Shows the volume of this name. False if there is none.
+pub async fn show_if_exists(client: &Client, name: &str, format: Format) -> Result<bool> {
+    if !client.get::<Vec<VolumeView>>(path::VOLUMES).await?.iter().any(|volume| volume.name == name) {
+        return Ok(false);
+    }
+    print(&details(client, name, None).await?, format).map(|()| true)
+}
+
+fn print(details: &VolumeDetails, format: Format) -> Result<()> {
+    if format == Format::Table { output::print(&text(details)) } else { output::one(details, &[], format) }
 }
 
 fn text(details: &VolumeDetails) -> String {

@@ -1,0 +1,110 @@
+//! `show`: one object of any kind, found by its name.
+
+use super::{apps, chain, job, noun, shared, volume};
+use crate::output::{self, Format};
+use api::{
+    Error, Kind, Name, Result,
+    image::ImageRecord,
+    noun::{Kind as RecordKind, RecordView},
+    path,
+    spec::PodTemplate,
+    view::{ContainerDetail, JobView, ServerView},
+};
+use clap::Args;
+use std::sync::Arc;
+use wire::client::Client;
+
+/// Stands for a value that is not shown.
+const HIDDEN: &str = "(see roost inspect)";
+
+/// Show a container, job, server, image, volume, network or any other object
+///
+/// A load balancer, web server, database or floating IP is drawn as the chain from its address to its backends. If objects of several kinds have
+/// the name, use the command of the kind that you mean, such as roost volume show.
+///
+/// The values of environment variables are left out, because they often hold passwords. To see those of a container, use roost inspect.
+///
+/// Example: roost show web/3
+#[derive(Args)]
+pub struct ShowArgs {
+    /// Its name
+    pub name: String,
+    /// Output format; table is text for people
+    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+    pub output: Format,
+}
+
+/// `roost show`. The order of the kinds decides between objects of the same name, so new kinds go to the end.
+pub async fn show(client: &Client, ShowArgs { name, output: format }: ShowArgs) -> Result<()> {
+    if let Some(chain) = chain::find(client, &name).await? {
+        return chain::print(&chain, format);
+    }
+    let segment = path::segment(&name);
+    let error = match client.get::<ContainerDetail>(&format!("{}/{segment}/detail", path::CONTAINERS)).await {
+        Ok(mut container) => {
+            hide_environment(&mut container.template);
+            return show_container(container, format);
+        }
+        Err(error) if matches!(error.kind, Kind::NotFound | Kind::Usage) => error,
+        Err(error) => return Err(error),
+    };
+    if let Ok(job) = client.get::<JobView>(&format!("{}/{segment}", path::JOBS)).await {
+        return show_job(job, format);
+    }
+    if let Ok(server) = client.get::<ServerView>(&format!("{}/{segment}", path::SERVERS)).await {
+        return output::one(server, &[], format);
+    }
+    if let Ok(image) = client.get::<ImageRecord>(&format!("{}/{segment}", path::IMAGES)).await {
+        return output::one(image, &[], format);
+    }
+    if let Some(app) = apps::known(&name) {
+        return output::one(app, &[], format);
+    }
+    if show_record(client, &name, format).await? || volume::show_if_exists(client, &name, format).await? {
+        return Ok(());
+    }
+    Err(if error.kind == Kind::NotFound { Error { message: format!("nothing here is named {name}"), ..error } } else { error })
+}
+
+fn show_container(container: ContainerDetail, format: Format) -> Result<()> {
+    match format {
+        // The line of the image has the digest, and `state` sums up the other two.
+        Format::Table => output::print(&output::details::render(&container, &["digest", "phase", "wanted"])?),
+        _ => output::one(container, &[], format),
+    }
+}
+
+fn show_job(mut job: JobView, format: Format) -> Result<()> {
+    hide_environment(&mut job.spec.template);
+    if format != Format::Table {
+        return output::one(job, &[], format);
+    }
+    output::print(&output::details::render(&job, &["instances", "waiting", "history"])?)?;
+    output::print("\n")?;
+    job::print_instances(job, format)
+}
+
+/// Shows the network, secret or other record of this name. False if there is none.
+async fn show_record(client: &Client, name: &str, format: Format) -> Result<bool> {
+    let Ok(name) = name.parse::<Name>() else { return Ok(false) };
+    for kind in RecordKind::ALL.iter().copied() {
+        let view = match client.get::<RecordView>(&noun::one(kind, &name)).await {
+            Ok(view) => view,
+            Err(error) if error.kind == Kind::Unreachable => return Err(error),
+            // A token's role may not allow it to read every kind.
+            Err(_) => continue,
+        };
+        return match kind {
+            RecordKind::Pool | RecordKind::Share => shared::print(view, format),
+            _ => output::one(view, &[], format),
+        }
+        .map(|()| true);
+    }
+    Ok(false)
+}
+
+/// Hides the values of environment variables, because users paste this output into tickets and chats.
+fn hide_environment(template: &mut Arc<PodTemplate>) {
+    let containers = &mut Arc::make_mut(template).containers;
+    containers.iter_mut().flat_map(|one| one.env.values_mut()).for_each(|value| *value = HIDDEN.to_owned());
+}

@@ -1,0 +1,84 @@
+//! The top-level help, which lists the commands in groups by task.
+
+use clap::Command;
+use std::fmt::Write as _;
+
+/// Each heading with its commands. The most common ones come first. A test checks that every visible command is here once.
+pub const GROUPS: &[(&str, &[&str])] = &[
+    ("Common commands", &["up", "run", "job", "get", "ls", "show", "logs", "exec", "why", "rm"]),
+    (
+        "Containers",
+        &["create", "start", "stop", "restart", "kill", "freeze", "unfreeze", "wait", "attach", "set", "rename", "prune"],
+    ),
+    ("Copying containers and their files", &["cp", "diff", "export", "clone", "snapshot", "move", "transfer"]),
+    ("Images and apps", &["image", "build", "commit", "pull", "push", "login", "logout", "registry", "apps", "search"]),
+    ("Sites and load balancers", &["webserver", "site", "certificates", "hosts", "lb", "vip"]),
+    ("Networks and discovery", &["publish", "unpublish", "port", "network", "rule", "ip", "service", "check", "endpoint"]),
+    ("Data and configuration", &["db", "volume", "share", "pool", "backup", "restore", "config", "secret"]),
+    ("Monitoring", &["ps", "inspect", "stats", "top", "events", "metrics", "webhook"]),
+    ("Servers and access", &["server", "join", "leave", "down", "token", "context"]),
+    ("Tools", &["sandbox", "doctor", "completion", "version"]),
+];
+
+/// Replaces the single list of commands in the help of `root` by the groups. The descriptions must be defined already.
+pub fn grouped(root: Command) -> Command {
+    let (heading, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
+    let width = GROUPS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();
+    let mut list = String::new();
+    for (title, names) in GROUPS {
+        let _ = writeln!(list, "{heading}{title}:{heading:#}");
+        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let _ = writeln!(list, "  {literal}{:width$}{literal:#}  {about}", command.get_name());
+        }
+        list.push('\n');
+    }
+    root.help_template(format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}{heading}Options:{heading:#}\n{{options}}{{after-help}}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    /// Longest description that fits beside its command in a terminal of 100 columns.
+    const DESCRIPTION_MAX: usize = 84;
+
+    fn visible(command: &Command) -> impl Iterator<Item = &Command> {
+        command.get_subcommands().filter(|one| !one.is_hide_set() && one.get_name() != "help")
+    }
+
+    #[test]
+    fn the_help_shows_the_groups() {
+        insta::assert_snapshot!(crate::definition().term_width(100).render_help().to_string());
+    }
+
+    #[test]
+    fn every_command_is_in_one_group_and_fits_on_one_line() {
+        let root = crate::definition();
+        let mut listed: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+        let mut defined: Vec<&str> = visible(&root).map(Command::get_name).collect();
+        listed.sort_unstable();
+        defined.sort_unstable();
+        assert_eq!(listed, defined);
+        for command in visible(&root) {
+            let about = command.get_about().unwrap().to_string();
+            assert!(about.chars().count() <= DESCRIPTION_MAX, "{}: {about}", command.get_name());
+        }
+    }
+
+    #[test]
+    fn no_two_commands_share_a_description() {
+        let root = crate::definition();
+        let (mut open, mut seen) = (vec![("roost".to_owned(), &root)], BTreeMap::new());
+        while let Some((name, command)) = open.pop() {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            assert!(!about.is_empty(), "{name} has no description");
+            open.extend(visible(command).map(|below| (format!("{name} {}", below.get_name()), below)));
+            assert_eq!(seen.insert(about, name.clone()), None, "{name} has the same description");
+        }
+        assert!(seen.len() > 200, "{}", seen.len());
+    }
+}
