@@ -32,6 +32,8 @@ pub struct App {
     pub web: Option<u16>,
     /// Every port it listens on.
     pub ports: Vec<Port>,
+    /// Port ranges that are published on its server under the same numbers, unless the user publishes a part of them.
+    pub publish: Vec<api::spec::PortRange>,
     /// Directories whose content must outlive a container.
     pub volumes: Vec<String>,
     /// Where these facts are from, in words.
@@ -65,6 +67,8 @@ pub struct Packages {
     pub files: BTreeMap<String, String>,
     /// Commands of a shell, run once while the image is made, after the files are there. They need no network.
     pub run: Vec<String>,
+    /// Files that are compiled for the image.
+    pub compile: Option<Compile>,
     /// Program and arguments.
     pub command: Vec<String>,
     /// What asks it to stop; SIGTERM when absent.
@@ -77,6 +81,19 @@ pub struct Packages {
     pub volumes: Option<Vec<String>>,
     /// Instead of the app's own.
     pub check: Option<Check>,
+}
+
+/// The table `[packages.compile]`: a build stage on top of the app's packages. Only what it leaves in `/out` reaches the image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Compile {
+    /// The compiler and other packages that only this stage has.
+    pub install: Vec<String>,
+    /// Packages that are unpacked without their dependencies. They are downloaded with the app's packages, so the versions match.
+    pub unpack: Vec<String>,
+    /// Source files by their absolute paths.
+    pub files: BTreeMap<String, String>,
+    /// Shell commands, which get no access to the package mirror.
+    pub run: Vec<String>,
 }
 
 /// How an app is another's database: which of its settings say what is made at its first start.

@@ -31,7 +31,7 @@ mod words;
 mod tests;
 
 pub use address::Address;
-pub use app::{App, Check, Database, Engine, Packages, Port, Serves, Setting, Source};
+pub use app::{App, Check, Compile, Database, Engine, Packages, Port, Serves, Setting, Source};
 pub use catalogue::Catalogue;
 pub use compose::{Furnished, Order, Part, Reach, no_packages};
 pub use instance::{Instance, instantiate};

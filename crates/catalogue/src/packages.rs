@@ -2,9 +2,9 @@
 //!
 //! What is made of it is a recipe as `roost build` reads it, on top of a small system that all of them share. Pure.
 
-use crate::app::Packages;
+use crate::app::{Compile, Packages};
 use sha2::{Digest as _, Sha256};
-use std::fmt::Write as _;
+use std::{collections::BTreeMap, fmt::Write as _};
 
 /// Characters of an image's tag.
 const TAG: usize = 12;
@@ -24,28 +24,34 @@ impl Packages {
     pub const RELEASE: &str = "bookworm";
     /// Directory of the files in what the recipe copies from.
     const FILES: &str = "files";
+    /// The same for the files of the compile stage.
+    const SOURCES: &str = "sources";
 
     /// Name of the base: the smallest system there is of the release, with its package manager.
     pub const BASE: &str = "packages/debian:bookworm";
 
     /// Name of the image that the recipe makes. Other packages or files give another name.
     pub fn image(&self, app: &str) -> String {
-        let files = self.files.iter().flat_map(|(path, content)| [path.clone(), content.clone()]);
+        let sources = self.compile.iter().flat_map(|compile| &compile.files);
+        let files = self.files.iter().chain(sources).flat_map(|(path, content)| [path.clone(), content.clone()]);
         let image = tag(&[self.recipe()].into_iter().chain(files).collect::<Vec<_>>());
         format!("app/{app}:{image}")
     }
 
     /// The recipe that makes the image.
     pub fn recipe(&self) -> String {
-        let mut text = format!("FROM {}\n{INSTALL} {}\n", Self::BASE, self.install.join(" "));
-        for (path, content) in &self.files {
-            let mode = if content.starts_with("#!") { 755 } else { 644 };
-            // Writing to a string cannot fail.
-            let _ = writeln!(text, "COPY --chmod={mode} {}{path} {path}", Self::FILES);
-        }
-        for line in &self.run {
-            let _ = writeln!(text, "RUN {line}");
-        }
+        self.recipe_with(INSTALL)
+    }
+
+    /// The recipe in which `install` begins each step that installs packages.
+    fn recipe_with(&self, install: &str) -> String {
+        let own = format!("{install} {}", self.install.join(" "));
+        let mut text = match &self.compile {
+            Some(compile) => compile.stages(&own, install),
+            None => format!("FROM {}\n{own}\n", Self::BASE),
+        };
+        text += &steps(Self::FILES, &self.files, &self.run);
+        // Writing to a string cannot fail.
         if let Some(signal) = &self.stop_signal {
             let _ = writeln!(text, "STOPSIGNAL {signal}");
         }
@@ -54,19 +60,56 @@ impl Packages {
         text
     }
 
-    /// The recipe as a server builds it, and the id of a secret that the build request must offer. With that secret, the step that
-    /// installs packages gets the server's network and apt settings. The image's content and name do not depend on them.
+    /// The recipe as a server builds it, and the id of a secret that the build request must offer. With that secret, the steps that
+    /// install packages get the server's network and apt settings. The image's content and name do not depend on them.
     pub fn recipe_for_server(&self) -> (String, String) {
         // No line of `run` can name this id, because the id is a digest of those lines.
-        let id = format!("roost-server-apt.{}", hex::encode(Sha256::digest(self.run.join("\n"))));
-        (self.recipe().replacen("\nRUN ", &format!("\nRUN --mount=type=secret,id={id} "), 1), id)
+        let compile = self.compile.iter().flat_map(|compile| &compile.run);
+        let lines: Vec<&str> = self.run.iter().chain(compile).map(String::as_str).collect();
+        let id = format!("roost-server-apt.{}", hex::encode(Sha256::digest(lines.join("\n"))));
+        (self.recipe_with(&INSTALL.replacen("RUN ", &format!("RUN --mount=type=secret,id={id} "), 1)), id)
     }
 
     /// What the recipe copies from: relative paths and contents.
     pub fn context(&self) -> Vec<(String, Vec<u8>)> {
-        let file = |(path, content): (&String, &String)| (format!("{}{path}", Self::FILES), content.clone().into_bytes());
-        self.files.iter().map(file).collect()
+        let sources = self.compile.iter().flat_map(|compile| &compile.files).map(|file| (Self::SOURCES, file));
+        let all = self.files.iter().map(|file| (Self::FILES, file)).chain(sources);
+        all.map(|(folder, (path, content))| (format!("{folder}{path}"), content.clone().into_bytes())).collect()
     }
+}
+
+impl Compile {
+    /// Holds the archives of `unpack`.
+    const ARCHIVES: &str = "/usr/src/roost";
+
+    /// The stages that install the app's packages with `own`, compile on top of them, and begin the image with the result.
+    fn stages(&self, own: &str, install: &str) -> String {
+        let (base, archives) = (Packages::BASE, Self::ARCHIVES);
+        let (download, unpack) = if self.unpack.is_empty() {
+            (String::new(), String::new())
+        } else {
+            (
+                format!(
+                    " && mkdir -p {archives} && cd {archives} && apt-get download -q -o APT::Sandbox::User=root {}",
+                    self.unpack.join(" ")
+                ),
+                format!("RUN for archive in {archives}/*.deb; do dpkg -x \"$archive\" / || exit; done\n"),
+            )
+        };
+        let (tools, steps) = (self.install.join(" "), steps(Packages::SOURCES, &self.files, &self.run));
+        format!(
+            "FROM {base} AS installed\n{own}{download}\nFROM installed AS compiled\n{install} {tools}\n{unpack}{steps}\
+             FROM installed\nCOPY --from=compiled /out/ /\n"
+        )
+    }
+}
+
+/// The steps that copy files from a folder of the context and then run commands.
+fn steps(folder: &str, files: &BTreeMap<String, String>, run: &[String]) -> String {
+    let copy = |(path, content): (&String, &String)| {
+        format!("COPY --chmod={} {folder}{path} {path}\n", if content.starts_with("#!") { 755 } else { 644 })
+    };
+    files.iter().map(copy).chain(run.iter().map(|line| format!("RUN {line}\n"))).collect()
 }
 
 /// The first digits of a digest of these texts.
@@ -82,7 +125,6 @@ fn tag(texts: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeMap;
 
     #[test]
     fn a_recipe_as_it_is_built() {
@@ -90,6 +132,7 @@ mod tests {
             install: vec!["nginx-light".into()],
             files: [("/etc/a.conf".to_owned(), "a\n".to_owned()), ("/bin/start".to_owned(), "#!/bin/sh\n".to_owned())].into(),
             run: vec!["echo \"hi\" > /x".into()],
+            compile: None,
             command: vec!["/bin/start".into(), "a \"b\"".into()],
             stop_signal: Some("SIGINT".into()),
             web: None,
@@ -118,5 +161,20 @@ mod tests {
         }
         let names: Vec<String> = packages.context().into_iter().map(|(name, _)| name).collect();
         assert_eq!(names, ["files/bin/start", "files/etc/a.conf"]);
+    }
+
+    #[test]
+    fn the_compiler_stays_out_of_the_image() {
+        let catalogue = crate::Catalogue::compiled().unwrap();
+        let mut packages = catalogue.get("nginx").unwrap().packages.clone().unwrap();
+        let (text, secret) = packages.recipe_for_server();
+        let granted: Vec<&str> = text.lines().filter(|line| line.contains(&secret)).collect();
+        assert!(granted.len() == 2 && granted[0].ends_with(" nginx-dev") && granted[1].contains(" gcc "), "{text}");
+        let (_, image) = text.split_once("\nFROM installed\n").unwrap();
+        assert!(image.starts_with("COPY --from=compiled /out/ /\n") && !image.contains("RUN"), "{text}");
+        assert!(packages.context().iter().any(|(name, _)| name == "sources/src/config"));
+        let before = packages.image("nginx");
+        packages.compile.as_mut().unwrap().files.get_mut("/src/config").unwrap().push('\n');
+        assert_ne!(packages.image("nginx"), before);
     }
 }

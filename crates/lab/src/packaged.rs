@@ -8,15 +8,16 @@ const MADE: Duration = Duration::from_secs(900);
 
 impl Lab {
     /// Gives the cluster the image that the store makes of an app's packages. The first test that needs it has it made, and keeps it.
+    ///
+    /// An image's name is a digest of its recipe. If the store names another image than the kept one, that one replaces it.
     #[track_caller]
     pub fn with_packaged(&self, app: &str) {
         let file = kept().unwrap_or_else(|| self.files().to_owned()).join(format!("app-{app}.tar"));
-        let lock = fs::File::create(file.with_extension("lock")).and_then(|lock| lock.lock().map(|()| lock));
+        let _lock = fs::File::create(file.with_extension("lock")).and_then(|lock| lock.lock().map(|()| lock));
         let (named, file) = (file.with_extension("name"), file.display().to_string());
-        if let Ok(name) = fs::read_to_string(&named) {
-            drop(lock);
-            self.typed(&["image", "import", &file, &name]).limit(MADE).run().must(0);
-            return;
+        let kept_name = fs::read_to_string(&named).ok();
+        if let Some(name) = &kept_name {
+            self.typed(&["image", "import", &file, name]).limit(MADE).run().must(0);
         }
         let (socket, request) = (self.socket("s1").display().to_string(), format!(r#"{{"app": "{app}", "from": "packages"}}"#));
         let made =
@@ -24,7 +25,11 @@ impl Lab {
         let made = made.limit(MADE).run().must(0);
         let name =
             made.stdout.split('"').find(|word| word.starts_with(&format!("app/{app}:"))).unwrap_or_else(|| panic!("{made}"));
-        // A test that was cut off may have left one.
+        if kept_name.as_deref() == Some(name) {
+            return;
+        }
+        // A test that was cut off may have left an archive, and must not leave a name without one.
+        let _ = fs::remove_file(&named);
         let _ = fs::remove_file(&file);
         self.typed(&["image", "export", name, &file]).limit(MADE).run().must(0);
         fs::write(&named, name).unwrap_or_else(|error| panic!("{}: {error}", named.display()));

@@ -2,7 +2,7 @@
 
 use super::{check, facts};
 use crate::{
-    app::Packages,
+    app::{Compile, Packages},
     fields::{Complaints, Fields},
 };
 use std::collections::BTreeMap;
@@ -15,6 +15,7 @@ pub fn packages(fields: &mut Fields, out: &mut Complaints) -> Option<Packages> {
         install: install(&mut fields, out),
         files: files(&mut fields, out),
         run: run(&mut fields, out),
+        compile: compile(&mut fields, out),
         command: facts::command(&mut fields, "command", out).unwrap_or_default(),
         stop_signal: stop_signal(&mut fields, out),
         web: facts::web(&mut fields, out),
@@ -29,16 +30,36 @@ pub fn packages(fields: &mut Fields, out: &mut Complaints) -> Option<Packages> {
     Some(packages)
 }
 
-fn install(fields: &mut Fields, out: &mut Complaints) -> Vec<String> {
-    let names = fields.texts("install", out).unwrap_or_default();
-    if names.is_empty() {
-        out.say("packages.install", "packages.install is empty: list the packages it is made from");
+fn compile(fields: &mut Fields, out: &mut Complaints) -> Option<Compile> {
+    let mut fields = Fields::new("packages.compile.", fields.table("compile", out)?);
+    let compile = Compile {
+        install: install(&mut fields, out),
+        unpack: package_names(&mut fields, "unpack", out),
+        files: files(&mut fields, out),
+        run: run(&mut fields, out),
+    };
+    fields.finish(out);
+    if compile.run.is_empty() {
+        out.say("packages.compile.run", "packages.compile.run is empty: list the commands that put files into /out");
     }
+    Some(compile)
+}
+
+fn install(fields: &mut Fields, out: &mut Complaints) -> Vec<String> {
+    let (names, path) = (package_names(fields, "install", out), fields.path("install"));
+    if names.is_empty() {
+        out.say(&path, format!("{path} is empty: list the packages it is made from"));
+    }
+    names
+}
+
+fn package_names(fields: &mut Fields, field: &'static str, out: &mut Complaints) -> Vec<String> {
+    let names = fields.texts(field, out).unwrap_or_default();
     let letter = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"+-.".contains(&b);
     for (index, name) in names.iter().enumerate() {
         if name.len() < 2 || !name.bytes().all(letter) || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
             let says = format!("{name:?} is not the name of a package: use lower-case letters, digits and +-.");
-            out.say(format!("packages.install.{index}"), says);
+            out.say(format!("{}.{index}", fields.path(field)), says);
         }
     }
     names
@@ -47,7 +68,7 @@ fn install(fields: &mut Fields, out: &mut Complaints) -> Vec<String> {
 fn files(fields: &mut Fields, out: &mut Complaints) -> BTreeMap<String, String> {
     let mut files = BTreeMap::new();
     for (path, value) in fields.table("files", out).unwrap_or_default() {
-        let field = format!("packages.files.{path}");
+        let field = format!("{}.{path}", fields.path("files"));
         let plain = |b: u8| b.is_ascii_alphanumeric() || b"/._-+".contains(&b);
         if !facts::is_path(&path) || !path.bytes().all(plain) {
             out.say(&field, format!("file {path:?} is not a path: begin with /, and use letters, digits and ._-+"));
@@ -65,7 +86,7 @@ fn run(fields: &mut Fields, out: &mut Complaints) -> Vec<String> {
     for (index, line) in lines.iter().enumerate() {
         if line.trim().is_empty() || line.contains(char::is_control) || line.ends_with('\\') {
             let says = format!("{line:?} is not one command: longer ones are files that are run");
-            out.say(format!("packages.run.{index}"), says);
+            out.say(format!("{}.{index}", fields.path("run")), says);
         }
     }
     lines

@@ -80,7 +80,7 @@ fn names_and_texts() {
         "web = 80",
         "web = 80\nauthor = \"me\"",
         &[
-            "there is no field author: known are title, summary, category, home, licence, image, web, ports, volumes, known, notes, \
+            "there is no field author: known are title, summary, category, home, licence, image, web, ports, publish, volumes, known, notes, \
          command, database, needs, settings, check, serves, packages and url",
         ],
     );
@@ -269,6 +269,15 @@ fn packages() {
         "\"/etc/blog\"",
         "\"/etc/../blog\"",
         &["file \"/etc/../blog\" is not a path: begin with /, and use letters, digits and ._-+"],
+    );
+    wrong(
+        "[packages.files]",
+        "[packages.compile]\nunpack = [\"a;b\"]\n[packages.files]",
+        &[
+            "packages.compile.install is empty: list the packages it is made from",
+            "\"a;b\" is not the name of a package: use lower-case letters, digits and +-.",
+            "packages.compile.run is empty: list the commands that put files into /out",
+        ],
     );
     wrong("\"a\"", "3", &["file /etc/blog must be a text: its content"]);
     wrong(

@@ -9,6 +9,7 @@ mod busybox;
 mod databases;
 mod floating;
 mod host;
+mod interim_responses;
 mod kernel;
 mod promotion;
 mod seed;

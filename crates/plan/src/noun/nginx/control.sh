@@ -33,7 +33,10 @@ start)
     rm -f /dev/shm/relay.*
     join_group
     steady
-    exec nginx -c /etc/roost/nginx.conf -g 'daemon off;'
+    # The store's image has a module that discards 1xx responses of backends. Other images run without it.
+    module=/usr/lib/nginx/modules/ngx_http_skip_interim_module.so
+    [ -f "$module" ] || module=
+    exec nginx -c /etc/roost/nginx.conf -g "daemon off;${module:+ load_module $module;}"
     ;;
 check)
     trial=/dev/shm/trial.$$
