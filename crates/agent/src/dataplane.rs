@@ -176,6 +176,8 @@ mod tests {
             protocol: Protocol::Tcp,
             address: None,
             vip: None,
+            count: 1,
+            except: Vec::new(),
             spread: Default::default(),
             targets: vec!["10.70.1.2:80".parse().unwrap()],
         };

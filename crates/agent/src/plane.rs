@@ -2,10 +2,10 @@
 
 use crate::{dataplane, inner::Inner};
 use api::{
-    dataplane::Dataplane,
+    dataplane::{Dataplane, OWN_PORTS},
     mesh::{OwnKeys, Rotation},
     report::HeldPort,
-    spec::Protocol,
+    spec::{FIRST_EPHEMERAL_PORT, Protocol},
 };
 use base::{
     reconcile::{self, Outcome},
@@ -19,9 +19,6 @@ use tokio::time::Instant;
 const LOOK: Duration = Duration::from_secs(2);
 /// What else there is on the server is looked at this often: firewalls that are in the way, ports of programs.
 const VERIFY: Duration = Duration::from_secs(60);
-/// From here on ports of UDP are mostly those of programs that ask and wait for an answer (`ip_local_port_range`). They are told when
-/// somebody asks for them, and in no report.
-const PASSING: u16 = 32_768;
 
 /// Looks for ever.
 pub async fn run(inner: Arc<Inner>) -> Result<(), String> {
@@ -66,8 +63,13 @@ async fn ensure(inner: &Arc<Inner>, wanted: Dataplane) -> Result<(), String> {
     let verify = inner.lock().verified.is_none_or(|at| now.saturating_duration_since(at) >= VERIFY);
     let keys = rotate(inner, wanted.mesh.rotation).await;
     let (made, taken, result) = Scope::blocking(move || {
-        let taken = ports.keep(&wanted.routes.iter().map(|route| (route.port, route.protocol)).collect());
-        let result = network.ensure(&without(&wanted, &taken));
+        let (ranges, singles): (Vec<_>, Vec<_>) = wanted.routes.iter().partition(|route| route.count > 1);
+        let mut taken = ports.keep(&singles.iter().map(|route| (route.port, route.protocol)).collect());
+        let mut open = without(&wanted, &taken);
+        if !ranges.is_empty() {
+            taken.extend(spare_server_ports(&mut open, &ports.held()));
+        }
+        let result = network.ensure(&open);
         let seen = if verify { Some((network.problems(), ports.held())) } else { None };
         (wanted, taken, result.map(|()| seen))
     })
@@ -83,7 +85,9 @@ async fn ensure(inner: &Arc<Inner>, wanted: Dataplane) -> Result<(), String> {
     if let Some((problems, held)) = seen {
         inner.problem("firewall", Some(problems.join("; ")).filter(|text| !text.is_empty()));
         let mut state = inner.lock();
-        state.ports = held.into_iter().filter(|held| held.protocol == Protocol::Tcp || held.port < PASSING).collect();
+        // Ephemeral UDP ports mostly belong to clients that wait for an answer, so reports leave them out.
+        state.ports =
+            held.into_iter().filter(|held| held.protocol == Protocol::Tcp || held.port < FIRST_EPHEMERAL_PORT).collect();
         state.verified = Some(now);
         drop(state);
         inner.dirty.wake();
@@ -109,8 +113,24 @@ async fn rotate(inner: &Inner, rotation: Option<Rotation>) -> Option<OwnKeys> {
 /// The network without the published ports that programs of the server have: those were there first.
 fn without(wanted: &Dataplane, taken: &[HeldPort]) -> Dataplane {
     let mut open = wanted.clone();
-    open.routes.retain(|route| !taken.iter().any(|held| (held.port, held.protocol) == (route.port, route.protocol)));
+    open.routes.retain(|route| route.count > 1 || !taken.iter().any(|held| route.ports().contains(held.port, held.protocol)));
     open
+}
+
+/// Leaves Roost's own ports and those of the server's programs out of the published ranges. No sockets reserve a range, so a program can
+/// take one of its ports at any time. Returns the ports to report, which excludes ephemeral UDP ports.
+fn spare_server_ports(dataplane: &mut Dataplane, held: &[HeldPort]) -> Vec<HeldPort> {
+    let mut lost = Vec::new();
+    for route in dataplane.routes.iter_mut().filter(|route| route.count > 1 && route.vip.is_none()) {
+        let range = route.ports();
+        let own = OWN_PORTS.iter().map(|(port, protocol, _)| (*port, *protocol));
+        let used = own.chain(held.iter().map(|held| (held.port, held.protocol)));
+        route.except = used.filter(|(port, protocol)| range.contains(*port, *protocol)).map(|(port, _)| port).collect();
+        route.except.sort_unstable();
+        route.except.dedup();
+        lost.extend(held.iter().filter(|held| range.is_blocked_by(held.port, held.protocol)).cloned());
+    }
+    lost
 }
 
 fn complaint(taken: &[HeldPort]) -> Option<String> {
@@ -133,6 +153,8 @@ mod tests {
             protocol,
             address: None,
             vip: None,
+            count: 1,
+            except: Vec::new(),
             spread: Default::default(),
             targets: vec!["10.70.1.2:80".parse().unwrap()],
         };
@@ -144,5 +166,11 @@ mod tests {
         assert_eq!(without(&wanted, &[]), wanted);
         assert_eq!(complaint(&taken[..1]).as_deref(), Some("port 22 is not published here, for sshd has it"));
         assert_eq!(complaint(&[]), None);
+
+        told.routes = Arc::new(vec![Route { count: 45_536, ..route(20_000, Protocol::Udp) }]);
+        let taken = [held(20_000, Protocol::Udp), held(20_001, Protocol::Tcp), held(41_641, Protocol::Udp)];
+        let mut open = without(&dataplane::dataplane(&told), &taken);
+        assert_eq!(spare_server_ports(&mut open, &taken), taken[..1]);
+        assert_eq!(open.routes[0].except, [20_000, 41_641, 51_820]);
     }
 }

@@ -194,6 +194,12 @@ pub struct NameTable {
 pub struct Route {
     /// Port on the server.
     pub port: u16,
+    /// Number of consecutive ports, which begin at `port` and at the port of each target. Default: 1.
+    #[serde(default = "crate::spec::one_port", skip_serializing_if = "crate::spec::is_one_port")]
+    pub count: u16,
+    /// Ports of a range that the server itself uses. The agent sets them, and they are never sent or stored.
+    #[serde(skip)]
+    pub except: Vec<u16>,
     /// TCP or UDP.
     pub protocol: Protocol,
     /// Address of the server that it is published on; all when absent.
@@ -208,4 +214,11 @@ pub struct Route {
     /// Pods that serve, in order of slot, with their weights. Empty: the port is known, and refused.
     #[schemars(with = "Vec<String>")]
     pub targets: Vec<Backend>,
+}
+
+impl Route {
+    /// The ports on the server or at the virtual address.
+    pub const fn ports(&self) -> crate::spec::PortRange {
+        crate::spec::PortRange::new(self.port, self.count, self.protocol)
+    }
 }

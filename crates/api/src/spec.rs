@@ -7,6 +7,7 @@ mod given;
 mod logging;
 mod offers;
 mod order;
+mod ports;
 mod resources;
 mod rights;
 mod surroundings;
@@ -21,6 +22,8 @@ pub use given::{GivenFile, OnChange, Source, complaints as file_complaints};
 pub use logging::Logging;
 pub use offers::{Offer, Offering, Offers};
 pub use order::{After, Condition};
+pub use ports::{FIRST_EPHEMERAL_PORT, PortRange, normalize_ports, port_complaints};
+pub(crate) use ports::{is_one_port, one_port};
 pub use resources::{DEFAULT_PIDS, Limits, Swap};
 pub use rights::{ALL_CAPABILITIES, CAPABILITIES, Device, DeviceRule, Rights, capabilities, is_described};
 pub use surroundings::{Attachment, HostEntry, Naming, NetworkMode, Shared};
@@ -90,6 +93,9 @@ pub struct PublishedPort {
     pub host: u16,
     /// Port in the pod.
     pub container: u16,
+    /// Number of consecutive ports, which begin at `host` on the server and at `container` in the pod. Default: 1.
+    #[serde(default = "one_port", skip_serializing_if = "is_one_port")]
+    pub count: u16,
     /// TCP or UDP.
     #[serde(default)]
     pub protocol: Protocol,
@@ -324,7 +330,7 @@ pub struct ClusterSpec {
 pub mod limits {
     /// Containers in one pod.
     pub const CONTAINERS_PER_POD: usize = 16;
-    /// Ports one pod publishes.
+    /// Ports or port ranges that one pod publishes.
     pub const PORTS_PER_POD: usize = 64;
     /// Characters of one environment value.
     pub const ENV_VALUE: usize = 128 * 1024;

@@ -41,18 +41,7 @@ pub fn pod(template: &PodTemplate) -> Vec<String> {
         let host = Host { network: template.network == NetworkMode::Host, ipc: template.shared.ipc };
         out.extend(container.tuning.complaints(host));
     }
-    if template.publish.len() > limits::PORTS_PER_POD {
-        out.push(format!("a pod publishes at most {} ports, not {}", limits::PORTS_PER_POD, template.publish.len()));
-    }
-    let mut ports = BTreeSet::new();
-    for port in &template.publish {
-        if port.host == 0 || port.container == 0 {
-            out.push("port 0 cannot be published: use 1 to 65535".to_owned());
-        }
-        if !ports.insert((port.host, port.protocol)) {
-            out.push(format!("port {} is published twice", port.host));
-        }
-    }
+    out.extend(crate::spec::port_complaints(&template.publish));
     out.extend(template.naming.complaints());
     out.extend(order::complaints(template));
     out.extend(surroundings(template));

@@ -100,8 +100,14 @@ impl<'a> Order<'a> {
     /// How the app itself is reached.
     pub fn reach(&self) -> Result<Reach> {
         let mut reach = Reach { publish: self.request.publish.clone(), ..Reach::default() };
-        let Some(url) = self.url() else { return Ok(reach) };
         let app = self.app()?;
+        for range in &app.publish {
+            if self.request.publish.iter().all(|asked| asked.container_ports().overlap(*range).is_none()) {
+                let (first, count, protocol) = (range.first, range.count(), range.protocol);
+                reach.publish.push(PublishedPort { host: first, container: first, count, protocol, address: None });
+            }
+        }
+        let Some(url) = self.url() else { return Ok(reach) };
         reach.https = url.starts_with("https://");
         let is_known = self.record.is_some_and(|record| record.url.as_deref() == Some(url));
         if reach.https && !(self.request.https || self.request.acme.is_some() || is_known) {
@@ -120,7 +126,7 @@ impl<'a> Order<'a> {
         let web = app.web.or_else(|| app.packaged().and_then(|packaged| packaged.web));
         let web =
             web.ok_or_else(|| Error::usage(format!("{} answers no HTTP: leave -u out", app.id)).hint("publish a port with -p"))?;
-        let bare = PublishedPort { host: port.unwrap_or(HTTP), container: web, protocol: Protocol::Tcp, address: None };
+        let bare = PublishedPort { host: port.unwrap_or(HTTP), container: web, count: 1, protocol: Protocol::Tcp, address: None };
         reach.publish.extend((!reach.site).then_some(bare));
         reach.hosts.extend(host);
         Ok(reach)

@@ -66,6 +66,7 @@ fn app(id: &str, table: Table, out: &mut Complaints) -> App {
         image: facts::image(&mut fields, out),
         web: facts::web(&mut fields, out),
         ports: facts::ports(&mut fields, out),
+        publish: facts::publish(&mut fields, out),
         volumes: facts::volumes(&mut fields, out),
         known: fields.line("known", "where these facts are from", out),
         notes: fields.optional_line("notes", out),

@@ -10,12 +10,19 @@ use std::{net::Ipv4Addr, ops::RangeInclusive, str::FromStr};
 const ANY: u16 = 0;
 
 /// `8080:80`, `53:53/udp`, `8000-8010:8000-8010`, `0.0.0.0:8080:80`. `80` alone: any port of the server, 80 if it is free.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PortsArg(pub Vec<PublishedPort>);
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PortsArg(pub PublishedPort);
+
+impl PortsArg {
+    /// The ports, with the container's numbers on the server too if none were given.
+    pub const fn or_same(self) -> PublishedPort {
+        if self.0.host == ANY { PublishedPort { host: self.0.container, ..self.0 } } else { self.0 }
+    }
+}
 
 /// Ports in a container, whose numbers on the server are to be chosen there: `80`, `53/udp`, `8000-8010`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ExposedArg(pub Vec<PublishedPort>);
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExposedArg(pub PublishedPort);
 
 impl FromStr for ExposedArg {
     type Err = Error;
@@ -58,9 +65,8 @@ fn number(text: &str, whole: &str) -> Result<u16> {
 impl FromStr for PortArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
-        match text.parse::<PortsArg>()?.0.as_slice() {
-            [port @ PublishedPort { host: ANY, .. }] => Ok(Self(PublishedPort { host: port.container, ..*port })),
-            [port] => Ok(Self(*port)),
+        match text.parse::<PortsArg>()?.or_same() {
+            port @ PublishedPort { count: 1, .. } => Ok(Self(port)),
             _ => Err(Error::usage(format!("{text:?} is more than one port: give one, as in 8080:80"))),
         }
     }
@@ -77,22 +83,17 @@ impl FromStr for PortsArg {
             }
             None => (text, Protocol::Tcp),
         };
-        let Some((host, container)) = ports.rsplit_once(':') else {
-            let any = |container| PublishedPort { host: ANY, container, protocol, address: None };
-            return Ok(Self(range(ports, text)?.map(any).collect()));
-        };
+        let (host, container) = ports.rsplit_once(':').unwrap_or(("", ports));
         let (address, host) = of_address(host, text)?;
-        // `127.0.0.1::80`: any port of that address.
         let container = range(container, text)?;
+        // `80` and `127.0.0.1::80` leave the server's port open.
         let host = if host.is_empty() { None } else { Some(range(host, text)?) };
-        let Some(host) = host else {
-            return Ok(Self(container.map(|container| PublishedPort { host: ANY, container, protocol, address }).collect()));
-        };
-        if host.len() != container.len() {
+        if let Some(host) = host.as_ref().filter(|host| host.len() != container.len()) {
             let (here, there) = (host.len(), container.len());
             return Err(Error::usage(format!("{text:?} leads {here} ports to {there}: give as many on both sides")));
         }
-        Ok(Self(host.zip(container).map(|(host, container)| PublishedPort { host, container, protocol, address }).collect()))
+        let (host, count) = (host.map_or(ANY, |host| *host.start()), container.end() - container.start() + 1);
+        Ok(Self(PublishedPort { host, container: *container.start(), count, protocol, address }))
     }
 }
 
@@ -268,16 +269,20 @@ mod tests {
 
     #[test]
     fn ports_as_typed() {
-        let port = |host, container, protocol| Ok(PortArg(PublishedPort { host, container, protocol, address: None }));
+        let port = |host, container, protocol| Ok(PortArg(PublishedPort { host, container, count: 1, protocol, address: None }));
         assert_eq!("8080:80".parse(), port(8080, 80, Protocol::Tcp));
         assert_eq!("80".parse(), port(80, 80, Protocol::Tcp));
         assert_eq!("53:5353/udp".parse(), port(53, 5353, Protocol::Udp));
         let message = |text: &str| text.parse::<PortArg>().unwrap_err().message;
         assert_eq!(message("80."), r#""80." is not a port: leave out the full stop, as in 80"#);
         let ports = |text: &str| {
-            text.parse::<PortsArg>().map(|PortsArg(all)| all.iter().map(|port| (port.host, port.container)).collect::<Vec<_>>())
+            text.parse::<PortsArg>()
+                .map(|PortsArg(all)| all.singles().map(|port| (port.host, port.container)).collect::<Vec<_>>())
         };
         assert_eq!(ports("8000-8002:80-82/udp").unwrap(), [(8000, 80), (8001, 81), (8002, 82)]);
+        let whole = "49152-65535/udp".parse::<PortsArg>().unwrap().or_same();
+        assert_eq!((whole.host, whole.container, whole.count), (49152, 49152, 16384));
+        assert_eq!("1-65535:1-65535".parse::<PortsArg>().unwrap().0.count, 65535);
         assert_eq!(ports("0.0.0.0:8080:80").unwrap(), [(8080, 80)]);
         let local = "127.0.0.1:8080:80".parse::<PortArg>().unwrap().0;
         assert_eq!((local.address, local.host), (Some(Ipv4Addr::LOCALHOST), 8080));

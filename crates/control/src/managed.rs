@@ -97,7 +97,7 @@ pub async fn try_out(control: &Control, snapshot: &Snapshot, record: &Record) ->
 fn wanted_ports(spec: &Spec) -> Vec<PublishedPort> {
     match spec {
         Spec::Lb(lb) if lb.image.is_none() => {
-            vec![PublishedPort { host: lb.port, container: lb.port, protocol: Protocol::Tcp, address: None }]
+            vec![PublishedPort { host: lb.port, container: lb.port, count: 1, protocol: Protocol::Tcp, address: None }]
         }
         other => other.clone().ports().cloned().unwrap_or_default(),
     }

@@ -13,17 +13,16 @@ mod crossings;
 mod fences;
 mod ipv6;
 pub mod lan;
+mod ranges;
 mod segments;
 mod spread;
+mod udp_flows;
 
 pub use bridge::CLEAR as CLEAR_BRIDGE;
 
-use crate::{
-    nfnetlink::UdpLeads,
-    ours::{MARK_BASE, MARK_MASK, WAY_PREFIX, WAY_RANGE, mark},
-};
+use crate::ours::{MARK_BASE, MARK_MASK, WAY_PREFIX, WAY_RANGE, mark};
 use api::{
-    assignment::Backend,
+    assignment::{Backend, Route},
     dataplane::{Crossing, Dataplane, TUNNEL},
     noun::NetworkType,
     spec::{Protocol, Spread},
@@ -88,6 +87,8 @@ pub struct Ruleset {
     /// Mark by link address of the server that a connection came in through.
     entries: BTreeMap<[u8; 6], u32>,
     routes: Routes,
+    /// Published port ranges.
+    ranges: Vec<Route>,
     /// Whole range and local subnet of each further network.
     segments: BTreeSet<(Ipv4Net, Ipv4Net)>,
     /// Whole ranges of those that are encrypted.
@@ -173,12 +174,14 @@ impl Ruleset {
             routes: dataplane
                 .routes
                 .iter()
+                .filter(|route| route.count == 1)
                 .map(|route| {
                     let protocol = if route.protocol == Protocol::Udp { Proto::Udp } else { Proto::Tcp };
                     let lead = Lead { address: route.address, spread: route.spread, targets: route.targets.clone() };
                     (Published { protocol, port: route.port, vip: route.vip }, lead)
                 })
                 .collect(),
+            ranges: dataplane.routes.iter().filter(|route| route.count > 1).cloned().collect(),
             segments: dataplane
                 .segments
                 .iter()
@@ -191,21 +194,6 @@ impl Ruleset {
             open: segments::open(&dataplane.segments),
             crossings: dataplane.segments.iter().flat_map(|segment| segment.crossings.iter().copied()).collect(),
         }
-    }
-
-    /// Published ports of UDP that lead elsewhere than by `former` rules, with where they lead now: flows begun before would go on as
-    /// they did for as long as somebody sends. All of them when the former rules are not known.
-    pub(crate) fn udp_changes(&self, former: Option<&Self>) -> UdpLeads {
-        let udp = |ruleset: &Self| -> UdpLeads {
-            let routes = ruleset.routes.iter().filter(|(published, _)| published.protocol == Proto::Udp);
-            routes.map(|(own, lead)| ((own.vip, own.port), lead.targets.iter().map(|to| to.address).collect())).collect()
-        };
-        let (mut changes, former) = (udp(self), former.map(udp).unwrap_or_default());
-        changes.retain(|port, targets| former.get(port) != Some(targets));
-        let gone =
-            former.into_keys().filter(|&(vip, port)| !self.routes.contains_key(&Published { protocol: Proto::Udp, port, vip }));
-        changes.extend(gone.map(|port| (port, Vec::new())).collect::<Vec<_>>());
-        changes
     }
 }
 
@@ -244,7 +232,7 @@ pub fn render_whole(rules: &Ruleset) -> String {
     for (published, lead) in &rules.routes {
         change_route(&mut out, *published, None, Some(lead));
     }
-    out
+    out + &ranges::changes(&[], &rules.ranges)
 }
 
 /// The transaction that leads from `old` to `new`, with the changed parts only; None if they are equal.
@@ -263,7 +251,7 @@ pub fn render_changes(old: &Ruleset, new: &Ruleset) -> Option<String> {
     for published in all {
         change_route(&mut out, *published, old.routes.get(published), new.routes.get(published));
     }
-    Some(out)
+    Some(out + &ranges::changes(&old.ranges, &new.ranges))
 }
 
 /// Elements of each set that follows the other servers.
@@ -351,6 +339,8 @@ fn render_table(fixed: &Fixed) -> String {
   set homes {{ type ipv4_addr . ipv4_addr; flags interval; }}
   map entries {{ type ether_addr : mark; }}
   set crossed {{ type ipv4_addr . ipv4_addr; flags interval; }}
+  chain ranges {{ }}
+  chain vacant-ranges {{ }}
 {chains}}}
 "
     )
@@ -395,7 +385,8 @@ impl Fixed {
         let to_routes = format!(
             "ip daddr {} meta l4proto {{ tcp, udp }} th dport 53 accept
     ip daddr . meta l4proto . th dport vmap @vips
-    meta nfproto ipv4 fib daddr type local meta l4proto . th dport vmap @routes",
+    meta nfproto ipv4 fib daddr type local meta l4proto . th dport vmap @routes
+    jump ranges",
             self.gateway
         );
         format!(

@@ -299,7 +299,7 @@ fn ports(snapshot: &Snapshot, out: &mut Vec<String>) {
     let mut taken: HashMap<(&str, u16, api::spec::Protocol), &Name> = HashMap::new();
     for (name, plan) in &snapshot.container_plans {
         let (Some(one), Some(spec)) = (&plan.placement, snapshot.containers.get(name)) else { continue };
-        for port in spec.template.publish.iter().filter(|_| one.wanted == Wanted::Run) {
+        for port in spec.template.publish.iter().filter(|_| one.wanted == Wanted::Run).flat_map(|port| port.singles()) {
             if let Some(other) = taken.insert((one.server.as_str(), port.host, port.protocol), name) {
                 out.push(format!("port {} of {} is both {other}'s and {name}'s", port.host, one.server));
             }

@@ -3,10 +3,10 @@
 use crate::workload::{Reach, expand};
 use api::{
     Name, Snapshot,
-    dataplane::own_port,
+    dataplane::OWN_PORTS,
     report::Phase,
     server::Liveness,
-    spec::{PodTemplate, PublishedPort},
+    spec::{FIRST_EPHEMERAL_PORT, PodTemplate, PortRange, PublishedPort},
 };
 
 /// Complaints about ports that `who` would publish and somebody else has: a sentence each, empty when all are free.
@@ -19,69 +19,91 @@ pub fn port_conflicts(snapshot: &Snapshot, template: &PodTemplate, who: &Name, r
 
 /// The same for ports without a template.
 pub fn ports_taken(snapshot: &Snapshot, ports: &[PublishedPort], who: &Name, reach: Reach<'_>) -> Vec<String> {
-    let mut out = Vec::new();
-    for port in ports {
-        let forwards = snapshot.forwards.iter().filter(|(name, own)| {
-            let meets = if let Reach::On(Some(server)) = reach { own.is_on(server) } else { true };
-            *name != who && meets && (own.route.port, own.route.protocol) == (port.host, port.protocol)
-        });
-        out.extend(forwards.map(|(name, _)| format!("port {} is taken by load balancer {name}: choose another", show(port))));
-        let others = expand(snapshot).filter(|other| other.name != who && publishes(other.template(), port));
-        out.extend(others.filter_map(|other| {
-            let whose = match other.reach() {
-                Reach::Everywhere => format!("on every server by job {}", other.name),
-                Reach::On(place) if reach.meets(place) => {
-                    let on = place.map_or_else(String::new, |server| format!("on {server} "));
-                    let ended = if has_ended(snapshot, other.name) { ", which has ended: remove it, or" } else { ":" };
-                    return Some(format!("port {} is taken {on}by container {}{ended} choose another", show(port), other.name));
-                }
-                Reach::On(_) => return None,
-            };
-            Some(format!("port {} is taken {whose}: choose another", show(port)))
-        }));
-    }
-    out
+    ports.iter().flat_map(|port| published(snapshot, port.host_ports(), who, reach)).map(Conflict::sentence).collect()
 }
 
 /// Complaints about ports that are not for pods: Roost's own anywhere, and those that programs have on the servers in question. To be
 /// asked of ports that are newly published: what is published already was there before the program.
 pub fn ports_in_use(snapshot: &Snapshot, wanted: &[PublishedPort], reach: Reach<'_>) -> Vec<String> {
+    wanted.iter().flat_map(|port| in_use(snapshot, port.host_ports(), reach)).map(Conflict::sentence).collect()
+}
+
+/// Wanted ports that have another owner.
+struct Conflict {
+    wanted: PortRange,
+    /// All ports of the other owner's entry, including those that are not wanted.
+    other: PortRange,
+    /// The rest of the sentence, up to its advice.
+    cause: String,
+}
+
+impl Conflict {
+    fn sentence(self) -> String {
+        let both = self.wanted.overlap(self.other).unwrap_or(self.wanted);
+        let within = if both == self.wanted { String::new() } else { format!(" of {}", self.wanted) };
+        format!("{}{within} is {} choose another", both.describe(), self.cause)
+    }
+}
+
+/// Conflicts with the ports of balancers, jobs and containers other than `who`.
+fn published(snapshot: &Snapshot, wanted: PortRange, who: &Name, reach: Reach<'_>) -> Vec<Conflict> {
     let mut out = Vec::new();
-    for port in wanted {
-        if let Some(what) = own_port(port.host, port.protocol) {
-            out.push(format!("port {} is Roost's own, for {what}: choose another", show(port)));
+    for (name, own) in &snapshot.forwards {
+        let meets = if let Reach::On(Some(server)) = reach { own.is_on(server) } else { true };
+        if name != who && meets && own.route.ports().overlap(wanted).is_some() {
+            out.push(Conflict { wanted, other: own.route.ports(), cause: format!("taken by load balancer {name}:") });
         }
-        let there = snapshot.reports.values().filter(|report| snapshot.liveness(&report.server) != Liveness::Lost);
-        for report in there.filter(|report| reach.meets(Some(&report.server))) {
-            let held = report.ports.iter().find(|held| (held.port, held.protocol) == (port.host, port.protocol));
-            out.extend(held.map(|held| {
-                format!("port {} is taken on {} by the program {}: choose another", show(port), report.server, held.program)
-            }));
-        }
+    }
+    for owner in expand(snapshot).filter(|owner| owner.name != who) {
+        let Some(other) = overlapping(owner.template(), wanted) else { continue };
+        let cause = match owner.reach() {
+            Reach::Everywhere => format!("taken on every server by job {}:", owner.name),
+            Reach::On(place) if reach.meets(place) => {
+                let on = place.map_or_else(String::new, |server| format!("on {server} "));
+                let ended = if has_ended(snapshot, owner.name) { ", which has ended: remove it, or" } else { ":" };
+                format!("taken {on}by container {}{ended}", owner.name)
+            }
+            Reach::On(_) => continue,
+        };
+        out.push(Conflict { wanted, other, cause });
     }
     out
 }
 
-/// First and last port that is given to who asks for any: those that Linux gives to programs (`ip_local_port_range`).
-const ANY: std::ops::RangeInclusive<u16> = 32_768..=60_999;
+/// Conflicts with Roost's own ports and with programs of the servers.
+fn in_use(snapshot: &Snapshot, wanted: PortRange, reach: Reach<'_>) -> Vec<Conflict> {
+    let conflict = |port, cause| Conflict { wanted, other: PortRange::new(port, 1, wanted.protocol), cause };
+    let own = OWN_PORTS.iter().filter(|(port, protocol, _)| wanted.is_blocked_by(*port, *protocol));
+    let mut out: Vec<_> = own.map(|(port, _, what)| conflict(*port, format!("Roost's own, for {what}:"))).collect();
+    let there = snapshot.reports.values().filter(|report| snapshot.liveness(&report.server) != Liveness::Lost);
+    for report in there.filter(|report| reach.meets(Some(&report.server))) {
+        let held = report.ports.iter().find(|held| wanted.is_blocked_by(held.port, held.protocol));
+        out.extend(held.map(|held| conflict(held.port, format!("taken on {} by the program {}:", report.server, held.program))));
+    }
+    out
+}
 
-/// Chooses the ports of a server that were left open, as 0: the one in the pod if it is free, else the lowest free one.
+/// The last port that is given to a container which asks for any. It is the last that Linux gives to programs (`ip_local_port_range`).
+const LAST_CHOSEN: u16 = 60_999;
+
+/// Chooses the ports of a server that were left open, as 0: those in the pod if they are free, else the lowest free ones. A range stays
+/// in one piece.
 pub fn choose_ports(snapshot: &Snapshot, template: &mut PodTemplate, who: &Name, reach: Reach<'_>) {
     for index in 0..template.publish.len() {
         let port = template.publish[index];
         if port.host != 0 || port.container == 0 {
             continue;
         }
-        let free = |host: &u16| {
-            let wanted = PublishedPort { host: *host, ..port };
-            let alone = PodTemplate { publish: vec![wanted], ..template.clone() };
-            !publishes(template, &wanted)
-                && ports_in_use(snapshot, &[wanted], reach).is_empty()
-                && port_conflicts(snapshot, &alone, who, reach).is_empty()
+        // The last port of whatever is in the way, after which the search goes on.
+        let obstacle = |host: u16| {
+            let wanted = PublishedPort { host, ..port }.host_ports();
+            let conflicts = in_use(snapshot, wanted, reach).into_iter().chain(published(snapshot, wanted, who, reach));
+            conflicts.map(|conflict| conflict.other).chain(overlapping(template, wanted)).map(|other| other.last).max()
         };
-        if let Some(host) = std::iter::once(port.container).chain(ANY).find(free) {
-            template.publish[index].host = host;
-        }
+        let later = std::iter::successors(Some(FIRST_EPHEMERAL_PORT), |host| obstacle(*host)?.checked_add(1))
+            .take_while(|host| host.saturating_add(port.count.saturating_sub(1)) <= LAST_CHOSEN);
+        let chosen = std::iter::once(port.container).chain(later).find(|host| obstacle(*host).is_none());
+        template.publish[index].host = chosen.unwrap_or(0);
     }
 }
 
@@ -92,10 +114,8 @@ fn has_ended(snapshot: &Snapshot, container: &Name) -> bool {
     seen.is_some_and(|seen| seen.phase == Phase::Exited)
 }
 
-fn publishes(template: &PodTemplate, port: &PublishedPort) -> bool {
-    template.publish.iter().any(|other| (other.host, other.protocol) == (port.host, port.protocol))
-}
-
-fn show(port: &PublishedPort) -> String {
-    port.protocol.port(port.host)
+/// The first entry of a template that has any of these ports of the server.
+fn overlapping(template: &PodTemplate, wanted: PortRange) -> Option<PortRange> {
+    let chosen = template.publish.iter().filter(|port| port.host != 0);
+    chosen.map(PublishedPort::host_ports).find(|other| other.overlap(wanted).is_some())
 }

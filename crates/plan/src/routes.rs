@@ -9,7 +9,7 @@ use api::{
     Name, Snapshot, Timestamp,
     assignment::{Backend, Route},
     plan::{Placement, Wanted},
-    spec::{PodTemplate, Power, Protocol, Spread, Vip},
+    spec::{PodTemplate, PortRange, Power, Spread, Vip},
 };
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -19,8 +19,8 @@ use std::{
 /// Ports and the pods behind them, with the name they belong to: the first that claimed a port keeps it.
 type Table<'a> = BTreeMap<Port, Claim<'a>>;
 
-/// A port, of the server or of a virtual address.
-type Port = (Option<Ipv4Addr>, u16, Protocol);
+/// A port or a range, of the server or of a virtual address.
+type Port = (Option<Ipv4Addr>, PortRange);
 
 /// Whose a port is, on which address, and where it leads.
 #[derive(Clone)]
@@ -47,8 +47,8 @@ pub fn routes(snapshot: &Snapshot, server: &Name) -> Vec<Route> {
 /// Adds the ports of a server that its kernel balances.
 pub(crate) fn add_forwards<'a>(snapshot: &'a Snapshot, table: &mut Table<'a>, server: &Name) {
     for (owner, forward) in snapshot.forwards.iter().filter(|(_, forward)| forward.is_on(server)) {
-        let Route { port, protocol, address, vip, spread, targets } = forward.route.clone();
-        table.entry((vip, port, protocol)).or_insert(Claim { owner, address, spread, targets });
+        let Route { address, vip, spread, targets, .. } = forward.route.clone();
+        table.entry((vip, forward.route.ports())).or_insert(Claim { owner, address, spread, targets });
     }
 }
 
@@ -85,7 +85,10 @@ fn of_vip<'a>(owner: &'a Name, vip: &Vip, behind: &[(Ipv4Addr, &Name)]) -> impl 
         let backend =
             |&(address, server)| Backend { address: SocketAddrV4::new(address, port.target), weight: vip.weight(server) };
         let targets = behind.iter().map(backend).collect();
-        ((vip.address, port.port, port.protocol), Claim { owner, address: None, spread: vip.spread, targets })
+        (
+            (vip.address, PortRange::new(port.port, port.count, port.protocol)),
+            Claim { owner, address: None, spread: vip.spread, targets },
+        )
     })
 }
 
@@ -104,7 +107,7 @@ pub(crate) fn add_lone<'a>(look: &Look<'a>, table: &mut Table<'a>, name: &'a Nam
 
 fn claim<'a>(table: &mut Table<'a>, owner: &'a Name, template: &PodTemplate) {
     for port in &template.publish {
-        if let Entry::Vacant(free) = table.entry((None, port.host, port.protocol)) {
+        if let Entry::Vacant(free) = table.entry((None, port.host_ports())) {
             free.insert(Claim { owner, address: port.address, spread: Spread::Turns, targets: Vec::new() });
         }
     }
@@ -113,7 +116,7 @@ fn claim<'a>(table: &mut Table<'a>, owner: &'a Name, template: &PodTemplate) {
 fn aim(table: &mut Table<'_>, owner: &Name, template: &PodTemplate, placement: &Placement) {
     let Some(address) = placement.own_address(template.network) else { return };
     for port in &template.publish {
-        match table.get_mut(&(None, port.host, port.protocol)) {
+        match table.get_mut(&(None, port.host_ports())) {
             Some(claim) if claim.owner == owner => claim.targets.push(SocketAddrV4::new(address, port.container).into()),
             _ => {}
         }
@@ -122,7 +125,15 @@ fn aim(table: &mut Table<'_>, owner: &Name, template: &PodTemplate, placement: &
 
 /// The table as an assignment carries it.
 pub(crate) fn finish(table: Table<'_>) -> Vec<Route> {
-    let route =
-        |((vip, port, protocol), Claim { address, spread, targets, .. })| Route { port, protocol, address, vip, spread, targets };
+    let route = |((vip, ports), Claim { address, spread, targets, .. }): (Port, Claim<'_>)| Route {
+        port: ports.first,
+        count: ports.count(),
+        except: Vec::new(),
+        protocol: ports.protocol,
+        address,
+        vip,
+        spread,
+        targets,
+    };
     table.into_iter().map(route).collect()
 }

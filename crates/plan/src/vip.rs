@@ -11,8 +11,9 @@ use std::{collections::BTreeSet, net::Ipv4Addr};
 pub fn virtual_address(snapshot: &Snapshot, mut vip: Vip, template: &PodTemplate) -> Result<Vip> {
     if vip.ports.is_empty() {
         let published = template.publish.iter();
-        vip.ports =
-            published.map(|port| VipPort { port: port.container, target: port.container, protocol: port.protocol }).collect();
+        vip.ports = published
+            .map(|port| VipPort { port: port.container, target: port.container, count: port.count, protocol: port.protocol })
+            .collect();
     }
     vip.check()?;
     if let Some(server) = vip.weights.keys().find(|server| !snapshot.servers.contains_key(*server)) {

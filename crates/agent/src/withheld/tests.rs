@@ -29,6 +29,8 @@ impl Scene {
             protocol: Protocol::Tcp,
             address: None,
             vip: None,
+            count: 1,
+            except: Vec::new(),
             spread: Default::default(),
             targets: servers.iter().map(|server| SocketAddrV4::new(instance(*server), 80).into()).collect(),
         };

@@ -35,6 +35,9 @@ pub struct VipPort {
     pub port: u16,
     /// In the containers.
     pub target: u16,
+    /// Number of consecutive ports, which begin at `port` and at `target`. Default: 1.
+    #[serde(default = "super::one_port", skip_serializing_if = "super::is_one_port")]
+    pub count: u16,
     /// TCP or UDP.
     #[serde(default)]
     pub protocol: Protocol,
@@ -62,19 +65,19 @@ impl Vip {
         if let Some((server, weight)) = self.weights.iter().find(|(_, weight)| !(1..=WEIGHT_MAX).contains(*weight)) {
             return Err(Error::usage(format!("weight {weight} of server {server} is out of range: use 1 to {WEIGHT_MAX}")));
         }
-        let key = |port: &VipPort| (port.port, port.protocol);
-        let twice =
-            self.ports.iter().enumerate().find(|(at, port)| self.ports[..*at].iter().any(|other| key(other) == key(port)));
+        let range = |port: &VipPort| super::PortRange::new(port.port, port.count, port.protocol);
+        let repeated =
+            |(at, port): (usize, &VipPort)| self.ports[..at].iter().find_map(|other| range(other).overlap(range(port)));
+        let twice = self.ports.iter().enumerate().find_map(repeated);
+        let is_valid = |port: &VipPort| {
+            port.port > 0 && port.target > 0 && port.count > 0 && port.port.max(port.target).checked_add(port.count - 1).is_some()
+        };
         match twice {
             _ if self.ports.is_empty() => {
                 Err(Error::usage("a virtual address needs a port").hint("say which: --vip-port 80:8080"))
             }
-            _ if self.ports.iter().any(|port| port.port == 0 || port.target == 0) => {
-                Err(Error::usage("ports of a virtual address are numbers from 1 to 65535"))
-            }
-            Some((_, port)) => {
-                Err(Error::usage(format!("port {} of the virtual address is named twice", port.protocol.port(port.port))))
-            }
+            _ if !self.ports.iter().all(is_valid) => Err(Error::usage("ports of a virtual address are numbers from 1 to 65535")),
+            Some(ports) => Err(Error::usage(format!("{} of the virtual address is named twice", ports.describe()))),
             None => Ok(()),
         }
     }

@@ -4,7 +4,7 @@ use crate::{
     app::{App, Check, Port},
     fields::{Complaints, Fields},
 };
-use api::spec::{Protocol, limits};
+use api::spec::{PortRange, Protocol, limits};
 use std::collections::BTreeSet;
 
 /// Most volumes of one app.
@@ -78,6 +78,31 @@ pub fn optional_ports(fields: &mut Fields, out: &mut Complaints) -> Option<Vec<P
         }
     }
     Some(ports)
+}
+
+/// The port ranges that are always published.
+pub fn publish(fields: &mut Fields, out: &mut Complaints) -> Vec<PortRange> {
+    let path = fields.path("publish");
+    let mut ranges: Vec<PortRange> = Vec::new();
+    for (index, text) in fields.texts("publish", out).unwrap_or_default().into_iter().enumerate() {
+        let field = format!("{path}.{index}");
+        match port_range(&text) {
+            None => out.say(field, format!("{text:?} is not a range of ports: write it as in 49152-65535/udp")),
+            Some(range) if ranges.iter().any(|other| other.overlap(range).is_some()) => {
+                out.say(field, format!("{} overlaps an earlier one: list each port once", range.describe()));
+            }
+            Some(range) => ranges.push(range),
+        }
+    }
+    ranges
+}
+
+fn port_range(text: &str) -> Option<PortRange> {
+    let tcp = (text.strip_suffix("/tcp").unwrap_or(text), Protocol::Tcp);
+    let (span, protocol) = text.strip_suffix("/udp").map_or(tcp, |span| (span, Protocol::Udp));
+    let (first, last) = span.split_once('-')?;
+    let (first, last) = (port(first)?, port(last)?);
+    (first < last).then_some(PortRange { first, last, protocol })
 }
 
 /// Directories that must outlive a container.

@@ -151,7 +151,7 @@ impl From<&App> for AppView {
             image: app.image.clone(),
             packages: app.packages.as_ref().map(|packages| packages.install.clone()).unwrap_or_default(),
             web: app.web,
-            ports: app.ports.iter().map(ToString::to_string).collect(),
+            ports: app.ports.iter().map(ToString::to_string).chain(app.publish.iter().map(ToString::to_string)).collect(),
             volumes: app.volumes.clone(),
             databases: database.iter().flat_map(|it| &it.engines).map(ToString::to_string).collect(),
             database_optional: database.is_some_and(|it| it.optional),

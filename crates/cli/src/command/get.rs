@@ -6,7 +6,7 @@ use super::getting;
 use crate::{
     credentials, input,
     output::{self, Format},
-    ports::{PairArg, PortArg},
+    ports::{PairArg, PortsArg},
     store,
 };
 use api::{
@@ -61,9 +61,9 @@ pub struct GetArgs {
     /// Read settings, a KEY=VALUE on each line, from a file; - for standard input. For passwords, which others could read in arguments
     #[arg(long, value_name = "FILE")]
     pub settings_from: Option<PathBuf>,
-    /// Lead a further port of its server to it: 8080:80, 53:53/udp
+    /// Lead a further port of its server to it: 8080:80, 53:53/udp, 8000-8999:8000-8999
     #[arg(short, long = "publish", value_name = "HOST:PORT")]
-    pub publish: Vec<PortArg>,
+    pub publish: Vec<PortsArg>,
     /// Server to put the app itself on; chosen when absent
     #[arg(long)]
     pub server: Option<Name>,
@@ -101,7 +101,7 @@ pub async fn get(client: &Client, args: GetArgs) -> Result<u8> {
         https,
         acme: args.ca.of(args.acme.as_deref())?,
         settings: settings(&args)?,
-        publish: args.publish.iter().map(|PortArg(port)| *port).collect(),
+        publish: args.publish.iter().map(|ports| ports.or_same()).collect(),
         server: args.server.clone(),
         from: args.from.map(|from| if from == OriginArg::Image { Origin::Image } else { Origin::Packages }),
         database: args.database.clone(),

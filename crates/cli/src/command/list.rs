@@ -126,7 +126,8 @@ fn ports(row: &Row) -> String {
         .iter()
         .map(|port| {
             let address = port.address.map(|address| format!("{address}:")).unwrap_or_default();
-            format!("{address}{}:{}", port.host, port.container)
+            let inside = if port.count == 1 { port.container.to_string() } else { port.container_ports().to_string() };
+            format!("{address}{}:{inside}", port.host_ports().span())
         })
         .collect();
     if all.is_empty() { "-".to_owned() } else { all.join(",") }

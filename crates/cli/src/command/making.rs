@@ -95,6 +95,7 @@ impl MakingArgs {
         if self.publish_all {
             let template = Arc::make_mut(&mut request.spec.template);
             template.publish.extend(exposed(&record, &self.expose, &template.publish));
+            template.publish = api::spec::normalize_ports(std::mem::take(&mut template.publish));
         }
         Ok(request)
     }
@@ -122,8 +123,8 @@ async fn record(client: &Client, image: &str) -> Result<Option<ImageRecord>> {
 /// Ports that an image and --expose name, and that nobody has published yet. Their numbers on the server are chosen there.
 fn exposed(image: &ImageRecord, more: &[ExposedArg], published: &[PublishedPort]) -> Vec<PublishedPort> {
     let named = image.config.exposed.iter().filter_map(|port| port.parse::<ExposedArg>().ok());
-    let mut all: Vec<_> = named.chain(more.iter().cloned()).flat_map(|ExposedArg(ports)| ports).collect();
-    all.retain(|port| !published.iter().any(|other| (other.container, other.protocol) == (port.container, port.protocol)));
+    let mut all: Vec<_> = named.chain(more.iter().copied()).flat_map(|ExposedArg(ports)| ports.singles()).collect();
+    all.retain(|port| !published.iter().any(|other| other.container_ports().contains(port.container, port.protocol)));
     all.sort_unstable();
     all.dedup();
     all

@@ -101,7 +101,7 @@ pub fn generated() -> Secret {
 
 /// A TCP port that is published under its own number.
 pub const fn same_port(port: u16) -> PublishedPort {
-    PublishedPort { host: port, container: port, protocol: Protocol::Tcp, address: None }
+    PublishedPort { host: port, container: port, count: 1, protocol: Protocol::Tcp, address: None }
 }
 
 /// Waits until all containers of a service serve.

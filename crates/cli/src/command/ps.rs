@@ -167,7 +167,10 @@ fn keeps(view: &ContainerView, filters: &[PairArg], mounts: &[String]) -> bool {
         "health" => state::health(view).unwrap_or("none") == value || (value == "ok" && view.health.is_some()),
         "publish" | "expose" => {
             let port = value.split('/').next().unwrap_or(value);
-            view.publish.iter().any(|own| own.host.to_string() == port || (key == "expose" && own.container.to_string() == port))
+            let (first, last) = port.split_once('-').unwrap_or((port, port));
+            let (Ok(first), Ok(last)) = (first.parse::<u16>(), last.parse::<u16>()) else { return false };
+            let meets = |own: api::spec::PortRange| own.first <= last && first <= own.last;
+            view.publish.iter().any(|own| meets(own.host_ports()) || (key == "expose" && meets(own.container_ports())))
         }
         "volume" => mounts.contains(value),
         "is-task" => view.job.is_some() == (value == "true"),

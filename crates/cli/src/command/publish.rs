@@ -3,11 +3,11 @@
 use crate::{
     flags::TryArgs,
     output::{self, Column, ListArgs, column, or_dash},
-    ports::PortArg,
+    ports::PortsArg,
 };
 use api::{
     Error, Result, path,
-    spec::Protocol,
+    spec::{PortRange, Protocol},
     view::{ContainerView, JobView},
 };
 use clap::Args;
@@ -25,9 +25,9 @@ pub struct PublishArgs {
     /// [server:]container, or a job
     #[arg(required_unless_present = "list")]
     pub target: Option<String>,
-    /// [host:]port[/udp]
+    /// [host:]port[/udp], where each side may be a range such as 8000-8999
     #[arg(required_unless_present = "list")]
-    pub port: Option<PortArg>,
+    pub port: Option<PortsArg>,
     /// Show what is published
     #[arg(long)]
     pub list: bool,
@@ -44,8 +44,8 @@ pub struct PublishArgs {
 pub struct UnpublishArgs {
     /// [server:]container, or a job
     pub target: String,
-    /// [host:]port[/udp]
-    pub port: PortArg,
+    /// [host:]port[/udp], where each side may be a range such as 8000-8999
+    pub port: PortsArg,
     #[command(flatten)]
     pub change: TryArgs,
 }
@@ -57,25 +57,34 @@ struct Row {
     server: String,
     container: String,
     to: u16,
+    /// Number of ports, for a range.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<u16>,
+}
+
+impl Row {
+    fn span(&self, first: u16) -> String {
+        PortRange::new(first, self.count.unwrap_or(1), self.protocol).span()
+    }
 }
 
 const COLUMNS: &[Column<Row>] = &[
-    column("PORT", |row| row.port.to_string()),
+    column("PORT", |row| row.span(row.port)),
     column("PROTOCOL", |row| format!("{:?}", row.protocol).to_lowercase()),
     column("SERVER", |row| row.server.clone()),
     column("CONTAINER", |row| row.container.clone()),
-    column("TO", |row| row.to.to_string()),
+    column("TO", |row| row.span(row.to)),
 ];
 
 /// A port that is to be published, or no longer.
 struct Wish {
-    port: PortArg,
+    port: PortsArg,
     remove: bool,
 }
 
 async fn change(client: &Client, target: &str, Wish { port, remove }: Wish, dry_run: bool) -> Result<u8> {
     let path = format!("{}/{}/publish", path::CONTAINERS, path::segment(target));
-    let body = serde_json::json!({"port": port.0, "remove": remove});
+    let body = serde_json::json!({"port": port.or_same(), "remove": remove});
     super::change(client, super::To::post(&path), &body, dry_run).await
 }
 
@@ -103,13 +112,20 @@ async fn list(client: &Client, args: &ListArgs) -> Result<()> {
         container
             .publish
             .iter()
-            .map(move |port| (port.host, port.protocol, server.clone(), container.name.clone(), port.container))
+            .map(move |port| (port.host, port.protocol, port.count, server.clone(), container.name.clone(), port.container))
     });
     let job = jobs.iter().flat_map(|job| {
         let ports = job.spec.template.publish.iter();
-        ports.map(|port| (port.host, port.protocol, "all".to_owned(), job.spec.name.to_string(), port.container))
+        ports.map(|port| (port.host, port.protocol, port.count, "all".to_owned(), job.spec.name.to_string(), port.container))
     });
     let rows: BTreeSet<_> = lone.chain(job).collect();
-    let rows = rows.into_iter().map(|(port, protocol, server, container, to)| Row { port, protocol, server, container, to });
+    let rows = rows.into_iter().map(|(port, protocol, count, server, container, to)| Row {
+        port,
+        protocol,
+        server,
+        container,
+        to,
+        count: (count > 1).then_some(count),
+    });
     output::list(rows.collect(), COLUMNS, args)
 }

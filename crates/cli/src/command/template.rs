@@ -162,7 +162,7 @@ impl TemplateArgs {
         }
         let (network, attachments) = self.naming.networks()?;
         Ok(PodTemplate {
-            publish: self.publish.iter().flat_map(|PortsArg(ports)| ports.clone()).collect(),
+            publish: spec::normalize_ports(self.publish.iter().map(|PortsArg(ports)| *ports).collect()),
             stop_grace: self.stop_timeout.unwrap_or(spec::default_grace()),
             drain_timeout: self.drain_timeout.unwrap_or(spec::default_drain()),
             healthy_deadline: self.health.deadline(),

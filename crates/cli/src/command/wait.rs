@@ -63,13 +63,13 @@ pub struct PortsOfArgs {
 pub async fn port(client: &Client, args: PortsOfArgs) -> Result<()> {
     let view: ContainerView = client.get(&format!("{}/{}", path::CONTAINERS, path::segment(&args.target))).await?;
     let Some(PortArg(wanted)) = args.port else {
-        let lines = view
-            .publish
-            .iter()
-            .map(|port| format!("{}/{} -> {}:{}\n", port.container, port.protocol.word(), port.listens(), port.host));
+        let lines = view.publish.iter().map(|port| {
+            let (inside, outside) = (port.container_ports().span(), port.host_ports().span());
+            format!("{inside}/{} -> {}:{outside}\n", port.protocol.word(), port.listens())
+        });
         return output::print(&lines.collect::<String>());
     };
-    let found = view.publish.iter().filter(|port| (port.container, port.protocol) == (wanted.container, wanted.protocol));
+    let found = view.publish.iter().filter_map(|port| port.for_container_port(wanted.container, wanted.protocol));
     let lines: String = found.map(|port| format!("{}:{}\n", port.listens(), port.host)).collect();
     if lines.is_empty() {
         let port = wanted.protocol.port(wanted.container);

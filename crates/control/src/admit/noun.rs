@@ -93,6 +93,7 @@ fn forward(snapshot: &Snapshot, name: &Name, wanted: &Forward) -> Result<()> {
     let port = |own: &Forward| PublishedPort {
         host: own.route.port,
         container: own.route.port,
+        count: 1,
         protocol: own.route.protocol,
         address: None,
     };

@@ -18,12 +18,16 @@ pub struct Wish {
 }
 
 impl Wish {
-    /// Adds the port to these, or takes it out.
+    /// Adds the port or range to these, or takes it out. Taking out a part of a range leaves the rest.
     pub fn apply(self, ports: &mut Vec<PublishedPort>) {
         let Self { port, remove } = self;
         if remove {
-            ports.retain(|other| (other.host, other.protocol) != (port.host, port.protocol));
-        } else if !ports.contains(&port) {
+            *ports = ports.iter().flat_map(|other| other.without(port.host_ports())).collect();
+            return;
+        }
+        let is_published =
+            |one: PublishedPort| ports.iter().any(|other| other.for_container_port(one.container, one.protocol) == Some(one));
+        if !port.singles().all(is_published) {
             ports.push(port);
         }
     }
@@ -37,12 +41,13 @@ impl Wish {
     /// The template as wished for, if that can be.
     fn checked(self, snapshot: &Snapshot, template: &PodTemplate, who: &Name, reach: Reach<'_>) -> Result<Arc<PodTemplate>> {
         let fresh = self.applied(template);
-        if fresh.publish.len() == template.publish.len() {
+        if fresh.publish == template.publish {
             return match self.remove {
-                true => Err(Error::not_found(format!("port {} does not lead to {who}", self.port.host))),
+                true => Err(Error::not_found(format!("{} does not lead to {who}", self.port.host_ports().describe()))),
                 false => Ok(Arc::new(fresh)),
             };
         }
+        validate::check(api::spec::port_complaints(&fresh.publish))?;
         if !self.remove {
             validate::check(validate::pod(&fresh))?;
             let in_use = plan::ports_in_use(snapshot, &[self.port], reach).into_iter();

@@ -119,7 +119,7 @@ fn with_c1() -> Snapshot {
 }
 
 const fn port(host: u16) -> api::spec::PublishedPort {
-    api::spec::PublishedPort { host, container: host, protocol: api::spec::Protocol::Tcp, address: None }
+    api::spec::PublishedPort { host, container: host, count: 1, protocol: api::spec::Protocol::Tcp, address: None }
 }
 
 fn refused<T>(outcome: Result<T>) -> (Kind, String) {
@@ -323,7 +323,7 @@ fn a_jobs_ports_change_without_a_revision_and_stay_so_when_it_goes_back() {
     let (snapshot, spec) = admitted();
     let spec =
         job::upgrade(&snapshot, &spec, &UpgradeRequest { command: Some(vec!["/b".into()]), ..Default::default() }, NOW).unwrap();
-    let port = |host, container| PublishedPort { host, container, protocol: Protocol::Tcp, address: None };
+    let port = |host, container| PublishedPort { host, container, count: 1, protocol: Protocol::Tcp, address: None };
     let change = |spec: &JobSpec, port, remove| publish::job(&snapshot, spec, Wish { port, remove });
     let open = change(&spec, port(8080, 80), false).unwrap();
     assert_eq!((open.revision, open.template.publish.as_slice()), (spec.revision, &[port(8080, 80)][..]));

@@ -41,6 +41,9 @@ async fn handle(
     Query(trying): Query<Trying>,
     Body(Publishing { port, remove }): Body<Publishing>,
 ) -> Answer<Changed> {
+    if port.count == 0 {
+        return Err(Error::usage("a port range has a count of at least 1").into());
+    }
     if !remove {
         ports::look(&control, &[port], None).await;
     }
@@ -85,7 +88,7 @@ fn managed(world: &World, record: &Record, target: &Target, wish: Wish) -> api::
         .ok_or_else(|| Error::usage(format!("{target} has no ports of its own: all ports of its holder answer at it")))?;
     wish.apply(ports);
     if wish.remove && fresh == *record {
-        return Err(Error::not_found(format!("port {} does not lead to {target}", wish.port.host)));
+        return Err(Error::not_found(format!("{} does not lead to {target}", wish.port.host_ports().describe())));
     }
     Ok(fresh)
 }

@@ -11,6 +11,7 @@ mod ipv6;
 mod lan;
 mod many;
 mod nat;
+mod port_ranges;
 mod rotation;
 mod rules;
 

@@ -34,6 +34,7 @@ impl Fixed {
     oifname "{WAY_PREFIX}*" ct state new drop{closed}
     ct state invalid iifname "{bridge}" oifname != {links} ip daddr != {range} ip saddr . ip daddr != @crossed drop
     ct state new ip daddr . meta l4proto . th dport @vacant jump refuse
+    ct state new jump vacant-ranges
   }}
 "#
         )

@@ -12,8 +12,20 @@ pub fn spread(backends: &[Backend], how: Spread) -> String {
         return format!("dnat ip to {}", only.address);
     }
     let turns: Vec<_> = turns(backends).iter().enumerate().map(|(i, to)| format!("{i} : {} . {}", to.ip(), to.port())).collect();
+    format!("dnat ip addr . port to {}", choice(&turns, how))
+}
+
+/// The expression that chooses the address of a backend, without its port.
+pub fn spread_addresses(backends: &[Backend], how: Spread) -> String {
+    if let [only] = backends {
+        return only.address.ip().to_string();
+    }
+    choice(&turns(backends).iter().enumerate().map(|(i, to)| format!("{i} : {}", to.ip())).collect::<Vec<_>>(), how)
+}
+
+fn choice(turns: &[String], how: Spread) -> String {
     let number = if how == Spread::Source { "jhash ip saddr" } else { "numgen inc" };
-    format!("dnat ip addr . port to {number} mod {} map {{ {} }}", turns.len(), turns.join(", "))
+    format!("{number} mod {} map {{ {} }}", turns.len(), turns.join(", "))
 }
 
 /// One round. A backend has as many turns as its weight, at even distances, so that a heavy one gets no bursts.

@@ -14,6 +14,8 @@ fn route(protocol: Protocol, port: u16, targets: &[&str]) -> Route {
         protocol,
         address: None,
         vip: None,
+        count: 1,
+        except: Vec::new(),
         spread: Default::default(),
         targets: targets.iter().map(|t| t.parse().unwrap()).collect(),
     }
@@ -163,6 +165,8 @@ fn any_routes() -> impl Strategy<Value = Vec<Route>> {
                 protocol: protocol(udp),
                 address: None,
                 vip: None,
+                count: 1,
+                except: Vec::new(),
                 spread: Default::default(),
                 targets: targets.into_iter().map(target).map(Into::into).collect(),
             })

@@ -238,6 +238,8 @@ pub fn route(protocol: Protocol, port: u16, targets: &[&str]) -> Route {
         protocol,
         address: None,
         vip: None,
+        count: 1,
+        except: Vec::new(),
         spread: Default::default(),
         targets: targets.iter().map(|t| t.parse().unwrap()).collect(),
     }

@@ -5,7 +5,7 @@ use api::{
     backup::contents::Contents,
     noun::{Record, Spec},
     server::ServerSpec,
-    spec::{ContainerSpec, JobSpec, Power},
+    spec::{ContainerSpec, JobSpec, PortRange, Power, PublishedPort},
     volume::{Storage, Volume},
 };
 use std::{
@@ -61,7 +61,7 @@ struct Gathering<'a> {
     manager: &'a ServerSpec,
     parts: &'a Parts,
     taken: BTreeSet<Ipv4Addr>,
-    ports: BTreeSet<String>,
+    ports: BTreeSet<PortRange>,
     notes: Vec<String>,
 }
 
@@ -83,10 +83,14 @@ impl Gathering<'_> {
             }
         }
         let publish = &mut Arc::make_mut(&mut spec.template).publish;
-        for port in publish.extract_if(.., |port| self.ports.contains(&port.protocol.port(port.host))) {
-            self.notes.push(format!("{} no longer publishes port {}, which another container has", spec.name, port.host));
+        for port in publish.extract_if(.., |port| self.ports.iter().any(|other| other.overlap(port.host_ports()).is_some())) {
+            self.notes.push(format!(
+                "{} no longer publishes {}, which another container has",
+                spec.name,
+                port.host_ports().describe()
+            ));
         }
-        self.ports.extend(publish.iter().map(|port| port.protocol.port(port.host)));
+        self.ports.extend(publish.iter().map(PublishedPort::host_ports));
         spec.server = spec.server.map(|_| home.clone());
         snapshot.containers.insert(spec.name.clone(), Arc::new(spec));
         Ok(())

@@ -3,6 +3,7 @@
 mod holders;
 mod index;
 mod number;
+mod ports;
 
 pub(crate) use holders::Holders;
 pub(crate) use index::{Index, Key, bucket, share_key, size_key, tight_key};
@@ -15,8 +16,9 @@ use api::{
     plan::Placement,
     report::HeldPort,
     server::{Liveness, ServerSpec},
-    spec::{PodTemplate, Protocol},
+    spec::{PodTemplate, PortRange},
 };
+use ports::PortOwners;
 use std::{
     cell::Cell,
     collections::{BTreeMap, HashMap},
@@ -107,9 +109,9 @@ pub(crate) struct Fleet<'a> {
     /// Servers by rank.
     by_rank: Vec<usize>,
     /// Ports that lone containers publish, by server.
-    ports: HashMap<usize, BTreeMap<(u16, Protocol), String>>,
+    ports: HashMap<usize, PortOwners>,
     /// Ports that jobs publish, on every server.
-    job_ports: BTreeMap<(u16, Protocol), String>,
+    job_ports: PortOwners,
     pub holders: Holders<'a>,
     indexes: Vec<Index>,
     next_instance: u64,
@@ -143,7 +145,7 @@ impl<'a> Fleet<'a> {
             hosts: hosts.collect(),
             by_rank,
             ports: HashMap::new(),
-            job_ports: BTreeMap::new(),
+            job_ports: PortOwners::default(),
             holders: Holders::new(look.snapshot),
             indexes: Vec::new(),
             next_instance: look.snapshot.next_instance.max(1),
@@ -177,21 +179,19 @@ impl<'a> Fleet<'a> {
 
     /// Counts the ports a lone container publishes on its server.
     pub fn hold_ports(&mut self, server: usize, owner: &str, template: &PodTemplate) {
-        let ports = template.publish.iter().map(|port| ((port.host, port.protocol), owner.to_owned()));
-        self.ports.entry(server).or_default().extend(ports);
+        self.ports.entry(server).or_default().add(owner, template);
     }
 
     /// Counts the ports a job publishes everywhere.
     pub fn hold_job_ports(&mut self, owner: &str, template: &PodTemplate) {
-        self.job_ports.extend(template.publish.iter().map(|port| ((port.host, port.protocol), owner.to_owned())));
+        self.job_ports.add(owner, template);
     }
 
-    /// Who has a port of this server.
-    pub fn port_owner(&self, server: usize, port: u16, protocol: Protocol) -> Option<&str> {
-        let port = (port, protocol);
-        let own = self.ports.get(&server).and_then(|ports| ports.get(&port));
-        let held = || self.hosts[server].held.iter().find(|held| (held.port, held.protocol) == port);
-        own.or_else(|| self.job_ports.get(&port)).or_else(|| held().map(|held| &held.program)).map(String::as_str)
+    /// The container, job or program that has any of these ports of this server.
+    pub fn port_owner(&self, server: usize, ports: PortRange) -> Option<&str> {
+        let own = self.ports.get(&server).and_then(|owners| owners.find(ports));
+        let held = || self.hosts[server].held.iter().find(|held| ports.is_blocked_by(held.port, held.protocol));
+        own.or_else(|| self.job_ports.find(ports)).or_else(|| held().map(|held| held.program.as_str()))
     }
 
     /// Takes the next instance id and an address on this server.

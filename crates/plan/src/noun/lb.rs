@@ -127,6 +127,8 @@ fn forward(snapshot: &Snapshot, spec: &Lb, pool: &[Member]) -> Forward {
         protocol: if spec.protocol == Traffic::Udp { Protocol::Udp } else { Protocol::Tcp },
         address: None,
         vip: None,
+        count: 1,
+        except: Vec::new(),
         spread: if spec.mode() == "source" { Spread::Source } else { Spread::Turns },
         targets: pool.iter().filter(|member| !member.vacant).filter_map(|member| target(snapshot, member)).collect(),
     };

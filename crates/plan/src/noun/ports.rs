@@ -24,6 +24,12 @@ fn of(spec: &Spec) -> Option<(&[PublishedPort], Vec<u16>)> {
 pub fn check(name: &Name, spec: &Spec, before: Option<&Spec>) -> Result<()> {
     let Some((published, open)) = of(spec) else { return Ok(()) };
     let known = before.and_then(of).map(|(published, _)| published).unwrap_or_default();
+    if let Some(range) = published.iter().find(|port| port.count != 1) {
+        return Err(Error::usage(format!(
+            "{name} listens on single ports, not on the range {}: publish each port",
+            range.container_ports()
+        )));
+    }
     let is_dead = |port: &&PublishedPort| port.protocol != Protocol::Tcp || !open.contains(&port.container);
     let Some(dead) = published.iter().filter(is_dead).find(|port| !known.contains(port)) else { return Ok(()) };
     let udp = if dead.protocol == Protocol::Tcp { "" } else { "/udp" };
@@ -39,7 +45,7 @@ mod tests {
     fn a_new_port_leads_to_one_that_is_open() {
         let name = "lb".parse().unwrap();
         let lb = |traffic, container, protocol| {
-            let publish = vec![PublishedPort { host: 8006, container, protocol, address: None }];
+            let publish = vec![PublishedPort { host: 8006, container, count: 1, protocol, address: None }];
             Spec::from(Lb { port: 81, protocol: traffic, publish, ..Lb::default() })
         };
         for port in [81, 443, STATISTICS_PORT] {

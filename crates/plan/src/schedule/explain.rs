@@ -5,7 +5,7 @@ use super::{
     fit::{Reason, fit},
 };
 use crate::fleet::Closed;
-use api::{Bytes, Cpu, spec::Protocol};
+use api::{Bytes, Cpu, spec::PortRange};
 use std::collections::BTreeSet;
 
 /// So many who have one port on different servers are named.
@@ -114,7 +114,7 @@ fn words(view: View<'_, '_>, count: &Count<'_>) -> String {
         }
         Reason::Avoid(enemy) => format!("{enemy} is there, which {} must not meet", view.request.who),
         Reason::PerServer(most) => format!("at most {most} per server"),
-        Reason::Port(port, protocol) => taken_port(view, &count.servers, port, protocol),
+        Reason::Port(ports) => taken_port(view, &count.servers, ports),
         Reason::AddressOutside => format!("address {} is not one of its subnet's", asked_address(view)),
         Reason::AddressTaken => format!("address {} is taken", asked_address(view)),
         Reason::NoAddress => "no address free".to_owned(),
@@ -126,10 +126,10 @@ fn asked_address(view: View<'_, '_>) -> String {
     view.request.address.map_or_else(String::new, |address| address.to_string())
 }
 
-fn taken_port(view: View<'_, '_>, servers: &[usize], port: u16, protocol: Protocol) -> String {
-    let owners: BTreeSet<&str> = servers.iter().filter_map(|server| view.fleet.port_owner(*server, port, protocol)).collect();
+fn taken_port(view: View<'_, '_>, servers: &[usize], ports: PortRange) -> String {
+    let owners: BTreeSet<&str> = servers.iter().filter_map(|server| view.fleet.port_owner(*server, ports)).collect();
     let owners: Vec<&str> = owners.into_iter().take(OWNERS_MAX).collect();
-    format!("port {} taken by {}", protocol.port(port), owners.join(", "))
+    format!("{} taken by {}", ports.describe(), owners.join(", "))
 }
 
 fn shortage(view: View<'_, '_>, count: &Count<'_>) -> String {

@@ -5,7 +5,7 @@ use crate::{address::is_usable, fleet::Closed, volume::Tie};
 use api::{
     Name,
     image::Platform,
-    spec::{Protocol, PublishedPort},
+    spec::{PortRange, PublishedPort},
 };
 
 /// Why a server does not take an instance. In the order in which they are looked at.
@@ -29,7 +29,7 @@ pub(crate) enum Reason<'r> {
     /// So many are there.
     PerServer(u32),
     /// Somebody has the port.
-    Port(u16, Protocol),
+    Port(PortRange),
     /// The address asked for is not one of its subnet's.
     AddressOutside,
     /// The address asked for is somebody's.
@@ -90,9 +90,9 @@ fn rules<'v>(view: View<'v, '_>, server: usize, slot: &Slot) -> Result<(), Reaso
 
 fn network<'v>(view: View<'v, '_>, server: usize) -> Result<(), Reason<'v>> {
     let (fleet, request) = (view.fleet, view.request);
-    let taken = |port: &&PublishedPort| fleet.port_owner(server, port.host, port.protocol).is_some();
+    let taken = |port: &&PublishedPort| fleet.port_owner(server, port.host_ports()).is_some();
     if let Some(port) = request.ports.iter().find(taken) {
-        return Err(Reason::Port(port.host, port.protocol));
+        return Err(Reason::Port(port.host_ports()));
     }
     let host = &fleet.hosts[server];
     match request.address {

@@ -22,7 +22,7 @@ fn free_ports(snapshot: &Snapshot) -> impl FnMut() -> Result<u16> {
     move || {
         let asker = Name::parse("pool", "roost-pool")?;
         let is_free = |port: &u16| {
-            let wanted = [PublishedPort { host: *port, container: *port, protocol: Protocol::Tcp, address: None }];
+            let wanted = [PublishedPort { host: *port, container: *port, count: 1, protocol: Protocol::Tcp, address: None }];
             ports_in_use(snapshot, &wanted, Reach::Everywhere).is_empty()
                 && ports_taken(snapshot, &wanted, &asker, Reach::Everywhere).is_empty()
         };

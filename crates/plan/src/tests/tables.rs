@@ -245,6 +245,24 @@ fn ports_that_somebody_has() {
 }
 
 #[test]
+fn port_ranges_conflict_wherever_they_overlap() {
+    let mut world = three("container c1 port=8000-8999\ncontainer c2 port=8999\ncontainer c3 port=7990-8000,8999\nsettle");
+    world.run("container c4 port=8900-9100\ncontainer c5 port=32768-40000\nsettle");
+    let waiting = world.snapshot.container_plans["c4"].waiting.join("; ");
+    assert_eq!(waiting, "3 servers: port range 8900-9100 taken by c1, c2, c3");
+    let range = |host, container, count| PublishedPort { host, container, count, protocol: Protocol::Tcp, address: None };
+    let said =
+        crate::ports_taken(&world.snapshot, &[range(8500, 1, 400), range(39_000, 1, 2000)], &name("new"), Reach::Everywhere);
+    assert!(said[0].starts_with("port range 8500-8899 is taken on "), "{said:?}");
+    assert!(said[1].starts_with("port range 39000-40000 of 39000-40999 is taken on "), "{said:?}");
+
+    let mut template = (*world.snapshot.containers["c1"].template).clone();
+    template.publish = vec![range(0, 8000, 100), range(0, 20_000, 100), range(0, 8500, 1), range(0, 1, 30_000)];
+    crate::choose_ports(&world.snapshot, &mut template, &name("new"), Reach::Everywhere);
+    assert_eq!(template.publish.iter().map(|port| port.host).collect::<Vec<_>>(), [40_001, 20_000, 40_101, 0]);
+}
+
+#[test]
 fn ports_that_servers_need_themselves() {
     let mut world = three("settle");
     for (server, port) in [("s1", 22), ("s2", 22), ("s2", 8080)] {
@@ -255,7 +273,7 @@ fn ports_that_servers_need_themselves() {
     let complaints = |wanted: &[(u16, Protocol)], reach: Reach<'_>| {
         let wanted: Vec<_> = wanted
             .iter()
-            .map(|(host, protocol)| PublishedPort { host: *host, container: 80, protocol: *protocol, address: None })
+            .map(|(host, protocol)| PublishedPort { host: *host, container: 80, count: 1, protocol: *protocol, address: None })
             .collect();
         ports_in_use(&world.snapshot, &wanted, reach).join("\n")
     };

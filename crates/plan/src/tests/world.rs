@@ -113,8 +113,11 @@ impl<'a> Options<'a> {
             },
             ..ContainerTemplate::new(name("main"), image)
         };
-        let port =
-            |port: &str| PublishedPort { host: port.parse().unwrap(), container: 80, protocol: Protocol::Tcp, address: None };
+        let port = |ports: &str| {
+            let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
+            let (host, last): (u16, u16) = (first.parse().unwrap(), last.parse().unwrap());
+            PublishedPort { host, container: 80, count: last - host + 1, protocol: Protocol::Tcp, address: None }
+        };
         let network = match self.get("network") {
             Some("none") => NetworkMode::None,
             Some("host") => NetworkMode::Host,

@@ -213,8 +213,8 @@ fn network_mode(template: &PodTemplate) -> &str {
 
 fn bindings(ports: &[PublishedPort]) -> Value {
     let mut all = Map::new();
-    for port in ports {
-        let own = all.entry(inside(port)).or_insert_with(|| json!([]));
+    for port in ports.iter().flat_map(|port| port.singles()) {
+        let own = all.entry(inside(&port)).or_insert_with(|| json!([]));
         if let Value::Array(own) = own {
             own.push(json!({ "HostIp": port.listens(), "HostPort": port.host.to_string() }));
         }
@@ -224,12 +224,12 @@ fn bindings(ports: &[PublishedPort]) -> Value {
 
 /// `80/tcp`.
 fn inside(port: &PublishedPort) -> String {
-    format!("{}/{}", port.container, port.protocol.word())
+    format!("{}/{}", port.container_ports().span(), port.protocol.word())
 }
 
 /// `0.0.0.0:8080->80/tcp`, as `docker ps` has it.
 pub fn published(port: &PublishedPort) -> String {
-    format!("{}:{}->{}", port.listens(), port.host, inside(port))
+    format!("{}:{}->{}", port.listens(), port.host_ports().span(), inside(port))
 }
 
 fn network(detail: &ContainerDetail, server: Option<&ServerSpec>) -> Value {

@@ -4,7 +4,7 @@ use crate::{
     command::template::{GivenChanges, NetworkArg, TemplateArgs},
     flags::ChangeArgs,
     output::{self, Format, ListArgs},
-    ports::{PairArg, PortArg},
+    ports::{PairArg, PortsArg},
 };
 use api::{
     Error, Name, Result, Span,
@@ -94,7 +94,7 @@ pub struct VipArgs {
     pub vip: Option<VipArg>,
     /// A port of that address and the container's behind it; those that are published when absent
     #[arg(long, value_name = "PORT[:CONTAINER]", requires = "vip")]
-    pub vip_port: Vec<PortArg>,
+    pub vip_port: Vec<PortsArg>,
     /// Lead each client to one instance, instead of its connections in turn
     #[arg(long, requires = "vip")]
     pub vip_by_source: bool,
@@ -130,9 +130,10 @@ impl VipArgs {
     /// What is asked for.
     pub fn wish(&self) -> Option<Vip> {
         let VipArg(address) = self.vip?;
-        let port = |PortArg(port): &PortArg| VipPort {
+        let port = |PortsArg(port): &PortsArg| VipPort {
             port: if port.host == 0 { port.container } else { port.host },
             target: port.container,
+            count: port.count,
             protocol: port.protocol,
         };
         let spread = if self.vip_by_source { Spread::Source } else { Spread::Turns };

@@ -41,7 +41,7 @@ fn secret(value: impl AsRef<[u8]>) -> Secret {
 }
 
 const fn port(port: u16) -> PublishedPort {
-    PublishedPort { host: port, container: port, protocol: Protocol::Tcp, address: None }
+    PublishedPort { host: port, container: port, count: 1, protocol: Protocol::Tcp, address: None }
 }
 
 fn webservers(snapshot: &Snapshot) -> impl Iterator<Item = (&Name, &Webserver)> {

@@ -1,0 +1,29 @@
+//! Finds the published UDP ports whose tracked flows a change of rules leaves stale. Pure.
+
+use super::{Proto, Ruleset, ranges};
+use crate::nfnetlink::UdpLeads;
+use api::spec::Protocol;
+
+impl Ruleset {
+    /// Published ports of UDP that lead elsewhere than by `former` rules, with where they lead now: flows begun before would go on as
+    /// they did for as long as somebody sends. All of them when the former rules are not known.
+    pub(crate) fn udp_changes(&self, former: Option<&Self>) -> UdpLeads {
+        // Listing the ports of a range takes milliseconds, so that is done only after a change.
+        if former.is_some_and(|former| former.routes == self.routes && former.ranges == self.ranges) {
+            return UdpLeads::new();
+        }
+        let udp = |ruleset: &Self| -> UdpLeads {
+            let routes = ruleset.routes.iter().filter(|(published, _)| published.protocol == Proto::Udp);
+            let mut all = ranges::udp_leads(&ruleset.ranges);
+            all.extend(routes.map(|(own, lead)| ((own.vip, own.port), lead.targets.iter().map(|to| to.address).collect())));
+            all
+        };
+        let (mut changes, former) = (udp(self), former.map(udp).unwrap_or_default());
+        // A client on the server may borrow a port of a range for a moment, which must not end the flows to that port.
+        let is_spared = |port| self.ranges.iter().any(|range| range.protocol == Protocol::Udp && range.except.contains(&port));
+        let gone: Vec<_> = former.keys().filter(|key| !changes.contains_key(key) && !is_spared(key.1)).copied().collect();
+        changes.retain(|port, targets| former.get(port) != Some(targets));
+        changes.extend(gone.into_iter().map(|port| (port, Vec::new())));
+        changes
+    }
+}
