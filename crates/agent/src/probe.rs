@@ -1,7 +1,5 @@
 //! Trying checks: each by a task of its own, for as long as the run of a pod lasts that it is about.
 
-mod grpc;
-
 use crate::{
     exec,
     health::{self, Tracker},
@@ -15,6 +13,7 @@ use api::{
 };
 use base::supervise::Scope;
 use driver::runtime::PodState;
+use healthcheck::tls::Trust;
 use std::{
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
@@ -157,10 +156,9 @@ pub async fn attempt(inner: &Arc<Inner>, id: InstanceId, target: &Target) -> Res
             let url = format!("{}://{host}:{port}{path}", if options.tls { "https" } else { "http" });
             limited(most, request(&url, (target.address, *port).into(), options)).await.map_err(|why| format!("{url}: {why}"))
         }
-        Probe::Grpc { port, service } => {
+        Probe::Grpc { port, service, tls } => {
             let (address, port) = (target.address, *port);
-            let asked = async { grpc::ask(connect(address, port).await?, &format!("{address}:{port}"), service).await };
-            limited(most, asked).await.map_err(|why| format!("grpc {address}:{port}: {why}"))
+            limited(most, grpc(address, port, service, *tls)).await.map_err(|why| format!("grpc {address}:{port}: {why}"))
         }
         Probe::Off => Ok(()),
         Probe::Command(argv) => {
@@ -178,6 +176,16 @@ async fn connect(address: Ipv4Addr, port: u16) -> Result<TcpStream, String> {
     TcpStream::connect((address, port)).await.map_err(|error| format!("tcp {address}:{port}: {error}"))
 }
 
+/// A gRPC check. The certificate is not verified, because the request never leaves the server.
+async fn grpc(address: Ipv4Addr, port: u16, service: &str, tls: bool) -> Result<(), String> {
+    let stream = connect(address, port).await?;
+    if !tls {
+        return healthcheck::grpc::ask(stream, &format!("http://{address}:{port}"), service).await;
+    }
+    let stream = healthcheck::tls::connect(stream, &address.to_string(), Trust::Any, "h2").await?;
+    healthcheck::grpc::ask(stream, &format!("https://{address}:{port}"), service).await
+}
+
 async fn tcp(address: Ipv4Addr, port: u16) -> Result<(), String> {
     connect(address, port).await.map(drop)
 }
@@ -185,7 +193,7 @@ async fn tcp(address: Ipv4Addr, port: u16) -> Result<(), String> {
 /// A check that needs a whole HTTP client: for TLS, or to read a body.
 async fn request(url: &str, at: SocketAddr, options: &HttpOptions) -> Result<(), String> {
     let get = wire::web::Get { url, at, headers: &options.headers, verify: false, body: options.body.is_some() };
-    let answer = get.send().await?;
+    let answer = get.send_as(options.method.as_deref().unwrap_or("GET"), options.data.clone()).await?;
     options.objection(answer.status, &answer.body).map_or(Ok(()), Err)
 }
 

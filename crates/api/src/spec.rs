@@ -11,6 +11,7 @@ mod ports;
 mod resources;
 mod rights;
 mod surroundings;
+mod tags;
 mod template;
 mod tuning;
 mod vip;
@@ -27,6 +28,7 @@ pub(crate) use ports::{is_one_port, one_port};
 pub use resources::{DEFAULT_PIDS, Limits, Swap};
 pub use rights::{ALL_CAPABILITIES, CAPABILITIES, Device, DeviceRule, Rights, capabilities, is_described};
 pub use surroundings::{Attachment, HostEntry, Naming, NetworkMode, Shared};
+pub use tags::{invalid_tags, oversized_tags};
 pub use template::{
     ContainerTemplate, CopiedVolume, Foreground, ImageRef, Mount, PodTemplate, Restart, default_drain, default_grace,
     default_healthy,

@@ -253,6 +253,7 @@ pub fn job(spec: &JobSpec) -> Vec<String> {
     if spec.template.containers.iter().any(|container| container.restarts_max.is_some()) {
         out.push("a job replaces what fails, however often: leave out how often it may be started again".to_owned());
     }
+    out.extend(spec.offers.complaints());
     if spec.placement.per_server == Some(0) {
         out.push("at most 0 instances per server leaves no place: use 1 or more".to_owned());
     }

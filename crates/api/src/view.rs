@@ -12,7 +12,7 @@ pub use image::{
     PushRequest, SnapshotRequest,
 };
 pub use job::{JobMade, JobRequest, ScaleRequest, UpgradeRequest};
-pub use service::{OutsideCheck, PublishRequest, ServiceKind, ServiceView};
+pub use service::{OutsideCheck, OutsideOptions, PublishRequest, ServiceKind, ServiceView};
 pub use state::InstanceState;
 pub use whoami::Whoami;
 

@@ -4,6 +4,7 @@
 //! containers is told by [`Discovery::derive`], and stored nowhere. Endpoints follow [`feed`], which has every change once and in order.
 
 mod feed;
+pub mod publish;
 mod round;
 
 pub use feed::Feed;

@@ -37,7 +37,7 @@ impl State {
     /// Decides a command on this state. `now` is the cluster's time in milliseconds.
     pub fn decide(&self, command: &Command, now: u64) -> Result<Decision> {
         let decision = match command {
-            Command::Register(wish) => self.register(wish, now).map(Decision::done),
+            Command::Register(wish) => self.register(wish, now).map(|changes| Decision::done(self.touch_checks(changes))),
             Command::Deregister(wish) => self.withdraw(wish).map(Decision::done),
             Command::Report(report) => self.report(report, now).map(Decision::done),
             Command::Key(wish) => self.key(wish, now),
@@ -91,7 +91,7 @@ impl State {
         // Nodes before what is on them.
         let (nodes, rest): (Vec<_>, Vec<_>) = fresh.partition(|(key, _)| key.starts_with("node/"));
         changes.extend(nodes.into_iter().chain(rest).map(|(key, entry)| Change::put(key, entry)));
-        self.end_unsound_sessions(changes, now, |_| true)
+        self.end_unsound_sessions(self.touch_checks(changes), now, |_| true)
     }
 
     /// Adds the end of the sessions whose node or check these changes remove or make critical.

@@ -125,11 +125,11 @@ pub enum Probe {
     Http(Request),
 }
 
-/// A request over HTTP.
+/// An HTTP or gRPC request. gRPC is not a kind of [`Probe`], because endpoints of earlier releases could not read a new kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryRequest")]
 pub struct Request {
-    /// Where to, beginning with `http://`.
+    /// Where to, beginning with `http://` or `https://`.
     pub url: String,
     /// Empty: `GET`.
     #[serde(default)]
@@ -140,6 +140,32 @@ pub struct Request {
     /// What is sent with it.
     #[serde(default)]
     pub body: String,
+    /// The service that a gRPC check asks about; empty for the whole server. Absent: this is an HTTP check.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grpc: Option<String>,
+    /// How the certificate of an `https://` server is verified.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tls: Box<Tls>,
+    /// Redirects are not followed, so they fail the check.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_redirects: bool,
+}
+
+/// How a check verifies a server's certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "DiscoveryTls")]
+pub struct Tls {
+    /// Every certificate is accepted.
+    pub skip_verify: bool,
+    /// The name that is sent and verified; empty for the host of the URL.
+    pub server_name: String,
+    /// The trusted CAs in PEM form; empty for the CAs in the endpoint's image.
+    pub authority: String,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// Something that says whether a node or a service is well.
@@ -181,6 +207,9 @@ pub struct Check {
     /// Bad tries in a row before it is critical; 0 counts as 1.
     #[serde(default)]
     pub failures: u32,
+    /// Bad tries in a row before it is a warning; 0: it goes from passing to critical.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failures_before_warning: u32,
     /// Milliseconds of being critical after which its service is withdrawn; 0: never.
     #[serde(default)]
     pub withdraw_after: u64,

@@ -56,7 +56,7 @@ pub fn labelled(text: &str) -> Option<HealthCheck> {
     let probe = match (form, path) {
         ("tcp", None) => Probe::Tcp(port),
         ("http", Some(path)) if path.starts_with('/') => Probe::http(port, path),
-        ("grpc", service) => Probe::Grpc { port, service: service.unwrap_or_default().to_owned() },
+        ("grpc", service) => Probe::Grpc { port, service: service.unwrap_or_default().to_owned(), tls: false },
         _ => return None,
     };
     (port > 0).then(|| HealthCheck::new(probe))

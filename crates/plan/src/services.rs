@@ -7,6 +7,7 @@ use crate::{
 };
 use api::{
     Name, Snapshot, Timestamp,
+    name::InstanceId,
     plan::Wanted,
     report::{CheckState, Health, InstanceReport, Phase},
     spec::Offers,
@@ -28,6 +29,8 @@ pub struct Offering<'a> {
 
 /// An instance whose program runs.
 pub struct Open<'a> {
+    /// The id of the instance. Its replacement has another id, but the same name.
+    pub instance: InstanceId,
     /// Where it is reached.
     pub address: Ipv4Addr,
     /// How its health checks see it.
@@ -49,7 +52,7 @@ pub fn offerings(snapshot: &Snapshot) -> Vec<Offering<'_>> {
             let is_there = !matches!(look.sight(placement), Sight::Lost | Sight::NoServer);
             let at =
                 workload.template_of(placement).filter(|_| is_there).and_then(|template| address(snapshot, template, placement));
-            let open = at.and_then(|address| open(look.report(placement)?, offers, address));
+            let open = at.and_then(|address| open(placement.id, look.report(placement)?, offers, address));
             all.push(Offering { container: workload.owner().instance(placement), server: Some(&placement.server), offers, open });
         }
         if all.len() == before {
@@ -59,13 +62,13 @@ pub fn offerings(snapshot: &Snapshot) -> Vec<Offering<'_>> {
     all
 }
 
-fn open<'a>(report: &'a InstanceReport, offers: &Offers, address: Ipv4Addr) -> Option<Open<'a>> {
+fn open<'a>(instance: InstanceId, report: &'a InstanceReport, offers: &Offers, address: Ipv4Addr) -> Option<Open<'a>> {
     if report.phase != Phase::Running || report.health == Health::Starting {
         return None;
     }
     let health = if report.health == Health::Healthy { CheckState::Passing } else { CheckState::Critical };
     let state = offers.checks.keys().map(|name| found(report, name)).max().unwrap_or(health).max(health);
-    Some(Open { address, health, state, report })
+    Some(Open { instance, address, health, state, report })
 }
 
 /// How a check of an instance went. One whose result nobody has heard of yet has not passed.
@@ -94,7 +97,7 @@ fn lines(own: &Offering<'_>) -> Vec<ServiceView> {
     };
     let services = own.offers.services.iter().map(|(name, offer)| ServiceView {
         address: own.open.as_ref().map(|open| format!("{}:{}", open.address, offer.port)),
-        tags: offer.tags.iter().map(ToString::to_string).collect(),
+        tags: offer.tags.clone(),
         ..line(ServiceKind::Service, name)
     });
     let checks = own.offers.checks.iter().map(|(name, check)| ServiceView {

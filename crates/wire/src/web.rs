@@ -33,6 +33,12 @@ pub struct Answer {
 impl Get<'_> {
     /// Sends the request. The error is its innermost cause, in words.
     pub async fn send(&self) -> Result<Answer, String> {
+        self.send_as("GET", None).await
+    }
+
+    /// Sends the request with another method, and with `data` as its body.
+    pub async fn send_as(&self, method: &str, data: Option<String>) -> Result<Answer, String> {
+        let method = method.parse::<reqwest::Method>().map_err(|error| error.to_string())?;
         let mut url = reqwest::Url::parse(self.url).map_err(|error| error.to_string())?;
         let mut client = builder().no_proxy().redirect(reqwest::redirect::Policy::none());
         match url.domain() {
@@ -40,7 +46,8 @@ impl Get<'_> {
             None => url.set_ip_host(self.at.ip()).map_err(|()| format!("{} has no host", self.url))?,
         }
         let client = client.danger_accept_invalid_certs(!self.verify).build().map_err(|error| cause(&error))?;
-        let request = self.headers.iter().fold(client.get(url), |request, (name, value)| request.header(name, value));
+        let request = data.into_iter().fold(client.request(method, url), reqwest::RequestBuilder::body);
+        let request = self.headers.iter().fold(request, |request, (name, value)| request.header(name, value));
         let mut response = request.send().await.map_err(|error| cause(&error))?;
         let mut body = Vec::new();
         while self.body

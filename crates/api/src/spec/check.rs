@@ -109,13 +109,16 @@ pub enum Probe {
         #[serde(default, skip_serializing_if = "super::unsaid")]
         options: Box<HttpOptions>,
     },
-    /// The health protocol of gRPC (`grpc.health.v1`), without TLS.
+    /// The health protocol of gRPC (`grpc.health.v1`).
     Grpc {
         /// Port to connect to.
         port: u16,
         /// The service that is asked about; the whole server when empty.
         #[serde(default)]
         service: String,
+        /// Connect with TLS. The certificate is not verified.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        tls: bool,
     },
     /// Nothing, and the image's own check does not count either: healthy when running.
     Off,
@@ -140,15 +143,30 @@ pub struct HttpOptions {
     pub status: Vec<u16>,
     /// Text that the first 64 KiB of the body must contain.
     pub body: Option<String>,
+    /// The request method. Default: `GET`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// The request body, at most 64 KiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data: Option<String>,
 }
 
 impl HttpOptions {
+    /// Bytes in the body of a check's request.
+    pub const DATA_MAX: usize = 64 * 1024;
+
     /// What is wrong with these options.
     pub fn complaint(&self) -> Option<String> {
         if let Some(status) = self.status.iter().find(|status| !(100..=599).contains(*status)) {
             return Some(format!("{status} is not an HTTP status: use 100 to 599"));
         }
         let is_token = |name: &str| !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
+        if let Some(method) = self.method.as_ref().filter(|method| !is_token(method)) {
+            return Some(format!("{method:?} is not an HTTP method: use one word, such as POST"));
+        }
+        if self.data.as_ref().is_some_and(|data| data.len() > Self::DATA_MAX) {
+            return Some("the request body is larger than 64 KiB".to_owned());
+        }
         let (name, _) = self.headers.iter().find(|(name, value)| !is_token(name) || value.contains(char::is_control))?;
         Some(format!("header {name:?} cannot be sent: write it on one line, as in \"Accept: text/plain\""))
     }

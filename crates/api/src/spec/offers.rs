@@ -1,7 +1,7 @@
 //! What a container or job offers to others: services under names, and checks of them. It stands beside the template, since it changes
 //! while instances run.
 
-use super::{HealthCheck, Probe, unsaid};
+use super::{HealthCheck, Probe, invalid_tags, unsaid};
 use crate::{Error, Name, Result, quantity::Span};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -24,9 +24,9 @@ pub struct Offers {
 pub struct Offer {
     /// The port that it is served at, from 1.
     pub port: u16,
-    /// Words that tell instances of one service apart: `primary`.
+    /// Free text for clients, such as `primary` or a Traefik rule: at most 256 tags of 4096 bytes each, and 32 KiB together.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub tags: Vec<Name>,
+    pub tags: Vec<String>,
 }
 
 /// A change of what is offered.
@@ -55,6 +55,8 @@ pub enum Offering {
 
 /// Services and checks that one container or job may have, each.
 const MAX: usize = 64;
+/// Bytes in the service name of a gRPC check.
+const GRPC_SERVICE_MAX: usize = 255;
 /// Checks are tried at most this often: each try is a connection of the container.
 const SHORTEST: Span = Span::millis(100);
 
@@ -66,6 +68,9 @@ impl Offers {
             Offering::Service { name, offer } => {
                 if offer.port == 0 {
                     return Err(Error::usage(format!("service {name} needs a port from 1 to 65535")));
+                }
+                if let Some(why) = invalid_tags(&offer.tags) {
+                    return Err(Error::usage(format!("service {name}: {why}")));
                 }
                 fresh.services.insert(name, offer);
             }
@@ -90,6 +95,11 @@ impl Offers {
 }
 
 impl Offers {
+    /// Complaints about the tags of offers that come as a part of a whole specification.
+    pub fn complaints(&self) -> impl Iterator<Item = String> + '_ {
+        self.services.iter().filter_map(|(name, offer)| Some(format!("service {name}: {}", invalid_tags(&offer.tags)?)))
+    }
+
     /// A check of HTTP whose port was left open: that of the first service, else 80.
     fn aimed(&self, mut check: HealthCheck) -> HealthCheck {
         if let Probe::Http { port, .. } = &mut check.probe
@@ -113,6 +123,9 @@ fn complaint(check: &HealthCheck) -> Option<String> {
         _ if check.retries == 0 => Some("it fails after 1 failure at least".to_owned()),
         Probe::Command(words) if words.is_empty() => Some("the command is empty".to_owned()),
         Probe::Http { options, .. } => options.complaint(),
+        Probe::Grpc { service, .. } if service.len() > GRPC_SERVICE_MAX => {
+            Some(format!("the name of a gRPC service has at most {GRPC_SERVICE_MAX} bytes"))
+        }
         _ => None,
     }
 }

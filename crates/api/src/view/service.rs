@@ -1,8 +1,9 @@
 //! Services and checks as people see them.
 
-use crate::{name::Name, report::CheckState, spec::Probe};
+use crate::{name::Name, quantity::Span, report::CheckState, spec::Probe};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// A service or a check, of one instance that offers or has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -47,6 +48,42 @@ pub struct PublishRequest {
     /// What is tried there. None: it is a service.
     #[serde(default)]
     pub check: Option<OutsideCheck>,
+    /// The tags of a service.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
+    /// The options of a check.
+    #[serde(default, skip_serializing_if = "OutsideOptions::is_default")]
+    pub options: OutsideOptions,
+}
+
+/// The options of a check that endpoints run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct OutsideOptions {
+    /// Connect with TLS, and verify the certificate.
+    pub tls: bool,
+    /// Accept every certificate.
+    pub skip_verify: bool,
+    /// The name that is sent in the TLS handshake and verified. Default: the host.
+    pub server_name: Option<String>,
+    /// The trusted CA certificates in PEM form. Default: the CAs of the manager's machine.
+    pub authority: Option<String>,
+    /// The HTTP method. Default: `GET`.
+    pub method: Option<String>,
+    /// HTTP request headers, by name.
+    pub headers: BTreeMap<String, String>,
+    /// The HTTP request body.
+    pub data: Option<String>,
+    /// The time between two tries. Default: 5 s.
+    pub interval: Option<Span>,
+    /// The time that one try may take. Default: 3 s.
+    pub timeout: Option<Span>,
+}
+
+impl OutsideOptions {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// What endpoints try of something outside.
@@ -57,6 +94,8 @@ pub enum OutsideCheck {
     Tcp,
     /// A request of this path, beginning with `/`.
     Http(String),
+    /// The health protocol of gRPC for this service, or for the whole server when the name is empty.
+    Grpc(String),
 }
 
 /// What a line in the list of services is.

@@ -1,5 +1,7 @@
 //! Services that containers and jobs offer to others, and checks of them.
 
+mod probe;
+
 use crate::{
     flags::TryArgs,
     output::{self, Column, ListArgs, column, or_dash, wide},
@@ -7,10 +9,11 @@ use crate::{
 };
 use api::{
     Error, Name, Result, Span, path,
-    spec::{HealthCheck, HttpOptions, Offer, Offering, Probe},
-    view::{OutsideCheck, PublishRequest, ServiceKind, ServiceView},
+    spec::{HealthCheck, Offer, Offering, Probe},
+    view::{OutsideOptions, PublishRequest, ServiceKind, ServiceView},
 };
 use clap::{Args, Subcommand, ValueEnum};
+use probe::{RequestArgs, VerifyArgs, outside, with_options};
 use std::str::FromStr;
 use wire::client::Client;
 
@@ -54,6 +57,9 @@ pub struct PublishArgs {
     /// Where it is
     #[arg(value_name = "HOST:PORT")]
     pub address: PlaceArg,
+    /// Attach a tag, which may be any text; can be repeated
+    #[arg(short, long, value_name = "TEXT")]
+    pub tag: Vec<String>,
 }
 
 /// Offer a service of a container or job: others find it by name while it runs and is well
@@ -69,9 +75,9 @@ pub struct AddArgs {
     pub service: Name,
     /// The port that it is served at
     pub port: NumberArg,
-    /// A word that tells its instances apart; can be repeated
-    #[arg(short, long)]
-    pub tag: Vec<Name>,
+    /// Attach a tag, which may be any text, such as a Traefik rule; can be repeated
+    #[arg(short, long, value_name = "TEXT")]
+    pub tag: Vec<String>,
     #[command(flatten)]
     pub change: TryArgs,
 }
@@ -126,7 +132,7 @@ pub struct CheckArgs {
     pub check: Name,
     /// What is tried
     pub kind: CheckKind,
-    /// A port; for http a URL (http or https), a host name or a path; for command a command line in quotes
+    /// A port; for http a URL (http or https), a host name or a path; for grpc PORT or PORT/SERVICE; for command a command line in quotes
     pub what: String,
     /// For http: status codes that pass. Default: 200 to 399
     #[arg(long, value_name = "CODE", value_delimiter = ',')]
@@ -134,9 +140,8 @@ pub struct CheckArgs {
     /// For http: text that the body must contain
     #[arg(long, value_name = "TEXT")]
     pub body: Option<String>,
-    /// For http: a header to send
-    #[arg(short = 'H', long, value_name = "NAME: VALUE")]
-    pub header: Vec<String>,
+    #[command(flatten)]
+    pub request: RequestArgs,
     /// Time between two tries
     #[arg(long, value_name = "DURATION", default_value = "5s")]
     pub interval: Span,
@@ -159,9 +164,19 @@ pub struct PublishCheckArgs {
     pub check: Name,
     /// What is tried
     pub kind: CheckKind,
-    /// Where: an address with its port; for http also a URL
+    /// Where: an address with its port; for http also a URL; for grpc also HOST:PORT/SERVICE
     #[arg(value_name = "HOST:PORT")]
     pub target: String,
+    #[command(flatten)]
+    pub request: RequestArgs,
+    #[command(flatten)]
+    pub verify: VerifyArgs,
+    /// Time between two tries. Default: 5s
+    #[arg(long, value_name = "DURATION")]
+    pub interval: Option<Span>,
+    /// Time a try may take. Default: 3s
+    #[arg(long, value_name = "DURATION")]
+    pub timeout: Option<Span>,
 }
 
 /// Where something outside of the cluster's containers is.
@@ -190,6 +205,10 @@ pub enum CheckKind {
     Tcp,
     /// A request that is answered with status 200 to 399
     Http,
+    /// An http check that connects with TLS
+    Https,
+    /// A request of the gRPC health protocol that is answered with SERVING
+    Grpc,
     /// A command in the container that exits with 0
     Command,
 }
@@ -214,7 +233,10 @@ fn tried(probe: &Probe) -> String {
             Some(host) => format!("http http://{host}:{port}{path}"),
             None => format!("http :{port}{path}"),
         },
-        Probe::Grpc { port, service } => format!("grpc {port} {service}"),
+        Probe::Grpc { port, service, tls } => {
+            let target = format!("grpc {port}/{service}");
+            format!("{}{}", target.trim_end_matches('/'), if *tls { " --tls" } else { "" })
+        }
         Probe::Command(words) => words.join(" "),
         Probe::Off => "-".to_owned(),
     }
@@ -227,8 +249,9 @@ pub async fn run(client: &Client, command: ServiceCommand) -> Result<u8> {
             let offer = Offer { port: args.port.0, tags: args.tag };
             change(client, &args.target, &Offering::Service { name: args.service, offer }, args.change).await
         }
-        ServiceCommand::Publish(PublishArgs { service: name, address: PlaceArg { host, port } }) => {
-            publish(client, &PublishRequest { name, host, port, check: None }).await
+        ServiceCommand::Publish(PublishArgs { service: name, address: PlaceArg { host, port }, tag }) => {
+            publish(client, &PublishRequest { name, host, port, check: None, tags: tag, options: OutsideOptions::default() })
+                .await
         }
         ServiceCommand::Unpublish { service } => withdraw(client, ServiceKind::Service, &service).await,
         // `roost services` shows all there is to know; a container's are only its services.
@@ -268,23 +291,6 @@ async fn withdraw(client: &Client, kind: ServiceKind, name: &Name) -> Result<u8>
     super::change(client, super::To::delete(&format!("{}/{name}?kind={kind}", path::SERVICES)), &(), false).await
 }
 
-/// `tcp 10.0.7.10:9000`, `http http://10.0.7.10:9000/up`.
-fn outside(args: PublishCheckArgs) -> Result<PublishRequest> {
-    let rest = args.target.strip_prefix("http://").unwrap_or(&args.target);
-    let (place, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    let (place, check) = match args.kind {
-        CheckKind::Command => return Err(Error::usage("a command needs a container to run in: use roost addcheck")),
-        CheckKind::Http if args.target.starts_with("https://") => {
-            return Err(Error::usage("endpoints check by plain HTTP: use tcp; checks of containers can use https"));
-        }
-        CheckKind::Tcp => (args.target.as_str(), OutsideCheck::Tcp),
-        CheckKind::Http => (place, OutsideCheck::Http(if path.is_empty() { "/".to_owned() } else { path.to_owned() })),
-    };
-    let usual = matches!(args.kind, CheckKind::Http) && !place.contains(':');
-    let place: PlaceArg = if usual { format!("{place}:80").parse()? } else { place.parse()? };
-    Ok(PublishRequest { name: args.check, host: place.host, port: place.port, check: Some(check) })
-}
-
 async fn change(client: &Client, target: &str, offering: &Offering, how: TryArgs) -> Result<u8> {
     let path = format!("{}/{}/offers", path::CONTAINERS, path::segment(target));
     super::change(client, super::To::post(&path), offering, how.dry_run).await
@@ -301,67 +307,4 @@ async fn list(client: &Client, args: OfArgs, kind: Option<ServiceKind>) -> Resul
 fn is_of(row: &ServiceView, name: &str) -> bool {
     let container = row.container.as_deref().unwrap_or_default();
     container == name || container.split_once('/').is_some_and(|(job, _)| job == name)
-}
-
-/// What is tried, from what was typed: `80`, `http://wiki.example:8080/up`, `wiki.example`, `/up`. Port 0 stands for that of the service.
-fn probe(kind: CheckKind, what: &str) -> Result<Probe> {
-    match kind {
-        CheckKind::Tcp => Ok(Probe::Tcp(what.parse::<NumberArg>()?.0)),
-        CheckKind::Http => http_probe(what),
-        CheckKind::Command => crate::shell::command(what)
-            .map(Probe::Command)
-            .ok_or_else(|| Error::usage(format!("a quote is not closed in {what:?}"))),
-    }
-}
-
-/// The probe with the flags that only HTTP has.
-fn with_options(args: &CheckArgs) -> Result<Probe> {
-    let header = |line: &String| match line.split_once(':') {
-        Some((name, value)) => Ok((name.to_owned(), value.trim().to_owned())),
-        None => Err(Error::usage(format!("{line:?} is not a header: write it as in \"Accept: text/plain\""))),
-    };
-    let headers = args.header.iter().map(header).collect::<Result<_>>()?;
-    let asked = HttpOptions { tls: false, headers, status: args.status.clone(), body: args.body.clone() };
-    let mut probe = probe(args.kind, &args.what)?;
-    match &mut probe {
-        Probe::Http { options, .. } => **options = HttpOptions { tls: options.tls, ..asked },
-        _ if asked == HttpOptions::default() => {}
-        _ => return Err(Error::usage("--status, --body and --header are for checks of the kind http")),
-    }
-    Ok(probe)
-}
-
-fn http_probe(what: &str) -> Result<Probe> {
-    let secure = what.strip_prefix("https://");
-    let rest = secure.or(what.strip_prefix("http://")).unwrap_or(what);
-    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    let (host, port) = match authority.rsplit_once(':') {
-        Some((host, port)) => (host, port.parse::<NumberArg>()?.0),
-        None => (authority, if secure.is_some() { 443 } else { 0 }),
-    };
-    let path = if path.is_empty() { "/" } else { path };
-    let options = Box::new(HttpOptions { tls: secure.is_some(), ..HttpOptions::default() });
-    Ok(Probe::Http { port, path: path.to_owned(), host: (!host.is_empty()).then(|| host.to_owned()), options })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_checked_is_typed_as_people_know_it() {
-        for (kind, what, expected) in [
-            (CheckKind::Tcp, "80", "tcp 80"),
-            (CheckKind::Http, "mywordpress.org", "http http://mywordpress.org:0/"),
-            (CheckKind::Http, "http://wiki.example:8080/up?x=1", "http http://wiki.example:8080/up?x=1"),
-            (CheckKind::Http, "/up", "http :0/up"),
-            (CheckKind::Http, "https://a", "http https://a:443/"),
-            (CheckKind::Command, "test -e '/up'", "test -e /up"),
-        ] {
-            assert_eq!(tried(&probe(kind, what).unwrap()), expected, "{what}");
-        }
-        let error = probe(CheckKind::Tcp, "80.").unwrap_err().message;
-        assert_eq!(error, "\"80.\" is not a port: leave out the full stop, as in 80");
-        assert!(probe(CheckKind::Command, "echo 'a").is_err() && probe(CheckKind::Http, "a:0").is_err());
-    }
 }

@@ -139,7 +139,10 @@ impl Actor {
 fn words_of(probe: &mut Probe) -> Vec<&mut String> {
     match probe {
         Probe::Command(words) => words.iter_mut().collect(),
-        Probe::Http { options, path, .. } => options.headers.values_mut().chain(path.contains('?').then_some(path)).collect(),
+        Probe::Http { options, path, .. } => {
+            let options = &mut **options;
+            options.headers.values_mut().chain(&mut options.data).chain(path.contains('?').then_some(path)).collect()
+        }
         _ => Vec::new(),
     }
 }

@@ -18,6 +18,7 @@ pub fn create(snapshot: &Snapshot, mut spec: ContainerSpec, now: Timestamp) -> R
     let mut template = spec.template.as_ref().clone();
     plan::choose_ports(snapshot, &mut template, &spec.name, plan::Reach::On(spec.server.as_ref()));
     validate::check(validate::pod(&template))?;
+    validate::check(spec.offers.complaints().collect())?;
     if spec.remove_on_exit && spec.template.containers.iter().any(|container| container.restart == Restart::Always) {
         return Err(Error::usage(
             "what is always started again never ends, and is never removed: leave out --rm or --restart always",

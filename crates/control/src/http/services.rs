@@ -9,15 +9,15 @@ use crate::{Control, access::Actor};
 use api::{
     Error, Name, Target, key, path,
     report::CheckState,
-    spec::{ContainerSpec, HealthCheck, JobSpec, Offering},
-    view::{Changed, OutsideCheck, PublishRequest, ServiceKind, ServiceView},
+    spec::{ContainerSpec, JobSpec, Offering},
+    view::{Changed, PublishRequest, ServiceKind, ServiceView},
 };
 use axum::{
     Extension, Json, Router,
     extract::{Path, Query, State},
     routing::{delete, get, post},
 };
-use discovery::{Check, Command, Node, Origin, Probe, Registration, Request, Service, Status, Withdrawal};
+use discovery::{Command, Origin, Probe, Request, Status, Withdrawal};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -61,6 +61,9 @@ fn registered(state: &discovery::State) -> Vec<ServiceView> {
     let checks = checks.map(|check| ServiceView {
         address: check.probe.as_ref().map(|probe| match probe {
             Probe::Tcp(address) => format!("tcp {address}"),
+            Probe::Http(Request { url, grpc: Some(service), .. }) => {
+                format!("grpc {url}/{service}").trim_end_matches('/').to_owned()
+            }
             Probe::Http(request) => format!("http {}", request.url),
         }),
         output: (!check.output.is_empty()).then(|| check.output.clone()),
@@ -78,39 +81,9 @@ const fn seen(status: Status) -> CheckState {
 }
 
 async fn publish(State(control): State<Control>, Body(request): Body<PublishRequest>) -> Answer<Changed> {
-    let PublishRequest { name, host, port, check } = request;
-    let at = format!("{host}:{port}");
-    let node = Node { name: host.clone(), address: host.clone(), ..Node::default() };
-    let what = if check.is_some() { "check" } else { "service" };
-    let registration = match check {
-        None => {
-            let service = Service {
-                node: host.clone(),
-                id: format!("{name}:{port}"),
-                name: name.to_string(),
-                address: host,
-                port,
-                ..Service::default()
-            };
-            Registration { node: Some(node), service: Some(service), ..Registration::default() }
-        }
-        Some(check) => {
-            let probe = match check {
-                OutsideCheck::Tcp => Probe::Tcp(at.clone()),
-                OutsideCheck::Http(path) => Probe::Http(Request { url: format!("http://{at}{path}"), ..Request::default() }),
-            };
-            let check = Check {
-                node: host,
-                id: name.to_string(),
-                name: name.to_string(),
-                probe: Some(probe),
-                interval: HealthCheck::default_interval().0,
-                timeout: HealthCheck::default_timeout().0,
-                ..Check::default()
-            };
-            Registration { node: Some(node), checks: vec![check], ..Registration::default() }
-        }
-    };
+    let registration = crate::discovery::publish::registration(&request)?;
+    let (name, at) = (&request.name, format!("{}:{}", request.host, request.port));
+    let what = if request.check.is_some() { "check" } else { "service" };
     submit(&control, vec![Command::Register(registration)], format!("publish {what} {name} at {at}")).await
 }
 

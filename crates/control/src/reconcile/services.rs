@@ -4,6 +4,8 @@ use crate::{Control, http::write::heard};
 use api::{Snapshot, report::CheckState};
 use discovery::{Check, Entry, Node, Origin, Service, Status};
 use plan::{Offering, Open};
+use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
 
 /// Starts the reconciler.
 pub fn start(control: &Control) {
@@ -30,35 +32,52 @@ fn entries(snapshot: &Snapshot) -> Vec<Entry> {
     let servers = snapshot.servers.values().map(|server| {
         Entry::Node(Node {
             name: server.name.to_string(),
+            id: node_id(server.name.as_str()),
             address: server.address.to_string(),
             origin: Origin::Cluster,
             ..Node::default()
         })
     });
     let offerings = plan::offerings(snapshot);
-    let offered = offerings.iter().filter_map(|own| Some(services(own, own.open.as_ref()?)));
-    servers.chain(offered.flatten()).collect()
+    let mut running: Vec<_> = offerings.iter().filter_map(|own| Some((own, own.open.as_ref()?))).collect();
+    running.sort_by_key(|(_, open)| (open.report.started, open.instance));
+    let mut taken = BTreeSet::new();
+    let offered = running.into_iter().flat_map(|(own, open)| {
+        // During an upgrade, an instance and its replacement have one name and may run on one server.
+        let is_first = taken.insert((own.server, &own.container));
+        let label = if is_first { own.container.clone() } else { format!("{}.{}", own.container, open.instance) };
+        services(own, open, &label)
+    });
+    servers.chain(offered).collect()
 }
 
-fn services(own: &Offering<'_>, open: &Open<'_>) -> Vec<Entry> {
+/// A stable UUID for a server. Traefik tells instances apart by the ids of their node and their service.
+fn node_id(server: &str) -> String {
+    let hex: String = Sha256::digest(server.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..32]].join("-")
+}
+
+/// The services and checks of one instance. Check ids contain the instance's id, so a replacement has new checks.
+fn services(own: &Offering<'_>, open: &Open<'_>, label: &str) -> Vec<Entry> {
     let node = own.server.map(ToString::to_string).unwrap_or_default();
     let mut out = Vec::new();
     for (name, offer) in &own.offers.services {
-        let service = format!("{}:{name}", own.container);
+        let service = format!("{label}:{name}");
         out.push(Entry::Service(Service {
             node: node.clone(),
             id: service.clone(),
             name: name.to_string(),
             address: open.address.to_string(),
             port: offer.port,
-            tags: offer.tags.iter().map(ToString::to_string).collect(),
+            tags: offer.tags.clone(),
             origin: Origin::Cluster,
             ..Service::default()
         }));
-        let check = |name: &str, state, output: Option<&String>| {
+        let prefix = format!("{service}:{}", open.instance);
+        let check = |id: String, name: &str, state, output: Option<&String>| {
             Entry::Check(Check {
                 node: node.clone(),
-                id: format!("{service}:{name}"),
+                id,
                 name: name.to_owned(),
                 status: status(state),
                 output: output.cloned().unwrap_or_default(),
@@ -67,10 +86,15 @@ fn services(own: &Offering<'_>, open: &Open<'_>) -> Vec<Entry> {
                 ..Check::default()
             })
         };
-        out.push(check("container", open.health, open.report.message.as_ref()));
+        out.push(check(prefix.clone(), "container", open.health, open.report.message.as_ref()));
         out.extend(own.offers.checks.keys().map(|name| {
             let found = open.report.checks.get(name);
-            check(name.as_str(), plan::found(open.report, name), found.and_then(|found| found.output.as_ref()))
+            check(
+                format!("{prefix}:{name}"),
+                name.as_str(),
+                plan::found(open.report, name),
+                found.and_then(|found| found.output.as_ref()),
+            )
         }));
     }
     out

@@ -7,6 +7,7 @@ use crate::{
     state::State,
 };
 use api::{Error, Result};
+use std::collections::BTreeSet;
 
 /// Most bytes of what a check says; the rest is cut off.
 const OUTPUT_MAX: usize = 4096;
@@ -25,6 +26,31 @@ impl State {
         let check = Check { origin: Origin::Registered, output: cut(&check.output), ..check.clone() };
         let changes = self.deadlines_of(&key, &check, now);
         Ok(unless_same(self, Entry::Check(check)).into_iter().chain(changes).collect())
+    }
+
+    /// Adds a rewrite of the checks whose service or node these changes modify, which raises their `ModifyIndex`.
+    ///
+    /// Traefik watches only the list of service names and the list of checks, and compares each with its last copy. A new address or
+    /// port is in neither list, so the index of a check is the only sign of it.
+    pub(super) fn touch_checks(&self, mut changes: Vec<Change>) -> Vec<Change> {
+        let mut keys = BTreeSet::new();
+        for change in &changes {
+            match &change.entry {
+                Some(Entry::Service(service)) => {
+                    let checks = self.checks_about(&service.node, &service.id);
+                    keys.extend(checks.iter().map(|check| format!("check/{}/{}", check.node, check.id)));
+                }
+                Some(Entry::Node(node)) if self.nodes.get(&node.name).is_some_and(|old| old.address != node.address) => {
+                    keys.extend(self.checks.below(&format!("{}/", node.name)).map(|(key, _)| format!("check/{key}")));
+                }
+                _ => {}
+            }
+        }
+        for change in &changes {
+            keys.remove(&change.key);
+        }
+        changes.extend(keys.iter().filter_map(|key| Some(Change { stamp: None, ..self.entry(key)? })));
+        changes
     }
 
     pub(super) fn may_change_check(&self, key: &str) -> Result<()> {

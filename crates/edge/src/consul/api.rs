@@ -19,6 +19,7 @@ use api::{Error, Result};
 use base::supervise::Scope;
 use bytes::Bytes;
 use call::Call;
+pub(super) use call::decoded as percent_decoded;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};

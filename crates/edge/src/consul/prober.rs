@@ -1,15 +1,16 @@
 //! Checks that an endpoint makes itself: of services that nobody runs a check beside. Only news is reported.
 
+pub mod request;
+
 use super::Endpoint;
 use base::supervise::Scope;
-use discovery::{Check, Command, Probe, Report, Request, State, Status};
+use discovery::{Check, Command, Probe, Report, State, Status};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
     time::{Instant, sleep, timeout},
 };
@@ -18,10 +19,6 @@ use tokio::{
 const LOOK: Duration = Duration::from_millis(100);
 /// Shortest interval of a check, in milliseconds.
 const INTERVAL_MIN: u64 = 100;
-/// Most characters of an answer that are shown.
-const SHOWN: usize = 200;
-/// Most bytes of an answer that are read.
-const ANSWER_MAX: u64 = 4096;
 
 /// What is remembered of a check.
 struct Tried {
@@ -91,13 +88,18 @@ async fn try_once(endpoint: &Endpoint, memory: &Memory, check: Check) {
     let tried = timeout(patience, async {
         match probe {
             Probe::Tcp(address) => connect(address).await.map(|_| (Status::Passing, format!("TCP connect {address}: Success"))),
-            Probe::Http(url) => get(url).await,
+            Probe::Http(request) => request::run(request).await,
         }
     });
     let late = || format!("no answer within {} ms", check.timeout);
     let (status, output) = tried.await.unwrap_or_else(|_| Err(late())).unwrap_or_else(|why| (Status::Critical, why));
-    let known = endpoint.replica.now().checks.get(&format!("{}/{}", check.node, check.id)).map(|check| check.status);
-    if !counts(memory, &check, status) || known.is_none_or(|known| known == status) {
+    let state = endpoint.replica.now();
+    let Some(known) = state.checks.get(&format!("{}/{}", check.node, check.id)).filter(|known| known.probe == check.probe) else {
+        return;
+    };
+    let Some(status) = count_result(memory, &check, status) else { return };
+    // A new check is critical without an output, so its first failure is reported for the sake of the reason.
+    if known.status == status && !known.output.is_empty() {
         return;
     }
     let report = Report { node: check.node.clone(), check: check.id.clone(), status, output };
@@ -106,55 +108,20 @@ async fn try_once(endpoint: &Endpoint, memory: &Memory, check: Check) {
     }
 }
 
-/// Whether there were as many such results in a row as the check wants before it changes.
-fn counts(memory: &Memory, check: &Check, status: Status) -> bool {
+/// Counts a result, and returns the status that the check has from now on. None: too few results in a row agree.
+fn count_result(memory: &Memory, check: &Check, status: Status) -> Option<Status> {
     let mut memory = memory.lock().unwrap_or_else(PoisonError::into_inner);
-    let Some(tried) = memory.tried.get_mut(&format!("{}/{}", check.node, check.id)) else { return false };
+    let tried = memory.tried.get_mut(&format!("{}/{}", check.node, check.id))?;
     let good = status != Status::Critical;
     tried.row = if good { tried.row.max(0) + 1 } else { tried.row.min(0) - 1 };
-    let wanted = if good { check.successes } else { check.failures };
-    tried.row.unsigned_abs() >= u64::from(wanted.max(1))
+    let reached = |threshold: u32| tried.row.unsigned_abs() >= u64::from(threshold);
+    if reached(if good { check.successes } else { check.failures }) {
+        return Some(status);
+    }
+    let degrades = !good && check.status == Status::Passing && check.failures_before_warning > 0;
+    (degrades && reached(check.failures_before_warning)).then_some(Status::Warning)
 }
 
 async fn connect(address: &str) -> Result<TcpStream, String> {
     TcpStream::connect(address).await.map_err(|error| format!("dial tcp {address}: {error}"))
-}
-
-/// One request. Any answer of 2xx passes, 429 (too many requests) is a warning, as in Consul.
-async fn get(asked: &Request) -> Result<(Status, String), String> {
-    let url = &asked.url;
-    let rest = url.strip_prefix("http://").unwrap_or(url);
-    let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let address =
-        if host.rsplit(']').next().is_some_and(|end| end.contains(':')) { host.to_owned() } else { format!("{host}:80") };
-    let mut stream = connect(&address).await?;
-    stream.write_all(written(asked, host, path).as_bytes()).await.map_err(|error| format!("{url}: {error}"))?;
-    let mut answer = Vec::new();
-    stream.take(ANSWER_MAX).read_to_end(&mut answer).await.map_err(|error| format!("{url}: {error}"))?;
-    let text = String::from_utf8_lossy(&answer);
-    let line = text.lines().next().unwrap_or_default();
-    let code: u16 =
-        line.split(' ').nth(1).and_then(|code| code.parse().ok()).ok_or_else(|| format!("{url}: no answer of HTTP"))?;
-    let body: String = text.split_once("\r\n\r\n").map(|(_, body)| body.chars().take(SHOWN).collect()).unwrap_or_default();
-    let output =
-        format!("HTTP {} {url}: {} Output: {body}", method(asked), line.split_once(' ').map_or("", |(_, status)| status));
-    match code {
-        200..=299 => Ok((Status::Passing, output)),
-        429 => Ok((Status::Warning, output)),
-        _ => Err(output),
-    }
-}
-
-fn method(asked: &Request) -> &str {
-    if asked.method.is_empty() { "GET" } else { &asked.method }
-}
-
-/// The request as it is sent. Its own lines take the place of ours.
-fn written(asked: &Request, host: &str, path: &str) -> String {
-    let length = asked.body.len().to_string();
-    let ours = [("Host", host), ("User-Agent", "Roost"), ("Connection", "close"), ("Content-Length", length.as_str())];
-    let ours = ours.into_iter().filter(|(name, _)| !asked.headers.keys().any(|own| own.eq_ignore_ascii_case(name)));
-    let theirs = asked.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    let lines: String = ours.chain(theirs).map(|(name, value)| format!("{name}: {value}\r\n")).collect();
-    format!("{} /{path} HTTP/1.1\r\n{lines}\r\n{}", method(asked), asked.body)
 }

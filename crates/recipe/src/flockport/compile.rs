@@ -199,7 +199,7 @@ fn shown(probe: &Probe) -> String {
         Probe::Command(words) => format!("command {}", serde_json::Value::from(words.as_slice())),
         Probe::Tcp(port) => format!("tcp {port}"),
         Probe::Http { port, path, .. } => format!("http {port} {path}"),
-        Probe::Grpc { port, service } => format!("grpc {port} {service}").trim_end().to_owned(),
+        Probe::Grpc { port, service, .. } => format!("grpc {port} {service}").trim_end().to_owned(),
         Probe::Off => String::new(),
     }
 }

@@ -8,6 +8,9 @@ use std::{collections::BTreeSet, fs, io};
 use tarball::write::{Archive, Meta};
 use tokio::sync::mpsc;
 
+/// Where Debian and Red Hat systems keep their trusted CAs.
+const CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
+
 /// Makes it, unless it is there.
 pub async fn make(control: &Control) -> Result<()> {
     if control.world.now().snapshot.images.contains_key(PROGRAM) {
@@ -36,6 +39,10 @@ fn archive() -> io::Result<Vec<u8>> {
         for folder in ["lib", "lib64"] {
             add(format!("{folder}/{name}"), &content)?;
         }
+    }
+    // HTTPS checks of endpoints trust the CAs of the manager's machine.
+    if let Some(bundle) = CA_BUNDLES.iter().find_map(|path| fs::read(path).ok()) {
+        add(CA_BUNDLES[0].trim_start_matches('/').to_owned(), &bundle)?;
     }
     out.finish()?;
     Ok(bytes)

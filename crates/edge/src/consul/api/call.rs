@@ -88,7 +88,7 @@ impl Call {
 }
 
 /// Text with its `%20`, and with `+` for a space where that is usual.
-fn decoded(text: &str, plus: bool) -> String {
+pub fn decoded(text: &str, plus: bool) -> String {
     if !text.contains(['%', '+']) {
         return text.to_owned();
     }

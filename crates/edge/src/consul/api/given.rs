@@ -1,7 +1,11 @@
 //! What clients send, in the many ways they write it: names of fields in any case, with or without `_`; times as text or as nanoseconds.
 
-use api::{Error, Result};
-use discovery::{Check, Labels, Probe, Request, Service, Status, Weights};
+use crate::consul::prober::request;
+use api::{
+    Error, Result,
+    spec::{HttpOptions, oversized_tags},
+};
+use discovery::{Check, Labels, Probe, Request, Service, Status, Tls, Weights};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -111,6 +115,11 @@ pub struct GivenCheck {
     pub args: Vec<String>,
     pub script: String,
     pub grpc: String,
+    pub grpcusetls: bool,
+    pub tlsskipverify: bool,
+    pub tlsservername: String,
+    pub disableredirects: bool,
+    pub failuresbeforewarning: u32,
     pub dockercontainerid: String,
     pub method: String,
     pub header: BTreeMap<String, Vec<String>>,
@@ -119,36 +128,39 @@ pub struct GivenCheck {
 }
 
 impl GivenCheck {
-    /// How it is tried, if an endpoint has to.
-    fn probe(&self) -> Result<Option<Probe>> {
-        let refused = [
-            (
-                !self.args.is_empty() || !self.script.is_empty(),
-                "runs a program: use `roost addcheck`, which runs it beside the container",
-            ),
-            (!self.grpc.is_empty(), "asks over gRPC, which endpoints do not: use tcp, http or ttl"),
-            (!self.dockercontainerid.is_empty(), "runs in a container of docker: use `roost addcheck`"),
-            (self.http.starts_with("https:"), "asks over TLS, which endpoints do not: use tcp, http or ttl"),
-        ];
-        let mut lines =
-            self.header.iter().flat_map(|(name, values)| values.iter().chain([name])).chain([&self.method, &self.http]);
-        if lines.any(|line| line.contains(char::is_control)) {
-            return Err(Error::usage(format!("the request of check {:?} has control characters in its head", self.name)));
+    /// The probe that endpoints run, or none for a check whose status is reported.
+    fn probe(&self) -> Result<Option<Probe>, String> {
+        if !self.args.is_empty() || !self.script.is_empty() || !self.dockercontainerid.is_empty() {
+            return Err("endpoints run no programs: use a command check of the container instead".to_owned());
         }
-        if let Some((_, why)) = refused.iter().find(|(is, _)| *is) {
-            return Err(Error::usage(format!("check {:?} {why}", self.name)));
-        }
-        Ok(match (self.tcp.as_str(), self.http.as_str()) {
-            ("", "") => None,
-            ("", url) => Some(Probe::Http(Request {
+        let tls = Box::new(Tls { skip_verify: self.tlsskipverify, server_name: self.tlsservername.clone(), ..Tls::default() });
+        let request = match (self.tcp.as_str(), self.http.as_str(), self.grpc.as_str()) {
+            ("", "", "") => return Ok(None),
+            (address, "", "") => return Ok(Some(Probe::Tcp(address.to_owned()))),
+            ("", url, "") => Request {
                 url: url.to_owned(),
                 method: self.method.to_ascii_uppercase(),
                 // Values of a header that comes several times are one line (RFC 9110, section 5.3).
                 headers: self.header.iter().map(|(name, values)| (name.clone(), values.join(", "))).collect(),
                 body: self.body.clone(),
-            })),
-            (address, _) => Some(Probe::Tcp(address.to_owned())),
-        })
+                grpc: None,
+                tls,
+                no_redirects: self.disableredirects,
+            },
+            ("", "", target) => {
+                let (address, service) = target.split_once('/').unwrap_or((target, ""));
+                if address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
+                    return Err("GRPC must be host:port or host:port/service".to_owned());
+                }
+                let url = format!("{}://{address}", if self.grpcusetls { "https" } else { "http" });
+                Request { url, grpc: Some(service.to_owned()), tls, ..Request::default() }
+            }
+            _ => return Err("only one of TCP, HTTP and GRPC can be set".to_owned()),
+        };
+        if request.body.len() > HttpOptions::DATA_MAX {
+            return Err("the request body is larger than 64 KiB".to_owned());
+        }
+        request::validate(&request).map(|()| Some(Probe::Http(request)))
     }
 
     /// As an entry of a node. What it was until now is what it is until somebody reports.
@@ -160,7 +172,7 @@ impl GivenCheck {
                 .ok_or_else(|| Error::usage(format!("{word:?} is no status: use passing, warning or critical")))?,
         };
         let trying = self.definition.as_deref().unwrap_or(self);
-        let probe = trying.probe()?;
+        let probe = trying.probe().map_err(|why| Error::usage(format!("check {id:?}: {why}")))?;
         let tried = |otherwise| if probe.is_some() { otherwise } else { 0 };
         Ok(Check {
             node: node.to_owned(),
@@ -175,6 +187,7 @@ impl GivenCheck {
             ttl: millis(self.ttl.as_ref(), 0)?,
             successes: self.successbeforepassing,
             failures: self.failuresbeforecritical,
+            failures_before_warning: self.failuresbeforewarning,
             withdraw_after: millis(self.deregistercriticalserviceafter.as_ref(), 0)?,
             probe,
             ..Check::default()
@@ -223,6 +236,9 @@ impl GivenService {
             )));
         }
         let name = if self.name.is_empty() { &self.service } else { &self.name };
+        if let Some(why) = oversized_tags(&self.tags) {
+            return Err(Error::usage(format!("service {name:?}: {why}")));
+        }
         Ok(Service {
             node: node.to_owned(),
             id: if self.id.is_empty() { name.clone() } else { self.id.clone() },

@@ -223,9 +223,10 @@ impl<'a> CheckView<'a> {
     }
 }
 
-const fn kind(check: &Check) -> &'static str {
-    match check.probe {
+fn kind(check: &Check) -> &'static str {
+    match &check.probe {
         Some(Probe::Tcp(_)) => "tcp",
+        Some(Probe::Http(request)) if request.grpc.is_some() => "grpc",
         Some(Probe::Http(_)) => "http",
         None if check.ttl > 0 => "ttl",
         None => "",

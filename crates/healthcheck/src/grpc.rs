@@ -1,9 +1,9 @@
-//! The health protocol of gRPC (`grpc.health.v1`): one question over HTTP/2, without TLS, as Kubernetes asks it.
+//! The health protocol of gRPC (`grpc.health.v1`): one request over HTTP/2.
 
+use crate::Stream;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use h2::{RecvStream, client::SendRequest};
 use http::{HeaderMap, Request, header::CONTENT_TYPE};
-use tokio::net::TcpStream;
 
 const PATH: &str = "/grpc.health.v1.Health/Check";
 /// `SERVING` (grpc.health.v1, `ServingStatus`).
@@ -11,19 +11,18 @@ const SERVING: u8 = 1;
 /// Longest answer that is read: it holds one number.
 const ANSWER_MAX: usize = 1024;
 
-/// Asks whether a service is served; an empty name means the whole server.
-pub async fn ask(stream: TcpStream, authority: &str, service: &str) -> Result<(), String> {
+/// Asks whether a service is served; an empty name means the whole server. `origin` is a URL without a path.
+pub async fn ask(stream: impl Stream, origin: &str, service: &str) -> Result<(), String> {
     let (sender, connection) = h2::client::handshake(stream).await.map_err(|error| error.to_string())?;
     tokio::select! {
-        answer = question(sender, authority, service) => answer,
+        answer = question(sender, origin, service) => answer,
         ended = connection => Err(ended.err().map_or_else(|| "hung up without an answer".to_owned(), |error| error.to_string())),
     }
 }
 
-async fn question(sender: SendRequest<Bytes>, authority: &str, service: &str) -> Result<(), String> {
+async fn question(sender: SendRequest<Bytes>, origin: &str, service: &str) -> Result<(), String> {
     let failed = |error: h2::Error| error.to_string();
-    let request =
-        Request::post(format!("http://{authority}{PATH}")).header(CONTENT_TYPE, "application/grpc").header("te", "trailers");
+    let request = Request::post(format!("{origin}{PATH}")).header(CONTENT_TYPE, "application/grpc").header("te", "trailers");
     let request = request.body(()).map_err(|error| error.to_string())?;
     let (answer, mut body) = sender.ready().await.map_err(failed)?.send_request(request, false).map_err(failed)?;
     body.send_data(message(service), true).map_err(failed)?;
@@ -96,7 +95,7 @@ fn status(message: &[u8]) -> Result<(), String> {
 mod tests {
     use super::*;
     use http::Response;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
     /// Serves one question, and answers with this status for this service.
     async fn serve(listener: &TcpListener, service: &str, number: u8, trailer: &'static str) {
@@ -129,7 +128,7 @@ mod tests {
             ("shop.Cart", 1, "5", Err("it knows no service \"shop.Cart\"".to_owned())),
         ] {
             let stream = TcpStream::connect(address).await.unwrap();
-            let (got, ()) = tokio::join!(ask(stream, "web", service), serve(&listener, service, number, trailer));
+            let (got, ()) = tokio::join!(ask(stream, "http://web", service), serve(&listener, service, number, trailer));
             assert_eq!(got, want, "{service} {number}");
         }
     }
@@ -143,7 +142,7 @@ mod tests {
             let (mut stream, _) = listener.accept().await.unwrap();
             stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
         };
-        let (got, ()) = tokio::join!(async { ask(TcpStream::connect(address).await.unwrap(), "web", "").await }, other);
+        let (got, ()) = tokio::join!(async { ask(TcpStream::connect(address).await.unwrap(), "http://web", "").await }, other);
         assert!(!got.unwrap_err().is_empty());
     }
 

@@ -1,0 +1,177 @@
+//! HTTP, HTTPS and gRPC checks, with Consul's rules for redirects and status codes.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use discovery::{Request, Status};
+use healthcheck::{Stream, grpc, tls::Trust};
+use http::{StatusCode, Uri, header::LOCATION};
+use http_body_util::{BodyExt as _, Full};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+
+/// Requests in one check, which limits redirects as Go's client does.
+const REQUESTS_MAX: usize = 10;
+/// Bytes of a response body that are shown in the check's output.
+const BODY_SHOWN: usize = 200;
+/// Headers that are not sent after a redirect to another host.
+const HOST_HEADERS: [&str; 3] = ["authorization", "cookie", "host"];
+
+struct Response {
+    status: StatusCode,
+    location: Option<String>,
+    body: String,
+}
+
+/// Runs the check once. The error is the output of a critical check.
+pub async fn run(request: &Request) -> Result<(Status, String), String> {
+    let Some(service) = &request.grpc else { return check_http(request).await };
+    let url = parse(&request.url)?;
+    let authority = host_header(&url);
+    let answer = async { grpc::ask(open(&url, request, "h2").await?, &origin(&url), service).await };
+    answer.await.map_err(|why| format!("gRPC check {authority}: {why}"))?;
+    Ok((Status::Passing, format!("gRPC check {authority}: success")))
+}
+
+/// Any status of 2xx passes, and 429 is a warning.
+async fn check_http(request: &Request) -> Result<(Status, String), String> {
+    let label = format!("HTTP {} {}", method(request), request.url);
+    let response = follow_redirects(request.clone()).await.map_err(|why| format!("{label}: {why}"))?;
+    let output = format!("{label}: {} Output: {}", response.status, response.body);
+    match response.status.as_u16() {
+        200..=299 => Ok((Status::Passing, output)),
+        429 => Ok((Status::Warning, output)),
+        _ => Err(output),
+    }
+}
+
+async fn follow_redirects(mut request: Request) -> Result<Response, String> {
+    for _ in 0..REQUESTS_MAX {
+        let url = parse(&request.url)?;
+        let response = send(&url, &request).await?;
+        let follows = !request.no_redirects && matches!(response.status.as_u16(), 301..=303 | 307 | 308);
+        let Some(location) = response.location.as_deref().filter(|_| follows) else { return Ok(response) };
+        request.url = resolve(&url, location);
+        if parse(&request.url)?.host() != url.host() {
+            request.headers.retain(|name, _| !HOST_HEADERS.contains(&name.to_ascii_lowercase().as_str()));
+        }
+        if response.status.as_u16() <= 303 && request.method != "HEAD" {
+            (request.method, request.body) = Default::default();
+        }
+    }
+    Err(format!("stopped after {REQUESTS_MAX} redirects"))
+}
+
+/// The URL that a `Location` header names.
+fn resolve(base: &Uri, location: &str) -> String {
+    let scheme = base.scheme_str().unwrap_or("http");
+    let root = format!("{scheme}://{}", base.authority().map_or("", |authority| authority.as_str()));
+    match location {
+        _ if location.starts_with("http://") || location.starts_with("https://") => location.to_owned(),
+        _ if location.starts_with("//") => format!("{scheme}:{location}"),
+        _ if location.starts_with('/') => format!("{root}{location}"),
+        _ if location.starts_with('?') => format!("{root}{}{location}", base.path()),
+        _ => format!("{root}{}/{location}", base.path().rsplit_once('/').map_or("", |(folder, _)| folder)),
+    }
+}
+
+/// Parses the URL of a check. One without a scheme means HTTP.
+pub fn parse(url: &str) -> Result<Uri, String> {
+    let whole = if url.starts_with('/') || url.contains("://") { url.to_owned() } else { format!("http://{url}") };
+    let parsed = whole.replace(' ', "%20").parse::<Uri>().ok();
+    let is_web =
+        |url: &Uri| matches!(url.scheme_str(), Some("http" | "https")) && url.host().is_some_and(|host| !host.is_empty());
+    parsed.filter(is_web).ok_or_else(|| "the URL is not a valid http:// or https:// URL".to_owned())
+}
+
+fn host_header(url: &Uri) -> &str {
+    url.authority().and_then(|authority| authority.as_str().rsplit('@').next()).unwrap_or_default()
+}
+
+fn origin(url: &Uri) -> String {
+    format!("{}://{}", url.scheme_str().unwrap_or("http"), host_header(url))
+}
+
+fn method(request: &Request) -> &str {
+    if request.method.is_empty() { "GET" } else { &request.method }
+}
+
+async fn open(url: &Uri, request: &Request, protocol: &str) -> Result<Box<dyn Stream>, String> {
+    let (host, secure) = (url.host().unwrap_or_default(), url.scheme_str() == Some("https"));
+    let stream = super::connect(&format!("{host}:{}", url.port_u16().unwrap_or(if secure { 443 } else { 80 }))).await?;
+    if !secure {
+        return Ok(Box::new(stream));
+    }
+    let tls = &request.tls;
+    let trust = match tls.authority.as_str() {
+        _ if tls.skip_verify => Trust::Any,
+        "" => Trust::System,
+        pem => Trust::Pem(pem),
+    };
+    healthcheck::tls::connect(stream, if tls.server_name.is_empty() { host } else { &tls.server_name }, trust, protocol).await
+}
+
+/// Builds the request. The check's own headers replace the defaults.
+fn build(url: &Uri, request: &Request) -> Result<http::Request<Full<Bytes>>, String> {
+    let login = url.authority().and_then(|authority| authority.as_str().rsplit_once('@'));
+    let login = login.map(|(login, _)| format!("Basic {}", STANDARD.encode(crate::consul::api::percent_decoded(login, false))));
+    let defaults = [("Host", host_header(url)), ("User-Agent", "Roost"), ("Accept", "*/*"), ("Connection", "close")];
+    let defaults = defaults.into_iter().chain(login.as_deref().map(|login| ("Authorization", login)));
+    let defaults = defaults.filter(|(name, _)| !request.headers.keys().any(|own| own.eq_ignore_ascii_case(name)));
+    let headers = defaults.chain(request.headers.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let target = url.query().map_or_else(|| url.path().to_owned(), |query| format!("{}?{query}", url.path()));
+    let builder = http::Request::builder().method(method(request)).uri(target);
+    let builder = headers.fold(builder, |builder, (name, value)| builder.header(name, value));
+    builder.body(Full::new(Bytes::from(request.body.clone()))).map_err(|error| error.to_string())
+}
+
+/// Says why a request can never be sent.
+pub fn validate(request: &Request) -> Result<(), String> {
+    build(&parse(&request.url)?, request).map(drop)
+}
+
+async fn send(url: &Uri, request: &Request) -> Result<Response, String> {
+    let message = build(url, request)?;
+    let stream = TokioIo::new(open(url, request, "http/1.1").await?);
+    let handshake = http1::Builder::new().title_case_headers(true).handshake(stream).await;
+    let (mut sender, connection) = handshake.map_err(|error| error.to_string())?;
+    let exchange = async move {
+        let (head, mut body) = sender.send_request(message).await.map_err(|error| error.to_string())?.into_parts();
+        let mut shown = Vec::new();
+        while shown.len() < BODY_SHOWN
+            && let Some(Ok(frame)) = body.frame().await
+        {
+            shown.extend(frame.into_data().unwrap_or_default());
+        }
+        shown.truncate(BODY_SHOWN);
+        let location = head.headers.get(LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
+        Ok::<_, String>(Response { status: head.status, location, body: String::from_utf8_lossy(&shown).into_owned() })
+    };
+    // The connection's errors reach the exchange, so only the exchange decides when the check is over.
+    let drive = async {
+        let _ = connection.await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        response = exchange => response,
+        never = drive => never,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn redirect_targets_are_resolved_against_the_url() {
+        let base = parse("https://a.example:8443/app/health?x=1").unwrap();
+        for (location, expected) in [
+            ("http://b.example/", "http://b.example/"),
+            ("//b.example/up", "https://b.example/up"),
+            ("/up", "https://a.example:8443/up"),
+            ("up", "https://a.example:8443/app/up"),
+            ("?y=2", "https://a.example:8443/app/health?y=2"),
+        ] {
+            assert_eq!(resolve(&base, location), expected);
+        }
+    }
+}
