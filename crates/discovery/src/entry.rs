@@ -66,6 +66,20 @@ pub struct Node {
     /// Free words about it.
     #[serde(default)]
     pub meta: Labels,
+    /// Further addresses by their use, such as `wan`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tagged_addresses: Labels,
+}
+
+/// A further address of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "DiscoveryTaggedAddress")]
+pub struct TaggedAddress {
+    /// An IP address or a host name.
+    pub address: String,
+    /// The port.
+    pub port: u16,
 }
 
 /// How much of the work an instance gets, relative to others.
@@ -109,6 +123,12 @@ pub struct Service {
     /// Its part of the work.
     #[serde(default)]
     pub weights: Weights,
+    /// Consul's `EnableTagOverride`. Nothing here reverts tags that were changed through the catalog, so it is only reported.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tag_override: bool,
+    /// Further addresses by their use, such as `wan`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tagged_addresses: BTreeMap<String, TaggedAddress>,
     /// Whose this entry is.
     #[serde(default)]
     pub origin: Origin,

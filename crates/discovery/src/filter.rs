@@ -1,17 +1,26 @@
 //! Filters of lists: `Service.Port == 80 and "v1" in Tags`, tried on each element as it would be sent.
 //!
-//! Known are `==`, `!=`, `in`, `not in`, `contains`, `not contains`, `is empty`, `is not empty`, joined by `and`, `or`, `not` and parentheses.
+//! Known are `==`, `!=`, `in`, `not in`, `contains`, `not contains`, `matches`, `not matches`, `is empty`, `is not empty`,
+//! joined by `and`, `or`, `not` and parentheses.
+
+mod words;
 
 use api::{Error, Result, error::sentence};
+use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
+use words::Word;
 
 /// Most characters of a filter.
 const LENGTH_MAX: usize = 4096;
 /// Deepest nesting.
 const DEPTH_MAX: usize = 32;
+/// The operators between a selector and a value.
+const VERBS: [&str; 6] = ["==", "!=", "is", "in", "contains", "matches"];
+/// Bytes of one compiled regular expression.
+const REGEX_SIZE_MAX: usize = 256 * 1024;
 
 /// A filter that was read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub enum Filter {
     /// All of them hold.
     All(Vec<Filter>),
@@ -19,12 +28,28 @@ pub enum Filter {
     Any(Vec<Filter>),
     /// It does not hold.
     Not(Box<Filter>),
-    /// The field at this path is this value.
-    Is(Vec<String>, String),
-    /// The field at this path has this value in it: an element, a key, a part of a text.
-    Has(Vec<String>, String),
-    /// The field at this path is absent or has nothing in it.
-    Empty(Vec<String>),
+    /// A field passes a test. If the path leads through a list, the field of one element has to.
+    Field {
+        /// The selector, split into its parts.
+        path: Vec<String>,
+        /// The test.
+        test: Test,
+        /// The field has to fail the test instead.
+        negated: bool,
+    },
+}
+
+/// A test of one field.
+#[derive(Clone, Debug)]
+pub enum Test {
+    /// It is this value.
+    Is(String),
+    /// It has this value as an element, a key, or a part of its text.
+    Has(String),
+    /// It is a text that matches.
+    Matches(Regex),
+    /// It is absent or empty.
+    Empty,
 }
 
 impl Filter {
@@ -33,11 +58,11 @@ impl Filter {
         if text.len() > LENGTH_MAX {
             return Err(Error::usage(format!("the filter has {} characters, and at most {LENGTH_MAX} are read", text.len())));
         }
-        let mut reader = Reader { words: words(text)?, at: 0 };
+        let mut reader = Reader { words: words::split(text)?, at: 0 };
         let filter = reader.any(0)?;
         match reader.next() {
             None => Ok(filter),
-            Some(word) => Err(unexpected(&word)),
+            Some(word) => Err(word.unexpected()),
         }
     }
 
@@ -47,19 +72,57 @@ impl Filter {
             Self::All(parts) => parts.iter().all(|part| part.holds(value)),
             Self::Any(parts) => parts.iter().any(|part| part.holds(value)),
             Self::Not(part) => !part.holds(value),
-            Self::Is(path, wanted) => field(value, path).is_some_and(|found| is(found, wanted)),
-            Self::Has(path, wanted) => field(value, path).is_some_and(|found| has(found, wanted)),
-            Self::Empty(path) => field(value, path).is_none_or(is_empty),
+            Self::Field { path, test, negated } => any_field(Some(value), path, &|found| test.passes(found) != *negated),
+        }
+    }
+
+    /// Refuses selectors that `sample` does not have, which would silently select nothing. An empty object in the sample stands
+    /// for a map with free keys.
+    pub fn validate(&self, sample: &Value) -> Result<()> {
+        match self {
+            Self::All(parts) | Self::Any(parts) => parts.iter().try_for_each(|part| part.validate(sample)),
+            Self::Not(part) => part.validate(sample),
+            Self::Field { path, test, .. } => match selector_fault(sample, path, test) {
+                Some(why) => Err(Error::usage(sentence(format!("the filter's selector {:?} {why}", path.join("."))))),
+                None => Ok(()),
+            },
         }
     }
 }
 
-/// The field at a path. Through a list, the first element that has it.
-fn field<'a>(value: &'a Value, path: &[String]) -> Option<&'a Value> {
-    let Some((first, rest)) = path.split_first() else { return Some(value) };
-    match value {
-        Value::Array(elements) => elements.iter().find_map(|element| field(element, path)),
-        _ => field(value.get(first)?, rest),
+impl Test {
+    fn passes(&self, found: Option<&Value>) -> bool {
+        match self {
+            Self::Is(wanted) => found.is_some_and(|found| is(found, wanted)),
+            Self::Has(wanted) => found.is_some_and(|found| has(found, wanted)),
+            Self::Matches(regex) => found.and_then(Value::as_str).is_some_and(|text| regex.is_match(text.as_bytes())),
+            Self::Empty => found.is_none_or(is_empty),
+        }
+    }
+}
+
+/// Whether one of the fields at a path passes. A path that leads through a list has a field for each element.
+fn any_field(value: Option<&Value>, path: &[String], passes: &dyn Fn(Option<&Value>) -> bool) -> bool {
+    match (value, path.split_first()) {
+        (Some(Value::Array(elements)), Some(_)) => elements.iter().any(|element| any_field(Some(element), path, passes)),
+        (Some(value), Some((first, rest))) => any_field(value.get(first), rest, passes),
+        _ => passes(value),
+    }
+}
+
+fn selector_fault(sample: &Value, path: &[String], test: &Test) -> Option<String> {
+    match (sample, path.split_first()) {
+        (Value::Array(_) | Value::Object(_), None) if matches!(test, Test::Is(_) | Test::Matches(_)) => {
+            Some("has several values: use `in`, `contains` or `is empty`".to_owned())
+        }
+        (_, None) => None,
+        (Value::Array(elements), Some(_)) if !elements.is_empty() => selector_fault(&elements[0], path, test),
+        (Value::Object(fields), Some(_)) if fields.is_empty() => None,
+        (Value::Object(fields), Some((first, rest))) => match fields.get(first) {
+            Some(field) => selector_fault(field, rest, test),
+            None => Some(format!("is not known: use {}", fields.keys().map(String::as_str).collect::<Vec<_>>().join(", "))),
+        },
+        (_, Some((first, _))) => Some(format!("is not known: there is no field {first:?}")),
     }
 }
 
@@ -89,48 +152,6 @@ fn is_empty(found: &Value) -> bool {
         Value::String(text) => text.is_empty(),
         _ => false,
     }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Word {
-    Plain(String),
-    Quoted(String),
-}
-
-impl Word {
-    fn text(self) -> String {
-        match self {
-            Self::Plain(text) | Self::Quoted(text) => text,
-        }
-    }
-}
-
-fn unexpected(word: &Word) -> Error {
-    Error::usage(sentence(format!("the filter cannot be read at {:?}", word.clone().text())))
-}
-
-fn words(text: &str) -> Result<Vec<Word>> {
-    let mut words = Vec::new();
-    let mut rest = text.trim_start();
-    while let Some(first) = rest.chars().next() {
-        let length = match first {
-            '"' | '`' => {
-                let end = rest[1..].find(first).ok_or_else(|| Error::usage("a quote in the filter is not closed"))?;
-                words.push(Word::Quoted(rest[1..=end].to_owned()));
-                rest = rest[end + 2..].trim_start();
-                continue;
-            }
-            '(' | ')' => 1,
-            '=' | '!' if rest[1..].starts_with('=') => 2,
-            _ => {
-                let end = rest.find(|c: char| c.is_whitespace() || matches!(c, '(' | ')' | '=' | '!' | '"' | '`'));
-                end.unwrap_or(rest.len()).max(first.len_utf8())
-            }
-        };
-        words.push(Word::Plain(rest[..length].to_owned()));
-        rest = rest[length..].trim_start();
-    }
-    Ok(words)
 }
 
 struct Reader {
@@ -186,32 +207,28 @@ impl Reader {
         let ends = || Error::usage("the filter ends too early");
         let left = self.next().ok_or_else(ends)?;
         let not = self.takes("not");
-        let verb = self.next().ok_or_else(ends)?;
-        let filter = match &verb {
-            Word::Plain(verb) if verb == "is" => {
-                let not = self.takes("not");
-                let empty = Filter::Empty(path(left));
-                return if self.takes("empty") { Ok(negated(empty, not)) } else { Err(Error::usage("after `is` comes `empty`")) };
-            }
-            Word::Plain(verb) if verb == "in" => Filter::Has(path(self.next().ok_or_else(ends)?), left.text()),
-            Word::Plain(verb) if verb == "contains" => Filter::Has(path(left), self.next().ok_or_else(ends)?.text()),
-            Word::Plain(verb) if verb == "==" => Filter::Is(path(left), self.next().ok_or_else(ends)?.text()),
-            Word::Plain(verb) if verb == "!=" => {
-                Filter::Not(Box::new(Filter::Is(path(left), self.next().ok_or_else(ends)?.text())))
-            }
-            other => return Err(unexpected(other)),
+        let verb = match self.next().ok_or_else(ends)? {
+            Word::Plain(verb) if VERBS.contains(&verb.as_str()) => verb,
+            other => return Err(other.unexpected()),
         };
-        Ok(negated(filter, not))
+        let negated = not != (verb == "!=" || verb == "is" && self.takes("not"));
+        let right = self.next().ok_or_else(ends)?;
+        let (path, test) = match verb.as_str() {
+            "is" if right == Word::Plain("empty".to_owned()) => (left.path(), Test::Empty),
+            "is" => return Err(Error::usage("after `is` comes `empty`")),
+            "in" => (right.path(), Test::Has(left.text())),
+            "contains" => (left.path(), Test::Has(right.text())),
+            "matches" => (left.path(), Test::Matches(regex(&right.text())?)),
+            _ => (left.path(), Test::Is(right.text())),
+        };
+        Ok(Filter::Field { path, test, negated })
     }
 }
 
-fn negated(filter: Filter, not: bool) -> Filter {
-    if not { Filter::Not(Box::new(filter)) } else { filter }
-}
-
-/// `Service.Meta.version`, or `Service.Meta["a.b"]` less the brackets.
-fn path(word: Word) -> Vec<String> {
-    word.text().split('.').map(str::to_owned).collect()
+/// Compiles a pattern. Classes such as `\w` cover ASCII, as in Go.
+fn regex(pattern: &str) -> Result<Regex> {
+    let regex = RegexBuilder::new(pattern).unicode(false).size_limit(REGEX_SIZE_MAX).build();
+    regex.map_err(|_| Error::usage(sentence(format!("the filter's regular expression {pattern:?} is invalid or too large"))))
 }
 
 #[cfg(test)]
@@ -222,9 +239,9 @@ mod tests {
     #[test]
     fn usual_filters_hold_or_not() {
         let value = json!({
-            "Node": {"Node": "n1", "Meta": {"os": "linux"}},
-            "Service": {"Service": "web", "Port": 80, "Tags": ["v1", "eu"], "Meta": {}},
-            "Checks": [{"Status": "passing"}],
+            "Node": {"Node": "n1", "Meta": {"os": "linux", "a.b/c": "d"}},
+            "Service": {"Service": "web", "Port": 80, "Tags": ["v1", "eu", "rule=Host(`a`) && H(\"b\")"], "Meta": {}},
+            "Checks": [{"Status": "passing"}, {"Status": "warning"}],
         });
         for (text, want) in [
             ("Service.Service == web", true),
@@ -243,14 +260,32 @@ mod tests {
             ("Service.Port == 1 or Node.Node == n1 and Service.Port == 80", true),
             ("Checks.Status == passing", true),
             ("Service.Nothing == x", false),
+            ("Checks.Status == warning and Checks.Status != passing", true),
+            ("not Checks.Status == warning", false),
+            (r#""rule=Host(`a`) && H(\"b\")" in Service.Tags"#, true),
+            (r#"Node.Meta["a.b/c"] == d and "/Node/Meta/a.b~1c" == d and Node[`Meta`].os == linux"#, true),
+            (r#"Service.Service matches "(?i)^W\w+$" and Node.Node not matches `\d\d`"#, true),
+            ("Node.Meta.zone != a", true),
         ] {
             assert_eq!(Filter::parse(text).unwrap().holds(&value), want, "{text}");
         }
     }
 
     #[test]
+    fn selectors_must_exist_and_fit_their_operator() {
+        let sample = json!({"Service": {"Port": 0, "Tags": [], "Meta": {}}, "Checks": [{"Status": ""}]});
+        let validate = |text: &str| Filter::parse(text).unwrap().validate(&sample);
+        assert!(validate("Service.Meta.any == a and a in Service.Tags and Checks.Status == b").is_ok());
+        for text in ["Port == 1", "not (Service.port == 1)", "Service.Port.x == 1", "Checks.Name == a", "Service.Tags == a"] {
+            assert!(validate(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
     fn what_cannot_be_read_is_said() {
-        for text in ["", "a", "a ==", "a == b c", "(a == b", "a is full", "a ~ b", "\"a", "a == b and"] {
+        for text in
+            ["", "a", "a ==", "a == b c", "(a == b", "a is full", "a ~ b", "\"a", "a == b and", "a[b] == c", "a matches `(`"]
+        {
             assert!(Filter::parse(text).is_err(), "{text}");
         }
         assert!(Filter::parse(&"(".repeat(100)).is_err());
@@ -258,7 +293,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_text_makes_it_fall(text in "[a-z.\"`()=! é]{0,60}") {
+        fn no_text_makes_it_fall(text in r#"[a-z."`()=! é\[\]\\]{0,60}"#) {
             drop(Filter::parse(&text));
         }
     }

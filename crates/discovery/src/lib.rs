@@ -18,7 +18,7 @@ pub use command::{
 pub use decide::Decision;
 pub use entry::{
     Batch, Behavior, Change, Check, Entry, Fired, Labels, Node, Origin, Pair, Probe, Request, Service, Session, Stamp, Status,
-    Tls, Weights,
+    TaggedAddress, Tls, Weights,
 };
 pub use names::{Found, find, has_tag, pointer, spelled};
 pub use state::{Group, Instance, Row, State, Table};

@@ -65,7 +65,12 @@ fn some(instances: &[Arc<Instance>], tag: Option<String>) -> Found<'_> {
 
 /// Whether an instance has a tag, whatever its case.
 pub fn has_tag(instance: &Instance, tag: &str) -> bool {
-    instance.service.tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
+    let lower = (!tag.is_ascii()).then(|| tag.to_lowercase());
+    instance
+        .service
+        .tags
+        .iter()
+        .any(|own| lower.as_ref().map_or_else(|| own.eq_ignore_ascii_case(tag), |lower| own.to_lowercase() == *lower))
 }
 
 /// `0a000401` is 10.0.4.1; 32 digits are an address of IPv6.

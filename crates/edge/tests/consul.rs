@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+#[path = "consul/protocol.rs"]
+mod protocol;
+
 use api::{Error, Result};
 use base::supervise::Scope;
 use discovery::{Answered, Batch, Change, Command, Entry, Node, Origin, Outcome, Service, State};

@@ -73,7 +73,7 @@ fn services(own: &Offering<'_>, open: &Open<'_>, label: &str) -> Vec<Entry> {
             origin: Origin::Cluster,
             ..Service::default()
         }));
-        let prefix = format!("{service}:{}", open.instance);
+        let prefix = format!("service:{service}:{}", open.instance);
         let check = |id: String, name: &str, state, output: Option<&String>| {
             Entry::Check(Check {
                 node: node.clone(),

@@ -1,15 +1,20 @@
 //! The HTTP API: a request is read, the part of the API that knows its path answers, and reads wait for news if they are asked to.
 
 mod agent;
+mod agent_health;
 mod call;
 mod catalog;
 mod event;
+mod fields;
 mod given;
 mod health;
+mod identity;
 mod keys;
 mod page;
+mod parameters;
 mod read;
 mod reply;
+mod selectors;
 mod session;
 mod shown;
 mod status;
@@ -121,8 +126,11 @@ const ABSENT: [&str; 9] = ["acl", "connect", "query", "config", "coordinate", "o
 /// Has the part of the API answer that a path is of.
 async fn dispatch(endpoint: &Arc<Endpoint>, call: &Call) -> Result<Reply> {
     let ask = Ask { endpoint, call };
-    ask.is_here(call.get("dc").unwrap_or_default())?;
+    call.all("dc").chain(call.all("datacenter")).try_for_each(|datacenter| ask.is_here(datacenter))?;
     let path = call.segments();
+    if let Some(refusal) = parameters::refusal(call, &path) {
+        return Ok(refusal);
+    }
     match path.as_slice() {
         [""] | ["ui", ..] => page::show(&ask),
         ["v1", "agent", rest @ ..] => agent::answer(&ask, rest).await,

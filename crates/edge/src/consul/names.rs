@@ -1,6 +1,7 @@
 //! Names: what an endpoint answers over DNS. What a name means is decided by `discovery`; here it becomes records.
 
 mod cache;
+mod records;
 mod zone;
 
 use super::{Endpoint, cannot_listen};
@@ -67,7 +68,7 @@ impl Answers for Names {
         }
         let turn = self.turn(&what);
         let reply = self.zone.reply(&state, &Asked { question: &question, how, what }, turn);
-        if alias::is_bare(&reply) && self.is_client(from) { Verdict::Alias(reply) } else { Verdict::Reply(reply) }
+        if alias::leads_elsewhere(&reply) && self.is_client(from) { Verdict::Alias(reply) } else { Verdict::Reply(reply) }
     }
 
     fn forwarder(&self) -> &Forwarder {

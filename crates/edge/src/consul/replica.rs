@@ -2,9 +2,10 @@
 
 use super::Upstream;
 use base::backoff::Backoff;
-use discovery::{Batch, State};
+use discovery::{Batch, Change, Entry, Origin, State};
 use futures_util::StreamExt as _;
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc, PoisonError, RwLock,
         atomic::{AtomicU64, Ordering},
@@ -69,9 +70,10 @@ impl Replica {
     /// Follows the manager for ever.
     pub async fn follow(self: Arc<Self>, upstream: Arc<dyn Upstream>) -> Result<(), String> {
         let mut backoff = Backoff::new(PAUSES.0, PAUSES.1);
+        let mut inherited = Vec::new();
         loop {
             let mut batches = upstream.follow(self.now().index()).ready_chunks(TOGETHER);
-            let mut taken = Taken { state: (*self.now()).clone(), whole: true };
+            let mut taken = Taken { state: (*self.now()).clone(), whole: true, inherited };
             while let Some(together) = batches.next().await {
                 let whole = together.into_iter().try_for_each(|batch| batch.map(|batch| taken.take(&batch)));
                 if taken.whole {
@@ -84,6 +86,7 @@ impl Replica {
                     break;
                 }
             }
+            inherited = taken.inherited;
             let _ = self.away.compare_exchange(0, base::env::steady_millis(), Ordering::Relaxed, Ordering::Relaxed);
             sleep(backoff.pause()).await;
         }
@@ -95,17 +98,69 @@ struct Taken {
     state: State,
     /// Not in the middle of a state that comes in parts.
     whole: bool,
+    /// The services of containers as the previous manager reported them. A manager that has just started knows none until its
+    /// servers have reported, and clients would drop every route in that time.
+    inherited: Vec<Change>,
 }
 
 impl Taken {
     fn take(&mut self, batch: &Batch) {
         if batch.begin {
-            self.state = State::default();
+            let old = std::mem::take(&mut self.state);
+            self.inherited = old.derived().filter_map(|key| old.entry(&key)).collect();
         }
         self.state.apply(batch.index, &batch.changes);
+        if !self.inherited.is_empty() && batch.changes.iter().any(is_server) {
+            self.drop_inherited(batch);
+        }
         let was_whole = std::mem::replace(&mut self.whole, !batch.more);
         if self.whole && (batch.begin || !was_whole) {
+            self.state.apply(batch.index, &self.inherited);
             self.state.touch_all();
         }
+    }
+
+    /// Removes the inherited entries that the new manager's first list of containers does not have.
+    fn drop_inherited(&mut self, batch: &Batch) {
+        let current: BTreeSet<&str> = batch.changes.iter().map(|change| change.key.as_str()).collect();
+        let keys = std::mem::take(&mut self.inherited).into_iter().map(|change| change.key);
+        let gone: Vec<_> =
+            keys.filter(|key| !current.contains(key.as_str()) && self.state.is_derived(key)).map(Change::delete).collect();
+        self.state.apply(batch.index, &gone);
+    }
+}
+
+/// Whether a change adds a server of the cluster. The manager sends its servers together with their containers' services.
+fn is_server(change: &Change) -> bool {
+    matches!(&change.entry, Some(Entry::Node(node)) if node.origin == Origin::Cluster)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use discovery::{Node, Service};
+
+    fn cluster(services: &[&str]) -> Vec<Change> {
+        let node = Node { name: "s1".into(), origin: Origin::Cluster, ..Node::default() };
+        let service = |name: &&str| {
+            let (id, name) = ((*name).to_owned(), (*name).to_owned());
+            Entry::Service(Service { node: "s1".into(), id, name, origin: Origin::Cluster, ..Service::default() })
+        };
+        [Entry::Node(node)].into_iter().chain(services.iter().map(service)).map(Change::set).collect()
+    }
+
+    #[test]
+    fn services_of_containers_stay_until_a_new_manager_has_listed_them() {
+        let mut taken = Taken { state: State::default(), whole: true, inherited: Vec::new() };
+        let mut take = |index, begin, changes| {
+            taken.take(&Batch { index, begin, more: false, changes });
+            taken.state.groups().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(take(1, true, cluster(&["db", "web"])), "db web");
+        assert_eq!(take(10, true, Vec::new()), "db web");
+        assert_eq!(take(20, true, Vec::new()), "db web");
+        assert_eq!(take(21, false, cluster(&["new", "web"])), "new web");
+        assert_eq!(take(22, false, cluster(&[])), "new web");
+        assert_eq!(take(30, true, cluster(&["db"])), "db");
     }
 }

@@ -1,4 +1,4 @@
-//! Replies that are only a CNAME. Stub resolvers do not follow one, so the target's addresses are looked up for them.
+//! Replies that end in a CNAME. Stub resolvers do not follow one, so the target's addresses are looked up for them.
 
 use super::{
     forward::Forwarder,
@@ -9,9 +9,11 @@ use hickory_proto::{
     rr::{RData, RecordType},
 };
 
-/// Whether a reply of ours has one answer, a CNAME. Its owner is a pointer of two bytes to the question.
-pub fn is_bare(reply: &[u8]) -> bool {
-    reply.get(6..8) == Some(&[0, 1]) && question_end(reply).and_then(|end| reply.get(end + 2..end + 4)) == Some(&[0, 5])
+/// Whether a reply of ours ends in a CNAME whose target others have to look up. The owner of its first answer is a pointer of two
+/// bytes to the question.
+pub fn leads_elsewhere(reply: &[u8]) -> bool {
+    let begins_with_alias = question_end(reply).and_then(|end| reply.get(end + 2..end + 4)) == Some(&[0, 5]);
+    begins_with_alias && Message::from_vec(reply).is_ok_and(|message| next_question(&message).is_some())
 }
 
 /// The reply with what others know of the target; unchanged if they know nothing, or if it would not fit into a datagram.
@@ -28,7 +30,7 @@ pub async fn complete(forwarder: &Forwarder, reply: Vec<u8>, how: Transport) -> 
 
 /// None for a target in the question's own top-level domain: that question would come back here, perhaps for ever.
 fn next_question(reply: &Message) -> Option<Vec<u8>> {
-    let (asked, RData::CNAME(target)) = (reply.queries.first()?, &reply.answers.first()?.data) else { return None };
+    let (asked, RData::CNAME(target)) = (reply.queries.first()?, &reply.answers.last()?.data) else { return None };
     if !matches!(asked.query_type(), RecordType::A | RecordType::AAAA) || asked.name().trim_to(1) == target.0.trim_to(1) {
         return None;
     }

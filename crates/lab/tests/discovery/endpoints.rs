@@ -1,5 +1,8 @@
 //! Service discovery: an endpoint on a server, asked as a Consul agent is asked, over HTTP and DNS.
 
+mod checks;
+mod routes;
+
 use lab::{Background, Client, Lab, Place, Requests, eventually};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};

@@ -4,16 +4,17 @@ use super::{Arrival, Import, bring, coming};
 use crate::Control;
 use api::{Error, Result, noun::PROGRAM};
 use base::supervise::Scope;
-use std::{collections::BTreeSet, fs, io};
+use std::{collections::BTreeSet, fs, io, os::unix::fs::MetadataExt as _};
 use tarball::write::{Archive, Meta};
 use tokio::sync::mpsc;
 
 /// Where Debian and Red Hat systems keep their trusted CAs.
 const CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
-/// Makes it, unless it is there.
+/// Makes it, unless it was made after this program was installed. Containers that exist keep the image that they have.
 pub async fn make(control: &Control) -> Result<()> {
-    if control.world.now().snapshot.images.contains_key(PROGRAM) {
+    let installed = fs::metadata("/proc/self/exe").map_or(0, |file| u64::try_from(file.ctime()).unwrap_or(0));
+    if control.world.now().snapshot.images.get(PROGRAM).is_some_and(|image| image.created.0 / 1000 >= installed) {
         return Ok(());
     }
     let archive = Scope::blocking(archive).await.map_err(Error::failed)?;

@@ -2,25 +2,27 @@
 
 use super::{
     Ask, Reply,
+    agent_health::{self, MAINTENANCE},
+    fields::NoOtherFields,
     given::{GivenCheck, GivenService},
+    identity,
     read::{Topic, read},
+    reply::selects,
     shown::{CheckView, ServiceView},
 };
 use api::{Error, Result};
-use discovery::{Check, Command, Node, Registration, Report, Service, State, Status, Withdrawal, filter::Filter};
+use discovery::{Check, Command, Node, Registration, Report, Service, State, Status, Withdrawal};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::{collections::BTreeMap, net::IpAddr};
-
-/// Checks that stand for "maintenance": critical as long as they are there.
-const MAINTENANCE: (&str, &str) = ("_node_maintenance", "_service_maintenance:");
 
 /// Answers what is below `/v1/agent`.
 pub async fn answer(ask: &Ask<'_>, path: &[&str]) -> Result<Reply> {
     let put = ask.call.is_put();
     match path {
-        ["self"] => itself(ask),
-        ["members"] => members(ask).await,
+        ["self"] => identity::agent(ask),
+        ["members"] => identity::members(ask).await,
+        ["health", "service", by @ ("name" | "id"), ..] => agent_health::answer(ask, by).await,
         ["services"] => read(ask, Topic::Health, |state| services(ask, state)).await,
         ["checks"] => read(ask, Topic::Health, |state| checks(ask, state)).await,
         ["service", "register"] if put => register_service(ask).await,
@@ -29,7 +31,10 @@ pub async fn answer(ask: &Ask<'_>, path: &[&str]) -> Result<Reply> {
         }
         ["service", "maintenance", ..] if put => maintain(ask, ask.call.rest(4)).await,
         ["maintenance"] if put => maintain(ask, "").await,
-        ["service", ..] if !put => read(ask, Topic::Health, |state| service(ask, state)).await,
+        ["service", ..] if !put => {
+            let key = format!("{}/{}", ask.node(), ask.call.rest(3));
+            read(ask, Topic::Instance(&key), |state| service(ask, state)).await
+        }
         ["check", "register"] if put => register_check(ask).await,
         ["check", "deregister", ..] if put => withdraw(ask, |id| Withdrawal { check: Some(id), ..Withdrawal::default() }).await,
         ["check", verb @ ("pass" | "warn" | "fail" | "update"), ..] if put => report(ask, verb).await,
@@ -47,31 +52,11 @@ impl Ask<'_> {
     }
 }
 
-fn itself(ask: &Ask<'_>) -> Result<Reply> {
-    let options = &ask.endpoint.options;
-    let member = json!({"Name": options.node, "Addr": options.address, "Port": 8301, "Status": 1, "Tags": {"role": "consul", "dc": options.datacenter}});
-    let version = env!("CARGO_PKG_VERSION");
-    let config = json!({"Datacenter": options.datacenter, "NodeName": options.node, "Server": true, "Version": version, "Revision": "",
-            "SessionTTLMin": super::session::TTL.0 * 1_000_000});
-    Reply::json(ask.call, &json!({"Config": config, "Member": member, "Stats": {}, "Meta": {}}))
-}
-
-/// The servers of the cluster.
-async fn members(ask: &Ask<'_>) -> Result<Reply> {
-    let role = json!({"role": "consul", "dc": ask.endpoint.options.datacenter});
-    let show = |state: &State| {
-        let member = |node: &Node| json!({"Name": node.name, "Addr": node.address, "Port": 8301, "Status": 1, "Tags": role});
-        Reply::json(ask.call, &state.nodes.iter().map(|(_, node)| member(node)).collect::<Vec<_>>())
-    };
-    read(ask, Topic::Catalog, show).await
-}
-
 /// Entries by their ids, less those that the query's filter holds back.
-fn by_id<T: Serialize>(ask: &Ask<'_>, entries: BTreeMap<&str, T>) -> Result<Reply> {
-    let Some(filter) = ask.call.get("filter") else { return Reply::json(ask.call, &entries) };
-    let filter = Filter::parse(filter)?;
-    let entries = entries.into_iter().filter_map(|(id, entry)| Some((id, serde_json::to_value(entry).ok()?)));
-    Reply::json(ask.call, &entries.filter(|(_, entry)| filter.holds(entry)).collect::<BTreeMap<_, _>>())
+fn by_id<T: Serialize>(ask: &Ask<'_>, mut entries: BTreeMap<&str, T>) -> Result<Reply> {
+    let filter = ask.call.filter()?;
+    entries.retain(|_, entry| selects(filter.as_ref(), entry));
+    Reply::json(ask.call, &entries)
 }
 
 fn services(ask: &Ask<'_>, state: &State) -> Result<Reply> {
@@ -91,7 +76,10 @@ fn service(ask: &Ask<'_>, state: &State) -> Result<Reply> {
     let found = found.ok_or_else(|| {
         Error::not_found(format!("unknown service ID {id:?}. Ensure that the service ID is passed, not the service name."))
     })?;
-    Reply::json(ask.call, &ServiceView::of(found, Some(&ask.endpoint.options.datacenter)))
+    let hash = format!("{:x}", found.stamp.modified);
+    let mut view = json!(ServiceView::of(found, Some(&ask.endpoint.options.datacenter)));
+    view["ContentHash"] = json!(hash);
+    Ok(Reply::json(ask.call, &view)?.with_hash(&hash))
 }
 
 impl Ask<'_> {
@@ -131,7 +119,7 @@ async fn register_service(ask: &Ask<'_>) -> Result<Reply> {
 
 /// Checks that come with a service. Those without a name get one of the service's.
 fn service_checks(ask: &Ask<'_>, given: &GivenService, service: &Service) -> Result<Vec<Check>> {
-    let all: Vec<&GivenCheck> = given.check.iter().chain(&given.checks).collect();
+    let all: Vec<&GivenCheck> = given.check.iter().chain(&given.checks).filter(|check| !check.is_empty()).collect();
     let named = |(number, given): (usize, &&GivenCheck)| {
         let mut given = GivenCheck { serviceid: service.id.clone(), ..(*given).clone() };
         if given.checkid.is_empty() && given.id.is_empty() {
@@ -141,14 +129,14 @@ fn service_checks(ask: &Ask<'_>, given: &GivenService, service: &Service) -> Res
         if given.name.is_empty() {
             given.name = format!("Service '{}' check", service.name);
         }
-        given.check(ask.node(), |id| ask.status(id))
+        given.agent_check(ask.node(), |id| ask.status(id))
     };
     all.iter().enumerate().map(named).collect()
 }
 
 async fn register_check(ask: &Ask<'_>) -> Result<Reply> {
     let given: GivenCheck = ask.call.json()?;
-    let check = given.check(ask.node(), |id| ask.status(id))?;
+    let check = given.agent_check(ask.node(), |id| ask.status(id))?;
     ask.change(Command::Register(Registration { node: ask.own_node(), checks: vec![check], ..Registration::default() })).await
 }
 
@@ -169,8 +157,8 @@ async fn withdraw(ask: &Ask<'_>, what: impl FnOnce(String) -> Withdrawal) -> Res
 /// A check that is critical for as long as somebody works on a service, or on all that is here.
 async fn maintain(ask: &Ask<'_>, service: &str) -> Result<Reply> {
     let enable = match ask.call.get("enable") {
-        Some("true") => true,
-        Some("false") => false,
+        Some("true" | "True" | "1") => true,
+        Some("false" | "False" | "0") => false,
         _ => return Err(Error::usage("say enable=true or enable=false")),
     };
     if !service.is_empty() && ask.endpoint.replica.now().services.get(&format!("{}/{service}", ask.node())).is_none() {
@@ -200,6 +188,8 @@ async fn maintain(ask: &Ask<'_>, service: &str) -> Result<Reply> {
 struct GivenReport {
     status: String,
     output: String,
+    #[serde(flatten)]
+    _other: NoOtherFields,
 }
 
 async fn report(ask: &Ask<'_>, verb: &str) -> Result<Reply> {

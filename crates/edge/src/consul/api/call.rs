@@ -3,12 +3,16 @@
 use super::given;
 use api::{Error, Result};
 use bytes::Bytes;
-use http::{Method, request};
+use discovery::filter::Filter;
+use http::{Method, header::ACCEPT, request};
 use serde::de::DeserializeOwned;
 use std::{net::IpAddr, time::Duration};
 
 /// Longest time that a client may wait for news, and the time when it does not say how long.
 const WAIT: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(300));
+
+/// Headers that stand for a query parameter.
+const PARAMETER_HEADERS: [(&str, &str); 2] = [("x-consul-namespace", "ns"), ("x-consul-partition", "partition")];
 
 /// A request.
 pub struct Call {
@@ -17,6 +21,8 @@ pub struct Call {
     /// Decoded, without the slash before it.
     path: String,
     query: Vec<(String, String)>,
+    /// Whether the `Accept` header asks for plain text.
+    accepts_text: bool,
     /// What came with it.
     pub body: Bytes,
     /// Whose request it is.
@@ -29,8 +35,13 @@ impl Call {
         let path = decoded(head.uri.path().trim_start_matches('/'), false);
         let query = head.uri.query().unwrap_or_default().split('&').filter(|part| !part.is_empty());
         let query = query.map(|part| part.split_once('=').unwrap_or((part, "")));
-        let query = query.map(|(name, value)| (decoded(name, true), decoded(value, true))).collect();
-        Self { method: head.method.clone(), path, query, body, from: from.to_canonical() }
+        let query = query.map(|(name, value)| (decoded(name, true), decoded(value, true)));
+        let header = |name: &str| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
+        let from_headers =
+            PARAMETER_HEADERS.iter().filter_map(|(name, parameter)| Some(((*parameter).to_owned(), header(name)?)));
+        let query = query.chain(from_headers).collect();
+        let accepts_text = head.headers.get(ACCEPT).is_some_and(|value| value.as_bytes().starts_with(b"text/plain"));
+        Self { method: head.method.clone(), path, query, accepts_text, body, from: from.to_canonical() }
     }
 
     /// Parts of the path between slashes.
@@ -60,7 +71,23 @@ impl Call {
 
     /// Whether a field is there that says yes by being there.
     pub fn has(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|value| !matches!(value, "false" | "0"))
+        self.get(name).is_some_and(|value| !["false", "f", "0"].iter().any(|no| no.eq_ignore_ascii_case(value)))
+    }
+
+    /// All query parameters with their values.
+    pub fn parameters(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.query.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// The `filter` parameters, all of which have to hold.
+    pub fn filter(&self) -> Result<Option<Filter>> {
+        let filters = self.all("filter").filter(|text| !text.trim().is_empty()).map(Filter::parse).collect::<Result<Vec<_>>>()?;
+        Ok((!filters.is_empty()).then_some(Filter::All(filters)))
+    }
+
+    /// Whether the client asks for plain text instead of JSON.
+    pub fn wants_text(&self) -> bool {
+        self.accepts_text || self.get("format").is_some_and(|format| format.eq_ignore_ascii_case("text"))
     }
 
     /// A field that is a number.
@@ -71,7 +98,10 @@ impl Call {
 
     /// The index behind which there must be news, and how long that may take.
     pub fn wait(&self) -> Result<Option<(u64, Duration)>> {
-        let Some(index) = self.number("index")?.filter(|index| *index > 0) else { return Ok(None) };
+        // A content hash is the index at which the service last changed.
+        let hash = self.get("hash").and_then(|hash| u64::from_str_radix(hash, 16).ok());
+        let index = if self.get("index") == Some("") { None } else { self.number("index")? };
+        let Some(index) = hash.or(index).filter(|index| *index > 0) else { return Ok(None) };
         let wait = self.get("wait").map(given::duration).transpose()?.filter(|wait| *wait > 0);
         Ok(Some((index, wait.map_or(WAIT.1, Duration::from_millis).min(WAIT.0))))
     }

@@ -2,8 +2,10 @@
 
 use super::{
     Ask, Reply,
+    fields::NoOtherFields,
     given::{GivenCheck, GivenService},
     read::{Topic, read},
+    reply::selects,
     shown::{CatalogView, NodeView, ServiceView},
 };
 use api::{Error, Result};
@@ -37,8 +39,9 @@ pub async fn answer(ask: &Ask<'_>, path: &[&str]) -> Result<Reply> {
 impl Ask<'_> {
     /// Whether the words that the query asks for are among these.
     pub fn has_meta(&self, meta: &Labels) -> bool {
-        let wanted = self.call.all("node-meta").filter_map(|pair| pair.split_once(':'));
-        wanted.into_iter().all(|(name, value)| meta.get(name).is_some_and(|own| own == value))
+        let wanted = self.call.all("node-meta").filter(|pair| !pair.is_empty());
+        let mut wanted = wanted.map(|pair| pair.split_once(':').unwrap_or((pair, "")));
+        wanted.all(|(name, value)| meta.get(name).is_some_and(|own| own == value))
     }
 
     /// Whether an instance has all the tags and words that the query asks for.
@@ -60,10 +63,14 @@ fn nodes(ask: &Ask<'_>, state: &State) -> Result<Reply> {
     Reply::list(ask.call, all.into_iter().map(|node| NodeView::of(node, &ask.endpoint.options.datacenter)).collect())
 }
 
-/// All names with all tags that any instance has.
+/// The names and tags of all instances that pass the filter. Its selectors are those of `catalog/service`.
 fn services(ask: &Ask<'_>, state: &State) -> Result<Reply> {
     let mut all: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for instance in state.groups().flat_map(|(_, group)| group.instances()).filter(|one| ask.has_meta(&one.node.meta)) {
+    let (filter, datacenter) = (ask.call.filter()?, &ask.endpoint.options.datacenter);
+    let passes = |one: &Instance| filter.is_none() || selects(filter.as_ref(), &CatalogView::of(one, datacenter));
+    for instance in
+        state.groups().flat_map(|(_, group)| group.instances()).filter(|one| ask.has_meta(&one.node.meta) && passes(one))
+    {
         all.entry(&instance.service.name).or_default().extend(instance.service.tags.iter().map(String::as_str));
     }
     Reply::json(ask.call, &all)
@@ -81,6 +88,8 @@ fn node(ask: &Ask<'_>, state: &State, list: bool) -> Result<Reply> {
     let Some(node) = state.nodes.get(ask.call.rest(3)) else { return Reply::json(ask.call, &()) };
     let below = format!("{}/", node.name);
     let services = state.services.below(&below).map(|(_, row)| (row.id.as_str(), ServiceView::of(row, None)));
+    let filter = ask.call.filter()?;
+    let services = services.filter(|(_, service)| selects(filter.as_ref(), service));
     let node = NodeView::of(node, datacenter);
     match list {
         true => Reply::json(ask.call, &json!({"Node": node, "Services": services.map(|(_, one)| one).collect::<Vec<_>>()})),
@@ -100,6 +109,10 @@ struct Given {
     service: Option<GivenService>,
     check: Option<GivenCheck>,
     checks: Vec<GivenCheck>,
+    taggedaddresses: Labels,
+    skipnodeupdate: bool,
+    #[serde(flatten)]
+    _other: NoOtherFields,
 }
 
 impl Ask<'_> {
@@ -114,15 +127,26 @@ impl Ask<'_> {
 async fn register(ask: &Ask<'_>) -> Result<Reply> {
     let given: Given = ask.call.json()?;
     ask.is_here(&given.datacenter)?;
-    if given.node.is_empty() || given.address.is_empty() {
+    if given.node.is_empty() || given.address.is_empty() && !given.skipnodeupdate {
         return Err(Error::usage("a registration names Node and Address"));
+    }
+    if given.service.iter().flat_map(|service| service.check.iter().chain(&service.checks)).any(|check| !check.is_empty()) {
+        return Err(Error::usage("the catalog takes Check and Checks beside Service, not inside of it"));
     }
     let state = ask.endpoint.replica.now();
     let before = |id: &str| state.checks.get(&format!("{}/{id}", given.node)).map(|check| check.status);
     let checks = given.check.iter().chain(&given.checks).map(|check| check.check(&given.node, before)).collect::<Result<_>>()?;
     let service = given.service.as_ref().map(|service| service.service(&given.node)).transpose()?;
-    let node = Node { name: given.node.clone(), id: given.id, address: given.address, meta: given.nodemeta, ..Node::default() };
-    let wish = Registration { node: Some(node), service, checks, replace_checks: false };
+    let node = Node {
+        name: given.node.clone(),
+        id: given.id,
+        address: given.address,
+        meta: given.nodemeta,
+        tagged_addresses: given.taggedaddresses,
+        ..Node::default()
+    };
+    let keeps_node = given.skipnodeupdate && state.nodes.get(&node.name).is_some();
+    let wish = Registration { node: (!keeps_node).then_some(node), service, checks, replace_checks: false };
     ask.endpoint.writer.submit(Command::Register(wish)).await?;
     Reply::json(ask.call, &true)
 }
@@ -135,6 +159,11 @@ struct Gone {
     datacenter: String,
     serviceid: Option<String>,
     checkid: Option<String>,
+    /// Consul does not use it either.
+    #[serde(rename = "address")]
+    _address: String,
+    #[serde(flatten)]
+    _other: NoOtherFields,
 }
 
 async fn deregister(ask: &Ask<'_>) -> Result<Reply> {

@@ -52,5 +52,5 @@ async fn fire(ask: &Ask<'_>) -> Result<Reply> {
 fn list(ask: &Ask<'_>, state: &State) -> Result<Reply> {
     let name = ask.call.get("name").filter(|name| !name.is_empty());
     let all = state.events.iter().filter(|(_, fired)| name.is_none_or(|name| fired.name == name));
-    Reply::json(ask.call, &all.map(|(_, fired)| EventView::of(fired, fired.stamp.created)).collect::<Vec<_>>())
+    Reply::list(ask.call, all.map(|(_, fired)| EventView::of(fired, fired.stamp.created)).collect())
 }

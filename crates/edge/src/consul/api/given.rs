@@ -1,11 +1,12 @@
 //! What clients send, in the many ways they write it: names of fields in any case, with or without `_`; times as text or as nanoseconds.
 
+use super::fields::{NoOtherFields, folded_name, refused_field};
 use crate::consul::prober::request;
 use api::{
     Error, Result,
     spec::{HttpOptions, oversized_tags},
 };
-use discovery::{Check, Labels, Probe, Request, Service, Status, Tls, Weights};
+use discovery::{Check, Labels, Probe, Request, Service, Status, TaggedAddress, Tls, Weights};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -21,7 +22,10 @@ const TIMEOUT: u64 = 10_000;
 pub fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
     let value: Value = serde_json::from_slice(body).map_err(|error| Error::usage(format!("the body is not JSON: {error}")))?;
-    serde_json::from_value(folded(value)).map_err(|error| Error::usage(format!("the body does not fit: {error}")))
+    serde_json::from_value(folded(value)).map_err(|error| match refused_field(&error, body) {
+        Some(field) => Error::usage(format!("Roost does not support the field {field:?}")),
+        None => Error::usage(format!("the body does not fit: {error}")),
+    })
 }
 
 fn folded(value: Value) -> Value {
@@ -29,8 +33,14 @@ fn folded(value: Value) -> Value {
         Value::Array(elements) => elements.into_iter().map(folded).collect(),
         Value::Object(fields) => {
             let fold = |(name, value): (String, Value)| {
-                let name = name.replace('_', "").to_ascii_lowercase();
-                let value = if FREE.contains(&name.as_str()) { value } else { folded(value) };
+                let name = folded_name(&name);
+                let value = match value {
+                    Value::Object(addresses) if name == "taggedaddresses" => {
+                        addresses.into_iter().map(|(tag, address)| (tag, folded(address))).collect()
+                    }
+                    value if FREE.contains(&name.as_str()) => value,
+                    value => folded(value),
+                };
                 (name, value)
             };
             // What is null was not said.
@@ -89,8 +99,9 @@ impl Time {
     }
 }
 
+/// Go clients send `0s` for a time that was not set.
 fn millis(time: Option<&Time>, otherwise: u64) -> Result<u64> {
-    time.map_or(Ok(otherwise), Time::millis)
+    Ok(time.map(Time::millis).transpose()?.filter(|millis| *millis > 0).unwrap_or(otherwise))
 }
 
 /// A check, as it is registered with an agent.
@@ -112,7 +123,9 @@ pub struct GivenCheck {
     pub successbeforepassing: u32,
     pub failuresbeforecritical: u32,
     pub deregistercriticalserviceafter: Option<Time>,
+    pub node: String,
     pub args: Vec<String>,
+    pub scriptargs: Vec<String>,
     pub script: String,
     pub grpc: String,
     pub grpcusetls: bool,
@@ -125,13 +138,15 @@ pub struct GivenCheck {
     pub header: BTreeMap<String, Vec<String>>,
     pub body: String,
     pub definition: Option<Box<GivenCheck>>,
+    #[serde(flatten)]
+    pub _other: NoOtherFields,
 }
 
 impl GivenCheck {
     /// The probe that endpoints run, or none for a check whose status is reported.
     fn probe(&self) -> Result<Option<Probe>, String> {
-        if !self.args.is_empty() || !self.script.is_empty() || !self.dockercontainerid.is_empty() {
-            return Err("endpoints run no programs: use a command check of the container instead".to_owned());
+        if !self.args.is_empty() || !self.scriptargs.is_empty() || !self.script.is_empty() || !self.dockercontainerid.is_empty() {
+            return Err("it runs a program, which endpoints do not: add a command check to the container instead".to_owned());
         }
         let tls = Box::new(Tls { skip_verify: self.tlsskipverify, server_name: self.tlsservername.clone(), ..Tls::default() });
         let request = match (self.tcp.as_str(), self.http.as_str(), self.grpc.as_str()) {
@@ -163,6 +178,21 @@ impl GivenCheck {
         request::validate(&request).map(|()| Some(Probe::Http(request)))
     }
 
+    /// Whether it is the empty object that some clients send for a service without a check.
+    pub fn is_empty(&self) -> bool {
+        let is_unset = |time: &Option<Time>| millis(time.as_ref(), 0).is_ok_and(|millis| millis == 0);
+        self.definition.is_none() && self.probe() == Ok(None) && is_unset(&self.ttl) && is_unset(&self.interval)
+    }
+
+    /// As a check of an agent, which has either a probe or a TTL. Nothing would ever update a check without both.
+    pub fn agent_check(&self, node: &str, before: impl Fn(&str) -> Option<Status>) -> Result<Check> {
+        let check = self.check(node, before)?;
+        if check.probe.is_some() == (check.ttl > 0) {
+            return Err(Error::usage(format!("check {:?} needs exactly one of TTL, TCP, HTTP and GRPC", check.id)));
+        }
+        Ok(check)
+    }
+
     /// As an entry of a node. What it was until now is what it is until somebody reports.
     pub fn check(&self, node: &str, before: impl Fn(&str) -> Option<Status>) -> Result<Check> {
         let id = [&self.checkid, &self.id, &self.name].into_iter().find(|id| !id.is_empty()).cloned().unwrap_or_default();
@@ -171,6 +201,9 @@ impl GivenCheck {
             word => Status::of(word)
                 .ok_or_else(|| Error::usage(format!("{word:?} is no status: use passing, warning or critical")))?,
         };
+        if !self.node.is_empty() && self.node != node {
+            return Err(Error::usage(format!("check {id:?} names node {:?}, but is registered on {node}", self.node)));
+        }
         let trying = self.definition.as_deref().unwrap_or(self);
         let probe = trying.probe().map_err(|why| Error::usage(format!("check {id:?}: {why}")))?;
         let tried = |otherwise| if probe.is_some() { otherwise } else { 0 };
@@ -188,7 +221,10 @@ impl GivenCheck {
             successes: self.successbeforepassing,
             failures: self.failuresbeforecritical,
             failures_before_warning: self.failuresbeforewarning,
-            withdraw_after: millis(self.deregistercriticalserviceafter.as_ref(), 0)?,
+            withdraw_after: millis(
+                self.deregistercriticalserviceafter.as_ref().or(trying.deregistercriticalserviceafter.as_ref()),
+                0,
+            )?,
             probe,
             ..Check::default()
         })
@@ -201,11 +237,13 @@ impl GivenCheck {
 pub struct GivenWeights {
     passing: u16,
     warning: u16,
+    #[serde(flatten)]
+    _other: NoOtherFields,
 }
 
 impl Default for GivenWeights {
     fn default() -> Self {
-        Self { passing: 1, warning: 1 }
+        Self { passing: 1, warning: 1, _other: NoOtherFields }
     }
 }
 
@@ -224,6 +262,10 @@ pub struct GivenService {
     pub kind: String,
     pub check: Option<GivenCheck>,
     pub checks: Vec<GivenCheck>,
+    enabletagoverride: bool,
+    taggedaddresses: BTreeMap<String, TaggedAddress>,
+    #[serde(flatten)]
+    _other: NoOtherFields,
 }
 
 impl GivenService {
@@ -247,7 +289,13 @@ impl GivenService {
             port: self.port,
             tags: self.tags.clone(),
             meta: self.meta.clone(),
-            weights: Weights { passing: self.weights.passing, warning: self.weights.warning },
+            weights: match self.weights {
+                // The Go client sends zeros for weights that were not set.
+                GivenWeights { passing: 0, warning: 0, .. } => Weights::default(),
+                GivenWeights { passing, warning, .. } => Weights { passing, warning },
+            },
+            tag_override: self.enabletagoverride,
+            tagged_addresses: self.taggedaddresses.clone(),
             ..Service::default()
         })
     }

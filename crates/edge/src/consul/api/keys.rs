@@ -2,6 +2,7 @@
 
 use super::{
     Ask, Reply,
+    fields::NoOtherFields,
     read::{Topic, read},
     shown::PairView,
 };
@@ -49,7 +50,7 @@ fn tree(ask: &Ask<'_>, state: &State) -> Result<Reply> {
         let pairs: Vec<_> = all.map(|(key, row)| PairView::of(key, &row.value, row.stamp)).collect();
         return if pairs.is_empty() { Ok(missing()) } else { Reply::json(ask.call, &pairs) };
     }
-    let separator = ask.call.get("separator").filter(|separator| !separator.is_empty());
+    let separator = ask.call.get("separator").or(ask.call.get("seperator")).filter(|separator| !separator.is_empty());
     let cut = |key: &'_ str| {
         let end = separator.and_then(|separator| Some(key[prefix.len()..].find(separator)? + separator.len()));
         end.map_or(key.len(), |end| prefix.len() + end)
@@ -103,6 +104,8 @@ async fn write(ask: &Ask<'_>, wish: KeyCommand) -> Result<Reply> {
 #[derive(Deserialize)]
 struct Part {
     kv: Option<GivenPair>,
+    #[serde(flatten)]
+    _other: NoOtherFields,
 }
 
 #[derive(Default, Deserialize)]
@@ -114,6 +117,8 @@ struct GivenPair {
     flags: u64,
     index: u64,
     session: String,
+    #[serde(flatten)]
+    _other: NoOtherFields,
 }
 
 impl TryFrom<Part> for KeyCommand {

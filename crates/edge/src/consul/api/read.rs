@@ -3,7 +3,7 @@
 //! A read that shows a lock or a session first confirms with the manager that the replica is current. Otherwise a client behind a
 //! healing partition would see itself as the holder of a lock that it has lost, and Patroni promotes its database on that evidence.
 
-use super::{Ask, Reply};
+use super::{Ask, Reply, given};
 use crate::consul::replica::Replica;
 use api::{Error, Result};
 use discovery::{Command, State};
@@ -26,6 +26,8 @@ pub enum Topic<'a> {
     Health,
     /// Instances of one service and their checks.
     Service(&'a str),
+    /// One instance of a service, by `<node>/<id>`.
+    Instance(&'a str),
     /// A key.
     Pair(&'a str),
     /// The keys with a prefix.
@@ -44,6 +46,7 @@ impl Topic<'_> {
             Self::Catalog => state.nodes.touched().max(state.services.touched()),
             Self::Health => health(),
             Self::Service(name) => state.group(name).map_or_else(health, |group| group.modified()),
+            Self::Instance(key) => state.services.get(key).map_or(state.services.touched(), |row| row.stamp.modified),
             Self::Pair(key) => state.pairs.get(key).map_or(state.pairs.touched(), |row| row.stamp.modified),
             Self::Pairs(_) => state.pairs.touched(),
             Self::Sessions => state.sessions.touched(),
@@ -58,7 +61,7 @@ impl Topic<'_> {
             Self::Pair(key) => state.pairs.get(key).is_some_and(|row| row.session.is_some()),
             Self::Pairs(prefix) => state.pairs.below(prefix).any(|(_, row)| row.session.is_some()),
             Self::Sessions => true,
-            Self::Catalog | Self::Health | Self::Service(_) | Self::Events => false,
+            Self::Catalog | Self::Health | Self::Service(_) | Self::Instance(_) | Self::Events => false,
         }
     }
 }
@@ -66,13 +69,15 @@ impl Topic<'_> {
 /// Answers a read.
 pub async fn read(ask: &Ask<'_>, topic: Topic<'_>, show: impl Fn(&State) -> Result<Reply>) -> Result<Reply> {
     let wait = ask.call.wait()?;
+    let max_stale = ask.call.get("max_stale").map(given::duration).transpose()?.filter(|limit| *limit > 0);
     let is_new = |state: &State| state.index() > 0 && wait.is_none_or(|(seen, _)| topic.index(state) > seen);
     let mut state = ask.endpoint.replica.now();
     if !is_new(&state) {
         let patience = wait.map_or(FIRST, |(_, wait)| wait + jitter(wait));
         state = news(&ask.endpoint.replica, patience, is_new).await;
     }
-    if ask.call.has("consistent") || !ask.call.has("stale") && topic.shows_lock(&state) {
+    let is_too_old = max_stale.is_some_and(|limit| ask.endpoint.replica.silence() > limit);
+    if ask.call.has("consistent") || is_too_old || !ask.call.has("stale") && max_stale.is_none() && topic.shows_lock(&state) {
         state = confirmed(ask).await?;
     }
     match state.index() {

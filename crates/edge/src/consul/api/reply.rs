@@ -12,8 +12,14 @@ use serde::Serialize;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
+const HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
 const LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
 const CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
+
+/// Whether a value passes a filter. Every value passes when there is no filter.
+pub fn selects(filter: Option<&Filter>, value: &impl Serialize) -> bool {
+    filter.is_none_or(|filter| serde_json::to_value(value).is_ok_and(|value| filter.holds(&value)))
+}
 
 /// An answer.
 pub struct Reply {
@@ -21,11 +27,18 @@ pub struct Reply {
     kind: HeaderValue,
     body: Bytes,
     index: Option<u64>,
+    hash: Option<HeaderValue>,
 }
 
 impl Reply {
     fn new(status: u16, kind: HeaderValue, body: Bytes) -> Self {
-        Self { status: StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), kind, body, index: None }
+        Self {
+            status: StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
+            kind,
+            body,
+            index: None,
+            hash: None,
+        }
     }
 
     /// A value.
@@ -37,10 +50,8 @@ impl Reply {
 
     /// Those values of a list that the query's filter lets through.
     pub fn list<T: Serialize>(call: &Call, values: Vec<T>) -> Result<Self> {
-        let Some(filter) = call.get("filter").filter(|text| !text.is_empty()) else { return Self::json(call, &values) };
-        let filter = Filter::parse(filter)?;
-        let values = values.iter().filter_map(|value| serde_json::to_value(value).ok());
-        Self::json(call, &values.filter(|value| filter.holds(value)).collect::<Vec<_>>())
+        let filter = call.filter()?;
+        Self::json(call, &values.iter().filter(|value| selects(filter.as_ref(), value)).collect::<Vec<_>>())
     }
 
     /// Bytes as they are.
@@ -75,6 +86,12 @@ impl Reply {
         self
     }
 
+    /// The same with a content hash, which a client can wait on.
+    pub fn with_hash(mut self, hash: &str) -> Self {
+        self.hash = HeaderValue::from_str(hash).ok();
+        self
+    }
+
     /// Why not, as Consul's clients expect it: a status and a sentence.
     pub fn error(error: &Error) -> Self {
         let status = match error.kind {
@@ -94,6 +111,7 @@ impl Reply {
         *response.status_mut() = self.status;
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, self.kind);
+        headers.extend(self.hash.map(|hash| (HASH, hash)));
         if let Some(index) = self.index {
             headers.insert(INDEX, index.into());
             headers.insert(LEADER, HeaderValue::from_static(if silence == 0 { "true" } else { "false" }));

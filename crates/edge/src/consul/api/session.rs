@@ -2,6 +2,7 @@
 
 use super::{
     Ask, Reply,
+    fields::NoOtherFields,
     given::Time,
     read::{Topic, read},
     shown::SessionView,
@@ -50,12 +51,16 @@ struct Given {
     checks: Option<Vec<String>>,
     nodechecks: Option<Vec<String>>,
     servicechecks: Vec<GivenServiceCheck>,
+    #[serde(flatten)]
+    _other: NoOtherFields,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct GivenServiceCheck {
     id: String,
+    #[serde(flatten)]
+    _other: NoOtherFields,
 }
 
 impl Given {
@@ -71,7 +76,11 @@ impl Given {
             other => return Err(Error::usage(format!("{other:?} is no behavior: use release or delete"))),
         };
         let services = self.servicechecks.into_iter().map(|check| check.id);
-        let checks = self.nodechecks.or(self.checks).unwrap_or_else(|| vec!["serfHealth".to_owned()]);
+        let mut checks = match (self.nodechecks, self.checks) {
+            (None, None) => vec!["serfHealth".to_owned()],
+            (nodes, others) => nodes.into_iter().chain(others).flatten().collect(),
+        };
+        checks.dedup();
         Ok(Session {
             id: super::event::uuid(),
             name: self.name,

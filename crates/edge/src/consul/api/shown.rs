@@ -30,7 +30,7 @@ pub struct NodeView<'a> {
     node: &'a str,
     address: &'a str,
     datacenter: &'a str,
-    tagged_addresses: BTreeMap<&'static str, &'a str>,
+    tagged_addresses: BTreeMap<&'a str, &'a str>,
     meta: &'a Labels,
     #[serde(flatten)]
     indexes: Indexes,
@@ -39,7 +39,8 @@ pub struct NodeView<'a> {
 impl<'a> NodeView<'a> {
     pub fn of(node: &'a Row<Node>, datacenter: &'a str) -> Self {
         let Node { name, id, address, meta, .. } = &node.value;
-        let tagged_addresses = tagged(address).into_iter().map(|kind| (kind, address.as_str())).collect();
+        let given = node.tagged_addresses.iter().map(|(kind, address)| (kind.as_str(), address.as_str()));
+        let tagged_addresses = tagged(address).into_iter().map(|kind| (kind, address.as_str())).chain(given).collect();
         Self { id, node: name, address, datacenter, tagged_addresses, meta, indexes: node.stamp.into() }
     }
 }
@@ -61,9 +62,10 @@ struct Place<'a> {
     port: u16,
 }
 
-fn places(service: &Service) -> BTreeMap<&'static str, Place<'_>> {
+fn places(service: &Service) -> BTreeMap<&str, Place<'_>> {
     let kinds = tagged(&service.address).into_iter().filter(|kind| kind.contains('_'));
-    kinds.map(|kind| (kind, Place { address: &service.address, port: service.port })).collect()
+    let given = service.tagged_addresses.iter().map(|(kind, at)| (kind.as_str(), Place { address: &at.address, port: at.port }));
+    kinds.map(|kind| (kind, Place { address: &service.address, port: service.port })).chain(given).collect()
 }
 
 #[derive(Serialize)]
@@ -85,12 +87,13 @@ impl WeightsView {
 pub struct ServiceView<'a> {
     #[serde(rename = "ID")]
     id: &'a str,
+    kind: &'static str,
     service: &'a str,
     tags: &'a [String],
     meta: &'a Labels,
     port: u16,
     address: &'a str,
-    tagged_addresses: BTreeMap<&'static str, Place<'a>>,
+    tagged_addresses: BTreeMap<&'a str, Place<'a>>,
     weights: WeightsView,
     enable_tag_override: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -104,6 +107,7 @@ impl<'a> ServiceView<'a> {
         let Service { id, name, address, port, tags, meta, .. } = &row.value;
         Self {
             id,
+            kind: "",
             service: name,
             tags,
             meta,
@@ -111,7 +115,7 @@ impl<'a> ServiceView<'a> {
             address,
             tagged_addresses: places(row),
             weights: WeightsView::of(row),
-            enable_tag_override: false,
+            enable_tag_override: row.tag_override,
             datacenter,
             indexes: row.stamp.into(),
         }
@@ -127,7 +131,7 @@ pub struct CatalogView<'a> {
     node: &'a str,
     address: &'a str,
     datacenter: &'a str,
-    tagged_addresses: BTreeMap<&'static str, &'a str>,
+    tagged_addresses: BTreeMap<&'a str, &'a str>,
     node_meta: &'a Labels,
     service_kind: &'static str,
     #[serde(rename = "ServiceID")]
@@ -135,7 +139,7 @@ pub struct CatalogView<'a> {
     service_name: &'a str,
     service_tags: &'a [String],
     service_address: &'a str,
-    service_tagged_addresses: BTreeMap<&'static str, Place<'a>>,
+    service_tagged_addresses: BTreeMap<&'a str, Place<'a>>,
     service_weights: WeightsView,
     service_meta: &'a Labels,
     service_port: u16,
@@ -163,7 +167,7 @@ impl<'a> CatalogView<'a> {
             service_weights: WeightsView::of(service),
             service_meta: &service.meta,
             service_port: service.port,
-            service_enable_tag_override: false,
+            service_enable_tag_override: service.tag_override,
             indexes: service.stamp.into(),
         }
     }
@@ -216,6 +220,12 @@ impl<'a> CheckView<'a> {
         }
     }
 
+    /// The checks of an instance and of its node.
+    pub fn of_instance(instance: &'a Instance) -> Vec<Self> {
+        let service = |check: &Check| (!check.service.is_empty()).then_some(&instance.service.value);
+        instance.checks.iter().map(|check| Self::of(check, service(&check.value))).collect()
+    }
+
     /// A check with its service as this state has it.
     pub fn found(row: &'a Row<Check>, state: &'a State) -> Self {
         let service = state.services.get(&format!("{}/{}", row.node, row.service));
@@ -253,11 +263,10 @@ pub struct HealthView<'a> {
 
 impl<'a> HealthView<'a> {
     pub fn of(instance: &'a Instance, datacenter: &'a str) -> Self {
-        let own = |check: &'a Row<Check>| (!check.service.is_empty()).then_some(&instance.service.value);
         Self {
             node: NodeView::of(&instance.node, datacenter),
             service: ServiceView::of(&instance.service, None),
-            checks: instance.checks.iter().map(|check| CheckView::of(check, own(check))).collect(),
+            checks: CheckView::of_instance(instance),
         }
     }
 }

@@ -1,11 +1,12 @@
 //! From what a name means to the records of a reply. Pure.
 
+use super::records::Lookup;
 use crate::dns::{
     question::{Question, Transport},
     reply::{Owner, Reply, Section, UNKNOWN, kind, service, spell, wants},
 };
-use discovery::{Found, Instance, Node, State, find, has_tag, pointer, spelled};
-use std::{net::IpAddr, sync::Arc};
+use discovery::{Found, Instance, Node, State, Status, find, pointer, spelled};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 /// What names end in.
 pub struct Zone {
@@ -58,7 +59,11 @@ impl Zone {
         let wanted = asked.question.kind;
         match &asked.what {
             What::Name(name) if name.is_empty() => self.apex(&mut reply, wanted),
-            What::Name(name) => self.found(&mut reply, &find(state, name, &self.datacenter), &Wanted { kind: wanted, turn }),
+            What::Name(name) => self.found(
+                &mut reply,
+                &find(state, name, &self.datacenter),
+                &Lookup { domain: &self.domain, datacenter: &self.datacenter, state, kind: wanted, turn },
+            ),
             What::Address(address) if wants(wanted, kind::PTR) => {
                 let name = pointer(state, *address).unwrap_or_default();
                 reply.add(Section::Answer, Owner::Asked, kind::PTR, &spell(&format!("{name}.{}", self.domain)));
@@ -77,33 +82,34 @@ impl Zone {
         }
     }
 
-    fn found(&self, reply: &mut Reply, found: &Found<'_>, wanted: &Wanted) {
-        match found {
+    fn found<'a>(&self, reply: &mut Reply, found: &Found<'a>, lookup: &Lookup<'a>) {
+        match *found {
             Found::Unknown => reply.code(UNKNOWN),
-            Found::Empty => {}
-            Found::Address(address) => add_address(reply, &address.to_string(), Some(*address), wanted.kind),
-            Found::Node(node) => add_address(reply, &node.address, node.address.parse().ok(), wanted.kind),
-            Found::Instances(all, tag) => {
-                let (before, after) = all.split_at(wanted.turn % all.len().max(1));
-                let meant = |one: &&Arc<Instance>| tag.as_ref().is_none_or(|tag| has_tag(one, tag));
-                let ordered = after.iter().chain(before).filter(meant);
-                match wanted.kind {
-                    kind::SRV => self.add_services(reply, ordered),
-                    _ => ordered.for_each(|one| add_address(reply, one.address(), one.ip, wanted.kind)),
-                }
+            Found::Instances(all, ref tag) if lookup.kind == kind::SRV => {
+                self.add_services(reply, lookup.rotated(all, tag.as_deref()), lookup);
             }
+            _ => lookup.add_addresses(reply, Section::Answer, None, found),
         }
     }
 
     /// Each service's port and host, and then the hosts' addresses, so that nobody has to ask for them.
-    fn add_services<'a>(&self, reply: &mut Reply, instances: impl Iterator<Item = &'a Arc<Instance>> + Clone) {
+    fn add_services<'a>(
+        &self,
+        reply: &mut Reply,
+        instances: impl Iterator<Item = &'a Arc<Instance>> + Clone,
+        lookup: &Lookup<'a>,
+    ) {
         for one in instances.clone() {
-            let weight = one.service.weights.passing;
+            let weights = one.service.weights;
+            let weight = if one.status == Status::Warning { weights.warning } else { weights.passing };
             reply.add(Section::Answer, Owner::Asked, kind::SRV, &service(weight, one.service.port, &self.host(one)));
         }
+        let mut aliases = BTreeSet::new();
         for one in instances {
             if let Some(address) = one.ip {
                 reply.add_address(Section::Further, Owner::Name(&self.host(one)), address);
+            } else if let Some(found) = lookup.find(one.address()).filter(|_| aliases.insert(one.address())) {
+                lookup.add_addresses(reply, Section::Further, Some(one.address()), &found);
             }
         }
     }
@@ -119,25 +125,8 @@ impl Zone {
     }
 }
 
-/// What kind of records is asked for, and whose turn it is.
-struct Wanted {
-    kind: u16,
-    turn: usize,
-}
-
 fn node(node: &Node) -> String {
     format!("{}.node", node.name.to_ascii_lowercase())
-}
-
-/// An address; or, where it is a host name, that name: others know its addresses.
-fn add_address(reply: &mut Reply, text: &str, address: Option<IpAddr>, wanted: u16) {
-    match address {
-        Some(address) if wants(wanted, if address.is_ipv4() { kind::A } else { kind::AAAA }) => {
-            reply.add_address(Section::Answer, Owner::Asked, address);
-        }
-        None if reply.is_empty() => reply.add(Section::Answer, Owner::Asked, kind::CNAME, &spell(text)),
-        _ => {}
-    }
 }
 
 #[cfg(test)]
@@ -217,6 +206,53 @@ mod tests {
         }
         let (reply, _) = answer(&state, &question("far.consul.", RecordType::A, None), Transport::Udp).unwrap();
         assert!(matches!(&reply.answers[0].data, RData::CNAME(name) if name.0.to_ascii() == "example.org."));
+    }
+
+    #[test]
+    fn aliases_are_followed_inside_the_zone_and_loops_end() {
+        let mut state = state(1);
+        let aliases = [
+            ("one", "Web.Service.Consul."),
+            ("two", "one.consul"),
+            ("host", "n1.node.dc1.consul"),
+            ("six", "2001:db8::1"),
+            ("to-six", "six.service.consul"),
+            ("out", "far.consul"),
+            ("ping", "pong.consul"),
+            ("pong", "ping.consul"),
+            ("dead", "none.consul"),
+            ("mixed", "10.0.2.1"),
+            ("mixed", "one.consul"),
+            ("spare", "host.consul"),
+            ("spare", "none.consul"),
+        ];
+        let service = |(id, (name, address)): (usize, (&str, &str))| {
+            let (node, id) = ("N1".to_owned(), format!("a{id:02}"));
+            Change::set(Entry::Service(Service { node, id, name: name.into(), address: address.into(), ..Service::default() }))
+        };
+        state.apply(2, &aliases.into_iter().enumerate().map(service).collect::<Vec<_>>());
+        for (name, kind, expected) in [
+            ("two", RecordType::A, "one.consul. web.service.consul. 10.0.1.0"),
+            ("two", RecordType::AAAA, "one.consul. web.service.consul."),
+            ("two", RecordType::CNAME, "one.consul."),
+            ("two", RecordType::SRV, "1 1 0 one.consul. web.service.consul. 10.0.1.0"),
+            ("host", RecordType::A, "n1.node.dc1.consul. 10.0.0.1"),
+            ("to-six", RecordType::AAAA, "six.service.consul. 2001:db8::1"),
+            ("to-six", RecordType::SRV, "1 1 0 six.service.consul. 2001:db8::1"),
+            ("out", RecordType::A, "far.consul. example.org."),
+            ("ping", RecordType::A, "pong.consul."),
+            ("dead", RecordType::A, "none.consul."),
+            ("mixed", RecordType::A, "10.0.2.1"),
+            ("spare", RecordType::A, "host.consul. n1.node.dc1.consul. 10.0.0.1"),
+        ] {
+            let (reply, _) = answer(&state, &question(&format!("{name}.consul."), kind, None), Transport::Udp).unwrap();
+            let records: Vec<_> = reply.answers.iter().chain(&reply.additionals).collect();
+            let data: Vec<_> = records.iter().map(|record| record.data.to_string().to_lowercase()).collect();
+            assert_eq!(data.join(" "), expected, "{name} {kind}");
+            for (owner, before) in records.iter().skip(1).map(|record| record.name.to_ascii().to_lowercase()).zip(&data) {
+                assert!(before.ends_with(&owner), "{name} {kind}: {owner} does not follow {before}");
+            }
+        }
     }
 
     #[test]
