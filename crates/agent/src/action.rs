@@ -42,7 +42,9 @@ pub enum Action {
     Deliver(Delivery),
     Note,
     Fail(Option<api::Name>, String),
-    Look(NetworkMode),
+    Look,
+    /// Counts the connections of a pod in the server's network, by its main process.
+    LookOnHost(Option<u32>),
     Remove(Option<Arc<dyn Runtime>>, String),
     Unlink,
 }
@@ -88,7 +90,10 @@ impl Action {
             }
             Step::Deliver => Self::Deliver(Delivery::of(told()?.0, pod.record.given.as_ref(), &inner.given.join(id.to_string()))),
             Step::Fail(why) => Self::Fail(told()?.0.template.containers.first().map(|c| c.name.clone()), why.clone()),
-            Step::Look => Self::Look(told()?.0.template.network),
+            Step::Look if told()?.0.template.network == NetworkMode::Host => {
+                Self::LookOnHost(pod.seen.as_ref().and_then(|status| status.pid))
+            }
+            Step::Look => Self::Look,
             // What cannot run here has left nothing here.
             Step::Remove if pod.seen.is_none() => Self::Remove(inner.runtime(pod.record.kind), pod.record.display.clone()),
             Step::Remove => Self::Remove(Some(runtime(pod.record.kind)?), pod.record.display.clone()),
@@ -174,9 +179,8 @@ impl Action {
                 let last_lines = container.map(|name| inner.last_lines(id, &name)).unwrap_or_default();
                 Done::Failed(Failure { message, last_lines, exit_code: None })
             }
-            // Which of the server's connections are its, nobody knows.
-            Self::Look(NetworkMode::Host) => Done::Connections(Some(0)),
-            Self::Look(_) => Done::Connections(count(network, id)),
+            Self::LookOnHost(pid) => Done::Connections(Some(pid.map_or(0, |pid| inner.drivers.ports.connections(pid)))),
+            Self::Look => Done::Connections(count(network, id)),
             Self::Remove(runtime, name) => {
                 if is_job(&name) {
                     let logs = inner.drivers.inspect.log_directory(id);

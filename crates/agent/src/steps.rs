@@ -20,8 +20,8 @@ use api::{
 use driver::runtime::PodState;
 use std::time::Duration;
 
-/// Shortest drain: by then names and routes everywhere have followed. A resolver may hold an answer for a second (the TTL that the DNS
-/// server gives), and the new names need a moment to get there.
+/// Shortest drain under an older manager, which does not say when an instance is withdrawn. A resolver may hold an answer for a second
+/// (the TTL that the DNS server gives), and the new names need a moment to get there.
 pub const DRAIN_MIN: Duration = Duration::from_millis(1_500);
 /// A drained pod must have had no connection for so long.
 pub const DRAIN_QUIET: Duration = Duration::from_millis(300);
@@ -164,10 +164,11 @@ fn drain(told: Told<'_>, seen: &Seen<'_>) -> Step {
         Some(PodState::Stopped) | None => return Step::Rest,
     }
     let most = told.template.drain_timeout.duration();
+    let is_withdrawn = |drain: Drain| told.pod.withdrawn.unwrap_or(drain.elapsed >= DRAIN_MIN);
     match seen.drain {
         None => Step::Look,
         Some(drain) if drain.elapsed >= most => Step::Stop(told.grace()),
-        Some(drain) if drain.elapsed >= DRAIN_MIN && drain.quiet >= DRAIN_QUIET => Step::Stop(told.grace()),
+        Some(drain) if is_withdrawn(drain) && drain.quiet >= DRAIN_QUIET => Step::Stop(told.grace()),
         Some(drain) if drain.looked >= DRAIN_LOOK => Step::Look,
         Some(drain) => Step::Wait((DRAIN_LOOK - drain.looked).min(most - drain.elapsed)),
     }

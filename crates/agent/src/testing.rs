@@ -40,6 +40,7 @@ pub fn pod(display: &str, host: u8) -> PodAssignment {
         grace: None,
         checks: BTreeMap::new(),
         keeps_files: false,
+        withdrawn: None,
     }
 }
 

@@ -109,6 +109,10 @@ pub struct PodAssignment {
     /// Changed files do not restart it yet: other instances of its job have the turn.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_files: bool,
+    /// For a draining instance: whether balancers, names, routes and discovery have stopped sending it requests. While this is false, the
+    /// agent stops the instance only at its drain timeout. An older manager leaves it out, and the agent then waits for a fixed time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub withdrawn: Option<bool>,
 }
 
 /// A server's place in the cluster's network.

@@ -71,6 +71,8 @@ pub struct Snapshot {
     pub strays: OrdSet<Name>,
     /// Soft state: instances that their server has named and names no longer; the youngest [`DEPARTED_MAX`].
     pub departed: OrdSet<InstanceId>,
+    /// Soft state: draining instances that balancers, names, routes and discovery no longer send requests to.
+    pub withdrawn: OrdSet<InstanceId>,
 }
 
 /// A port of some servers, and where their kernels forward it.

@@ -52,6 +52,9 @@ pub trait Ports: Send + Sync {
 
     /// Every port that a program of the server has now.
     fn held(&self) -> Vec<HeldPort>;
+
+    /// Counts the TCP connections to the ports that a process or its descendants listen on. A pod in the server's network drains by it.
+    fn connections(&self, pid: u32) -> u32;
 }
 
 /// Finds out whether packets arrive.

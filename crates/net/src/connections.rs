@@ -1,14 +1,43 @@
 //! Counting connections to a pod from the kernel's list of sockets.
 
 use crate::error::{Error, Result};
-use std::{collections::BTreeSet, fs, io};
+use std::{collections::BTreeSet, fs, io, path::Path};
 
 /// State numbers in `/proc/net/tcp` (`include/net/tcp_states.h`).
 const ESTABLISHED: &str = "01";
+const FIN_WAIT1: &str = "04";
 const LISTEN: &str = "0A";
+/// The most processes of one pod whose sockets are read. A drain counts ten times a second, and servers listen in their first processes.
+const PROCESSES_MAX: usize = 256;
 
 /// Established connections to servers in the calling thread's network namespace.
 pub fn count() -> Result<u32> {
+    Ok(count_established(&read_tables()?, |_| true))
+}
+
+/// Established connections to the ports that a process or its descendants listen on, in the calling thread's network namespace.
+/// A process that has ended has none.
+pub fn count_of_process(pid: u32) -> u32 {
+    let sockets = socket_inodes(pid);
+    count_established(&read_tables().unwrap_or_default(), |inode| sockets.contains(inode))
+}
+
+/// The inode numbers of the sockets that a process and its descendants have open.
+fn socket_inodes(pid: u32) -> BTreeSet<String> {
+    let entries = |path: String| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    let inode = |link: &Path| Some(link.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.to_owned());
+    let (mut pending, mut inodes) = (vec![pid.to_string()], BTreeSet::new());
+    for _ in 0..PROCESSES_MAX {
+        let Some(pid) = pending.pop() else { break };
+        inodes.extend(entries(format!("/proc/{pid}/fd")).filter_map(|fd| inode(&fs::read_link(fd).ok()?)));
+        for children in entries(format!("/proc/{pid}/task")).filter_map(|task| fs::read_to_string(task.join("children")).ok()) {
+            pending.extend(children.split_ascii_whitespace().map(str::to_owned));
+        }
+    }
+    inodes
+}
+
+fn read_tables() -> Result<String> {
     let mut tables = String::new();
     for table in ["/proc/thread-self/net/tcp", "/proc/thread-self/net/tcp6"] {
         match fs::read_to_string(table) {
@@ -18,22 +47,26 @@ pub fn count() -> Result<u32> {
             Err(e) => return Err(Error::kernel(format!("read {table}"), e)),
         }
     }
-    Ok(count_established(&tables))
+    Ok(tables)
 }
 
 /// Established connections in such tables that came in: those on a port that somebody listens on. What the pod itself
 /// opened to others, and what its own programs say to each other on 127.0.0.1, keeps nobody from stopping it.
-fn count_established(tables: &str) -> u32 {
+///
+/// A connection that the program has closed counts until the client has acknowledged the rest of the response, because removing the
+/// pod's network would cut that off. `is_own` selects the listening sockets by their inode numbers.
+fn count_established(tables: &str, is_own: impl Fn(&str) -> bool) -> u32 {
     let rows = || {
         tables.lines().filter_map(|line| {
             let mut words = line.split_ascii_whitespace().skip(1);
             let (address, port) = words.next()?.split_once(':')?;
-            Some((address, port, words.nth(1)?))
+            Some((address, port, words.nth(1)?, words.nth(5).unwrap_or_default()))
         })
     };
-    let served: BTreeSet<_> = rows().filter(|(_, _, state)| *state == LISTEN).map(|(_, port, _)| port).collect();
-    let came_in = |address: &str, port: &str, state: &str| state == ESTABLISHED && served.contains(port) && !is_loopback(address);
-    rows().filter(|(address, port, state)| came_in(address, port, state)).count().try_into().unwrap_or(u32::MAX)
+    let served: BTreeSet<_> =
+        rows().filter(|(_, _, state, inode)| *state == LISTEN && is_own(inode)).map(|(_, port, ..)| port).collect();
+    let open = rows().filter(|(_, _, state, _)| [ESTABLISHED, FIN_WAIT1].contains(state));
+    open.filter(|(address, port, ..)| served.contains(port) && !is_loopback(address)).count().try_into().unwrap_or(u32::MAX)
 }
 
 /// Addresses are printed as words of four bytes in the machine's order: 127.0.0.1 is `0100007F` on little-endian machines.
@@ -69,7 +102,9 @@ mod tests {
    2: 0000000000000000FFFF00000100007F:1F90 0000000000000000FFFF00000100007F:D434 01 0:0 0:0
    3: 00000000000000000000000001000000:1F90 00000000000000000000000001000000:D435 01 0:0 0:0
 ";
-        assert_eq!(count_established(tables), 2);
-        assert_eq!(count_established(""), 0);
+        assert_eq!(count_established(tables, |_| true), 2);
+        assert_eq!(count_established("", |_| true), 0);
+        assert_eq!(count_established(tables, |inode| inode == "1"), 1, "only the listener on port 80");
+        assert_eq!(count_established(&tables.replace("D432 08", "D432 04"), |_| true), 3, "a response is still being sent");
     }
 }

@@ -52,6 +52,10 @@ impl driver::Ports for ServerPorts {
     fn held(&self) -> Vec<HeldPort> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).held()
     }
+
+    fn connections(&self, pid: u32) -> u32 {
+        crate::connections::count_of_process(pid)
+    }
 }
 
 fn take(port: u16, protocol: Protocol) -> Result<OwnedFd> {

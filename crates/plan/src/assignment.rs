@@ -94,13 +94,14 @@ struct Pod<'a> {
     template: &'a Arc<PodTemplate>,
     orders: Orders,
     keeps_files: bool,
+    withdrawn: Option<bool>,
     checks: &'a BTreeMap<Name, HealthCheck>,
 }
 
 /// Every pod that shall exist. One to be stopped is left out, for what is absent is stopped and removed; so is one whose
 /// template is gone with its job.
 fn pods(snapshot: &Snapshot) -> impl Iterator<Item = Pod<'_>> {
-    let planned = expand(snapshot).flat_map(|workload| {
+    let planned = expand(snapshot).flat_map(move |workload| {
         let shall_exist = workload
             .placements()
             .iter()
@@ -109,7 +110,8 @@ fn pods(snapshot: &Snapshot) -> impl Iterator<Item = Pod<'_>> {
         shall_exist.filter_map(move |placement| {
             let template = workload.template_of(placement)?;
             let (checks, keeps_files) = (&workload.offers().checks, waiting.contains(&placement.id));
-            Some(Pod { owner: workload.owner(), placement, template, orders: workload.orders(), keeps_files, checks })
+            let withdrawn = (placement.wanted == Wanted::Drain).then(|| snapshot.withdrawn.contains(&placement.id));
+            Some(Pod { owner: workload.owner(), placement, template, orders: workload.orders(), keeps_files, withdrawn, checks })
         })
     });
     planned.chain(parked(snapshot))
@@ -126,6 +128,7 @@ fn parked(snapshot: &Snapshot) -> impl Iterator<Item = Pod<'_>> {
             template: &spec.template,
             orders,
             keeps_files: false,
+            withdrawn: None,
             checks: &spec.offers.checks,
         })
     })
@@ -173,6 +176,7 @@ impl Parts {
             grace: pod.orders.grace,
             checks: pod.checks.clone(),
             keeps_files: pod.keeps_files,
+            withdrawn: pod.withdrawn,
         };
         self.pods.insert(pod.placement.id, assigned);
     }

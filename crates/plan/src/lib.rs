@@ -45,6 +45,7 @@ mod vip;
 pub mod volume;
 mod ways;
 mod why;
+mod withdrawal;
 mod workload;
 
 #[cfg(test)]
@@ -79,4 +80,5 @@ pub use template::{effective_revision, template_digest, template_of};
 pub use vip::virtual_address;
 pub use ways::{Way, ways};
 pub use why::{remedy, why};
+pub use withdrawal::{Withdrawal, withdrawals};
 pub use workload::Reach;

@@ -290,6 +290,26 @@ fn a_drain_waits_for_connections_within_its_bounds() {
 }
 
 #[test]
+fn a_drain_waits_until_the_instance_is_withdrawn_but_not_beyond_its_timeout() {
+    let stops = |withdrawn: bool, elapsed: u64, quiet: u64| {
+        let (step, _) = case(|c| {
+            (c.pod.wanted, c.pod.withdrawn, c.run) = (Wanted::Drain, Some(withdrawn), Some(PodState::Running));
+            c.template.drain_timeout = Span::seconds(10);
+            c.drain = Some(Drain {
+                elapsed: Duration::from_millis(elapsed),
+                quiet: Duration::from_millis(quiet),
+                looked: Duration::ZERO,
+            });
+        });
+        matches!(step, Step::Stop(_))
+    };
+    assert!(!stops(false, 9_000, 9_000));
+    assert!(stops(false, 10_000, 0));
+    assert!(stops(true, 300, 300));
+    assert!(!stops(true, 9_000, 0));
+}
+
+#[test]
 fn a_drained_instance_that_ended_stays_until_it_is_no_longer_told() {
     let drained = |run| {
         case(|c| {

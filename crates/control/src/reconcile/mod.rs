@@ -14,12 +14,14 @@ mod snapshots;
 mod tokens;
 mod transfers;
 mod volumes;
+mod withdrawals;
 
 use crate::Control;
 
 /// Starts them all.
 pub fn start(control: &Control) {
     placements::start(control);
+    withdrawals::start(control);
     apps::start(control);
     commits::start(control);
     copies::start(control);

@@ -153,4 +153,8 @@ impl Ports for FakePorts {
     fn held(&self) -> Vec<HeldPort> {
         lock(&self.0).clone()
     }
+
+    fn connections(&self, _: u32) -> u32 {
+        0
+    }
 }

@@ -12,6 +12,7 @@ mod host;
 mod interim_responses;
 mod kernel;
 mod promotion;
+mod rollouts;
 mod seed;
 mod sites;
 mod webserver;

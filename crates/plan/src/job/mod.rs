@@ -7,6 +7,7 @@ mod home;
 mod place;
 mod rollout;
 mod slot;
+mod stop_first;
 
 pub(crate) use complete::is_completed;
 pub(crate) use group::Groups;

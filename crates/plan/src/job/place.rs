@@ -1,6 +1,6 @@
 //! Finding places for what a job needs.
 
-use super::{Cause, Draft, Ground, Groups, Job, Need, group::listed, home::homes, paused};
+use super::{Cause, Draft, Ground, Groups, Job, Need, group::listed, home::homes, paused, stop_first::Conflict};
 use crate::{
     fleet::{Fleet, Room},
     lease,
@@ -147,21 +147,24 @@ impl Work<'_, '_> {
             return None;
         }
         let own: Vec<usize> = self.own.get(&need.slot).into_iter().flatten().map(|own| own.server).collect();
-        let shun = match need.cause {
+        let taken = draft.servers_with_host_ports(self.look);
+        let mut shun = match need.cause {
             Cause::Failed => draft.former(need.slot).to_vec(),
             Cause::Unhealthy => own.clone(),
             _ => Vec::new(),
         };
+        shun.extend(&taken);
         let homes = draft.homes(self.look, need.slot);
-        if !homes.is_empty() && own.is_empty() && draft.leaving().contains(&need.slot) {
-            // Its predecessor is being stopped, and has its volumes until then.
+        if (!homes.is_empty() || !taken.is_empty()) && own.is_empty() && draft.leaving().contains(&need.slot) {
+            // Its predecessor is being stopped, and has its volumes or its server's ports until then.
             return None;
         }
         // Nor does it get a second instance beside the one that uses them.
         let busy = !homes.is_empty() && !own.is_empty();
         let slot = Slot { own, shun, homes };
         let view = View { fleet: self.fleet, request: &self.request, crowd: &self.crowd };
-        match self.search.choose(view, &slot).filter(|_| !busy) {
+        let is_free = |server: &usize| need.cause != Cause::Outdated || !taken.contains(server);
+        match self.search.choose(view, &slot).filter(|server| !busy && is_free(server)) {
             Some(server) => self.put(draft, need, server, &slot),
             None => match need.cause {
                 Cause::Outdated | Cause::Unhealthy => return self.without_room(draft, &need, &slot),
@@ -178,7 +181,7 @@ impl Work<'_, '_> {
     fn may_go_on(&mut self, draft: &Draft<'_>) -> bool {
         let others = *self.others_begun.get_or_insert(self.begun);
         let running = draft.plan.rollout.as_ref().is_some_and(|rollout| rollout.state == RolloutState::Running);
-        self.begun < draft.batch && !(running && others > 0)
+        self.begun < draft.batch && !((running || draft.keeps_to_one_server()) && others > 0)
     }
 
     fn put(&mut self, draft: &mut Draft<'_>, need: Need, server: usize, slot: &Slot) {
@@ -256,7 +259,10 @@ impl Work<'_, '_> {
         let own = self.own.get(&need.slot).into_iter().flatten();
         let own: Vec<Own> = own.copied().filter(|own| !self.gone.contains(&own.at)).collect();
         match own.into_iter().find(|own| self.fits_after(draft, *own, slot)) {
-            Some(own) => self.stop_first(draft, need, own, !slot.homes.is_empty()),
+            Some(own) => {
+                let conflict = Conflict::of(draft, slot);
+                self.stop_first(draft, need, own, conflict);
+            }
             None if outdated => return self.blocked(draft, slot, need),
             None => {}
         }
@@ -280,10 +286,12 @@ impl Work<'_, '_> {
         fits
     }
 
-    /// `data`: since it has volumes that the new one needs, which it gives back as soon as it can.
-    fn stop_first(&mut self, draft: &mut Draft<'_>, need: &Need, Own { at, server }: Own, data: bool) {
+    /// Retires the old instance of a slot before its replacement is placed.
+    fn stop_first(&mut self, draft: &mut Draft<'_>, need: &Need, Own { at, server }: Own, conflict: Conflict) {
+        let data = conflict == Conflict::Data;
+        let drains = !data || draft.drains_before_stop(self.look, &draft.plan.placements[at]);
         let placement = &mut draft.plan.placements[at];
-        match self.look.retire(placement).map(|wanted| if data { Wanted::Stop } else { wanted }) {
+        match self.look.retire(placement).map(|wanted| if drains { wanted } else { Wanted::Stop }) {
             Some(wanted) => placement.wanted = wanted,
             None => {
                 self.gone.insert(at);
@@ -294,11 +302,10 @@ impl Work<'_, '_> {
         }
         draft.begun += 1;
         self.begun += 1;
-        let why = if data { "its volumes have one user at a time" } else { "no room for a second instance" };
-        draft.notes.push(format!("{}/{}: {why}, so the old one stops first", draft.name, need.slot));
+        draft.notes.push(format!("{}/{}: {}, so the old one stops first", draft.name, need.slot, conflict.reason()));
         if need.cause != Cause::Unhealthy {
             draft.mark_batch(self.look.now);
-            if !data {
+            if conflict == Conflict::Room {
                 draft.unplaced.push(need.slot);
             }
             return;

@@ -183,6 +183,7 @@ impl Draft<'_> {
             Some(to) => self.next_batch(look, to, under_way),
             None => parallel(self.spec).saturating_sub(under_way),
         };
+        self.order_by_server(look);
         let mut left = self.batch;
         self.needs.retain(|need| {
             let outdated = need.cause == Cause::Outdated;

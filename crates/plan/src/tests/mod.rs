@@ -14,5 +14,6 @@ mod rollouts;
 mod tables;
 mod watched;
 mod ways;
+mod withdrawal;
 mod words;
 mod world;

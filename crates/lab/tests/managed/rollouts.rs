@@ -1,0 +1,137 @@
+//! Jobs are upgraded, rolled back and scaled down under load, and no request fails or stalls.
+
+use crate::{SOON, cluster, ok, words};
+use lab::{Client, Lab, OUTSIDE, Requests, Root, eventually};
+use std::{net::SocketAddr, sync::mpsc, time::Duration};
+
+const HOST: &str = "shop.example";
+/// Requests that run at the same time, on each port.
+const CLIENTS: usize = 4;
+/// The balancers' connect timeout. A request that was sent to a removed instance takes at least this long.
+const STALL: Duration = Duration::from_secs(2);
+
+/// Adds the job `web`, whose three instances take `seconds` for a request. Their stop kills them, so they finish no request after it.
+fn add_job(lab: &Lab, seconds: &str, options: &str) {
+    let page = format!("#!/bin/sh\nsleep {seconds}\nprintf 'Content-Type: text/plain\\r\\n\\r\\n%s' \"$VERSION\"\n");
+    lab.import("app", Root::tiny().folder("srv/cgi-bin").program("srv/cgi-bin/index.cgi", page.as_bytes()));
+    ok(
+        lab,
+        &format!(
+            "job add app 3 --name web -e VERSION=1 --stop-timeout 0 --health-tcp 8000 {options} -- httpd -f -p 8000 -h /srv"
+        ),
+    );
+}
+
+/// Runs the commands while clients ask these ports of s1. No request may fail, and on no port may one take more than ten times the median.
+/// Returns the versions that answered.
+fn under_load(lab: &Lab, ports: &[u16], commands: &[&str]) -> Vec<String> {
+    let (sender, receiver) = mpsc::channel();
+    let start = |port: u16| {
+        let (to, sender) = (SocketAddr::from((lab.address("s1"), port)), sender.clone());
+        eventually(SOON, "the frontend answers", || lab.place(OUTSIDE).run(|| Client::page(to, HOST).is_ok()));
+        Requests::each(&lab.place(OUTSIDE), move |_| {
+            let begun = base::env::instant();
+            let page = Client::page(to, HOST).map_err(|error| format!("{to}: {error}"))?;
+            sender.send((port, begun.elapsed())).unwrap();
+            Ok(Some(page))
+        })
+    };
+    let clients: Vec<_> = ports.iter().flat_map(|port| [*port; CLIENTS]).map(start).collect();
+    for command in commands {
+        ok(lab, command);
+        wait_until_drained(lab);
+    }
+    let results: Vec<Requests> = clients.into_iter().map(lab::Running::stop).collect();
+    results.iter().for_each(|requests| requests.none_lost(2));
+    let times: Vec<(u16, Duration)> = receiver.try_iter().collect();
+    for port in ports {
+        let mut own: Vec<Duration> = times.iter().filter(|(at, _)| at == port).map(|(_, time)| *time).collect();
+        own.sort();
+        let (median, slowest) = (own[own.len() / 2], own[own.len() - 1]);
+        let figures = format!("port {port}: {} requests, median {median:?}, slowest {slowest:?}", own.len());
+        println!("{figures}");
+        assert!(slowest <= median * 10 && slowest < median + STALL, "{figures}");
+    }
+    let versions: std::collections::BTreeSet<String> = results.into_iter().flat_map(|requests| requests.bodies).collect();
+    versions.into_iter().collect()
+}
+
+fn wait_until_drained(lab: &Lab) {
+    eventually(SOON, "the old instances are gone", || {
+        let job = lab.job("web");
+        job.instances.len() == job.spec.count as usize
+    });
+}
+
+/// Nginx repeats a failed GET on another backend, so only its log shows that it still had a stopped instance.
+fn assert_no_upstream_error(lab: &Lab, container: &str) {
+    let log = ok(lab, &format!("logs {container}"));
+    let errors: Vec<&str> = log.stdout.lines().chain(log.stderr.lines()).filter(|line| line.contains("upstream")).collect();
+    assert_eq!(errors, Vec::<&str>::new());
+}
+
+fn add_site(lab: &Lab, backend: &str) {
+    ok(lab, "webserver add s1 -n ws --no-log");
+    ok(lab, &format!("site add ws {HOST} {backend}"));
+}
+
+#[test]
+fn a_job_with_volumes_is_upgraded_under_load_behind_a_site() {
+    let lab = &cluster(3, &["nginx"]);
+    add_job(lab, "0.15", "-v data:/data");
+    add_site(lab, "job:web:8000");
+    assert_eq!(under_load(lab, &[80], &["job upgrade web -e VERSION=2 --monitor 0"]), ["1", "2"]);
+    assert_no_upstream_error(lab, "ws");
+}
+
+#[test]
+#[ignore = "long: four changes behind four frontends"]
+fn every_frontend_lets_go_of_an_instance_before_it_stops() {
+    let lab = &cluster(3, &["nginx", "haproxy"]);
+    add_job(lab, "0.3", "-v /data -p 84:8000");
+    for line in [
+        "service add web shop 8000",
+        "lb add haproxy s1 -n ha -p 81:80 -b service:shop",
+        &format!("lb add nginx s1 -n ng -u {HOST} -p 82:80 -b web.app:8000"),
+        "lb add l4 s1 -n kernel --port 83 -b job:web:8000",
+    ] {
+        ok(lab, line);
+    }
+    let commands = [
+        "job upgrade web -e VERSION=2 --monitor 0",
+        "job rollback web",
+        "job scale web 2",
+        "job upgrade web -e VERSION=3 --monitor 0",
+    ];
+    assert_eq!(under_load(lab, &[81, 82, 83, 84], &commands), ["1", "2", "3"]);
+    assert_no_upstream_error(lab, "ng");
+}
+
+#[test]
+#[ignore = "long: each request takes three seconds"]
+fn slow_requests_finish_in_the_host_network() {
+    let lab = &cluster(3, &["nginx"]);
+    add_job(lab, "3", "--network host --init");
+    add_site(lab, "job:web:8000");
+    assert_eq!(under_load(lab, &[80], &["job upgrade web -e VERSION=2 --monitor 0"]), ["1", "2"]);
+    assert_no_upstream_error(lab, "ws");
+}
+
+#[test]
+#[ignore = "long: waits for the timeout of a balancer that hangs"]
+fn a_slow_balancer_is_waited_for_and_one_that_hangs_blocks_no_rollout() {
+    let lab = &cluster(3, &["nginx"]);
+    add_job(lab, "0.15", "--drain-timeout 1m");
+    add_site(lab, "job:web:8000");
+    assert_eq!(under_load(lab, &[80], &["server drain s2", "server undrain s2"]), ["1"]);
+    // The workers go on with the old backends while their master process is stopped.
+    let master = lab.container("ws").pid.unwrap();
+    let signal = |name: &str| lab.inside("s1", &words(&format!("kill -{name} {master}"))).run().must(0);
+    signal("STOP");
+    let begun = base::env::instant();
+    ok(lab, "job scale web 2");
+    wait_until_drained(lab);
+    let took = begun.elapsed();
+    signal("CONT");
+    assert!((Duration::from_secs(6)..Duration::from_secs(25)).contains(&took), "{took:?}");
+}
