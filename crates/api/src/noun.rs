@@ -14,6 +14,7 @@ mod kind;
 pub mod lb;
 pub mod network;
 pub mod pool;
+pub mod proxy;
 pub mod rule;
 mod secret;
 pub mod share;

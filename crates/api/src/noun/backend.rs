@@ -8,8 +8,12 @@ use std::{fmt, net::SocketAddrV4, str::FromStr};
 const WEIGHT_MAX: u8 = 100;
 /// Longest host name (RFC 1035, 2.3.4).
 const HOST_MAX: usize = 253;
+/// Longest path or URL, in bytes.
+const PATH_MAX: usize = 1_024;
 
 /// A backend, written `[name:]host:port`, `service:name[:port]` or `job:name[:port]`, each with an optional `=weight`.
+///
+/// A scheme may come first, as in `https://host:port`, and a path may follow the port.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Backend {
@@ -19,6 +23,56 @@ pub struct Backend {
     pub place: Place,
     /// Its share of the requests, 1 to 100.
     pub weight: u8,
+    /// The protocol that it speaks.
+    pub scheme: Scheme,
+    /// The path that replaces the path of its site. None: requests reach it unchanged.
+    pub path: Option<String>,
+}
+
+/// The protocol that a backend speaks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Scheme {
+    /// HTTP/1.1, or whatever a TCP or UDP balancer passes on.
+    #[default]
+    Http,
+    /// HTTP/1.1 over TLS.
+    Https,
+    /// gRPC without TLS.
+    Grpc,
+    /// gRPC over TLS.
+    Grpcs,
+}
+
+impl Scheme {
+    /// The word before `://`.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Http => "http",
+            Self::Https => "https",
+            Self::Grpc => "grpc",
+            Self::Grpcs => "grpcs",
+        }
+    }
+
+    /// Whether the connection is encrypted.
+    pub const fn is_tls(self) -> bool {
+        matches!(self, Self::Https | Self::Grpcs)
+    }
+
+    /// Whether the backend speaks HTTP/2.
+    pub const fn is_grpc(self) -> bool {
+        matches!(self, Self::Grpc | Self::Grpcs)
+    }
+}
+
+impl FromStr for Scheme {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let found =
+            [Self::Http, Self::Https, Self::Grpc, Self::Grpcs].into_iter().find(|one| one.word().eq_ignore_ascii_case(text));
+        found.ok_or_else(|| Error::usage(format!("{text:?} is not a protocol of backends: use http, https, grpc or grpcs")))
+    }
 }
 
 /// Where a backend is.
@@ -40,6 +94,17 @@ impl Backend {
         self.label.as_ref().is_some_and(|label| label.as_str() == text)
             || text.parse::<Self>().is_ok_and(|other| other.place == self.place)
     }
+}
+
+/// Whether a part of a URL has only characters that mean nothing in a configuration file.
+pub(super) fn is_plain(text: &str, more: &str) -> bool {
+    let is_fine = |c: char| c.is_ascii_alphanumeric() || "/-._~".contains(c) || more.contains(c);
+    (1..=PATH_MAX).contains(&text.len()) && text.chars().all(is_fine)
+}
+
+/// Whether the text is a path such as `/api/v1`: plain segments, and no slash at its end.
+pub(super) fn is_path(path: &str) -> bool {
+    is_plain(path, "") && path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(|part| !matches!(part, "" | "." | "..")))
 }
 
 fn port(text: &str) -> Option<u16> {
@@ -67,7 +132,30 @@ fn unweighted(text: &str) -> Option<Backend> {
         [label, host, number] => (Some(label.parse().ok()?), at(host, port(number)?)?),
         _ => return None,
     };
-    Some(Backend { label, place, weight: 1 })
+    Some(Backend { label, place, weight: 1, scheme: Scheme::Http, path: None })
+}
+
+/// Parses a backend after its scheme. A URL without a port has the port of its scheme.
+fn with_scheme(text: &str, scheme: Option<Scheme>) -> Option<Backend> {
+    let port = match scheme {
+        Some(Scheme::Http) => Some(80),
+        Some(Scheme::Https | Scheme::Grpcs) => Some(443),
+        Some(Scheme::Grpc) | None => None,
+    };
+    let backend = match port.filter(|_| !text.contains(':')) {
+        Some(port) => unweighted(&format!("{text}:{port}")),
+        None => unweighted(text),
+    };
+    Some(Backend { scheme: scheme.unwrap_or_default(), ..backend? })
+}
+
+fn checked_path(path: &str, scheme: Scheme) -> Result<Option<String>> {
+    match path {
+        "" => Ok(None),
+        _ if scheme.is_grpc() => Err(Error::usage("the path of a gRPC call names its method, so a gRPC backend takes no path")),
+        _ if path == "/" || is_path(path.strip_suffix('/').unwrap_or(path)) => Ok(Some(path.to_owned())),
+        _ => Err(Error::usage(format!("{path:?} is not a path: use letters, digits and -._~, as in /api/v1"))),
+    }
 }
 
 impl FromStr for Backend {
@@ -75,13 +163,19 @@ impl FromStr for Backend {
 
     fn from_str(text: &str) -> Result<Self> {
         let (rest, weight) = text.split_once('=').unwrap_or((text, "1"));
-        let backend = unweighted(rest).ok_or_else(|| {
+        let (scheme, rest) = match rest.split_once("://") {
+            Some((scheme, rest)) => (Some(scheme.parse()?), rest),
+            None => (None, rest),
+        };
+        let (rest, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let backend = with_scheme(rest, scheme).ok_or_else(|| {
             Error::usage(format!(
                 "{text:?} does not say where it is served: use an address or name, and a port, as in wordpress.app:80, or service:NAME or job:NAME"
             ))
         })?;
+        let path = checked_path(path, backend.scheme)?;
         match weight.parse() {
-            Ok(weight @ 1..=WEIGHT_MAX) => Ok(Self { weight, ..backend }),
+            Ok(weight @ 1..=WEIGHT_MAX) => Ok(Self { weight, path, ..backend }),
             _ => Err(Error::usage(format!("{weight:?} is not a weight: use 1 to {WEIGHT_MAX}"))),
         }
     }
@@ -101,10 +195,14 @@ impl fmt::Display for Place {
 
 impl fmt::Display for Backend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.scheme != Scheme::Http {
+            write!(f, "{}://", self.scheme.word())?;
+        }
         self.label.iter().try_for_each(|label| write!(f, "{label}:"))?;
+        let path = self.path.as_deref().unwrap_or_default();
         match self.weight {
-            1 => write!(f, "{}", self.place),
-            weight => write!(f, "{}={weight}", self.place),
+            1 => write!(f, "{}{path}", self.place),
+            weight => write!(f, "{}{path}={weight}", self.place),
         }
     }
 }
@@ -134,6 +232,33 @@ mod tests {
         }
         for text in ["10.0.4.10", "web1:10.0.4.10", "a:80=0", "a:80=101", "127.0.0.1:9999", "job:", "a\nb:80", "a:b:c:1"] {
             assert!(text.parse::<Backend>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_backend_may_have_a_scheme_and_a_path() {
+        for (text, printed) in [
+            ("https://10.0.4.10:8443", "https://10.0.4.10:8443"),
+            ("HTTPS://example.org/v1/=2", "https://example.org:443/v1/=2"),
+            ("http://web/", "web:80/"),
+            ("grpc://job:api", "grpc://job:api"),
+            ("grpcs://one:api.app:50051=3", "grpcs://one:api.app:50051=3"),
+            ("service:web/", "service:web/"),
+        ] {
+            let backend: Backend = text.parse().unwrap();
+            assert_eq!((backend.to_string().as_str(), &printed.parse::<Backend>().unwrap()), (printed, &backend));
+        }
+        for (text, says) in [
+            ("ftp://a:21", "not a protocol"),
+            ("grpc://a", "and a port"),
+            ("grpc://a:1/", "takes no path"),
+            ("https://localhost", "and a port"),
+            ("https://me@a:1", "and a port"),
+            ("a:80/$uri", "not a path"),
+            ("a:80/b/../c", "not a path"),
+            ("a:80//", "not a path"),
+        ] {
+            assert!(text.parse::<Backend>().unwrap_err().message.contains(says), "{text}");
         }
     }
 

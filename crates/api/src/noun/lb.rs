@@ -1,6 +1,11 @@
 //! Load balancers: one port in front of many backends.
 
-use super::{Acme, Backend, Noun, Secret, Tls, Vip, https::Front, webserver::is_plain};
+use super::{
+    Acme, Backend, Noun, Secret, Tls, Vip,
+    backend::{Scheme, is_path, is_plain},
+    https::Front,
+    proxy::{HttpOptions, Usage},
+};
 use crate::{
     Name,
     spec::{ImageRef, PublishedPort},
@@ -36,7 +41,8 @@ pub struct Lb {
     pub url: Option<String>,
     /// How a backend is chosen: one of the engine's modes. Default: round robin.
     pub mode: Option<String>,
-    /// `[name:]host:port`, `service:name[:port]` or `job:name[:port]`, each with an optional `=weight`.
+    /// `[name:]host:port`, `service:name[:port]` or `job:name[:port]`, each with an optional `=weight`. All may begin with
+    /// `https://`, `grpc://` or `grpcs://`.
     #[schemars(with = "Vec<String>")]
     pub backends: Vec<Backend>,
     /// For HAProxy: a path that backends must answer with 200 to 399. Default: they must accept a connection.
@@ -63,6 +69,12 @@ pub struct Lb {
     pub publish: Vec<PublishedPort>,
     /// A floating IP in front of its servers.
     pub vip: Option<Vip>,
+    /// Headers, timeouts, trusted proxies and TLS to the backends.
+    #[serde(skip_serializing_if = "HttpOptions::is_empty")]
+    pub http: HttpOptions,
+    /// A path that is removed from the requests below it, such as `/api`. Other requests pass unchanged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub strip_prefix: Option<String>,
 }
 
 /// The program that balances.
@@ -128,6 +140,44 @@ impl Lb {
         self.tls.is_some() || self.acme.is_some() || self.next_certificate.is_some() || self.next_key.is_some()
     }
 
+    /// The protocol that all its backends speak.
+    pub fn scheme(&self) -> Scheme {
+        self.backends.first().map(|backend| backend.scheme).unwrap_or_default()
+    }
+
+    /// Complaints about its HTTP options, and about the schemes and paths of its backends.
+    fn http_complaints(&self) -> Vec<String> {
+        let (scheme, http) = (self.scheme(), &self.http);
+        let timeouts =
+            HttpOptions { idle_timeout: http.idle_timeout, connect_timeout: http.connect_timeout, ..Default::default() };
+        let needs_http = *http != timeouts || self.strip_prefix.is_some() || scheme != Scheme::Http;
+        let table = [
+            (self.engine == Engine::L4 && !timeouts.is_empty(), "l4 runs in the kernel and has no timeouts: use haproxy"),
+            (
+                self.protocol != Traffic::Http && needs_http,
+                "a tcp or udp balancer passes bytes unchanged: it takes no headers, prefix, trusted proxies or protocol of backends",
+            ),
+            (
+                self.backends.iter().any(|backend| backend.scheme != scheme),
+                "all backends of a balancer speak one protocol: give each the same one of http://, https://, grpc:// and grpcs://",
+            ),
+            (
+                self.backends.iter().any(|backend| backend.path.as_ref().is_some_and(|path| path != "/")),
+                "a backend of a balancer takes no path: use --strip-prefix, or a site of a web server",
+            ),
+            (
+                self.strip_prefix.is_some() && scheme.is_grpc(),
+                "the path of a gRPC call names its method, so no prefix can be removed",
+            ),
+        ];
+        let mut out: Vec<String> = table.into_iter().filter(|(is, _)| *is).map(|(_, why)| why.to_owned()).collect();
+        let prefix = self.strip_prefix.iter().filter(|prefix| !is_path(prefix));
+        out.extend(prefix.map(|prefix| format!("{prefix:?} is not a path: use letters, digits and -._~, as in /api/v1")));
+        let scheme = self.backends.first().map(|backend| backend.scheme);
+        out.extend(http.complaints(Usage { host: self.url.as_deref(), scheme, nginx: self.engine == Engine::Nginx }));
+        out
+    }
+
     /// Settings that its engine does not have.
     fn misfits(&self) -> impl Iterator<Item = &'static str> {
         let (haproxy, nginx, l4) = (self.engine == Engine::Haproxy, self.engine == Engine::Nginx, self.engine == Engine::L4);
@@ -182,6 +232,7 @@ impl Noun for Lb {
         let labels = self.backends.iter().filter_map(|one| one.label.as_ref());
         out.extend(twice(labels).map(|label| format!("two backends are called {label}: choose another name")));
         out.extend(self.vip.iter().flat_map(Vip::complaints));
+        out.extend(self.http_complaints());
         out
     }
 
@@ -214,6 +265,13 @@ mod tests {
             (r#""protocol": "udp""#, "use l4"),
             (r#""check": "/a\n  bind :1""#, "is not a path"),
             (r#""workers": 0"#, "1 to 64"),
+            (r#""backends": ["https://a:1", "b:1"]"#, "speak one protocol"),
+            (r#""backends": ["a:1/v1"]"#, "takes no path"),
+            (r#""backends": ["grpc://a:1"], "strip_prefix": "/a""#, "names its method"),
+            (r#""strip_prefix": "/a b""#, "is not a path"),
+            (r#""protocol": "tcp", "http": {"idle_timeout": 5000}"#, ""),
+            (r#""protocol": "tcp", "backends": ["https://a:1"]"#, "passes bytes unchanged"),
+            (r#""http": {"response_headers": {"Server": null}}"#, ""),
             (r#""backends": ["a:10.0.0.1:1", "a:10.0.0.2:1"]"#, "two backends are called a"),
             (r#""acme": {"email": "a@b.example", "url": "https://ca"}"#, "needs a host name"),
         ] {

@@ -1,5 +1,7 @@
 //! Web servers: many sites at one address, each led to where it is served.
 
+use super::backend::{is_path, is_plain};
+use super::proxy::{HttpOptions, Usage};
 use super::{Acme, Backend, Noun, Secret, Tls, https::Front};
 use crate::{
     Bytes, Error, Name, Result,
@@ -11,8 +13,6 @@ use std::{collections::BTreeMap, str::FromStr};
 
 /// What a redirect begins with, in the place of a backend.
 pub const REDIRECT: &str = "redirect:";
-/// Longest path or URL, in bytes.
-const PATH_MAX: usize = 1_024;
 /// Most sites of one.
 const SITES_MAX: usize = 5_000;
 
@@ -39,8 +39,9 @@ pub struct Webserver {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Site {
-    /// Where it is served: `10.0.5.20:9000`, `wordpress.app:80`, `service:web`, `job:web:80`, or `redirect:` and a URL. Empty: only
-    /// `paths` are served.
+    /// Where it is served: `10.0.5.20:9000`, `wordpress.app:80`, `service:web`, `job:web:80`, or `redirect:` and a URL or a
+    /// path. A backend may begin with `https://`, `grpc://` or `grpcs://`, and end with a path that replaces the site's. Empty: only `paths`
+    /// are served.
     pub backend: String,
     /// Paths that are served elsewhere, with all below them: `/api`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -59,6 +60,12 @@ pub struct Site {
     /// Users for basic authentication, as an htpasswd file. Default: no authentication.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub users: Option<Secret>,
+    /// Headers, timeouts and trusted proxies of the whole host name, and TLS to its own backend.
+    #[serde(skip_serializing_if = "HttpOptions::is_empty")]
+    pub http: HttpOptions,
+    /// Options of single `paths`. Their headers and timeouts apply on top of those of the host name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub path_http: BTreeMap<String, HttpOptions>,
 }
 
 /// What answers the requests for a path.
@@ -66,7 +73,7 @@ pub struct Site {
 pub enum Destination {
     /// A backend.
     Backend(Backend),
-    /// A permanent redirect. A URL without a path keeps the path of the request.
+    /// A permanent redirect to a URL, or to a path of the same host. A URL without a path keeps the path of the request.
     Redirect(String),
 }
 
@@ -75,17 +82,17 @@ impl FromStr for Destination {
 
     fn from_str(text: &str) -> Result<Self> {
         let Some(url) = text.strip_prefix(REDIRECT) else { return text.parse().map(Self::Backend) };
-        match url.strip_prefix("https://").or(url.strip_prefix("http://")) {
-            Some(rest) if is_plain(rest, ":?=&%+") => Ok(Self::Redirect(url.to_owned())),
-            _ => Err(Error::usage(format!("{url:?} is not a URL to redirect to: write it as https://example.org"))),
+        let relative = Some(url).filter(|url| url.starts_with('/') && !url.starts_with("//"));
+        match url.strip_prefix("https://").or(url.strip_prefix("http://")).or(relative) {
+            Some(rest) if is_plain(rest, ":?=&%+#,@") => Ok(Self::Redirect(url.to_owned())),
+            _ => Err(Error::usage(format!("{url:?} is not a URL to redirect to: write it as https://example.org or /path"))),
         }
     }
 }
 
-/// Whether a part of a URL has only characters that mean nothing in a configuration file.
-pub(super) fn is_plain(text: &str, more: &str) -> bool {
-    let is_fine = |c: char| c.is_ascii_alphanumeric() || "/-._~".contains(c) || more.contains(c);
-    (1..=PATH_MAX).contains(&text.len()) && text.chars().all(is_fine)
+/// The path of a redirect target, without its query and fragment.
+pub fn target_path(target: &str) -> &str {
+    target.split(['?', '#']).next().unwrap_or(target)
 }
 
 impl Noun for Webserver {
@@ -97,6 +104,7 @@ impl Noun for Webserver {
         for (host, site) in &self.sites {
             out.extend(site.front(host).complaints());
             out.extend(site.complaints().map(|why| format!("{host}: {why}")));
+            out.extend(site.http_complaints(host));
         }
         out
     }
@@ -136,12 +144,51 @@ impl Site {
         self.routes().filter_map(|(path, to)| Some((path, to.parse().ok()?)))
     }
 
-    fn complaints(&self) -> impl Iterator<Item = String> {
-        let is_path = |path: &str| {
-            is_plain(path, "")
-                && path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(|part| !matches!(part, "" | "." | "..")))
+    /// The options in force for a path. The path of the whole site is empty.
+    pub fn options(&self, path: &str) -> HttpOptions {
+        match self.path_http.get(path) {
+            _ if path.is_empty() => self.http.clone(),
+            Some(own) => own.inheriting(&self.http),
+            None => HttpOptions::default().inheriting(&self.http),
+        }
+    }
+
+    /// Complaints about options, and about destinations that cannot work.
+    fn http_complaints(&self, host: &str) -> Vec<String> {
+        let mut schemes = BTreeMap::new();
+        let mut out = Vec::new();
+        for (path, to) in self.destinations() {
+            let why = match to {
+                Destination::Backend(backend) => {
+                    schemes.insert(path, backend.scheme);
+                    (backend.scheme.is_grpc() && self.tls.is_none() && self.acme.is_none()).then_some(
+                        "gRPC needs HTTP/2, which a web server speaks only over HTTPS: add --acme EMAIL, -c and -k, or -s",
+                    )
+                }
+                Destination::Redirect(target) => (target_path(&target) == if path.is_empty() { "/" } else { path })
+                    .then_some("it would redirect to itself: choose another path"),
+            };
+            out.extend(why.map(|why| format!("{host}{path}: {why}")));
+        }
+        let complaints = |path: &str| {
+            let usage = Usage { host: Some(host), scheme: Some(schemes.get(path).copied().unwrap_or_default()), nginx: true };
+            self.options(path).complaints(usage)
         };
-        let paths = self.paths.keys().filter(move |path| !is_path(path));
+        let of_host = complaints("");
+        for (path, own) in &self.path_http {
+            let mut all: Vec<String> = complaints(path).into_iter().filter(|why| !of_host.contains(why)).collect();
+            all.extend((!self.paths.contains_key(path)).then(|| "it has options, but no backend".to_owned()));
+            all.extend(
+                (!own.trusted_proxies.is_empty()).then(|| format!("trusted proxies hold for all of {host}: leave out the path")),
+            );
+            out.extend(all.iter().map(|why| format!("{host}{path}: {why}")));
+        }
+        out.extend(of_host.iter().map(|why| format!("{host}: {why}")));
+        out
+    }
+
+    fn complaints(&self) -> impl Iterator<Item = String> {
+        let paths = self.paths.keys().filter(|path| !is_path(path));
         let paths = paths.map(|path| format!("{path:?} is not a path: use letters, digits and -._~, as in /api/v1"));
         paths.chain(self.routes().filter_map(|(_, to)| Some(to.parse::<Destination>().err()?.message)))
     }
@@ -164,14 +211,34 @@ mod tests {
 
     #[test]
     fn sites_have_a_host_name_and_a_backend_with_a_port() {
-        for backend in ["10.0.5.20:9000", "wordpress.app:80", "minio.consul:9000", "web:1"] {
+        for backend in ["10.0.5.20:9000", "wordpress.app:80", "minio.consul:9000", "web:1", "http://web:80"] {
             assert_eq!(webserver("myminio.org", backend).complaints(), Vec::<String>::new(), "{backend}");
         }
-        for backend in ["", "web", "web:", "web:0", "web:99999", "10.0.5:80", "a b:80", "x;:80", "http://web:80", "web:+8", ":80"]
+        for backend in ["", "web", "web:", "web:0", "web:99999", "10.0.5:80", "a b:80", "x;:80", "ftp://web:80", "web:+8", ":80"]
         {
             assert_eq!(webserver("myminio.org", backend).complaints().len(), 1, "{backend}");
         }
         assert_eq!(webserver("myminio", "web:80").complaints().len(), 1);
+    }
+
+    #[test]
+    fn destinations_and_options_that_cannot_work_are_refused() {
+        for (site, says) in [
+            (r#"{"backend": "redirect:/app#top", "paths": {"/app": "redirect:/app/"}}"#, ""),
+            (r#"{"backend": "redirect://evil.example"}"#, "is not a URL"),
+            (r#"{"backend": "redirect:/?a"}"#, "to itself"),
+            (r#"{"paths": {"/a": "redirect:/a"}}"#, "a.example/a: it would redirect to itself"),
+            (r#"{"backend": "grpc://api:1"}"#, "only over HTTPS"),
+            (r#"{"backend": "a:1", "path_http": {"/b": {"idle_timeout": 1000}}}"#, "no backend"),
+            (r#"{"paths": {"/b": "a:1"}, "path_http": {"/b": {"trusted_proxies": ["10.0.0.0/8"]}}}"#, "all of a.example"),
+            (r#"{"paths": {"/b": "https://a:1"}, "http": {"backend_name": "a"}}"#, "need a backend with https://"),
+            (r#"{"paths": {"/b": "https://a:1"}, "path_http": {"/b": {"backend_name": "a"}}}"#, ""),
+        ] {
+            let said =
+                serde_json::from_str::<Site>(site).map(|site| [site.complaints().collect(), site.http_complaints("a.example")]);
+            let said = said.unwrap().concat();
+            assert!(said.len() == usize::from(!says.is_empty()) && said.concat().contains(says), "{site}: {said:?}");
+        }
     }
 
     #[test]

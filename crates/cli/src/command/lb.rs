@@ -1,6 +1,8 @@
 //! Load balancers.
 
 mod change;
+mod options;
+mod set;
 
 use super::{
     chain,
@@ -39,7 +41,7 @@ pub enum Command {
     ///
     /// Example: roost lb show ha1
     Show(ShowArgs),
-    Set(change::SetArgs),
+    Set(Box<set::SetCommand>),
     /// Add and remove backends, while requests go on
     #[command(subcommand)]
     Backends(change::Backends),
@@ -81,7 +83,7 @@ pub struct AddArgs {
     /// The host name it is for
     #[arg(short, long)]
     pub url: Option<String>,
-    /// Backends: [NAME:]HOST:PORT, service:NAME[:PORT] or job:NAME[:PORT], each with an optional =WEIGHT
+    /// Backends: [NAME:]HOST:PORT, service:NAME[:PORT] or job:NAME[:PORT], each with an optional =WEIGHT; https://, grpc:// or grpcs:// may come first
     #[arg(short, long, num_args = 1.., value_delimiter = ',')]
     pub backend: Vec<Backend>,
     /// haproxy: roundrobin, leastconn, source. nginx: default, ip_hash, least_conn. l4: roundrobin, source
@@ -108,6 +110,8 @@ pub struct AddArgs {
     /// For haproxy: send the PROXY protocol to backends
     #[arg(long)]
     pub proxy_protocol: bool,
+    #[command(flatten)]
+    pub options: options::OptionArgs,
     #[command(flatten)]
     pub https: HttpsArgs,
     /// An image of the engine. Default: made of Debian's packages
@@ -169,7 +173,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Add(args) => add(client, *args).await,
         Command::List(args) => managed::list(client, &TABLE, &args).await,
         Command::Show(args) => noun::show(client, Kind::Lb, &args).await,
-        Command::Set(args) => change::set(client, &args).await,
+        Command::Set(args) => set::run(client, *args).await,
         Command::Backends(command) => change::backends(client, command).await,
         Command::Delete(args) => managed::delete(client, Kind::Lb, &args).await,
     }
@@ -209,6 +213,7 @@ impl AddArgs {
             vip: self.vip.map(|address| vip::new(self.servers.clone(), address, None)),
             ..Lb::default()
         };
+        self.options.apply(&mut spec)?;
         // A CA has to reach it, too.
         if !is_l4 && spec.publish.is_empty() && (spec.servers.len() != 1 || spec.acme.is_some()) {
             spec.publish.push(managed::same_port(spec.port));
@@ -235,6 +240,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         https::issued(client, host).await?;
     }
     announce(name, &spec, &runs);
+    super::proxy::mention_unverified(&spec.backends, &spec.http);
     chain::mention_broken(client, name, &spec.backends).await.map(|()| 0)
 }
 

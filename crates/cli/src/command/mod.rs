@@ -33,6 +33,7 @@ pub mod noun;
 mod outage;
 pub mod own;
 pub mod pool;
+pub mod proxy;
 pub mod prune;
 pub mod ps;
 pub mod publish;

@@ -4,6 +4,7 @@ use super::{
     https::{self, HttpsArgs},
     managed,
     noun::{self, Which},
+    proxy::{self, HttpArgs},
 };
 use crate::{
     flags::TryArgs,
@@ -12,7 +13,7 @@ use crate::{
 };
 use api::{
     Bytes, Error, Name, Result,
-    noun::{Kind, Secret, Site, Webserver, webserver::REDIRECT},
+    noun::{Backend, Kind, Secret, Site, Webserver, proxy::HttpOptions, webserver::REDIRECT},
     path, validate,
     view::ServiceView,
 };
@@ -61,12 +62,12 @@ pub enum Command {
 pub struct SiteArgs {
     /// The web server
     pub webserver: Name,
-    /// The host name, perhaps with a path, which the backend gets unchanged
+    /// The host name, perhaps with a path, which the backend gets unless --strip-prefix removes it
     pub url: String,
-    /// Where the app is: 10.0.5.20:9000, wordpress.app:80, minio.consul:9000, service:NAME or job:NAME:PORT
+    /// Where the app is: 10.0.5.20:9000, wordpress.app:80, minio.consul:9000, service:NAME or job:NAME:PORT; https://, grpc:// or grpcs:// may come first
     #[arg(value_name = "HOST:PORT", required_unless_present = "redirect")]
     pub backend: Option<String>,
-    /// Answer with a permanent redirect instead. A URL without a path keeps the path of the request
+    /// Answer with a permanent redirect to a URL or a /path instead. A URL without a path keeps the path of the request
     #[arg(long, value_name = "URL", conflicts_with = "backend")]
     pub redirect: Option<String>,
     /// Replace the backend of a site that is there
@@ -83,6 +84,11 @@ pub struct SiteArgs {
     /// Ask for a password: a file with lines USER:HASH, as htpasswd or `openssl passwd -6` make them; none to ask no longer
     #[arg(long, value_name = "FILE")]
     pub auth: Option<String>,
+    /// Remove the site's path from each request, as a / behind the backend does
+    #[arg(long, requires = "backend", conflicts_with = "redirect")]
+    pub strip_prefix: bool,
+    #[command(flatten)]
+    pub http: HttpArgs,
     #[command(flatten)]
     pub change: TryArgs,
 }
@@ -139,6 +145,7 @@ fn remove(spec: &mut Webserver, url: &str) -> Option<()> {
     let site = spec.sites.get_mut(&host)?;
     if !path.is_empty() {
         site.paths.remove(path)?;
+        site.path_http.remove(path);
     }
     if path.is_empty() || site.backend.is_empty() && site.paths.is_empty() {
         spec.sites.remove(&host);
@@ -153,7 +160,8 @@ async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
             "--auth, --rate and --max-body hold for all of {host}: give them without the path {path}"
         )));
     }
-    let asked = args.site(&host)?;
+    let asked = args.with_path(args.site(&host)?, path)?;
+    let options = Cell::new(HttpOptions::default());
     let aliases = other_names(client, &asked.backend).await?;
     let (secure, is_closed) = (Cell::new(false), Cell::new(false));
     let add = |spec: &mut Webserver| {
@@ -163,12 +171,14 @@ async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
         let is_anew = args.replace || is_secure(&asked) && !is_secure(site);
         let place = if path.is_empty() { &mut site.backend } else { site.paths.entry(path.to_owned()).or_default() };
         let before = std::mem::replace(place, asked.backend.clone());
-        if !(is_anew || before.is_empty() || before == asked.backend || aliases.contains(&before)) {
+        if !(is_anew || before.is_empty() || is_same_place(&before, &asked.backend) || aliases.contains(&before)) {
             return Err(
                 Error::conflict(format!("{name} has {host}{path} already, at {before}")).hint("add --replace to change it")
             );
         }
         args.merge(&asked, site);
+        args.merge_options(site, path)?;
+        options.set(site.options(path));
         if args.url.starts_with("https://") && !is_secure(site) {
             return Err(Error::usage(format!("{host} has no certificate for HTTPS: add --acme EMAIL, -c and -k, or -s")));
         }
@@ -181,6 +191,7 @@ async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
             https::issued(client, &host).await?;
         }
         say::done(&format!("{host}{path} is at {name} · {}://{host}{path}", if secure.get() { "https" } else { "http" }));
+        proxy::mention_unverified(asked.backend.parse::<Backend>().ok().as_slice(), &options.take());
         if secure.get() && is_closed.get() {
             say::note(&format!(
                 "warning: requests are redirected to HTTPS, whose port is not published: roost pub {name} 8443:443"
@@ -188,6 +199,11 @@ async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
         }
     }
     Ok(code)
+}
+
+/// Whether two destinations are equal, or are two spellings of one backend.
+fn is_same_place(one: &str, other: &str) -> bool {
+    one == other || one.parse::<Backend>().is_ok_and(|one| other.parse::<Backend>().is_ok_and(|other| one == other))
 }
 
 /// The addresses of the service that a backend names. To go from one of them to the name changes nothing for the site.
@@ -209,7 +225,27 @@ impl SiteArgs {
             max_body: self.max_body,
             rate: self.rate.and_then(NonZeroU16::new),
             users: self.auth.as_deref().filter(|file| *file != "none").map(users).transpose()?,
+            ..Site::default()
         })
+    }
+
+    /// Writes `--strip-prefix` into the backend, as the path that replaces the site's.
+    fn with_path(&self, mut asked: Site, path: &str) -> Result<Site> {
+        if self.strip_prefix {
+            if path.is_empty() {
+                return Err(Error::usage(format!("--strip-prefix needs a site with a path, as in {}/api", split(&self.url).0)));
+            }
+            let backend: Backend = asked.backend.parse()?;
+            asked.backend = Backend { path: Some(backend.path.clone().unwrap_or("/".to_owned())), ..backend }.to_string();
+        }
+        Ok(asked)
+    }
+
+    /// Puts the HTTP options that were given into a site, or into one of its paths.
+    fn merge_options(&self, site: &mut Site, path: &str) -> Result<()> {
+        self.http.apply(if path.is_empty() { &mut site.http } else { site.path_http.entry(path.to_owned()).or_default() })?;
+        site.path_http.retain(|_, options| !options.is_empty());
+        Ok(())
     }
 
     /// Puts the settings that were given into a site.

@@ -39,6 +39,8 @@ pages! {
     encryption: "docs/encryption.md", Start::Cluster(2);
     errors: "docs/reference/errors.md", Start::Cluster(1);
     first_cluster: "docs/first-cluster.md", Start::Nothing;
+    #[ignore = "long: makes images from packages"]
+    http: "docs/http.md", Start::Packaged(1, &["haproxy", "nginx"]);
     images: "docs/images.md", Start::Cluster(1);
     jobs: "docs/jobs.md", Start::Cluster(2);
     monitoring: "docs/monitoring.md", Start::Cluster(1);

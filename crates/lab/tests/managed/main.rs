@@ -13,6 +13,7 @@ mod interim_responses;
 mod kernel;
 mod promotion;
 mod rollouts;
+mod proxying;
 mod seed;
 mod sites;
 mod webserver;

@@ -37,6 +37,11 @@ impl Member {
         self.at.parse().ok()
     }
 
+    /// Its host name, unless it is an address.
+    pub fn dns_name(&self) -> Option<&str> {
+        self.at.split(':').next().filter(|_| self.address().is_none())
+    }
+
     /// What HAProxy calls it. Another address is another name.
     pub fn name(&self) -> String {
         self.label.as_ref().map_or_else(|| self.at.clone(), |label| format!("{label}:{}", self.at))

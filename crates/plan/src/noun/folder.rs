@@ -8,6 +8,7 @@ use api::{
     noun::{Secret, Tls, https::Front},
     spec::{ContainerTemplate, GivenFile, ImageRef, OnChange, Restart, Source},
 };
+use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
 /// The group `nogroup`, which worker processes run as.
@@ -95,6 +96,11 @@ impl<'a> Https<'a> {
             thumbprint: issued.and_then(|issued| issued.thumbprint.as_deref()),
         }
     }
+}
+
+/// The name of the file with the CA certificates of backends. Sites with the same CAs share it.
+pub fn ca_file(certificates: &str) -> String {
+    format!("ca-{}.crt", hex::encode(&Sha256::digest(certificates)[..16]))
 }
 
 /// What follows the host in a redirect to HTTPS: nothing, or the port at which 443 is published.

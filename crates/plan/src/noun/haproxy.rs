@@ -1,20 +1,29 @@
 //! The configuration of HAProxy. Every name and path in it was validated: none means anything to HAProxy.
 
+mod http;
+
 use super::{
     backends::Member,
-    folder::{Folder, Https, https_port},
+    folder::{Folder, Https, ca_file, https_port},
 };
-use api::noun::{Lb, lb::Traffic};
+use api::noun::{Lb, backend::Scheme, lb::Traffic};
 
 /// A backend is checked each second, and is out 200 ms after its first failure if that repeats.
 const CHECK: &str = "check inter 1s fastinter 200ms fall 2 rise 1";
+/// Buffers with room for the largest set of header rules. By default HAProxy reserves 1 kB for them, and answers 500 when that is too little.
+const ROOM_FOR_HEADERS: &str = "global\n    tune.bufsize 26624\n    tune.maxrewrite 11264\n\n";
 
 /// All its files.
 pub fn folder(spec: &Lb, https: Https<'_>, pool: &[Member]) -> Folder {
     let mut folder = Folder::new(include_str!("haproxy/control.sh"));
     let threads = spec.workers.map(|workers| format!("global\n    nbthread {workers}\n\n")).unwrap_or_default();
     let sections = [resolvers(spec), frontend(spec, https), backend(spec, pool)].concat();
-    folder.text("haproxy.cfg", format!("{threads}{}{sections}", include_str!("haproxy/common.cfg")));
+    let room = if spec.http.request_headers.is_empty() && spec.http.response_headers.is_empty() { "" } else { ROOM_FOR_HEADERS };
+    folder.text("haproxy.cfg", format!("{threads}{room}{}{sections}", include_str!("haproxy/common.cfg")));
+    if let Some((name, ranges)) = http::trusted_file(&spec.http) {
+        folder.text(&name, ranges);
+    }
+    spec.http.backend_ca.iter().for_each(|ca| folder.text(&ca_file(ca), ca.clone()));
     https.tls.iter().for_each(|tls| folder.certificate("site", tls));
     folder
 }
@@ -37,6 +46,7 @@ fn frontend(spec: &Lb, https: Https<'_>) -> String {
     if spec.log {
         lines.extend(["log global".to_owned(), format!("option {}log", mode(spec))]);
     }
+    lines.extend(spec.http.idle_timeout.map(|idle| format!("timeout client {}ms", idle.0)));
     match (spec.protocol, https.tls) {
         (Traffic::Http, _) => lines.extend(http(spec, https)),
         (_, Some(_)) => lines.push(format!("bind :{} ssl crt site.crt", spec.port)),
@@ -47,8 +57,8 @@ fn frontend(spec: &Lb, https: Https<'_>) -> String {
 }
 
 fn http(spec: &Lb, https: Https<'_>) -> Vec<String> {
-    let mut lines =
-        vec![format!("bind :{}", spec.port), "option forwardfor".to_owned(), "option idle-close-on-response".to_owned()];
+    let mut lines = vec![format!("bind :{}", spec.port), "option idle-close-on-response".to_owned()];
+    lines.extend(http::client(&spec.http));
     lines.extend(https.thumbprint.map(|thumbprint| {
         format!(
             "http-request return status 200 content-type text/plain lf-string %[path,field(-1,/)].{thumbprint} \
@@ -56,35 +66,54 @@ fn http(spec: &Lb, https: Https<'_>) -> Vec<String> {
         )
     }));
     if https.tls.is_some() {
-        let port = https_port(&spec.publish);
         lines.push("bind :443 ssl crt site.crt alpn h2,http/1.1".to_owned());
-        lines.push(format!("http-request redirect code 301 prefix https://%[hdr(host),field(1,:)]{port} unless {{ ssl_fc }}"));
+        lines.extend(http::https_redirect(&https_port(&spec.publish)));
     }
-    lines.push(format!("http-request set-header X-Forwarded-Proto {}", if https.tls.is_some() { "https" } else { "http" }));
-    // Apps trust these, and a client can write them.
-    let forged = ["X-Real-IP", "X-Forwarded-Host", "X-Forwarded-Port", "Forwarded", "Proxy"];
-    lines.extend(forged.map(|header| format!("http-request del-header {header}")));
+    lines.extend(http::rewrites(spec));
     lines
+}
+
+/// The server options for the protocol of the backends. `dns_name` is the server's own name, if it has one.
+fn transport(spec: &Lb, dns_name: Option<&str>) -> String {
+    let scheme = spec.scheme();
+    let mut text = String::new();
+    if scheme.is_tls() {
+        text += " ssl check-ssl";
+        let name = spec.http.server_name(dns_name, spec.url.as_deref());
+        text.extend(name.map(|name| format!(" sni str({name}) check-sni {name}")));
+        text += &match &spec.http.backend_ca {
+            Some(ca) => format!(" verify required ca-file {} verifyhost {}", ca_file(ca), name.unwrap_or("invalid")),
+            None => " verify none".to_owned(),
+        };
+    }
+    text + match scheme {
+        Scheme::Grpcs => " alpn h2 check-alpn h2 proto h2",
+        Scheme::Grpc => " proto h2",
+        Scheme::Http | Scheme::Https => "",
+    }
 }
 
 fn backend(spec: &Lb, pool: &[Member]) -> String {
     let mut lines = vec![format!("mode {}", mode(spec)), format!("balance {}", spec.mode()), "log global".to_owned()];
+    lines.extend(spec.http.idle_timeout.map(|idle| format!("timeout server {}ms", idle.0)));
+    lines.extend(spec.http.connect_timeout.map(|connect| format!("timeout connect {}ms", connect.0)));
     if spec.mode() == "source" {
         lines.extend(
             ["hash-type consistent", "stick-table type ip size 200k expire 30m peers self", "stick on src"].map(str::to_owned),
         );
     }
     if let Some(path) = &spec.check {
-        let host = spec.url.as_deref().unwrap_or("localhost").trim_start_matches("*.");
+        let host = spec.http.host_header().or(spec.url.as_deref()).unwrap_or("localhost").trim_start_matches("*.");
         lines.extend(["option httpchk".to_owned(), format!("http-check send meth GET uri {path} ver HTTP/1.1 hdr Host {host}")]);
     }
     // The comment makes a change of this option a reload: the script compares only the weights of running servers.
     let proxy = if spec.proxy_protocol { " send-proxy-v2 check-send-proxy" } else { "" };
-    lines.push(format!("# {CHECK}{proxy}"));
+    lines.push(format!("# {CHECK}{proxy}{}", transport(spec, None)));
     lines.extend(pool.iter().map(|member| {
         // The runtime API adds no server that has to be resolved.
         let how = if member.address().is_some() { "# dynamic" } else { "resolvers dns resolve-prefer ipv4 init-addr none" };
-        format!("server {} {} weight {} {CHECK}{proxy} {how}", member.name(), member.at, member.weight)
+        let transport = transport(spec, member.dns_name());
+        format!("server {} {} weight {} {CHECK}{proxy}{transport} {how}", member.name(), member.at, member.weight)
     }));
     section("backend servers", lines)
 }

@@ -13,7 +13,7 @@ use api::{
     Error, Name, Result, Snapshot,
     assignment::{Backend, Route},
     noun::{
-        Lb, Record,
+        Lb, Record, Site,
         lb::{Engine, STATISTICS_PORT, Traffic},
     },
     snapshot::Forward,
@@ -84,11 +84,21 @@ fn folder(spec: &Lb, https: Https<'_>, pool: Vec<Member>) -> Folder {
     if spec.engine == Engine::Haproxy {
         return haproxy::folder(spec, https, &pool);
     }
-    let host = Host { name: spec.url.as_deref().unwrap_or("_"), https, site: None, routes: vec![("", nginx::Route::Pool(pool))] };
+    let route = |path: Option<&str>| {
+        nginx::Route::Pool(nginx::Pool { members: pool.clone(), scheme: spec.scheme(), path: path.map(str::to_owned) })
+    };
+    let stripped = spec.strip_prefix.as_deref().map(|prefix| (prefix, route(Some("/"))));
+    // The prefix leads to the same backends, so it has the same TLS options.
+    let path_http = spec.strip_prefix.iter().map(|prefix| (prefix.clone(), spec.http.clone())).collect();
+    let site = Site { http: spec.http.clone(), path_http, ..Site::default() };
+    let routes = [("", route(None))].into_iter().chain(stripped).collect();
+    let host = Host { name: spec.url.as_deref().unwrap_or("_"), https, site: Some(&site), routes };
     let nginx = Nginx {
         port: spec.port,
         https_port: https_port(&spec.publish),
+        plain_http2: spec.scheme().is_grpc() && https.tls.is_none() && spec.acme.is_none(),
         any_name: true,
+        trusted_proxies: &[],
         mode: Some(spec.mode()).filter(|mode| *mode != "default"),
         workers: spec.workers,
         resolvers: &spec.resolvers,

@@ -1,24 +1,37 @@
 //! The configuration of Nginx, for web servers and load balancers. Every name and path in it was validated: none means anything to Nginx.
 
+mod headers;
+mod location;
+#[cfg(test)]
+mod tests;
+mod trust;
+mod upstream;
+
 use super::{
     backends::Member,
     fingerprint,
-    folder::{Folder, Https},
+    folder::{Folder, Https, ca_file},
 };
-use api::noun::Site;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::Ipv4Addr,
-};
+use api::noun::{Backend, Site, backend::Scheme, proxy::HttpOptions};
+use headers::Module;
+use ipnet::IpNet;
+use location::Rewrite;
+use std::{collections::BTreeSet, net::Ipv4Addr};
+use trust::Trust;
+use upstream::Upstream;
 
 /// See `apply` in the script, and `$tick` in `common.conf`.
-const CLOSING: &str = "    if (!-d steady/$tick) {\n        set $closing close;\n    }\n";
+const CLOSING: &str = "if (!-d steady/$tick) {\n    set $closing $close_if_http1;\n}\n";
+/// Nginx 1.25 prefers the directive `http2` and warns of this parameter, but earlier versions know nothing else.
+const HTTPS: &str = "listen 443 ssl http2";
 
 /// One Nginx.
 #[derive(Default)]
 pub struct Nginx<'a> {
     /// The port for plain HTTP.
     pub port: u16,
+    /// That port speaks HTTP/2 instead of HTTP/1, for gRPC without TLS. Nginx 1.22 cannot speak both on one port.
+    pub plain_http2: bool,
     /// What follows the host in a redirect to HTTPS.
     pub https_port: String,
     /// The first host answers for any name.
@@ -28,6 +41,8 @@ pub struct Nginx<'a> {
     pub workers: Option<u8>,
     pub resolvers: &'a [Ipv4Addr],
     pub log: bool,
+    /// The proxies that all hosts trust.
+    pub trusted_proxies: &'a [IpNet],
     pub hosts: Vec<Host<'a>>,
 }
 
@@ -35,7 +50,7 @@ pub struct Nginx<'a> {
 pub struct Host<'a> {
     pub name: &'a str,
     pub https: Https<'a>,
-    /// Its limits and users.
+    /// Its limits, users and HTTP options.
     pub site: Option<&'a Site>,
     /// By path; the empty one is the whole site.
     pub routes: Vec<(&'a str, Route)>,
@@ -43,8 +58,16 @@ pub struct Host<'a> {
 
 /// What answers for a path.
 pub enum Route {
-    Pool(Vec<Member>),
+    Pool(Pool),
     Redirect(String),
+}
+
+/// The members that share the requests of a route.
+pub struct Pool {
+    pub members: Vec<Member>,
+    pub scheme: Scheme,
+    /// The path that replaces the route's own. None: requests pass unchanged.
+    pub path: Option<String>,
 }
 
 impl Nginx<'_> {
@@ -63,6 +86,9 @@ impl Nginx<'_> {
                 .flat_map(|site| &site.users)
                 .for_each(|users| folder.shared_secret(&format!("{}.users", host.file()), users));
         }
+        let options = self.hosts.iter().filter_map(|host| host.site).flat_map(|site| site.path_http.values().chain([&site.http]));
+        let authorities: BTreeSet<_> = options.filter_map(|options| options.backend_ca.clone()).collect();
+        authorities.into_iter().for_each(|ca| folder.text(&ca_file(&ca), ca));
         folder
     }
 
@@ -80,45 +106,79 @@ impl Nginx<'_> {
                 .iter()
                 .map(|rate| format!("limit_req_zone $binary_remote_addr$server_name zone=rate{rate}:4m rate={rate}r/s;\n")),
         );
+        let trust = Trust::of(&[self.trusted_proxies]);
+        text += &self.shared(&trust);
         if !self.any_name {
             text += &format!("\nserver {{\n    listen {} default_server;\n    return 404;\n}}\n", self.port);
-            text += "\nserver {\n    listen 443 ssl default_server;\n    ssl_reject_handshake on;\n}\n";
+            text += &no_https(&format!("{HTTPS} default_server"));
         }
         text += &self.upstreams();
-        text.extend(self.hosts.iter().map(|host| self.servers(host)));
+        let wildcards: Vec<_> =
+            self.hosts.iter().filter(|host| host.name.starts_with("*.") && host.https.tls.is_some()).collect();
+        text.extend(self.hosts.iter().map(|host| self.servers(host, &trust, &wildcards)));
         text
+    }
+
+    /// The variables and header directives that hosts share.
+    fn shared(&self, trust: &Trust) -> String {
+        let trusts: BTreeSet<Trust> = self.hosts.iter().filter_map(|host| self.own_trust(host)).chain([trust.clone()]).collect();
+        let routes = self.hosts.iter().flat_map(|host| &host.routes);
+        let rewrites: BTreeSet<_> = routes.filter_map(|(path, route)| Rewrite::of(path, route)).collect();
+        let mut text: String = trusts.iter().map(|trust| trust.variables(&self.https_port)).collect();
+        text.extend(rewrites.into_iter().map(Rewrite::map));
+        let none = HttpOptions::default();
+        text += &headers::request(Module::Proxy, trust, &none.request_headers, None);
+        text + &headers::response(&none.response_headers) + &headers::timeouts(&none) + &trust.real_ip()
+    }
+
+    /// The proxies that a host trusts, if it adds any to those of the whole Nginx.
+    fn own_trust(&self, host: &Host<'_>) -> Option<Trust> {
+        let own = &host.site?.http.trusted_proxies;
+        (!own.is_empty()).then(|| Trust::of(&[self.trusted_proxies, own]))
     }
 
     /// Sites with the same members share an upstream, and so its open connections.
     fn upstreams(&self) -> String {
-        let routes = self.hosts.iter().flat_map(|host| &host.routes);
-        let pools: Vec<&[Member]> =
-            routes.filter_map(|(_, route)| if let Route::Pool(pool) = route { Some(&pool[..]) } else { None }).collect();
-        let named: BTreeSet<&str> =
-            pools.iter().copied().flatten().filter(|one| one.address().is_none()).map(|one| one.at.as_str()).collect();
-        let pools: BTreeMap<_, _> =
-            pools.into_iter().filter(|pool| !pool.is_empty()).map(|pool| (upstream(pool), members(pool))).collect();
-        let mode = self.mode.map(|mode| format!("    {mode};\n")).unwrap_or_default();
-        // Shorter than the 5 s of Apache and Node, so that no backend closes a connection while a request is on its way.
-        let block =
-            |(name, members)| format!("\nupstream {name} {{\n{mode}{members}    keepalive 128;\n    keepalive_timeout 4s;\n}}\n");
-        pools.into_iter().map(block).chain(named.into_iter().map(relay)).collect()
+        let mut blocks = BTreeSet::new();
+        for host in &self.hosts {
+            for (path, pool) in host.pools().filter(|(_, pool)| !pool.members.is_empty()) {
+                blocks.extend(Upstream::new(pool, &host.options(path), host.name).blocks(self.mode));
+            }
+        }
+        blocks.iter().map(|block| format!("\n{block}")).collect()
     }
 
-    fn servers(&self, host: &Host<'_>) -> String {
-        let (name, file) = (host.name, host.file());
-        let challenge = host.https.thumbprint.map(challenge).unwrap_or_default();
-        let plain = format!("\nserver {{\n    listen {};\n    server_name {name};\n{CLOSING}{challenge}", self.port);
-        if host.https.tls.is_none() {
-            return format!("{plain}{}}}\n", host.body());
+    /// The servers of a host. `wildcards` are the hosts such as `*.example.org` that have a certificate.
+    fn servers(&self, host: &Host<'_>, inherited: &Trust, wildcards: &[&Host<'_>]) -> String {
+        let own = self.own_trust(host);
+        let trust = own.as_ref().unwrap_or(inherited);
+        let (real_ip, challenge) = (own.as_ref().map(Trust::real_ip), host.https.thumbprint.map(challenge));
+        let head =
+            format!("server_name {};\n{}{CLOSING}{}", host.name, real_ip.unwrap_or_default(), challenge.unwrap_or_default());
+        let server = |listen: &str, body: &str| format!("\n{}", block("server", &format!("{listen}{head}{body}")));
+        let https =
+            |owner: &Host<'_>| format!("{HTTPS};\nssl_certificate {0}.crt;\nssl_certificate_key {0}.crt.key;\n", owner.file());
+        let (plain, limits) = (format!("listen {}{};\n", self.port, if self.plain_http2 { " http2" } else { "" }), host.limits());
+        let body = limits + &location::all(host, trust, inherited);
+        if host.https.tls.is_some() {
+            let redirect = trust.https_redirect(&self.https_port);
+            if trust.is_empty() {
+                return server(&plain, &(host.response_headers() + &redirect)) + &server(&https(host), &body);
+            }
+            return server(&(plain + &https(host)), &(host.response_headers() + &redirect + &body));
         }
-        format!(
-            "{plain}    location / {{\n        return 301 https://$host{}$request_uri;\n    }}\n}}\n\n\
-             server {{\n    listen 443 ssl;\n    server_name {name};\n    ssl_certificate {file}.crt;\n    \
-             ssl_certificate_key {file}.crt.key;\n{CLOSING}{}}}\n",
-            self.https_port,
-            host.body()
-        )
+        // Without a server of its own on port 443, the host would be answered by the wildcard's app.
+        let wildcard = wildcards
+            .iter()
+            .filter(|wildcard| host.name.ends_with(&wildcard.name[1..]))
+            .max_by_key(|wildcard| wildcard.name.len());
+        match wildcard {
+            Some(wildcard) if host.name.split_once('.').is_some_and(|(_, parent)| parent == &wildcard.name[2..]) => {
+                server(&(plain + &https(wildcard)), &body)
+            }
+            Some(_) => server(&plain, &body) + &no_https(&format!("{HTTPS};\nserver_name {}", host.name)),
+            None => server(&plain, &body),
+        }
     }
 }
 
@@ -127,28 +187,27 @@ impl Host<'_> {
         self.name.replace('*', "_")
     }
 
-    fn body(&self) -> String {
+    fn options(&self, path: &str) -> HttpOptions {
+        self.site.map(|site| site.options(path)).unwrap_or_default()
+    }
+
+    fn pools(&self) -> impl Iterator<Item = (&str, &Pool)> {
+        self.routes.iter().filter_map(|(path, route)| if let Route::Pool(pool) = route { Some((*path, pool)) } else { None })
+    }
+
+    /// The response headers for answers that no location gives.
+    fn response_headers(&self) -> String {
+        let rules = self.site.map(|site| &site.http.response_headers).filter(|rules| !rules.is_empty());
+        rules.map(headers::response).unwrap_or_default()
+    }
+
+    fn limits(&self) -> String {
         let mut text = String::new();
         if let Some(site) = self.site {
-            text.extend(site.max_body.map(|size| format!("    client_max_body_size {};\n", size.0)));
-            text.extend(site.rate.map(|rate| format!("    limit_req zone=rate{rate} burst={rate} nodelay;\n")));
+            text.extend(site.max_body.map(|size| format!("client_max_body_size {};\n", size.0)));
+            text.extend(site.rate.map(|rate| format!("limit_req zone=rate{rate} burst={rate} nodelay;\n")));
             text.extend(
-                site.users
-                    .iter()
-                    .map(|_| format!("    auth_basic {};\n    auth_basic_user_file {}.users;\n", self.name, self.file())),
-            );
-        }
-        if self.routes.iter().all(|(path, _)| !path.is_empty()) {
-            text += "    location / {\n        return 404;\n    }\n";
-        }
-        for (path, route) in &self.routes {
-            // `/api` is itself and what is below it, but not `/apiary`.
-            let exact = (!path.is_empty()).then(|| format!("= {path}"));
-            text.extend(
-                exact
-                    .into_iter()
-                    .chain([format!("{path}/")])
-                    .map(|at| format!("    location {at} {{\n        {};\n    }}\n", route.directive())),
+                site.users.iter().map(|_| format!("auth_basic {};\nauth_basic_user_file {}.users;\n", self.name, self.file())),
             );
         }
         text
@@ -156,50 +215,27 @@ impl Host<'_> {
 }
 
 impl Route {
-    fn directive(&self) -> String {
-        match self {
-            Self::Pool(pool) if pool.is_empty() => "return 503".to_owned(),
-            Self::Pool(pool) => format!("proxy_pass http://{}", upstream(pool)),
-            Self::Redirect(url) if url.matches('/').count() == 2 => format!("return 301 {url}$request_uri"),
-            Self::Redirect(url) => format!("return 301 {url}"),
-        }
+    /// The route to the members of a backend.
+    pub fn to(backend: &Backend, members: Vec<Member>) -> Self {
+        Self::Pool(Pool { members, scheme: backend.scheme, path: backend.path.clone() })
     }
 }
 
-fn upstream(pool: &[Member]) -> String {
-    format!("pool{:016x}", fingerprint(members(pool).as_bytes()))
+/// A block with its lines indented.
+fn block(head: &str, body: &str) -> String {
+    body.lines().fold(format!("{head} {{\n"), |text, line| text + "    " + line + "\n") + "}\n"
 }
 
-/// Vacant members are marked as down, unless all are: then trying them costs nothing.
-fn members(pool: &[Member]) -> String {
-    let any = pool.iter().any(|member| !member.vacant);
-    let line = |member: &Member| {
-        let at = member.address().map_or_else(|| socket(&member.at), |address| address.to_string());
-        format!(
-            "    server {at} weight={} max_fails=3 fail_timeout=3s{};\n",
-            member.weight,
-            if member.vacant && any { " down" } else { "" }
-        )
-    };
-    pool.iter().map(line).collect()
+/// A server that refuses handshakes. A client that reuses another site's connection gets status 421, and so tries a new one.
+fn no_https(listen: &str) -> String {
+    format!("\n{}", block("server", &format!("{listen};\nssl_reject_handshake on;\nreturn 421;\n")))
 }
 
-fn socket(name: &str) -> String {
-    format!("unix:/dev/shm/relay.{:016x}", fingerprint(name.as_bytes()))
-}
-
-/// An upstream resolves a name once, and keeps Nginx from starting when that fails. So a name has a server of its own, which resolves it
-/// for each request, and closes the connection on failure, so that the next member is tried.
-fn relay(name: &str) -> String {
-    format!(
-        "\nserver {{\n    listen {};\n    access_log off;\n    keepalive_timeout 0;\n    error_page 502 504 = @failed;\n    location @failed {{\n        return 444;\n    }}\n    \
-         location / {{\n        set $backend {name};\n        \
-         proxy_set_header Host $host$asked_port;\n        proxy_set_header Upgrade $http_upgrade;\n        \
-         proxy_set_header Connection $connection_upgrade;\n        proxy_pass http://$backend;\n    }}\n}}\n",
-        socket(name)
-    )
+/// Redirects with status 308, which keeps the method and the body. GET and HEAD get 301, which old clients know too.
+fn permanent_redirect(target: &str) -> String {
+    block("if ($redirect_status = 301)", &format!("return 301 \"{target}\";\n")) + &format!("return 308 \"{target}\";\n")
 }
 
 fn challenge(thumbprint: &str) -> String {
-    format!("    location ~ ^/\\.well-known/acme-challenge/([-_a-zA-Z0-9]+)$ {{\n        return 200 $1.{thumbprint};\n    }}\n")
+    block("if ($uri ~ ^/\\.well-known/acme-challenge/([-_a-zA-Z0-9]+)$)", &format!("return 200 $1.{thumbprint};\n"))
 }

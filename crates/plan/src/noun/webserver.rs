@@ -28,7 +28,7 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Exp
 
 fn nginx<'a, 's: 'a>(resolver: &Resolver<'s>, spec: &'a Webserver) -> Nginx<'a> {
     let route = |(path, to)| match to {
-        Destination::Backend(backend) => (path, Route::Pool(resolver.pool(&[backend]))),
+        Destination::Backend(backend) => (path, Route::to(&backend, resolver.pool(std::slice::from_ref(&backend)))),
         Destination::Redirect(url) => (path, Route::Redirect(url)),
     };
     let host = |(name, site): (&'a String, &'a Site)| Host {

@@ -1,5 +1,7 @@
 //! Changes of a load balancer that runs: its backends and its settings.
 
+use super::options::OptionArgs;
+use crate::command::proxy::{HttpArgs, TrustArgs};
 use crate::{
     command::{
         chain,
@@ -15,7 +17,7 @@ use api::{
     Error, Name, Result,
     noun::{Backend, Kind, Lb, backend::Place, lb::Traffic},
 };
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Subcommand, ValueEnum};
 use wire::client::Client;
 
 #[derive(Subcommand)]
@@ -26,7 +28,7 @@ pub enum Backends {
     Add {
         /// The load balancer
         lb: Name,
-        /// [NAME:]HOST:PORT, service:NAME[:PORT] or job:NAME[:PORT], each with an optional =WEIGHT
+        /// [NAME:]HOST:PORT, service:NAME[:PORT] or job:NAME[:PORT], each with an optional =WEIGHT; https://, grpc:// or grpcs:// may come first
         #[arg(required = true)]
         backends: Vec<Backend>,
         #[command(flatten)]
@@ -47,10 +49,7 @@ pub enum Backends {
     },
 }
 
-/// Change a setting of a load balancer, while requests go on
-///
-/// Example: roost setlb ha1 mode leastconn
-#[derive(Args)]
+/// One setting of a load balancer with its new value.
 pub struct SetArgs {
     /// The load balancer
     pub lb: Name,
@@ -58,9 +57,7 @@ pub struct SetArgs {
     pub setting: Setting,
     /// The new value; none for the default
     pub value: String,
-    #[command(flatten)]
     pub ca: AcmeArgs,
-    #[command(flatten)]
     pub change: TryArgs,
 }
 
@@ -86,6 +83,27 @@ pub enum Setting {
     Servers,
     /// on or off: send the PROXY protocol to backends
     ProxyProtocol,
+    /// A path that is removed from the requests below it
+    StripPrefix,
+    /// A header to set in each request, as in 'X-Team: blue'
+    RequestHeader,
+    /// A header to remove from each request
+    RemoveRequestHeader,
+    /// A header to set in each response
+    ResponseHeader,
+    /// A header to remove from each response
+    RemoveResponseHeader,
+    /// How long a client or a backend may be silent
+    IdleTimeout,
+    /// How long a backend may take to accept a connection
+    ConnectTimeout,
+    /// Addresses whose X-Forwarded-For and X-Forwarded-Proto are believed
+    #[value(alias = "trusted-proxies")]
+    TrustedProxy,
+    /// File with the CA certificates that verify TLS backends
+    BackendCa,
+    /// The name in the certificates of the backends
+    BackendName,
     /// on or off: write a log line for each request
     Log,
 }
@@ -199,12 +217,41 @@ impl SetArgs {
             Setting::Check => spec.check = value.map(str::to_owned),
             Setting::ProxyProtocol => spec.proxy_protocol = switch()?,
             Setting::Log => spec.log = switch()?,
+            Setting::StripPrefix
+            | Setting::RequestHeader
+            | Setting::RemoveRequestHeader
+            | Setting::ResponseHeader
+            | Setting::RemoveResponseHeader
+            | Setting::IdleTimeout
+            | Setting::ConnectTimeout
+            | Setting::TrustedProxy
+            | Setting::BackendCa
+            | Setting::BackendName => as_flag(self.setting, &self.value).apply(spec)?,
         }
         if !was_secure {
             publish_https(spec);
         }
         Ok(())
     }
+}
+
+/// The flag that has the name of a setting, with this value. Other settings give no flag.
+fn as_flag(setting: Setting, value: &str) -> OptionArgs {
+    let one = |own| (setting == own).then(|| value.to_owned());
+    let list = |own| Vec::from_iter(one(own));
+    let http = HttpArgs {
+        request_header: list(Setting::RequestHeader),
+        remove_request_header: list(Setting::RemoveRequestHeader),
+        response_header: list(Setting::ResponseHeader),
+        remove_response_header: list(Setting::RemoveResponseHeader),
+        idle_timeout: one(Setting::IdleTimeout),
+        connect_timeout: one(Setting::ConnectTimeout),
+        trust: TrustArgs { trusted_proxy: list(Setting::TrustedProxy) },
+        backend_ca: one(Setting::BackendCa),
+        backend_name: one(Setting::BackendName),
+        ..HttpArgs::default()
+    };
+    OptionArgs { strip_prefix: one(Setting::StripPrefix), http }
 }
 
 /// Publishes port 443 beside the plain one, since requests are redirected there.

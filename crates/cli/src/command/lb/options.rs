@@ -1,0 +1,25 @@
+//! The HTTP options of a load balancer, which `lb add` and `lb set` take as flags.
+
+use crate::command::proxy::HttpArgs;
+use api::{Result, noun::Lb};
+use clap::Args;
+
+#[derive(Args, Default, PartialEq, Eq)]
+pub struct OptionArgs {
+    /// Remove this path from the requests below it, as in /api; none removes nothing
+    #[arg(long, value_name = "PATH")]
+    pub strip_prefix: Option<String>,
+    #[command(flatten)]
+    pub http: HttpArgs,
+}
+
+impl OptionArgs {
+    /// Changes the options that were given, and keeps the others.
+    pub fn apply(&self, spec: &mut Lb) -> Result<()> {
+        if let Some(prefix) = &self.strip_prefix {
+            let prefix = prefix.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(prefix);
+            spec.strip_prefix = (prefix != "none").then(|| prefix.to_owned());
+        }
+        self.http.apply(&mut spec.http)
+    }
+}

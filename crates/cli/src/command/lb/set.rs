@@ -1,0 +1,49 @@
+//! The two forms of `lb set`: one setting with its value, or flags for HTTP options.
+
+use super::{
+    change::{self, SetArgs, Setting},
+    options::OptionArgs,
+};
+use crate::{
+    command::{https::AcmeArgs, managed, noun::Which},
+    flags::TryArgs,
+};
+use api::{Error, Name, Result, noun::Kind};
+use clap::Args;
+use wire::client::Client;
+
+/// Change a setting of a load balancer, while requests go on
+///
+/// Name one setting and its value, or change several HTTP options at once with their flags.
+///
+/// Example: roost lb set ha1 mode leastconn
+///
+/// Example: roost lb set ha1 --idle-timeout 5m --trusted-proxy 192.0.2.0/24
+#[derive(Args)]
+pub struct SetCommand {
+    /// The load balancer
+    lb: Name,
+    /// What to change
+    #[arg(requires = "value")]
+    setting: Option<Setting>,
+    /// The new value; none for the default
+    value: Option<String>,
+    #[command(flatten)]
+    options: OptionArgs,
+    #[command(flatten)]
+    ca: AcmeArgs,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+/// `roost lb set`.
+pub async fn run(client: &Client, command: SetCommand) -> Result<u8> {
+    let SetCommand { lb, setting, value, options, ca, change } = command;
+    match (setting.zip(value), options == OptionArgs::default()) {
+        (Some((setting, value)), true) => change::set(client, &SetArgs { lb, setting, value, ca, change }).await,
+        (Some(_), false) => Err(Error::usage("give either a setting with its value, or flags for HTTP options")),
+        (None, true) => Err(Error::usage("nothing to change: name a setting and its value").hint("see: roost lb set --help")),
+        (None, false) if ca != AcmeArgs::default() => Err(Error::usage("the flags for ACME belong to the setting acme")),
+        (None, false) => managed::edit(client, Which { kind: Kind::Lb, name: &lb }, |spec| options.apply(spec), &change).await,
+    }
+}
