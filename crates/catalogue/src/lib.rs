@@ -35,6 +35,7 @@ pub use app::{App, Check, Compile, Database, Engine, Packages, Port, Serves, Set
 pub use catalogue::Catalogue;
 pub use compose::{Furnished, Order, Part, Reach, no_packages};
 pub use instance::{Instance, instantiate};
+pub use near::nearness;
 pub use parse::{file_name, parse};
 pub use problem::{Complaint, Problem, Problems};
 pub use request::{DatabaseAccess, Request};

@@ -61,6 +61,7 @@ pub use ipv6::ipv6_addresses;
 pub use lease::attachable;
 pub use mesh::{Origin, nat};
 pub use names::{address, names};
+pub use noun::backends::missing::{MissingBackend, missing_backend};
 pub use noun::{
     Expansion, Followed,
     backends::{followed_services, front_of},

@@ -17,9 +17,10 @@ pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Tls {
-    /// The certificate and its intermediates, PEM.
+    /// The certificate and its intermediates, PEM, in any order. The text may contain the key, which the manager moves to `key`.
     pub certificate: Arc<str>,
-    /// The key, PEM. Left out in a change, it stays as it was.
+    /// The key, PEM or DER. Left out in a change, it stays as it was.
+    #[serde(default)]
     pub key: Secret,
 }
 

@@ -44,6 +44,7 @@ pub async fn mention_broken(client: &Client, name: &Name, backends: &[Backend]) 
 
 /// The chain of a URL as this machine sees it: DNS, the service that has the site, and a real request.
 pub async fn of_url(client: &Client, text: &str) -> Result<Chain> {
+    let text = &wire::site::ascii_url(text);
     let url = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
     let uri = url.parse::<Uri>().map_err(|_| Error::usage(format!("{text:?} is not a URL")))?;
     let host = uri.host().unwrap_or_default().to_ascii_lowercase();

@@ -45,7 +45,7 @@ pub struct GetArgs {
     /// What it is to be called; the app's own name when absent
     pub name: Option<Name>,
     /// Host name that people reach it at, through a web server, which is made when there is none. With a port, that port is published instead
-    #[arg(short, long)]
+    #[arg(short, long, value_parser = super::https::ascii_url)]
     pub url: Option<String>,
     /// Serve it by HTTPS, with a self-signed certificate unless --acme is given
     #[arg(long, requires = "url")]

@@ -8,24 +8,27 @@ use crate::{
 use api::{
     Error, Result,
     noun::{
-        Acme, Tls,
+        Acme, Lb, Tls,
         https::{CertificateView, ExternalAccount, LETS_ENCRYPT},
     },
     path,
 };
 use clap::Args;
 use std::{sync::OnceLock, time::Duration};
-use wire::{client::Client, site};
+use wire::{
+    client::Client,
+    site::{self, Contents},
+};
 
 /// Longest wait for a CA.
 const ISSUED: Duration = Duration::from_secs(180);
 
 #[derive(Args, Clone)]
 pub struct HttpsArgs {
-    /// File with the certificate and its intermediates, PEM
-    #[arg(short, long, value_name = "FILE", requires = "key")]
+    /// File with the certificate and its intermediates in any order, and perhaps its key; or several files, as in site.crt,ca.crt
+    #[arg(short, long, value_name = "FILE")]
     pub certificate: Option<String>,
-    /// File with the certificate's key, PEM
+    /// File with the certificate's key. Default: the key in the certificate's file, else the one in use
     #[arg(short, long, value_name = "FILE", requires = "certificate")]
     pub key: Option<String>,
     /// Make a self-signed certificate, which browsers warn of
@@ -106,20 +109,14 @@ fn read_eab_key(file: &str) -> Result<String> {
 }
 
 impl HttpsArgs {
-    /// The certificate that is brought along or made here.
+    /// The certificate that is brought along or made here. Without a key, the manager keeps the one that it has.
     pub fn tls(&self, host: Option<&str>) -> Result<Option<Tls>> {
-        let (chain, secret) = match (&self.certificate, &self.key) {
-            (Some(certificate), Some(key)) => {
-                let (chain, secret) = (certificates(certificate)?, text(key)?);
-                site::check_pair(&chain, &secret)
-                    .map_err(|why| Error::usage(format!("{certificate} and {key}: {}", why.message)))?;
-                host.iter().for_each(|host| mention_other_name(&chain, host));
-                (chain, secret)
-            }
-            _ if self.self_signed => site::self_signed(host.unwrap_or("localhost"))?,
-            _ => return Ok(None),
+        let (certificates, key) = match &self.certificate {
+            Some(certificate) => read_pair(certificate, self.key.as_deref().filter(|key| key != certificate))?,
+            None if self.self_signed => site::self_signed(host.unwrap_or("localhost")).map(|(chain, key)| (chain, Some(key)))?,
+            None => return Ok(None),
         };
-        Ok(Some(Tls { certificate: chain.into(), key: managed::secret(secret) }))
+        Ok(Some(Tls { certificate: certificates.into(), key: key.map(managed::secret).unwrap_or_default() }))
     }
 
     /// The CA that is to issue one.
@@ -128,29 +125,51 @@ impl HttpsArgs {
     }
 }
 
-/// Warns of a certificate that is for other host names. It is not refused: a CDN in front may ask for just that one.
-pub fn mention_other_name(chain: &str, host: &str) {
-    if !site::covers(chain, host) {
-        say::note(&format!("warning: {host} is not among the certificate's alternative names: browsers will refuse it"));
+/// Reads certificates and their key. The manager checks the pair too, but cannot name the files, and an image may be built first.
+fn read_pair(certificate: &str, key_file: Option<&str>) -> Result<(String, Option<String>)> {
+    let (certificates, key) = site::separate(&read(certificate)?, key_file.map(read).transpose()?.as_ref())?;
+    if let Some(Err(error)) = key.as_ref().map(|key| site::chain_for(&certificates, key)) {
+        let files: Vec<String> = std::iter::once(certificate).chain(key_file).map(crate::input::name).collect();
+        return Err(Error { message: format!("{}: {}", files.join(" and "), error.message), ..error });
+    }
+    Ok((certificates, key))
+}
+
+/// Reads one file, or several whose names are separated by commas.
+fn read(files: &str) -> Result<Contents> {
+    let one = |file: &str| Contents::read(&crate::input::bytes(file)?, &crate::input::name(file));
+    match files.rsplit_once(',').filter(|_| !std::path::Path::new(files).exists()) {
+        Some((others, last)) => read(others)?.join(one(last)?),
+        None => one(files),
     }
 }
 
-/// The text of a file.
-pub fn text(file: &str) -> Result<String> {
-    crate::input::text(file).map_err(|error| match error.kind {
-        api::Kind::Usage => error.hint("certificates and keys are text in PEM form"),
-        _ => error,
-    })
+/// Gives a load balancer its next certificate, and its next key if the files have one.
+pub fn stage_certificate(lb: &mut Lb, files: &str) -> Result<()> {
+    let (certificates, key) = site::separate(&read(files)?, None)?;
+    lb.next_certificate = Some(certificates.into());
+    lb.next_key = key.map(managed::secret).or(lb.next_key.take());
+    Ok(())
 }
 
-/// The certificates in a file, without a key that may be there too.
+/// The certificates and the private key in a file, as PEM.
+pub fn text(file: &str) -> Result<String> {
+    read(file)?.pem()
+}
+
+/// The certificates in a file as PEM, without a key that may be there too.
 pub fn certificates(file: &str) -> Result<String> {
-    let chain = site::certificates(&text(file)?);
-    let expires = site::expiry(&chain).ok_or_else(|| Error::usage(format!("{file} has no certificate in PEM form")))?;
+    let chain = read(file)?.certificates()?;
+    let expires = site::expiry(&chain).ok_or_else(|| Error::usage(format!("the certificate in {file} is damaged")))?;
     if expires.0 < base::env::now_millis() {
         say::note(&format!("the certificate in {file} expired at {expires}: clients will refuse it"));
     }
     Ok(chain)
+}
+
+/// Parses an argument that is a URL, whose host name may be an international one.
+pub fn ascii_url(url: &str) -> Result<String> {
+    Ok(site::ascii_url(url))
 }
 
 /// Waits until the CA has issued the certificate of a host name, or has refused to.

@@ -86,6 +86,8 @@ pub struct AddArgs {
     /// Backends: [NAME:]HOST:PORT, service:NAME[:PORT] or job:NAME[:PORT], each with an optional =WEIGHT; https://, grpc:// or grpcs:// may come first
     #[arg(short, long, num_args = 1.., value_delimiter = ',')]
     pub backend: Vec<Backend>,
+    #[command(flatten)]
+    pub missing: super::put::MissingArgs,
     /// haproxy: roundrobin, leastconn, source. nginx: default, ip_hash, least_conn. l4: roundrobin, source
     #[arg(short, long)]
     pub mode: Option<String>,
@@ -228,7 +230,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     managed::prepare(client, &mut spec, &args.servers, &args.change).await?;
     let stem = format!("{}{}", spec.engine.word(), if spec.engine == Engine::Haproxy { "" } else { "lb" });
     let name = &managed::name(client, args.name, Kind::Lb, &stem).await?;
-    let code = noun::add(client, Which { kind: Kind::Lb, name }, &spec, &args.change).await?;
+    let code = noun::add(client, Which { kind: Kind::Lb, name }, &spec, args.missing.with(&args.change)).await?;
     if args.change.dry_run {
         return Ok(code);
     }

@@ -182,6 +182,7 @@ pub async fn server(client: &Client, text: Option<&str>) -> Result<Option<Name>>
 /// `roost ls`.
 pub async fn ls(client: &Client, args: LsArgs) -> Result<()> {
     let server = server(client, args.server.as_deref()).await?;
+    super::exists::filtered_servers(client, &args.list).await?;
     if !args.list.watch {
         return output::list(rows(client, server.as_ref()).await?, COLUMNS, &args.list);
     }

@@ -125,10 +125,16 @@ fn standing(view: &RecordView) -> Standing {
 }
 
 /// Changes a service, and refuses to call that done when none of its containers has taken it in.
-pub async fn edit<S>(client: &Client, which: Which<'_>, edit: impl Fn(&mut S) -> Result<()>, change: &TryArgs) -> Result<u8>
+pub async fn edit<S>(
+    client: &Client,
+    which: Which<'_>,
+    edit: impl Fn(&mut S) -> Result<()>,
+    change: impl Into<super::put::PutOptions>,
+) -> Result<u8>
 where
     S: Serialize + serde::de::DeserializeOwned + Sync,
 {
+    let change: super::put::PutOptions = change.into();
     let code = noun::edit(client, which, edit, change).await?;
     let view: RecordView = client.get(&noun::one(which.kind, which.name)).await?;
     let is_fine = |runs: &Runs| runs.serves && runs.message.is_none();
@@ -181,6 +187,7 @@ pub struct Table {
 
 /// Prints a list: once or, when it is watched, whenever the probes of a second find something else.
 pub async fn list(client: &Client, table: &Table, args: &ListArgs) -> Result<u8> {
+    super::exists::filtered_servers(client, args).await?;
     let mut shown = None;
     loop {
         let views = all(client, table.kinds).await?.into_iter().filter(|view| (table.has)(&view.record.spec));

@@ -118,6 +118,7 @@ pub async fn listed<T: Serialize + DeserializeOwned>(
     columns: &[Column<T>],
     args: &ListArgs,
 ) -> Result<()> {
+    super::exists::filtered_servers(client, args).await?;
     if !args.watch {
         return output::list(client.get::<Vec<T>>(path).await?, columns, args);
     }
@@ -157,10 +158,10 @@ pub async fn add<S: Serialize + Sync>(
     client: &Client,
     Which { kind, name }: Which<'_>,
     spec: &S,
-    change: &TryArgs,
+    change: impl Into<super::put::PutOptions>,
 ) -> Result<u8> {
     let path = format!("{}?generation=0", one(kind, name));
-    super::change(client, super::To::put(&path), spec, change.dry_run).await
+    change.into().put(client, &path, spec).await
 }
 
 /// Changes one that is there.
@@ -195,15 +196,15 @@ pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
     client: &Client,
     Which { kind, name }: Which<'_>,
     edit: impl Fn(&mut S) -> Result<()>,
-    change: &TryArgs,
+    change: impl Into<super::put::PutOptions>,
 ) -> Result<u8> {
-    let mut tries = 0;
+    let (change, mut tries) = (change.into(), 0);
     loop {
         let (version, mut spec) = get::<S>(client, kind, name).await?;
         edit(&mut spec)?;
         let path = format!("{}?generation={version}", one(kind, name));
         tries += 1;
-        match super::change(client, super::To::put(&path), &spec, change.dry_run).await {
+        match change.put(client, &path, &spec).await {
             Err(error) if error.kind == api::Kind::Conflict && tries < TRIES => {
                 // Other conflicts, such as a port that is taken, stay however often they are tried.
                 if get::<serde::de::IgnoredAny>(client, kind, name).await?.0 == version {

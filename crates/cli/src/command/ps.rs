@@ -59,6 +59,7 @@ pub struct PsArgs {
 pub async fn ps(client: &Client, mut args: PsArgs) -> Result<()> {
     let template = Template::asked(args.format.as_deref())?;
     let server = list::server(client, args.server.as_deref()).await?;
+    super::exists::filtered_servers(client, &args.list).await?;
     let filters = std::mem::take(&mut args.list.filter);
     let (dockers, columns): (Vec<_>, Vec<_>) = filters.into_iter().partition(|PairArg(key, _)| is_filter(key));
     args.list.filter = columns;

@@ -94,7 +94,7 @@ pub async fn publish(client: &Client, args: PublishArgs) -> Result<u8> {
         (Some(target), Some(port)) if !args.list => {
             change(client, target, Wish { port, remove: false }, args.change.dry_run).await
         }
-        _ if args.list => list(client, &args.output).await.map(|()| 0),
+        _ if args.list => list(client, args.target.as_deref(), &args.output).await.map(|()| 0),
         _ => Err(Error::usage("say which container and port: roost pub c1 8080:80")),
     }
 }
@@ -104,9 +104,15 @@ pub async fn unpublish(client: &Client, args: UnpublishArgs) -> Result<u8> {
     change(client, &args.target, Wish { port: args.port, remove: true }, args.change.dry_run).await
 }
 
-async fn list(client: &Client, args: &ListArgs) -> Result<()> {
-    let containers: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
-    let jobs: Vec<JobView> = client.get(path::JOBS).await?;
+async fn list(client: &Client, target: Option<&str>, args: &ListArgs) -> Result<()> {
+    super::exists::filtered_servers(client, args).await?;
+    let mut containers: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
+    let mut jobs: Vec<JobView> = client.get(path::JOBS).await?;
+    if let Some(target) = target {
+        let names = super::exists::workload(client, target).await?;
+        containers.retain(|container| names.contains(&container.name));
+        jobs.retain(|job| names.contains(job.spec.name.as_str()));
+    }
     let lone = containers.iter().filter(|container| container.job.is_none()).flat_map(|container| {
         let server = or_dash(container.server.as_ref());
         container

@@ -297,6 +297,10 @@ async fn change(client: &Client, target: &str, offering: &Offering, how: TryArgs
 }
 
 async fn list(client: &Client, args: OfArgs, kind: Option<ServiceKind>) -> Result<u8> {
+    super::exists::filtered_servers(client, &args.list).await?;
+    if let Some(target) = &args.target {
+        super::exists::workload(client, target).await?;
+    }
     let mut all: Vec<ServiceView> = client.get(path::SERVICES).await?;
     let own = args.target.as_deref().map(|target| target.split_once(':').map_or(target, |(_, name)| name));
     all.retain(|row| kind.is_none_or(|kind| row.kind == kind) && own.is_none_or(|own| is_of(row, own)));

@@ -57,6 +57,8 @@ pub enum Command {
 ///
 /// Example: roost pubapp nginx1 blog.example.org wordpress.app:80 --acme me@example.org
 ///
+/// Example: roost site add nginx1 blog.example.org -c renewed.pem -k renewed.key
+///
 /// Example: roost pubapp nginx1 blog.example.org/api job:api:8080
 #[derive(Args)]
 pub struct SiteArgs {
@@ -66,13 +68,17 @@ pub struct SiteArgs {
     pub url: String,
     /// Where the app is: 10.0.5.20:9000, wordpress.app:80, minio.consul:9000, service:NAME or job:NAME:PORT; https://, grpc:// or grpcs:// may come first
     #[arg(value_name = "HOST:PORT", required_unless_present = "redirect")]
+    #[arg(required_unless_present_any = ["certificate", "self_signed", "acme", "max_body", "rate", "auth"])]
     pub backend: Option<String>,
     /// Answer with a permanent redirect to a URL or a /path instead. A URL without a path keeps the path of the request
     #[arg(long, value_name = "URL", conflicts_with = "backend")]
+    #[arg(value_parser = https::ascii_url)]
     pub redirect: Option<String>,
     /// Replace the backend of a site that is there
     #[arg(long)]
     pub replace: bool,
+    #[command(flatten)]
+    pub missing: super::put::MissingArgs,
     #[command(flatten)]
     pub https: HttpsArgs,
     /// Largest body of a request, as in 10M. Default, or 0: no limit
@@ -137,7 +143,21 @@ const fn is_secure(site: &Site) -> bool {
 pub fn split(url: &str) -> (String, &str) {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    (host.to_ascii_lowercase(), path.trim_end_matches('/'))
+    (wire::site::ascii_host(host), path.trim_end_matches('/'))
+}
+
+/// Fills in the present backend if the command has none, as when it renews a certificate. None: the site or path is new.
+fn with_current_backend(asked: &Site, site: &Site, path: &str) -> Option<Site> {
+    let backend = match path {
+        _ if !asked.backend.is_empty() => &asked.backend,
+        "" if !site.backend.is_empty() || !site.paths.is_empty() => &site.backend,
+        _ => site.paths.get(path)?,
+    };
+    Some(Site { backend: backend.clone(), ..asked.clone() })
+}
+
+fn needs_backend(webserver: &Name, host: &str, path: &str) -> Error {
+    Error::not_found(format!("{webserver} has no site {host}{path}")).hint("to create it, name its backend after the host name")
 }
 
 fn remove(spec: &mut Webserver, url: &str) -> Option<()> {
@@ -167,6 +187,7 @@ async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
     let add = |spec: &mut Webserver| {
         is_closed.set(!spec.publish.is_empty() && !spec.publish.iter().any(|port| port.container == 443));
         let site = spec.sites.entry(host.clone()).or_default();
+        let asked = with_current_backend(&asked, site, path).ok_or_else(|| needs_backend(name, &host, path))?;
         // Who gives a site its first certificate publishes it anew, at another port.
         let is_anew = args.replace || is_secure(&asked) && !is_secure(site);
         let place = if path.is_empty() { &mut site.backend } else { site.paths.entry(path.to_owned()).or_default() };
@@ -185,7 +206,7 @@ async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
         secure.set(is_secure(site));
         Ok(())
     };
-    let code = managed::edit(client, Which { kind: Kind::Webserver, name }, add, &args.change).await?;
+    let code = managed::edit(client, Which { kind: Kind::Webserver, name }, add, args.missing.with(&args.change)).await?;
     if !args.change.dry_run {
         if asked.acme.is_some() {
             https::issued(client, &host).await?;

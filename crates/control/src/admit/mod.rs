@@ -2,7 +2,9 @@
 
 pub mod address;
 pub mod attach;
+pub mod backends;
 pub mod container;
+pub mod https;
 pub mod image;
 pub mod job;
 mod mounts;

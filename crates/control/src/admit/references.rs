@@ -26,6 +26,15 @@ pub fn order(snapshot: &Snapshot, name: &Name, template: &PodTemplate) -> Result
     }
 }
 
+/// Refuses a new job that avoids a name which no job or container has. Avoidance is mutual, so the later of two can declare it.
+pub fn avoided(snapshot: &Snapshot, job: &api::spec::JobSpec) -> Result<()> {
+    let exists = |name: &Name| *name == job.name || snapshot.containers.contains_key(name) || snapshot.jobs.contains_key(name);
+    match job.placement.avoid.iter().find(|name| !exists(name)) {
+        Some(name) => Err(Error::not_found(format!("no container or job {name} to avoid")).hint("see: roost ls")),
+        None => Ok(()),
+    }
+}
+
 /// Refuses a template that names what is not there, or a signal that is none.
 pub fn check(snapshot: &Snapshot, template: &PodTemplate) -> Result<()> {
     let is_there = |name: &Name| snapshot.containers.contains_key(name) || snapshot.jobs.contains_key(name);

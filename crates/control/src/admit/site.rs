@@ -1,15 +1,12 @@
 //! Admission of what needs a record's secrets: one certificate that cannot be used would keep all sites of a server down.
 
+use super::https;
 use api::{
     Error, Result,
-    noun::{Lb, Record, Secret, Spec, Tls},
+    noun::{Record, Secret, Spec},
 };
 use base64::Engine as _;
-use std::collections::BTreeMap;
-use wire::{
-    seal::Keys,
-    site::{check_pair, expiry},
-};
+use wire::seal::Keys;
 
 /// Longest password of a database user, in bytes.
 const PASSWORD_MAX: usize = 256;
@@ -17,55 +14,29 @@ const PASSWORD_MAX: usize = 256;
 /// Refuses secrets that are missing, and new certificates and keys that are damaged or do not belong together.
 pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys) -> Result<Record> {
     if let Some((what, _)) = record.spec.secrets().into_iter().find(|(_, secret)| secret.sealed.is_none()) {
-        return Err(Error::usage(format!("{what} is missing")));
+        let error = Error::usage(format!("{what} is missing"));
+        let is_key = what == "the key" || what.starts_with("the key of ");
+        return Err(if is_key { error.hint("name its file with -k, or put it into the certificate's file") } else { error });
     }
-    match &mut record.spec {
-        Spec::Lb(lb) => pair_up(lb, secrets)?,
+    match &record.spec {
         Spec::Webhook(webhook) => drop(wire::webhook::Receiver::open(webhook, secrets)?),
         Spec::Db(db) => db.users.values().try_for_each(|account| password(&opened(&account.password, secrets)?))?,
         _ => {}
     }
-    let known: BTreeMap<_, _> =
-        before.iter().flat_map(|before| before.spec.fronts()).map(|front| (front.host, front.tls)).collect();
-    for front in record.spec.fronts().into_iter().filter(|front| known.get(&front.host) != Some(&front.tls)) {
-        let said = |why: Error| Error::usage(format!("{}: {}", front.host.unwrap_or(record.name.as_str()), why.message));
-        front.tls.iter().try_for_each(|tls| fits(tls, secrets)).map_err(said)?;
-    }
+    let before = before.map(|before| &before.spec);
+    https::check(&mut record.spec, &record.name, before, &|key| opened(key, secrets))?;
+    https::check_expiry(&record.spec, before, crate::clock::now())?;
     Ok(record)
+}
+
+/// The warnings about the certificates that a request changes.
+pub fn warnings(given: &Spec, before: Option<&Record>, secrets: &Keys) -> Vec<String> {
+    https::warnings(given, before.map(|before| &before.spec), &|key| opened(key, secrets), crate::clock::now())
 }
 
 fn password(text: &str) -> Result<()> {
     if text.is_empty() || text.len() > PASSWORD_MAX || text.contains(char::is_control) {
         return Err(Error::usage(format!("a password has 1 to {PASSWORD_MAX} printable characters")));
-    }
-    Ok(())
-}
-
-fn fits(tls: &Tls, secrets: &Keys) -> Result<()> {
-    if tls.certificate.contains("PRIVATE KEY") {
-        return Err(Error::usage("the certificate contains a private key, which everybody would see: give the key apart"));
-    }
-    check_pair(&tls.certificate, &opened(&tls.key, secrets)?)
-}
-
-/// `setlb cert` and `setlb key` come one after the other. The old pair stays in use until the new one is whole.
-fn pair_up(lb: &mut Lb, secrets: &Keys) -> Result<()> {
-    if lb.next_certificate.as_ref().is_some_and(|text| expiry(text).is_none()) {
-        return Err(Error::usage("the certificate is not in PEM form"));
-    }
-    if lb.next_key.as_ref().is_some_and(|key| !opened(key, secrets).is_ok_and(|text| text.contains("PRIVATE KEY-----"))) {
-        return Err(Error::usage("the key is not in PEM form"));
-    }
-    let halves = usize::from(lb.next_certificate.is_some()) + usize::from(lb.next_key.is_some());
-    let certificate = lb.next_certificate.as_ref().or(lb.tls.as_ref().map(|tls| &tls.certificate)).cloned();
-    let key = lb.next_key.as_ref().or(lb.tls.as_ref().map(|tls| &tls.key)).cloned();
-    let Some(next) = certificate.zip(key).filter(|_| halves > 0).map(|(certificate, key)| Tls { certificate, key }) else {
-        return Ok(());
-    };
-    match fits(&next, secrets) {
-        Ok(()) => (lb.tls, lb.acme, lb.next_certificate, lb.next_key) = (Some(next), None, None, None),
-        Err(error) if halves == 2 => return Err(error),
-        Err(_) => {}
     }
     Ok(())
 }

@@ -98,6 +98,7 @@ async fn create(State(control): State<Control>, Body(request): Body<JobRequest>)
     let snapshot = settled(&control).await;
     // What cannot be is refused before anything is read.
     let spec = admit::job::create(&snapshot, request.clone(), now())?;
+    admit::references::avoided(&snapshot, &spec)?;
     ports::look(&control, &spec.template.publish, None).await;
     if !spec.template.publish.is_empty() {
         admit::job::create(&control.world.now().snapshot, request.clone(), now())?;

@@ -64,6 +64,9 @@ pub struct Putting {
     /// Of a database: promote the replica even if it lacks transactions of the stopped primary. They are lost.
     #[serde(default)]
     force: bool,
+    /// Of a load balancer or web server: accept new backends whose job, container or service does not exist yet.
+    #[serde(default)]
+    allow_missing: bool,
     /// Only say what would be done.
     #[serde(default)]
     dry_run: bool,
@@ -140,6 +143,15 @@ pub fn find(snapshot: &Snapshot, kind: Kind, name: &Name) -> api::Result<Arc<Rec
     snapshot.records.get(kind, name).cloned().or_else(inborn).ok_or_else(|| absent(snapshot, kind, name))
 }
 
+/// The spec in the body of a request, normalised and validated.
+fn parse(Which { kind, name }: &Which, body: serde_json::Value, stored: Option<&Record>) -> api::Result<Spec> {
+    let spec = serde_json::from_value::<Spec>(serde_json::json!({"kind": kind, "spec": body}));
+    let spec = spec.map_err(|error| Error::usage(format!("this is no {}: {error}", kind.word())))?;
+    let spec = admit::https::normalise(spec, name, stored)?;
+    validate::check(spec.complaints())?;
+    Ok(spec)
+}
+
 async fn replace(
     State(control): State<Control>,
     which: Which,
@@ -148,9 +160,8 @@ async fn replace(
 ) -> Answer<Changed> {
     let Which { kind, ref name } = which;
     let word = kind.word();
-    let spec = serde_json::from_value::<Spec>(serde_json::json!({"kind": kind, "spec": spec}));
-    let spec = spec.map_err(|error| Error::usage(format!("this is no {word}: {error}")))?;
-    validate::check(spec.complaints())?;
+    let stored = control.world.now().snapshot.records.get(kind, name).cloned();
+    let spec = parse(&which, spec, stored.as_deref())?;
     if Kind::SHARED.contains(&kind) {
         let next = |now: &Snapshot| succeed(now.records.get(kind, name).map(AsRef::as_ref), name, spec.clone(), query.generation);
         let changed = shared::put(&control, query.dry_run, next).await?;
@@ -187,6 +198,7 @@ async fn replace(
     });
     let mut changed = changed.await?;
     changed.summary.extend(promotion.and_then(|promotion| promotion.warning()));
+    changed.summary.extend(admit::site::warnings(&spec, stored.as_deref(), &control.secrets));
     tell(&control, &which, &changed, "made or changed");
     Ok(Json(changed))
 }
@@ -208,6 +220,10 @@ async fn try_out(
     vacated(control, name).await;
     let snapshot = settled(control).await;
     let record = admitted(&snapshot)?;
+    // `revise` skips this check, because an app's site and its container are stored in one commit.
+    if !query.allow_missing {
+        admit::backends::check(&snapshot, &control.discovery.feed().now(), name, &record.spec)?;
+    }
     managed::try_out(control, &snapshot, &record).await?;
     let promotion = Promotion::of(&snapshot, &record);
     if let Some(promotion) = promotion.as_ref().filter(|_| !query.force) {

@@ -109,6 +109,11 @@ async fn set(
         let spec = snapshot.servers.get(&name).ok_or_else(|| no_server(snapshot, &name))?;
         let mut fresh = spec.as_ref().clone();
         for (label, value) in &settings.labels {
+            // A dry run answers that nothing would change.
+            if value.is_none() && !spec.labels.contains_key(label) && !trying.dry_run {
+                let error = Error::not_found(format!("server {name} has no label {label}"));
+                return Err(error.hint(format!("see: roost server show {name}")));
+            }
             match value {
                 Some(value) => fresh.labels.insert(label.clone(), value.clone()),
                 None => fresh.labels.remove(label),

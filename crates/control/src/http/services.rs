@@ -132,15 +132,26 @@ async fn offer(
     let target: Target = target.parse()?;
     let changed = change(&control, trying.dry_run, |world| {
         if let Some(spec) = whole_job(world, &target) {
+            require_services(&offering, &spec.offers, &target, "roost job delete")?;
             let fresh = JobSpec { offers: spec.offers.changed(&offering, &format!("job {target}"))?, ..JobSpec::clone(spec) };
             return said(&offering, &target, fresh == **spec).put(world, key::of(key::JOBS, &spec.name), &Arc::new(fresh));
         }
         let spec = containers::lone(world, &target)?;
+        require_services(&offering, &spec.offers, &target, "roost rm")?;
         let offers = spec.offers.changed(&offering, &format!("container {target}"))?;
         let fresh = ContainerSpec { offers, ..ContainerSpec::clone(&spec) };
         said(&offering, &target, fresh == *spec).put(world, key::of(key::CONTAINERS, &spec.name), &Arc::new(fresh))
     });
     Ok(Json(changed.await?))
+}
+
+/// Refuses to withdraw all services when there are none. `docker service rm` looks the same, and deletes the workload.
+fn require_services(offering: &Offering, offers: &api::spec::Offers, target: &Target, delete: &str) -> api::Result<()> {
+    if matches!(offering, Offering::WithdrawService(None)) && offers.services.is_empty() {
+        let error = Error::not_found(format!("{target} offers no service, so nothing was removed"));
+        return Err(error.hint(format!("to delete {target} itself: {delete} {target}")));
+    }
+    Ok(())
 }
 
 fn said(offering: &Offering, target: &Target, same: bool) -> Decision {

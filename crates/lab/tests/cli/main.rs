@@ -7,4 +7,5 @@ mod deprecated;
 mod files;
 mod lists;
 mod newcomer;
+mod missing_names;
 mod refusals;

@@ -32,6 +32,8 @@ pages! {
     apps: "docs/apps.md", Start::Packaged(1, &["nginx", "mariadb"]);
     backups: "docs/backups.md", Start::Cluster(1);
     #[ignore = "long: makes images from packages"]
+    certificates: "docs/certificates.md", Start::Packaged(1, &["haproxy", "nginx"]);
+    #[ignore = "long: makes images from packages"]
     balancers: "docs/balancers.md", Start::Packaged(2, &["haproxy", "nginx", "keepalived"]);
     #[ignore = "long: makes images from packages"]
     databases: "docs/databases.md", Start::Packaged(2, &["mariadb"]);

@@ -80,7 +80,7 @@ fn follows(lab: &Lab) {
 fn settings(lab: &Lab, modes: [&str; 2]) {
     let asking = constant_requests(lab);
     // Only DNS knows the first name, and nobody the second.
-    ok(lab, "addbackends lb also.internal:80 nobody.internal:80");
+    ok(lab, "addbackends lb also.internal:80 nobody.internal:80 --allow-missing");
     eventually(SOON, "a name is resolved", || pages(lab, URL, 30).contains(&"a".to_owned()));
     ok(lab, "delbackends lb also.internal:80 nobody.internal:80");
     for setting in ["workers 1", "resolvers 10.0.1.1", "log on", &format!("mode {}", modes[0]), &format!("mode {}", modes[1])] {
@@ -100,7 +100,7 @@ fn settings(lab: &Lab, modes: [&str; 2]) {
     assert!(is_served(&first));
     ok(lab, &format!("setlb lb cert {second}"));
     assert!(is_served(&second) && !is_served(&first));
-    // Only the program itself finds out that an intermediate certificate is garbage.
+    // An intermediate certificate is garbage.
     let broken = crate::file(lab, "broken.crt");
     std::fs::write(
         &broken,

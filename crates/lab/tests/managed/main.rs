@@ -4,8 +4,10 @@
 
 mod acme;
 mod apps;
+mod backend_names;
 mod balancers;
 mod busybox;
+mod certificates;
 mod databases;
 mod floating;
 mod host;

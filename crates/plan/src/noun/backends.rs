@@ -1,5 +1,7 @@
 //! The addresses behind backends. Balancers get addresses instead of names, so they keep connections open and wait for no DNS cache.
 
+pub(crate) mod missing;
+
 use crate::{
     look::Look,
     names::{address, leads_to, serving},

@@ -32,6 +32,8 @@ pub enum Backends {
         #[arg(required = true)]
         backends: Vec<Backend>,
         #[command(flatten)]
+        missing: crate::command::put::MissingArgs,
+        #[command(flatten)]
         change: TryArgs,
     },
     /// Remove backends from a load balancer. Their open connections go on
@@ -67,7 +69,7 @@ pub enum Setting {
     Mode,
     /// The host name
     Url,
-    /// File with the certificate. It is used once its key is there too
+    /// File with the certificate and perhaps its key, or several as in site.crt,site.key. It is used once its key is there too
     Cert,
     /// File with the certificate's key
     Key,
@@ -124,7 +126,8 @@ pub async fn backends(client: &Client, command: Backends) -> Result<u8> {
             Ok(())
         }
     };
-    let code = managed::edit(client, Which { kind: Kind::Lb, name }, edit, change).await?;
+    let options = if let Backends::Add { missing, .. } = &command { missing.with(change) } else { change.into() };
+    let code = managed::edit(client, Which { kind: Kind::Lb, name }, edit, options).await?;
     // Scripts add addresses by the hundred, and each look probes all backends. Names are what people mistype.
     if let Backends::Add { backends, .. } = &command
         && !change.dry_run
@@ -150,12 +153,6 @@ pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     }
     let code = managed::edit(client, Which { kind: Kind::Lb, name }, |spec| args.apply(spec), &args.change).await?;
     let (_, spec): (_, Lb) = noun::get(client, Kind::Lb, name).await?;
-    if let (Setting::Cert | Setting::Key | Setting::Url, Some(host), Some(tls)) = (args.setting, &spec.url, &spec.tls)
-        && spec.acme.is_none()
-        && spec.next_certificate.is_none()
-    {
-        https::mention_other_name(&tls.certificate, host);
-    }
     match (args.setting, &spec.url) {
         _ if args.change.dry_run => {}
         (Setting::Cert, _) if spec.next_certificate.is_some() => {
@@ -200,7 +197,7 @@ impl SetArgs {
             Setting::Cert | Setting::Key if value.is_none() => {
                 (spec.tls, spec.next_certificate, spec.next_key) = (None, None, None)
             }
-            Setting::Cert => spec.next_certificate = Some(https::certificates(&self.value)?.into()),
+            Setting::Cert => https::stage_certificate(spec, &self.value)?,
             Setting::Key => spec.next_key = Some(managed::secret(https::text(&self.value)?)),
             Setting::Acme => spec.acme = self.ca.of(value)?,
             Setting::Workers => {

@@ -53,6 +53,7 @@ const COLUMNS: &[Column<VolumeView>] = &[
 ];
 
 pub async fn list(client: &Client, VolumeListArgs { format, mut list }: VolumeListArgs) -> Result<u8> {
+    crate::command::exists::filtered_servers(client, &list).await?;
     let mut rows: Vec<VolumeView> = client.get(path::VOLUMES).await?;
     for PairArg(key, value) in std::mem::take(&mut list.filter) {
         match (key.as_str(), value.as_str()) {

@@ -52,6 +52,7 @@ pub async fn get(
 ) -> Result<Response, ApiError> {
     let here = home_of(&control.world.now().snapshot, &who);
     let catalogue = images::catalogue(&request.files)?;
+    let request = GetRequest { url: request.url.as_deref().map(wire::site::ascii_url), ..request };
     let getting = Getting { control: control.clone(), catalogue, name, request, here };
     // What cannot be is refused before anything is fetched.
     let summary = if getting.resumed().is_some() { Vec::new() } else { getting.check()? };

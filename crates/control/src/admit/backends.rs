@@ -1,0 +1,31 @@
+//! Admission of backends: one that is added to a site or a load balancer must name something that exists.
+
+use api::{Error, Name, Result, Snapshot, noun::Spec};
+use plan::MissingBackend;
+
+/// Most names in a hint.
+const SUGGESTIONS_MAX: usize = 5;
+
+/// Refuses a new backend that names no job, container or service. `discovered` has the services that were registered from outside.
+pub fn check(snapshot: &Snapshot, discovered: &discovery::State, name: &Name, spec: &Spec) -> Result<()> {
+    let before = snapshot.records.get(spec.kind(), name).map(|before| &before.spec);
+    let services = discovered.groups().map(|(name, _)| name.as_str());
+    plan::missing_backend(snapshot, services, spec, before).map_or(Ok(()), |missing| Err(refusal(&missing)))
+}
+
+fn refusal(missing: &MissingBackend<'_>) -> Error {
+    let MissingBackend { place, name, is_service, known, is_other_kind } = missing;
+    let (kind, list) = if *is_service { ("service", "roost service list") } else { ("job or container", "roost ls") };
+    let mut near: Vec<_> = known.iter().filter_map(|other| Some((catalogue::nearness(name, other)?, *other))).collect();
+    near.sort_unstable();
+    let near: Vec<&str> = near.into_iter().take(SUGGESTIONS_MAX).map(|(_, other)| other).collect();
+    let hint = match (is_other_kind, is_service) {
+        (true, true) => format!("{name} is a job or container: write job:{name}"),
+        (true, false) => format!("{name} is a service: write service:{name}"),
+        _ if near.is_empty() => format!("see: {list}"),
+        _ => format!("did you mean {}?", near.join(", ")),
+    };
+    Error::not_found(format!("there is no {kind} {name} for the backend {place}"))
+        .detail("nothing was changed; --allow-missing accepts a backend that will be created later")
+        .hint(hint)
+}

@@ -1,0 +1,186 @@
+//! Admission of the certificates and host names of sites and load balancers.
+//!
+//! [`normalise`] runs while new keys are still plain, and [`check`] once they are encrypted. Neither touches a certificate that is
+//! already stored, so a record stays changeable whatever later releases refuse.
+
+use api::{
+    Error, Name, Result, Timestamp,
+    noun::{Lb, Record, Secret, Spec, Tls, Webserver, webserver::REDIRECT},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use std::{collections::BTreeMap, sync::Arc};
+use wire::site::{self, Contents, ascii_host, ascii_url};
+
+/// Decrypts a stored key.
+type Open<'a> = &'a dyn Fn(&Secret) -> Result<String>;
+
+/// The certificate that a record has for a site. The host name does not matter for a load balancer.
+fn stored<'a>(spec: Option<&'a Spec>, host: &str) -> Option<&'a Tls> {
+    match spec? {
+        Spec::Lb(lb) => lb.tls.as_ref(),
+        Spec::Webserver(webserver) => webserver.sites.get(host)?.tls.as_ref(),
+        _ => None,
+    }
+}
+
+/// Each certificate with the host name of its site, or the name of its load balancer.
+fn certificates<'a>(spec: &'a mut Spec, name: &'a Name) -> Vec<(&'a str, &'a mut Tls)> {
+    match spec {
+        Spec::Lb(lb) => lb.tls.iter_mut().map(|tls| (name.as_str(), tls)).collect(),
+        Spec::Webserver(own) => {
+            own.sites.iter_mut().filter_map(|(host, site)| Some((host.as_str(), site.tls.as_mut()?))).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn about(subject: &str, error: Error) -> Error {
+    Error { message: format!("{subject}: {}", error.message), ..error }
+}
+
+fn about_balancer(name: &Name, error: Error) -> Error {
+    about(&format!("{name} refuses this configuration"), error)
+}
+
+/// Converts host names to ASCII, and new certificates and keys to plain PEM. A key in a certificate's text moves to its own field.
+pub fn normalise(mut spec: Spec, name: &Name, before: Option<&Record>) -> Result<Spec> {
+    let before = before.map(|before| &before.spec);
+    match &mut spec {
+        Spec::Lb(lb) => {
+            lb.url = lb.url.as_deref().map(ascii_host);
+            normalise_staged(lb).map_err(|error| about_balancer(name, error))?;
+        }
+        Spec::Webserver(webserver) => normalise_hosts(webserver)?,
+        _ => {}
+    }
+    for (host, tls) in certificates(&mut spec, name) {
+        if tls.key.value.is_some() || stored(before, host).is_none_or(|known| known.certificate != tls.certificate) {
+            let (certificate, key) = separate(&tls.certificate, Some(&tls.key)).map_err(|error| about(host, error))?;
+            *tls = Tls { certificate, key: key.unwrap_or_else(|| tls.key.clone()) };
+        }
+    }
+    Ok(spec)
+}
+
+fn normalise_hosts(webserver: &mut Webserver) -> Result<()> {
+    let mut sites = BTreeMap::new();
+    for (host, mut site) in std::mem::take(&mut webserver.sites) {
+        for destination in site.paths.values_mut().chain([&mut site.backend]) {
+            if let Some(url) = destination.strip_prefix(REDIRECT).filter(|url| !url.is_ascii()) {
+                *destination = format!("{REDIRECT}{}", ascii_url(url));
+            }
+        }
+        let host = ascii_host(&host);
+        if sites.insert(host.clone(), site).is_some() {
+            return Err(Error::usage(format!("the site {host:?} is named twice, in different spellings")));
+        }
+    }
+    webserver.sites = sites;
+    Ok(())
+}
+
+fn normalise_staged(lb: &mut Lb) -> Result<()> {
+    if let Some(text) = &lb.next_certificate {
+        let (certificate, key) = separate(text, lb.next_key.as_ref())?;
+        (lb.next_certificate, lb.next_key) = (Some(certificate), key.or(lb.next_key.take()));
+    } else if let Some(key) = read_key(lb.next_key.as_ref())? {
+        lb.next_key = Some(secret(&key.key()?));
+    }
+    Ok(())
+}
+
+/// The certificates as PEM, and the key that came with this request, if one did.
+fn separate(certificate: &str, key: Option<&Secret>) -> Result<(Arc<str>, Option<Secret>)> {
+    let certificate = Contents::read(certificate.as_bytes(), "the certificate field")?;
+    let (certificates, key) = site::separate(&certificate, read_key(key)?.as_ref())?;
+    Ok((certificates.into(), key.as_deref().map(secret)))
+}
+
+fn read_key(key: Option<&Secret>) -> Result<Option<Contents>> {
+    let Some(value) = key.and_then(|key| key.value.as_ref()) else { return Ok(None) };
+    let bytes =
+        STANDARD.decode(value).map_err(|_| Error::usage("the value of the key is not in Base64: encode the whole file"))?;
+    Contents::read(&bytes, "the key field").map(Some)
+}
+
+fn secret(key: &str) -> Secret {
+    Secret { value: Some(STANDARD.encode(key)), sealed: None }
+}
+
+/// Puts each new chain in order. Refuses a pair that the engines cannot serve, and an expired certificate in place of a valid one.
+pub fn check(spec: &mut Spec, name: &Name, before: Option<&Spec>, open: Open<'_>) -> Result<()> {
+    if let Spec::Lb(lb) = spec {
+        pair_up(lb, open).map_err(|error| about_balancer(name, error))?;
+    }
+    for (host, tls) in certificates(spec, name) {
+        let known = stored(before, host);
+        if known != Some(tls) {
+            tls.certificate = ordered(tls, known, open).map_err(|error| about(host, error))?;
+        }
+    }
+    Ok(())
+}
+
+fn ordered(tls: &Tls, known: Option<&Tls>, open: Open<'_>) -> Result<Arc<str>> {
+    let key = open(&tls.key)?;
+    site::check_certificates(&tls.certificate)?;
+    if known.is_some_and(|known| known.key == tls.key) && !site::has_certificate_for(&tls.certificate, &key) {
+        return Err(Error::usage("no key came with the certificate, and the stored key belongs to another certificate")
+            .hint("give the new key too: -k FILE"));
+    }
+    Ok(site::chain_for(&tls.certificate, &key)?.into())
+}
+
+/// Refuses an expired certificate in place of one that is still valid. That is the wrong file, and it would take the site down.
+pub fn check_expiry(spec: &Spec, before: Option<&Spec>, now: Timestamp) -> Result<()> {
+    for front in spec.fronts() {
+        let (Some(new), Some(old)) = (front.tls, stored(before, front.host.unwrap_or_default())) else { continue };
+        if new.certificate != old.certificate
+            && let Some(expired) = site::expiry(&new.certificate).filter(|expires| *expires < now)
+            && let Some(valid) = site::expiry(&old.certificate).filter(|expires| *expires > now)
+        {
+            let error =
+                Error::usage(format!("the new certificate expired at {expired}, and the one in use is valid until {valid}"));
+            return Err(error.hint("name the file of the renewed certificate"));
+        }
+    }
+    Ok(())
+}
+
+/// A balancer's certificate and key may come one after the other. The old pair stays in use until the new one is complete.
+fn pair_up(lb: &mut Lb, open: Open<'_>) -> Result<()> {
+    lb.next_certificate.iter().try_for_each(|text| site::check_certificates(text))?;
+    let halves = usize::from(lb.next_certificate.is_some()) + usize::from(lb.next_key.is_some());
+    let certificate = lb.next_certificate.as_ref().or(lb.tls.as_ref().map(|tls| &tls.certificate)).cloned();
+    let key = lb.next_key.as_ref().or(lb.tls.as_ref().map(|tls| &tls.key)).cloned();
+    let Some((certificate, key)) = certificate.zip(key).filter(|_| halves > 0) else { return Ok(()) };
+    let plain = open(&key)?;
+    if halves == 2 || site::has_certificate_for(&certificate, &plain) {
+        let tls = Tls { certificate: site::chain_for(&certificate, &plain)?.into(), key };
+        (lb.tls, lb.acme, lb.next_certificate, lb.next_key) = (Some(tls), None, None, None);
+    }
+    Ok(())
+}
+
+/// The reasons for which clients may refuse the certificates that a request changes, a line each. Its secrets are encrypted already.
+pub fn warnings(given: &Spec, before: Option<&Spec>, open: Open<'_>, now: Timestamp) -> Vec<String> {
+    if given.fronts().is_empty() {
+        return Vec::new();
+    }
+    let mut spec = before.map_or_else(|| given.clone(), |before| given.clone().after(before));
+    let mut staged = None;
+    if let Spec::Lb(lb) = &mut spec {
+        let next = lb.next_certificate.clone();
+        staged = pair_up(lb, open).ok().and(next).filter(|_| lb.next_certificate.is_none());
+    }
+    let known: BTreeMap<_, _> = before.iter().flat_map(|before| before.fronts()).map(|front| (front.host, front.tls)).collect();
+    let changed = spec.fronts().into_iter().filter(|front| front.acme.is_none() && known.get(&front.host) != Some(&front.tls));
+    let warned = changed.filter_map(|front| {
+        let tls = front.tls?;
+        let chain = site::chain_for(&tls.certificate, &open(&tls.key).ok()?).ok()?;
+        let all = site::warnings(&chain, staged.as_ref().unwrap_or(&tls.certificate), front.host, now);
+        let subject = front.host.map(|host| format!("{host}: ")).unwrap_or_default();
+        Some(all.into_iter().map(move |warning| format!("warning: {subject}{warning}")))
+    });
+    warned.flatten().collect()
+}
