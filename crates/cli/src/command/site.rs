@@ -1,5 +1,7 @@
 //! Sites of web servers.
 
+mod lookup;
+
 use super::{
     https::{self, HttpsArgs},
     managed,
@@ -25,25 +27,24 @@ use wire::client::Client;
 #[derive(Subcommand)]
 pub enum Command {
     Add(Box<SiteArgs>),
-    /// List the sites of a web server
+    /// List the sites of all web servers, or of one
     ///
-    /// Example: roost listapps nginx1
+    /// Example: roost site list
     #[command(visible_alias = "ls")]
     List {
-        /// The web server
-        webserver: Name,
+        /// Only the sites of this web server
+        webserver: Option<Name>,
         #[command(flatten)]
         list: ListArgs,
     },
     /// Remove sites from a web server
     ///
     /// Example: roost delapp nginx1 blog.example.org
-    #[command(visible_alias = "rm")]
+    #[command(visible_alias = "rm", override_usage = "roost site delete [OPTIONS] [WEBSERVER] <URLS>...")]
     Delete {
-        /// The web server
-        webserver: Name,
+        /// The web server, which may be left out if only one has each host name
+        webserver: String,
         /// Their host names. With a path, only that path is removed
-        #[arg(required = true)]
         urls: Vec<String>,
         #[command(flatten)]
         change: TryArgs,
@@ -61,8 +62,13 @@ pub enum Command {
 ///
 /// Example: roost pubapp nginx1 blog.example.org/api job:api:8080
 #[derive(Args)]
+#[command(mut_args(lookup::loosen), override_usage = "roost site add [OPTIONS] [WEBSERVER] <URL> [HOST:PORT]")]
 pub struct SiteArgs {
-    /// The web server
+    /// The web server, which may be left out if there is only one, or only one has the host name
+    #[arg(value_name = "WEBSERVER")]
+    pub first: String,
+    /// The web server that was named or found.
+    #[arg(skip = lookup::unchosen())]
     pub webserver: Name,
     /// The host name, perhaps with a path, which the backend gets unless --strip-prefix removes it
     pub url: String,
@@ -105,32 +111,46 @@ struct Row {
     url: String,
     backend: String,
     https: bool,
+    /// Only in the list of all web servers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    webserver: Option<Name>,
 }
 
 const COLUMNS: &[Column<Row>] = &[
     column("URL", |row| format!("{}://{}", if row.https { "https" } else { "http" }, row.url)),
     column("BACKEND", |row| row.backend.clone()),
+    column("WEBSERVER", |row| output::or_dash(row.webserver.as_ref())),
 ];
 
 /// Runs a command about sites.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
-        Command::Add(args) => publish(client, &args).await,
+        Command::Add(args) => publish(client, &lookup::complete(client, *args).await?).await,
         Command::List { webserver, list } => {
-            let (_, spec): (_, Webserver) = noun::get(client, Kind::Webserver, &webserver).await?;
-            let rows = spec.sites.iter().flat_map(|(host, site)| {
+            let all = match &webserver {
+                Some(name) => [(name.clone(), noun::get::<Webserver>(client, Kind::Webserver, name).await?.1)].into(),
+                None => lookup::webservers(client).await?,
+            };
+            let sites = all.iter().flat_map(|(name, spec)| spec.sites.iter().map(move |(host, site)| (name, host, site)));
+            let is_of_all = webserver.is_none();
+            let rows = sites.flat_map(|(name, host, site)| {
                 site.routes().map(move |(path, to)| Row {
                     url: format!("{host}{path}"),
                     backend: to.to_owned(),
                     https: is_secure(site),
+                    webserver: is_of_all.then(|| name.clone()),
                 })
             });
-            output::list(rows.collect(), COLUMNS, &list).map(|()| 0)
+            output::list(rows.collect(), &COLUMNS[..COLUMNS.len() - usize::from(!is_of_all)], &list).map(|()| 0)
         }
         Command::Delete { webserver, urls, change } => {
-            let absent = |url| Error::not_found(format!("{webserver} has no site {url}"));
-            let all = |spec: &mut Webserver| urls.iter().try_for_each(|url| remove(spec, url).ok_or_else(|| absent(url)));
-            managed::edit(client, Which { kind: Kind::Webserver, name: &webserver }, all, &change).await
+            let mut code = 0;
+            for (webserver, urls) in lookup::by_webserver(client, webserver, urls).await? {
+                let absent = |url| Error::not_found(format!("{webserver} has no site {url}"));
+                let all = |spec: &mut Webserver| urls.iter().try_for_each(|url| remove(spec, url).ok_or_else(|| absent(url)));
+                code = code.max(managed::edit(client, Which { kind: Kind::Webserver, name: &webserver }, all, &change).await?);
+            }
+            Ok(code)
         }
     }
 }

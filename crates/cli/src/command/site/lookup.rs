@@ -1,0 +1,96 @@
+//! Finds the web server of a `site` command that names none.
+
+use super::{SiteArgs, split};
+use crate::command::{managed::cell, noun};
+use api::{
+    Error, Name, Result,
+    noun::{Kind, Spec, Webserver},
+};
+use clap::{Arg, builder::Resettable};
+use std::collections::BTreeMap;
+use wire::client::Client;
+
+/// Makes the words behind the first optional: without a web server, each comes one place earlier. [`complete`] checks them.
+pub fn loosen(arg: Arg) -> Arg {
+    match arg.get_id().as_str() {
+        "url" => arg.required(false).default_value("").hide_default_value(true),
+        "backend" => arg.required_unless_present(Resettable::Reset),
+        "strip_prefix" => arg.requires(Resettable::Reset),
+        _ => arg,
+    }
+}
+
+/// The value of the web server until [`complete`] has chosen one.
+pub fn unchosen() -> Name {
+    match Name::parse("web server", "unchosen") {
+        Ok(name) => name,
+        Err(_) => unreachable!("unchosen is a name"),
+    }
+}
+
+/// The web server that the first word names. None: the word is a URL, which always has a dot, in ASCII or not.
+fn named(word: &str) -> Result<Option<Name>> {
+    if word.contains(['.', '/']) || !word.is_ascii() { Ok(None) } else { Name::parse("web server", word).map(Some) }
+}
+
+/// All web servers.
+pub async fn webservers(client: &Client) -> Result<BTreeMap<Name, Webserver>> {
+    let records = noun::all(client, &[Kind::Webserver]).await?.into_iter().map(|view| view.record);
+    Ok(records
+        .filter_map(|record| if let Spec::Webserver(spec) = record.spec { Some((record.name, spec)) } else { None })
+        .collect())
+}
+
+/// The only web server that has the host of a URL. None: no web server has it.
+fn serving(all: &BTreeMap<Name, Webserver>, url: &str) -> Result<Option<Name>> {
+    let (host, _) = split(url);
+    let having: Vec<&Name> = all.iter().filter(|(_, spec)| spec.sites.contains_key(&host)).map(|(name, _)| name).collect();
+    if having.len() > 1 {
+        return Err(Error::usage(format!("{host} is on the web servers {}: name one before the host name", cell(having))));
+    }
+    Ok(having.first().map(|name| (*name).clone()))
+}
+
+/// The web server for a site that is added: the one that has its host, else the only one.
+fn choose(all: &BTreeMap<Name, Webserver>, url: &str) -> Result<Name> {
+    match serving(all, url)?.or_else(|| all.keys().next().filter(|_| all.len() == 1).cloned()) {
+        Some(name) => Ok(name),
+        None if all.is_empty() => Err(Error::not_found("there is no web server").hint("add one: roost webserver add <server>")),
+        None => Err(Error::usage(format!("there are the web servers {}: name one before the host name", cell(all.keys())))),
+    }
+}
+
+/// Puts the words of `site add` into their fields, and chooses the web server if none is named.
+pub async fn complete(client: &Client, mut args: SiteArgs) -> Result<SiteArgs> {
+    if let Some(name) = named(&args.first)? {
+        if args.url.is_empty() {
+            return Err(Error::usage("the host name of the site is missing").hint("see: roost site add --help"));
+        }
+        return Ok(SiteArgs { webserver: name, ..args });
+    }
+    if args.backend.is_some() {
+        return Err(Error::usage(format!("{:?} is not the name of a web server, which comes before the host name", args.first)));
+    }
+    args.backend = Some(std::mem::replace(&mut args.url, args.first.clone())).filter(|backend| !backend.is_empty());
+    if args.backend.is_some() && args.redirect.is_some() {
+        return Err(Error::usage("a site has a backend or --redirect, not both"));
+    }
+    args.webserver = choose(&webservers(client).await?, &args.url)?;
+    Ok(args)
+}
+
+/// The URLs of `site delete`, by the web server that has them.
+pub async fn by_webserver(client: &Client, first: String, rest: Vec<String>) -> Result<BTreeMap<Name, Vec<String>>> {
+    if let Some(name) = named(&first)? {
+        if rest.is_empty() {
+            return Err(Error::usage("the host name of the site is missing").hint(format!("see: roost site list {name}")));
+        }
+        return Ok([(name, rest)].into());
+    }
+    let (all, mut found) = (webservers(client).await?, BTreeMap::<Name, Vec<String>>::new());
+    for url in std::iter::once(first).chain(rest) {
+        let absent = || Error::not_found(format!("no web server has the site {url}")).hint("see: roost site list");
+        found.entry(serving(&all, &url)?.ok_or_else(absent)?).or_default().push(url);
+    }
+    Ok(found)
+}
