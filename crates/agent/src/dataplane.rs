@@ -37,8 +37,12 @@ pub fn dataplane(told: &Assignment) -> Dataplane {
 
 /// Pods that accept connections only from some addresses. The kernel takes no ranges that overlap.
 fn fences(told: &Assignment) -> BTreeMap<Ipv4Addr, Vec<Ipv4Net>> {
-    let pods = told.pods.values().filter_map(|pod| Some((pod.address, &told.templates.get(&pod.template)?.allow)));
-    pods.filter(|(_, allow)| !allow.is_empty()).map(|(address, allow)| (address, Ipv4Net::aggregate(allow))).collect()
+    let pods = told.pods.values().filter_map(|pod| Some((pod, &told.templates.get(&pod.template)?.allow)));
+    let fenced = pods.filter(|(_, allow)| !allow.is_empty()).flat_map(|(pod, allow)| {
+        let addresses = std::iter::once(pod.address).chain(pod.leases.iter().map(|lease| lease.address));
+        addresses.map(move |address| (address, Ipv4Net::aggregate(allow)))
+    });
+    fenced.collect()
 }
 
 /// The bridge of the server's pods.

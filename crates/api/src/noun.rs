@@ -7,9 +7,11 @@ pub mod backend;
 pub mod backup;
 mod config;
 pub mod db;
+mod db_client;
 pub mod endpoint;
 pub mod health;
 pub mod https;
+mod instances;
 mod kind;
 pub mod lb;
 pub mod network;
@@ -26,6 +28,7 @@ pub use backend::Backend;
 pub use backup::Backup;
 pub use config::Config;
 pub use db::Db;
+pub use db_client::DbClient;
 pub use endpoint::{Endpoint, PROGRAM};
 pub use https::{Acme, Tls};
 pub use kind::Kind;
@@ -216,6 +219,7 @@ impl Spec {
         match self {
             Self::Vip(vip) => Some(vip),
             Self::Lb(lb) => lb.vip.as_ref(),
+            Self::Webserver(webserver) => webserver.vip.as_ref(),
             _ => None,
         }
     }

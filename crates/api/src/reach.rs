@@ -1,6 +1,6 @@
 //! Whether packets arrive: what `network check` has agents try, and what people see of it.
 
-use crate::name::{InstanceId, Name};
+use crate::name::{InstanceId, Target};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
@@ -110,10 +110,10 @@ impl Hop {
 /// Two ends that are asked about; all pairs of servers when neither is named.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Ends {
-    /// A server or container.
+    /// A server, a container, a job, or an instance such as `web/1`.
     #[serde(default)]
-    pub from: Option<Name>,
+    pub from: Option<Target>,
     /// Another one.
     #[serde(default)]
-    pub to: Option<Name>,
+    pub to: Option<Target>,
 }

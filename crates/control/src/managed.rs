@@ -83,7 +83,8 @@ async fn probes(control: &Control, picture: &Picture<'_>) -> Option<BTreeMap<Soc
 /// Refuses a record that its servers or its program would refuse, before anything is written.
 pub async fn try_out(control: &Control, snapshot: &Snapshot, record: &Record) -> Result<()> {
     let before = snapshot.records.get(record.spec.kind(), &record.name);
-    let known = before.map(|before| wanted_ports(&before.spec)).unwrap_or_default();
+    let same_servers = before.filter(|before| before.spec.instance_servers() == record.spec.instance_servers());
+    let known = same_servers.map(|before| wanted_ports(&before.spec)).unwrap_or_default();
     let new: Vec<_> = wanted_ports(&record.spec).into_iter().filter(|port| !known.contains(port)).collect();
     ports::look(control, &new, None).await;
     if let Some(vip) = record.spec.floating() {
@@ -119,10 +120,10 @@ async fn may_hold(control: &Control, vip: &Vip, server: &Name, is_ours: bool) ->
 async fn is_valid(control: &Control, snapshot: &Snapshot, record: &Record) -> Result<()> {
     let (runs, files, name) = (view::runs(snapshot, record), plan::expansion(snapshot, record).checked, &record.name);
     let picture = Picture { snapshot, record, runs: &runs, host: None };
-    let Some(running) = picture.programs().find(|runs| runs.serves && !files.is_empty()) else { return Ok(()) };
+    let running: Vec<_> = picture.programs().filter(|runs| runs.serves && !files.is_empty()).collect();
     let unchecked = || Error::failed(format!("{name} cannot check its new configuration, so nothing was changed"));
-    let checked = timeout(PATIENCE, run(control, &running.name, "check", &archive(control, files)?)).await;
-    match checked.map_err(|_| unchecked())?.map_err(|error| unchecked().detail(error.message))?.0 {
+    let Some(checked) = check_on_any(control, &running, &archive(control, files)?).await else { return Ok(()) };
+    match checked.map_err(|error| unchecked().detail(error.message))? {
         ended if ended.code == REFUSED => {
             ended.or(Error::usage(format!("{name} refuses this configuration, so nothing was changed")))
         }
@@ -143,4 +144,28 @@ fn archive(control: &Control, files: Vec<(String, GivenText)>) -> Result<Vec<u8>
     }
     out.finish().map_err(failed)?;
     Ok(bytes)
+}
+
+/// Runs the check in the first of these containers that can be reached. None: there is no container.
+async fn check_on_any(control: &Control, running: &[&api::noun::Runs], files: &[u8]) -> Option<Result<Ended>> {
+    let mut outcome = None;
+    for runs in running {
+        // A server that has just failed still counts as alive, and the call to it would hang.
+        let is_gone = |world: &crate::world::World| {
+            running.len() > 1 && runs.server.as_ref().is_some_and(|server| world.snapshot.liveness(server) != Liveness::Alive)
+        };
+        let mut worlds = control.world.listen();
+        let gone = async { worlds.wait_for(is_gone).await.is_ok() };
+        let silent = || Error::unreachable(format!("{} does not answer", runs.name));
+        let checked = tokio::select! {
+            biased;
+            true = gone => Err(silent()),
+            checked = timeout(PATIENCE, run(control, &runs.name, "check", files)) => checked.unwrap_or_else(|_| Err(silent())),
+        };
+        match checked {
+            Ok((ended, _)) => return Some(Ok(ended)),
+            Err(error) => outcome = Some(Err(error)),
+        }
+    }
+    outcome
 }

@@ -2,8 +2,9 @@
 
 use crate::noun::{
     backends::{Member, Resolver},
+    db_clients::explain,
     folder::Https,
-    network, rule,
+    instances, network, rule,
 };
 use api::{
     Name, Snapshot,
@@ -70,6 +71,7 @@ impl Picture<'_> {
         let mut chain = self.record.spec.floating().map(|vip| self.floating(vip, found)).unwrap_or_default();
         chain.connections = found.statuses.values().filter_map(|status| status.connections).reduce(|a, b| a + b);
         chain.lag = found.statuses.values().find_map(|status| status.lag);
+        chain.links.extend(instances::departed(self.snapshot, self.record));
         chain.links.extend(self.ports());
         chain.links.extend(self.programs().map(|runs| container(runs, found.statuses.get(&runs.name))));
         if let Spec::Db(db) = &self.record.spec {
@@ -116,7 +118,7 @@ impl Picture<'_> {
     fn ports(&self) -> Vec<Link> {
         let (servers, publish) = match &self.record.spec {
             Spec::Lb(lb) => (&lb.servers[..], &lb.publish),
-            Spec::Webserver(own) => (std::slice::from_ref(&own.server), &own.publish),
+            Spec::Webserver(own) => (own.all_servers(), &own.publish),
             Spec::Db(own) => (std::slice::from_ref(&own.server), &own.publish),
             _ => return Vec::new(),
         };
@@ -142,7 +144,7 @@ impl Picture<'_> {
     fn database(&self, db: &Db) -> Vec<Link> {
         let domain = self.snapshot.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str());
         let name = Link::new(Part::Name, format!("{}.{domain}:{}", self.record.name, db.engine.port()), db.engine.word());
-        let ranges = db.allow.iter().map(|range| Link::new(Part::Firewall, range, "may connect"));
+        let ranges = explain::links(self.snapshot, &self.record.name, db);
         let databases = db.databases.iter().map(|database| {
             let users: Vec<&str> =
                 db.users.iter().filter(|(_, own)| own.databases.contains(database)).map(|(user, _)| user.as_str()).collect();
@@ -209,9 +211,12 @@ impl Picture<'_> {
         members.iter().map(link).collect()
     }
 
-    /// Balancers and web servers are in the cluster's own network.
+    /// The firewall that keeps the service from a backend: that of a database, or that of a network other than the cluster's own.
     fn closed_network(&self, member: &Member) -> Option<String> {
         let at = member.address()?;
+        if let Some(refusal) = self.programs().find_map(|runs| explain::refusal_at(self.snapshot, *at.ip(), &runs.name)) {
+            return Some(refusal);
+        }
         let (name, _) =
             network::all(self.snapshot).find(|(_, network)| network.subnet.is_some_and(|subnet| subnet.contains(at.ip())))?;
         let is_open = rule::allowing(self.snapshot, "default", name.as_str())

@@ -65,9 +65,12 @@ pub use noun::backends::missing::{MissingBackend, missing_backend};
 pub use noun::{
     Expansion, Followed,
     backends::{followed_services, front_of},
+    db_clients::database_of,
     expand, expansion,
     first::set_first_network,
-    followed, inborn, settle,
+    followed, inborn,
+    instances::{renames, with_renames},
+    settle,
 };
 pub use order::{circle, followers, is_stuck};
 pub use ports::{choose_ports, port_conflicts, ports_in_use, ports_taken};

@@ -121,25 +121,29 @@ fn domains(look: &Look<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
     if all.is_empty() { BTreeMap::new() } else { [(SERVICES.to_owned(), all.into_iter().flatten().collect())].into() }
 }
 
-/// Host names, each with the address of the server that has it as a site, else of its container's. One whose container does not serve is there
+/// Host names, each with the addresses of the web server that has it as a site, else of its container's server. One whose container does not serve is there
 /// without addresses, so that nobody asks elsewhere for it.
 fn hosts(look: &Look<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
     let snapshot = look.snapshot;
     let named = snapshot.containers.iter().flat_map(|(name, spec)| spec.hosts.iter().map(move |host| (name, host)));
     let webserver = |host: &String| {
         snapshot.records.of(Kind::Webserver).find_map(|record| match &record.spec {
-            api::noun::Spec::Webserver(own) if own.sites.contains_key(host) => Some(&own.server),
+            api::noun::Spec::Webserver(own) if own.sites.contains_key(host) => Some(own),
             _ => None,
         })
     };
     let address = |name: &Name, host| {
         let placement = snapshot.container_plans.get(name)?.placement.as_ref()?;
-        match snapshot.servers.get(webserver(host).unwrap_or(&placement.server))?.address {
-            IpAddr::V4(address) if leads_to(look, placement) => Some(address),
-            _ => None,
+        if !leads_to(look, placement) {
+            return None;
+        }
+        match (webserver(host), snapshot.servers.get(&placement.server)?.address) {
+            (Some(own), _) => Some(crate::noun::instances::entry_addresses(snapshot, own)),
+            (None, IpAddr::V4(address)) => Some(vec![address]),
+            (None, IpAddr::V6(_)) => None,
         }
     };
-    named.map(|(name, host)| (host.clone(), address(name, host).into_iter().collect())).collect()
+    named.map(|(name, host)| (host.clone(), address(name, host).unwrap_or_default())).collect()
 }
 
 /// The instance of each slot that names and routes lead to.

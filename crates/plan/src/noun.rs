@@ -2,10 +2,12 @@
 
 pub(crate) mod backends;
 pub(crate) mod db;
+pub(crate) mod db_clients;
 mod endpoint;
 pub(crate) mod first;
 pub(crate) mod folder;
 mod haproxy;
+pub(crate) mod instances;
 mod lb;
 pub(crate) mod network;
 mod nginx;
@@ -50,7 +52,7 @@ fn expansion_by(resolver: &Resolver<'_>, record: &Record) -> Expansion {
     let snapshot = resolver.snapshot();
     match &record.spec {
         Spec::Backup(_) => Expansion::default(),
-        Spec::Db(spec) => db::expand(snapshot, record, spec),
+        Spec::Db(spec) => db_clients::expand(snapshot, record, spec),
         Spec::Endpoint(spec) => endpoint::expand(snapshot, record, spec),
         Spec::Lb(spec) => lb::expand(resolver, record, spec),
         Spec::Vip(spec) => vip::expand(snapshot, record, spec),
@@ -70,6 +72,8 @@ fn expansion_by(resolver: &Resolver<'_>, record: &Record) -> Expansion {
 pub struct Followed {
     members: Vec<Vec<Member>>,
     replicas: Vec<Option<Ipv4Addr>>,
+    db_clients: Vec<db_clients::Access>,
+    checked_by_keepalived: Vec<Option<Ipv4Addr>>,
 }
 
 /// What expansions take from plans and reports now.
@@ -78,19 +82,23 @@ pub fn followed(snapshot: &Snapshot) -> Followed {
     Followed {
         members: backends::all(snapshot).map(|backend| resolver.members(&backend)).collect(),
         replicas: snapshot.records.of(Kind::Db).map(|record| db::replica_address(snapshot, &record.name)).collect(),
+        db_clients: db_clients::followed(snapshot),
+        checked_by_keepalived: instances::checked_addresses(snapshot),
     }
 }
 
 /// A record with all that nobody has asked for, in the place of another; refused when what is there stands against it.
 pub fn settle(snapshot: &Snapshot, record: Record, before: Option<&Record>) -> Result<Record> {
+    instances::check(snapshot, &record, before)?;
     let before = before.map(|before| &before.spec);
     ports::check(&record.name, &record.spec, before)?;
     let spec = match (record.spec.clone(), before) {
-        (Spec::Db(spec), Some(Spec::Db(before))) => db::settle(snapshot, &record, spec, Some(before))?.into(),
-        (Spec::Db(spec), _) => db::settle(snapshot, &record, spec, None)?.into(),
+        (Spec::Db(spec), Some(Spec::Db(before))) => db_clients::settle(snapshot, &record, spec, Some(before))?.into(),
+        (Spec::Db(spec), _) => db_clients::settle(snapshot, &record, spec, None)?.into(),
         (Spec::Lb(spec), Some(Spec::Lb(before))) => lb::settle(snapshot, &record.name, spec, Some(before))?.into(),
         (Spec::Lb(spec), _) => lb::settle(snapshot, &record.name, spec, None)?.into(),
         (Spec::Vip(spec), _) => vip::settle(snapshot, &record.name, spec, before.and_then(Spec::floating))?.into(),
+        (Spec::Webserver(spec), _) => webserver::settle(snapshot, &record.name, spec, before.and_then(Spec::floating))?.into(),
         (Spec::Network(spec), Some(Spec::Network(before))) => network::settle(snapshot, &record.name, spec, Some(before))?.into(),
         (Spec::Network(spec), _) => network::settle(snapshot, &record.name, spec, None)?.into(),
         (Spec::Rule(spec), _) => rule::settle(snapshot, spec)?.into(),

@@ -3,12 +3,15 @@
 //! The steps of a way are in the order in which they are needed, but a later one that works proves the earlier ones: a firewall may keep
 //! pings from a server and let its tunnel through.
 
-use crate::{names::address, noun};
+use crate::{
+    names::address,
+    noun::{self, db_clients::explain},
+};
 use api::{
-    Error, Name, Result, Snapshot,
+    Error, Name, Result, Snapshot, Target,
     dataplane::BGP_PORT,
     noun::{NetworkType, Rule, network::DEFAULT},
-    plan::Placement,
+    plan::{Placement, Wanted},
     reach::{Attempt, Ends, Hop, Outcome, Trial, WayView},
     server::{Liveness, ServerSpec},
     spec::{NetworkMode, PodTemplate, Protocol},
@@ -62,22 +65,26 @@ pub fn ways(snapshot: &Snapshot, ends: &Ends) -> Result<Vec<Way>> {
 
 /// A server, or a container on it.
 struct End<'a> {
+    target: &'a Target,
     name: &'a Name,
     server: &'a ServerSpec,
     container: Option<&'a Placement>,
 }
 
 impl<'a> End<'a> {
-    fn find(snapshot: &'a Snapshot, name: &'a Name) -> Result<Self> {
-        if let Some(server) = snapshot.servers.get(name) {
-            return Ok(Self { name, server, container: None });
+    fn find(snapshot: &'a Snapshot, target: &'a Target) -> Result<Self> {
+        let name = &target.name;
+        if let Some(server) = snapshot.servers.get(name).filter(|_| target.slot.is_none() && target.server.is_none()) {
+            return Ok(Self { target, name, server, container: None });
         }
-        let mut placed = snapshot.placements().filter(|(owner, _)| owner.name() == name).map(|(_, placement)| placement);
+        // During a replacement a slot has two instances, of which the one that serves is meant.
+        let placed = explain::instances(snapshot, target).map(|(_, placement)| placement);
+        let placement = placed.min_by_key(|placement| (placement.wanted != Wanted::Run, !snapshot.serves(placement)));
         let placement =
-            placed.next().ok_or_else(|| Error::not_found(format!("no server and no container {name} that is placed")))?;
+            placement.ok_or_else(|| Error::not_found(format!("no server and no container {target} that is placed")))?;
         let server = snapshot.servers.get(&placement.server);
         let server = server.ok_or_else(|| Error::not_found(format!("{name} is on {}, which is gone", placement.server)))?;
-        Ok(Self { name, server, container: Some(placement) })
+        Ok(Self { target, name, server, container: Some(placement) })
     }
 
     fn ways_to(&self, snapshot: &Snapshot, to: &End<'_>) -> Vec<Way> {
@@ -113,7 +120,7 @@ impl<'a> End<'a> {
     }
 
     fn template(&self, snapshot: &'a Snapshot) -> Option<&'a PodTemplate> {
-        let lone = snapshot.containers.get(self.name).map(|spec| spec.template.as_ref());
+        let lone = snapshot.containers.get(self.name).filter(|_| self.target.slot.is_none()).map(|spec| spec.template.as_ref());
         lone.or_else(|| snapshot.jobs.get(self.name).map(|spec| spec.template.as_ref()))
     }
 
@@ -123,15 +130,6 @@ impl<'a> End<'a> {
         let first = address(snapshot, template, at).filter(|_| template.network == NetworkMode::Cluster);
         let further = at.leases.iter().map(|lease| (lease.network.as_str(), lease.address));
         first.map(|address| (DEFAULT, address)).into_iter().chain(further).collect()
-    }
-
-    /// A database's firewall lets pings through, so no attempt would find it.
-    fn fenced_out(&self, snapshot: &'a Snapshot, to: &End<'a>) -> Option<(Hop, String, String)> {
-        let (allow, own) = (&to.template(snapshot)?.allow, self.addresses(snapshot));
-        let is_admitted = allow.is_empty() || own.iter().any(|(_, address)| allow.iter().any(|range| range.contains(address)));
-        let (_, address) = own.first().filter(|_| !is_admitted)?;
-        let message = format!("{} accepts no connections from {address}, the address of {}", to.name, self.name);
-        Some((Hop::Container, message, "name all ranges of its clients with: roost db allow".to_owned()))
     }
 
     /// The rules that let this container connect to the other, each with the address that it opens.
@@ -177,13 +175,15 @@ impl<'a> End<'a> {
         Some(Way { any: true, ..steps.fold(way, Way::step) }).filter(|way| !way.steps.is_empty())
     }
 
-    /// The way between two containers, when both are.
+    /// The way to a container: from another container, or from a server that its firewall blocks.
     fn to_container(&self, snapshot: &Snapshot, to: &End<'_>) -> Option<Way> {
-        let (own, _) = self.container.zip(to.container)?;
-        let way = Way::new(self.server, self.name, to.name).with_problems(snapshot, &to.server.name);
-        if let Some(fenced) = self.fenced_out(snapshot, to) {
-            return Some(Way { known: Some(way.view(Some(fenced))), ..way });
+        to.container?;
+        let way = Way::new(self.server, self.target, to.target).with_problems(snapshot, &to.server.name);
+        // A database's firewall lets pings through, so no attempt would find it.
+        if let Some(explain::Refusal { message, hint }) = explain::refusal(snapshot, to.name, self.target) {
+            return Some(Way { known: Some(way.view(Some((Hop::Container, message, hint)))), ..way });
         }
+        let own = self.container?;
         let Some(address) = common(snapshot, self, to) else { return self.across(snapshot, to, way) };
         let network = noun::network::around(snapshot, address);
         if network.is_some_and(|network| network.kind == NetworkType::Bridge && network.lan.is_none())
@@ -221,7 +221,7 @@ impl<'a> End<'a> {
 }
 
 impl Way {
-    fn new(server: &ServerSpec, from: &Name, to: &Name) -> Self {
+    fn new(server: &ServerSpec, from: &impl ToString, to: &impl ToString) -> Self {
         Self {
             server: server.name.clone(),
             from: from.to_string(),

@@ -29,7 +29,7 @@ pub fn why(snapshot: &Snapshot, target: &Target, now: Timestamp) -> Result<Why> 
         return Err(no_server(snapshot, server));
     }
     let name = &target.name;
-    match (snapshot.jobs.get(name), snapshot.containers.get(name), look.index(name), target.slot) {
+    let answer = match (snapshot.jobs.get(name), snapshot.containers.get(name), look.index(name), target.slot) {
         (Some(spec), _, _, Some(slot)) => instance(&look, spec, slot),
         (Some(spec), _, _, None) => Ok(whole_job(&look, spec)),
         (None, Some(spec), _, None) => here(&look, spec, target),
@@ -38,7 +38,8 @@ pub fn why(snapshot: &Snapshot, target: &Target, now: Timestamp) -> Result<Why> 
             Err(Error::not_found(format!("{name} is a container, not a job: it has no instance {target}")))
         }
         _ => Err(unknown(snapshot, name)),
-    }
+    };
+    answer.map(|why| crate::noun::db_clients::explain::with_refusals(snapshot, target, why))
 }
 
 /// What helps a container, or an instance of a job, that finds no place.
@@ -350,6 +351,7 @@ fn lone(look: &Look<'_>, spec: &ContainerSpec, one: Option<&Placement>) -> Why {
             true => format!("start {} again: {name} comes back with it, and with its files", one.server),
             false => format!("make it a job, which is, once it is stopped: roost stop {name} && roost job add {name} 1"),
         });
+        why.fix = crate::noun::instances::removal_hint(look.snapshot, name).or(why.fix);
     }
     why
 }

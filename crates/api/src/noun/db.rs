@@ -36,6 +36,10 @@ pub struct Db {
     /// Addresses that clients may connect from. Default: the container subnets of its servers.
     #[serde(default)]
     pub allow: Vec<Ipv4Net>,
+    /// Further clients: `job:NAME`, `container:NAME`, `network:NAME`, `server:NAME` or `cluster`. With one, `allow` has no default.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<String>")]
+    pub clients: Vec<super::DbClient>,
     /// Its databases. One that is left out keeps its data.
     #[serde(default)]
     pub databases: BTreeSet<String>,
@@ -109,6 +113,13 @@ impl Engine {
     }
 }
 
+impl Db {
+    /// Its allowed ranges and clients, as users type them.
+    pub fn allowed(&self) -> Vec<String> {
+        self.allow.iter().map(ToString::to_string).chain(self.clients.iter().map(ToString::to_string)).collect()
+    }
+}
+
 /// The volume of the instance of this name. No container's name has a dot.
 pub fn volume(name: &Name) -> String {
     format!("{name}.db")
@@ -131,6 +142,7 @@ impl Noun for Db {
             users.chain(self.databases.iter().filter_map(|name| name_complaint("database", name))).collect();
         let unknown = self.users.values().flat_map(|account| account.databases.difference(&self.databases));
         out.extend(unknown.map(|name| format!("a user has rights in {name:?}, which is not among the databases")));
+        out.extend((self.clients.len() > ENTRIES_MAX).then(|| format!("an instance has at most {ENTRIES_MAX} named clients")));
         let uneven = self.allow.iter().filter(|range| range.trunc() != **range);
         out.extend(uneven.map(|range| format!("{range} is an address and not a range: did you mean {}?", range.trunc())));
         if self.users.len().max(self.allow.len()) > ENTRIES_MAX {

@@ -20,8 +20,14 @@ const SITES_MAX: usize = 5_000;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Webserver {
-    /// The server it is on.
+    /// The server it is on, or the first of several.
     pub server: Name,
+    /// All of its servers if it has several, beginning with `server`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub servers: Vec<Name>,
+    /// A floating IP in front of its servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vip: Option<super::Vip>,
     /// An image of Nginx. The manager fills in its digest.
     pub image: ImageRef,
     /// Ports of its server that lead to its own: 80 for HTTP, 443 for HTTPS.
@@ -97,7 +103,7 @@ pub fn target_path(target: &str) -> &str {
 
 impl Noun for Webserver {
     fn complaints(&self) -> Vec<String> {
-        let mut out = Vec::new();
+        let mut out = self.server_complaints();
         if self.sites.len() > SITES_MAX {
             out.push(format!("a web server has at most {SITES_MAX} sites, not {}", self.sites.len()));
         }
@@ -115,7 +121,7 @@ impl Noun for Webserver {
             let eab = site.acme.as_mut().and_then(|acme| acme.secret(host));
             key.into_iter().chain(eab).chain(site.users.as_mut().map(|users| (format!("the user file of {host}"), users)))
         });
-        all.collect()
+        all.chain(self.vip.iter_mut().flat_map(super::Vip::secrets)).collect()
     }
 
     fn ports(&mut self) -> Option<&mut Vec<PublishedPort>> {
@@ -123,7 +129,7 @@ impl Noun for Webserver {
     }
 
     fn images(&mut self) -> Vec<&mut ImageRef> {
-        vec![&mut self.image]
+        std::iter::once(&mut self.image).chain(self.vip.iter_mut().flat_map(super::Vip::images)).collect()
     }
 }
 
@@ -202,6 +208,8 @@ mod tests {
         let site = Site { backend: backend.to_owned(), ..Site::default() };
         Webserver {
             server: Name::parse("server", "s1").unwrap(),
+            servers: Vec::new(),
+            vip: None,
             image: ImageRef { name: "nginx".to_owned(), digest: None },
             publish: Vec::new(),
             quiet: false,

@@ -1,5 +1,6 @@
 //! Databases.
 
+mod clients;
 mod data;
 mod life;
 mod users;
@@ -27,7 +28,7 @@ use api::{
 use clap::{Args, Subcommand, ValueEnum};
 use http::Method;
 use std::collections::BTreeMap;
-use users::{PasswordArgs, RangeArg};
+use users::PasswordArgs;
 use wire::client::Client;
 
 #[derive(Subcommand)]
@@ -101,9 +102,8 @@ pub struct AddArgs {
     /// The name of the instance. Default: mysql1, postgresql1, …
     #[arg(short, long)]
     pub name: Option<Name>,
-    /// Addresses that may connect. Default: the container subnets of its servers
-    #[arg(short, long, value_name = "RANGE", value_delimiter = ',')]
-    pub allow: Vec<RangeArg>,
+    #[command(flatten)]
+    pub allow: clients::AllowFlag,
     #[command(flatten)]
     pub password: PasswordArgs,
     /// Keep a read-only replica on this server
@@ -132,7 +132,7 @@ const TABLE: Table = Table {
         }),
         column("DATABASES", |row| cell(spec(row).iter().flat_map(|spec| &spec.databases))),
         column("USERS", |row| cell(spec(row).iter().flat_map(|spec| spec.users.keys()))),
-        column("ALLOWED", |row| cell(spec(row).iter().flat_map(|spec| &spec.allow))),
+        column("ALLOWED", |row| cell(spec(row).iter().flat_map(|spec| spec.allowed()))),
         column("REPLICA", |row| or_dash(spec(row).and_then(|spec| spec.replica.as_ref()))),
         column("STATE", state),
         wide("LAG", |row| or_dash(row.chain.lag)),
@@ -184,6 +184,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         allow: args.allow.iter().map(|range| range.0).collect(),
         databases: [args.database].into(),
         users: [(args.user, account)].into(),
+        clients: args.allow.named(),
         replication: managed::generated(),
         publish: Vec::new(),
         stopped: false,
@@ -195,6 +196,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let code = noun::add(client, which(name), &spec, &args.change).await?;
     if !args.change.dry_run {
         life::serving(client, name).await?;
+        clients::announce(client, name).await?;
         users::mention_passwords(client, name).await?;
     }
     Ok(code)

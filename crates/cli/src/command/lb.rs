@@ -3,6 +3,7 @@
 mod change;
 mod options;
 mod set;
+mod servers;
 
 use super::{
     chain,

@@ -26,7 +26,7 @@ use std::{collections::BTreeSet, time::Duration};
 use wire::client::Client;
 
 /// Longest wait for the containers of a service: their images may have to be copied, and a replica's data.
-const UP: Duration = Duration::from_secs(600);
+pub const UP: Duration = Duration::from_secs(600);
 /// Time between two looks at what no watch tells.
 pub const LOOK: Duration = Duration::from_millis(200);
 /// Stands for the image of an app of the store until that is made.
@@ -112,7 +112,8 @@ pub async fn up(client: &Client, Which { kind, name }: Which<'_>) -> Result<Vec<
     Ok(view.map(|view| view.runs).unwrap_or_default())
 }
 
-fn standing(view: &RecordView) -> Standing {
+/// How far the containers of a service are on their way to serving.
+pub fn standing(view: &RecordView) -> Standing {
     let Some(Runs { name, state, message, .. }) = view.runs.iter().find(|runs| !runs.serves) else { return Standing::True };
     match state {
         InstanceState::Failed | InstanceState::BackOff | InstanceState::Unhealthy => {
@@ -137,6 +138,9 @@ where
     let change: super::put::PutOptions = change.into();
     let code = noun::edit(client, which, edit, change).await?;
     let view: RecordView = client.get(&noun::one(which.kind, which.name)).await?;
+    if !change.dry_run && super::instance_state::has_several(&view) {
+        return super::instance_state::confirm_change(&view).map(|()| code);
+    }
     let is_fine = |runs: &Runs| runs.serves && runs.message.is_none();
     let Some(first) = view.runs.first().filter(|_| !change.dry_run && !view.runs.iter().any(is_fine)) else { return Ok(code) };
     let (name, kept) = (&first.name, "the change is kept, and takes effect as soon as it can");
@@ -174,6 +178,9 @@ pub struct Row {
 impl Row {
     /// The state of its containers: of the first that does not serve, if there is one.
     pub fn state(&self) -> String {
+        if super::instance_state::is_degraded(&self.view) {
+            return "degraded".to_owned();
+        }
         self.view.runs.iter().find(|runs| !runs.serves).map_or(InstanceState::Running, |runs| runs.state).to_string()
     }
 }

@@ -20,6 +20,8 @@ pub mod hosts;
 pub mod https;
 pub mod image;
 pub mod inspect;
+mod instance_state;
+mod instances;
 pub mod ip;
 pub mod job;
 pub mod keyring;

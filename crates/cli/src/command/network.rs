@@ -207,11 +207,11 @@ pub struct LeaveArgs {
 /// Example: roost network check web db
 #[derive(Args)]
 pub struct CheckArgs {
-    /// A server or container
+    /// A server, a container, a job, or an instance such as web/1
     #[arg(requires = "to")]
-    pub from: Option<Name>,
+    pub from: Option<api::Target>,
     /// Another one
-    pub to: Option<Name>,
+    pub to: Option<api::Target>,
     #[command(flatten)]
     pub list: ListArgs,
 }

@@ -14,6 +14,8 @@ use api::{
     Error, Name, Result,
     chain::Part,
     noun::{Kind, Vip},
+    server::Liveness,
+    view::ServerView,
 };
 use clap::{Args, Subcommand};
 use std::{net::Ipv4Addr, num::NonZeroU16, time::Duration};
@@ -25,9 +27,9 @@ const ELECTION: Duration = Duration::from_secs(15);
 #[derive(Subcommand)]
 pub enum Command {
     Add(AddArgs),
-    /// List floating IPs with their holders, also those of load balancers
+    /// List floating IPs with their holders, also those of load balancers and web servers
     ///
-    /// Example: roost listvips
+    /// Example: roost vip list
     #[command(visible_alias = "ls")]
     List(ListArgs),
     /// Show the settings of a floating IP
@@ -36,7 +38,7 @@ pub enum Command {
     Show(ShowArgs),
     /// Delete floating IPs
     ///
-    /// Example: roost delvip vip1
+    /// Example: roost vip delete vip1
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
@@ -45,7 +47,7 @@ pub enum Command {
 ///
 /// The servers must be on one link, and the address must be a free one of its subnet.
 ///
-/// Example: roost addvip s1 s2 192.168.122.100
+/// Example: roost vip add s1 s2 192.168.122.100
 #[derive(Args)]
 pub struct AddArgs {
     /// The preferred holder
@@ -68,7 +70,7 @@ pub struct AddArgs {
 }
 
 const TABLE: Table = Table {
-    kinds: &[Kind::Vip, Kind::Lb],
+    kinds: &[Kind::Vip, Kind::Lb, Kind::Webserver],
     has: |spec| spec.floating().is_some(),
     columns: &[
         column("NAME", |row| row.view.record.name.to_string()),
@@ -99,13 +101,19 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     }
 }
 
-/// The list also has the floating IPs of load balancers, which are no records of their own.
+/// The list also has the floating IPs of load balancers and web servers, which are no records of their own.
 async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
-    let balancers = noun::all(client, &[Kind::Lb]).await?;
-    let mut owners = balancers.iter().filter(|view| view.record.spec.floating().is_some()).map(|view| &view.record.name);
-    if let Some(name) = owners.find(|name| args.names.contains(name)) {
-        return Err(Error::conflict(format!("this floating IP belongs to the load balancer {name}"))
-            .hint(format!("delete both: roost dellb {name}")));
+    let services = noun::all(client, &[Kind::Lb, Kind::Webserver]).await?;
+    let mut owners = services.iter().map(|view| &view.record).filter(|record| record.spec.floating().is_some());
+    if let Some(owner) = owners.find(|record| args.names.contains(&record.name)) {
+        let (name, kind) = (&owner.name, owner.spec.kind());
+        let (what, delete) = if kind == Kind::Lb {
+            ("load balancer", format!("roost dellb {name}"))
+        } else {
+            ("web server", kind.command("delete", name))
+        };
+        return Err(Error::conflict(format!("this floating IP belongs to the {what} {name}"))
+            .hint(format!("remove it: {} vip none; or delete both: {delete}", kind.command("set", name))));
     }
     managed::delete(client, Kind::Vip, args).await
 }
@@ -131,11 +139,15 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
 
 /// Waits until one server holds the address, the preferred one if it can, and says which.
 pub async fn held(client: &Client, name: &Name, spec: &Vip) -> Result<()> {
-    let begun = base::env::timer();
+    let all: Vec<ServerView> = client.get(api::path::SERVERS).await?;
+    let can_hold = |server: &&Name| {
+        all.iter().any(|view| view.spec.name == **server && view.liveness == Liveness::Alive && !view.spec.draining)
+    };
+    let (preferred, begun) = (spec.servers.iter().find(can_hold), base::env::timer());
     loop {
         let (chain, is_late) = (chain::find(client, name.as_str()).await?.unwrap_or_default(), begun.elapsed() > ELECTION);
         if let [holder] = &chain.holders[..]
-            && (is_late || spec.servers.first() == Some(holder))
+            && (is_late || preferred.is_none_or(|preferred| preferred == holder))
         {
             say::done(&format!("{name}: {holder} holds {}", spec.address));
             return Ok(());

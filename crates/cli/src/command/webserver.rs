@@ -1,8 +1,10 @@
 //! Web servers.
 
 use super::{
-    managed,
-    noun::{self, DeleteArgs, ShowArgs},
+    instance_state, instances,
+    managed::{self, cell},
+    noun::{self, DeleteArgs, ShowArgs, Which},
+    vip,
 };
 use crate::{
     flags::TryArgs,
@@ -11,13 +13,13 @@ use crate::{
     say,
 };
 use api::{
-    Kind as ErrorKind, Name, Result,
+    Error, Kind as ErrorKind, Name, Result,
     noun::{Kind, RecordView, Runs, Spec, Webserver},
     path,
     spec::PublishedPort,
 };
-use clap::{Args, Subcommand};
-use std::collections::BTreeMap;
+use clap::{Args, Subcommand, ValueEnum};
+use std::{collections::BTreeMap, net::Ipv4Addr};
 use wire::client::Client;
 
 /// The app of the store that it is made from.
@@ -30,29 +32,36 @@ pub enum Command {
     Add(AddArgs),
     /// List web servers
     ///
-    /// Example: roost listws
+    /// Example: roost webserver list
     #[command(visible_alias = "ls")]
     List(ListArgs),
     /// Show a web server with its sites
     ///
     /// Example: roost webserver show nginx1
     Show(ShowArgs),
+    Set(SetArgs),
     /// Delete web servers with their sites
     ///
-    /// Example: roost delws nginx1
+    /// Example: roost webserver delete nginx1
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
 
-/// Put a web server on a server: many sites at one address
+/// Run a web server for many sites on one server or on several
 ///
-/// Ports 80 and 443 of the server lead to it, unless somebody has them. Sites are added with roost pubapp.
+/// Ports 80 and 443 of each server lead to it, unless they are taken. Every server has all sites and certificates.
 ///
-/// Example: roost addws s1
+/// Example: roost webserver add s1
+///
+/// Example: roost webserver add s1 s2 --vip 192.168.122.100
 #[derive(Args)]
 pub struct AddArgs {
-    /// The server
-    pub server: Name,
+    /// Its servers, with the preferred holder of a floating IP first
+    #[arg(required = true, value_delimiter = ',')]
+    pub servers: Vec<Name>,
+    /// A floating IP that moves to a server whose Nginx answers
+    #[arg(long, value_name = "IP")]
+    pub vip: Option<Ipv4Addr>,
     /// Its name; the next free one of nginx1, nginx2, … when absent
     #[arg(short, long)]
     pub name: Option<Name>,
@@ -69,12 +78,39 @@ pub struct AddArgs {
     pub change: TryArgs,
 }
 
+/// Change the servers or the floating IP of a web server, while requests go on
+///
+/// Example: roost webserver set nginx1 servers s1,s2
+///
+/// Example: roost webserver set nginx1 vip 192.168.122.100
+#[derive(Args)]
+pub struct SetArgs {
+    /// The web server
+    pub name: Name,
+    /// What to change
+    pub setting: Setting,
+    /// The new value
+    #[arg(required = true)]
+    pub value: Vec<String>,
+    #[command(flatten)]
+    pub change: TryArgs,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub enum Setting {
+    /// All of its servers, as in s1,s2
+    Servers,
+    /// A floating IP in front of its servers, or none
+    Vip,
+}
+
 /// Runs a command about web servers.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
         Command::List(args) => noun::listed(client, &path::nouns(Kind::Webserver), COLUMNS, &args).await.map(|()| 0),
         Command::Show(args) => noun::show(client, Kind::Webserver, &args).await,
+        Command::Set(args) => set(client, &args).await,
         Command::Delete(args) => managed::delete(client, Kind::Webserver, &args).await,
     }
 }
@@ -86,38 +122,74 @@ fn spec(view: &RecordView) -> Option<&Webserver> {
     }
 }
 
-fn own(view: &RecordView) -> Option<&Runs> {
-    view.runs.first()
+/// The instance that the list describes: the first that has a problem, else the first.
+fn notable(view: &RecordView) -> Option<&Runs> {
+    view.instances().min_by_key(|runs| (runs.serves, runs.message.is_none()))
+}
+
+fn state(view: &RecordView) -> String {
+    if instance_state::is_degraded(view) { "degraded".to_owned() } else { or_dash(notable(view).map(|runs| runs.state)) }
+}
+
+fn message(view: &RecordView) -> Option<String> {
+    let Runs { name, state, serves, message, .. } = notable(view)?;
+    if !instance_state::has_several(view) {
+        return message.clone();
+    }
+    message.clone().or_else(|| (!serves).then(|| format!("its state is {state}"))).map(|why| format!("{name}: {why}"))
 }
 
 const COLUMNS: &[Column<RecordView>] = &[
     column("NAME", |view| view.record.name.to_string()),
     column("ENGINE", |_| "nginx".to_owned()),
-    column("SERVER", |view| or_dash(spec(view).map(|spec| &spec.server))),
-    column("ADDRESS", |view| or_dash(own(view).and_then(|own| own.address))),
+    column("SERVER", |view| cell(view.record.spec.instance_servers())),
+    column("ADDRESS", |view| match view.record.spec.floating() {
+        Some(vip) => vip.address.to_string(),
+        None => cell(view.instances().flat_map(|runs| runs.address)),
+    }),
     column("SITES", |view| or_dash(spec(view).map(|spec| spec.sites.len()))),
     column("PORTS", |view| {
         let ports = spec(view).into_iter().flat_map(|spec| &spec.publish);
         ports.map(|port| format!("{}:{}", port.host, port.container)).collect::<Vec<_>>().join(", ")
     }),
-    column("STATE", |view| or_dash(own(view).map(|own| own.state))),
-    column("MESSAGE", |view| or_dash(own(view).and_then(|own| own.message.as_ref()))),
+    column("STATE", state),
+    column("MESSAGE", |view| or_dash(message(view))),
 ];
+
+async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
+    let (which, value) = (Which { kind: Kind::Webserver, name: &args.name }, args.value.join(","));
+    match args.setting {
+        Setting::Servers if value == "none" => Err(Error::usage("a web server needs at least one server")),
+        Setting::Servers => {
+            instances::set_servers::<Webserver>(client, which, &instances::parse_servers(&value)?, &args.change).await
+        }
+        Setting::Vip => instances::set_vip::<Webserver>(client, which, &value, &args.change).await,
+    }
+}
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let asked: Vec<PublishedPort> = args.publish.iter().map(|PortArg(port)| *port).collect();
     let publish = if asked.is_empty() { PORTS.map(managed::same_port).into() } else { asked };
     let image = managed::image(args.image, APP);
-    let mut spec = Webserver { server: args.server.clone(), image, publish, sites: BTreeMap::new(), quiet: args.no_log };
-    managed::prepare(client, &mut spec, &[args.server], &args.change).await?;
+    let server = args.servers.first().cloned().ok_or_else(|| Error::usage("a web server needs at least one server"))?;
+    let vip = args.vip.map(|address| vip::new(args.servers.clone(), address, None));
+    let mut spec =
+        Webserver { server, servers: args.servers.clone(), vip, image, publish, sites: BTreeMap::new(), quiet: args.no_log };
+    managed::prepare(client, &mut spec, &args.servers, &args.change).await?;
     let name = managed::name(client, args.name, Kind::Webserver, APP).await?;
-    let code = if args.publish.is_empty() {
+    // A floating IP is of no use without the ports.
+    let code = if args.publish.is_empty() && args.vip.is_none() {
         add_with_free_ports(client, &name, spec, &args.change).await?
     } else {
-        noun::add(client, noun::Which { kind: Kind::Webserver, name: &name }, &spec, &args.change).await?
+        noun::add(client, Which { kind: Kind::Webserver, name: &name }, &spec, &args.change).await?
     };
-    if !args.change.dry_run {
-        noun::up(client, &name).await?;
+    match args.servers.len() {
+        _ if args.change.dry_run => {}
+        1 => noun::up(client, &name).await?,
+        _ => {
+            instances::wait_until_serving(client, Which { kind: Kind::Webserver, name: &name }, &args.servers).await?;
+            say::done(&format!("{name} running on {}", cell(&args.servers)));
+        }
     }
     Ok(code)
 }
@@ -129,7 +201,7 @@ async fn add_with_free_ports(client: &Client, name: &Name, mut spec: Webserver, 
     // The first alone, the second alone, none.
     for publish in [&all[..], &all[1..], &all[..1], &[]] {
         spec.publish = publish.to_vec();
-        match noun::add(client, noun::Which { kind: Kind::Webserver, name }, &spec, change).await {
+        match noun::add(client, Which { kind: Kind::Webserver, name }, &spec, change).await {
             Err(error) if error.kind == ErrorKind::Conflict && !publish.is_empty() => why = why.or(Some(error.message)),
             Err(error) => return Err(error),
             Ok(code) => {

@@ -37,6 +37,7 @@ const SMALL: u64 = 1 << 10;
 /// Refuses a record whose containers could not be made as it says.
 pub fn check(snapshot: &Snapshot, record: &Record, now: Timestamp) -> Result<()> {
     let (own, before) = ((record.spec.kind(), record.name.clone()), snapshot.records.get(record.spec.kind(), &record.name));
+    let snapshot = &plan::with_renames(snapshot, record)?;
     let expansion = plan::expansion(snapshot, record);
     let floating = record.spec.floating().into_iter().flat_map(|vip| &vip.servers);
     if before.is_none() && Kind::MANAGED.contains(&own.0) {

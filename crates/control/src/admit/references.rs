@@ -84,6 +84,9 @@ pub fn unnamed(snapshot: &Snapshot, name: &Name) -> Result<()> {
             format!("see: roost show {}", front.name),
         );
     }
+    if let Some(db) = plan::database_of(snapshot, name) {
+        return refused(format!("db {db} allows {name} to connect"), format!("see: roost show {db}"));
+    }
     let subject = api::backup::Subject::Container(name.clone());
     let saves = |record: &&std::sync::Arc<Record>| matches!(&record.spec, Spec::Backup(backup) if backup.subject == subject);
     match snapshot.records.of(Kind::Backup).find(saves) {

@@ -194,13 +194,28 @@ async fn replace(
         }
         promotion::require_checked(snapshot, &fresh, promotion.as_ref())?;
         let verb = if fresh.generation == 1 { "make" } else { "change" };
-        Decision::saying(format!("{verb} {word} {name}")).put(world, key::noun(kind, name), &fresh)
+        rename_containers(Decision::saying(format!("{verb} {word} {name}")), world, &fresh)?.put(
+            world,
+            key::noun(kind, name),
+            &fresh,
+        )
     });
     let mut changed = changed.await?;
     changed.summary.extend(promotion.and_then(|promotion| promotion.warning()));
     changed.summary.extend(admit::site::warnings(&spec, stored.as_deref(), &control.secrets));
     tell(&control, &which, &changed, "made or changed");
     Ok(Json(changed))
+}
+
+/// Moves the plans of the containers that a change of servers renames, so that they keep running.
+fn rename_containers(mut decision: Decision, world: &World, record: &Record) -> api::Result<Decision> {
+    for (from, to) in plan::renames(&world.snapshot, record)? {
+        decision = decision.delete(world, key::of(key::CONTAINER_PLANS, &from));
+        if let Some(plan) = world.snapshot.container_plans.get(&from) {
+            decision = decision.put(world, key::of(key::CONTAINER_PLANS, &to), plan.as_ref())?;
+        }
+    }
+    Ok(decision)
 }
 
 /// Runs the checks that must ask servers before a record is stored. Returns the promotion of a replica that passed them or is forced.

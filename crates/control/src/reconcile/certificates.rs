@@ -138,8 +138,9 @@ async fn answering(control: &Control, host: &str) {
     let snapshot = control.world.now().snapshot;
     let records: Vec<_> =
         snapshot.records.all().filter(|record| record.spec.fronts().iter().any(|front| front.host == Some(host))).collect();
-    let serve =
-        |world: &World| records.iter().flat_map(|record| crate::view::runs(&world.snapshot, record)).all(|runs| runs.serves);
+    let serve = |world: &World| {
+        records.iter().flat_map(|record| crate::view::runs(&world.snapshot, record)).all(|runs| runs.serves_or_is_lost())
+    };
     let _ = tokio::time::timeout(STARTING, control.world.listen().wait_for(serve)).await;
     if records.iter().any(|record| record.spec.floating().is_some()) {
         tokio::time::sleep(ELECTION).await;

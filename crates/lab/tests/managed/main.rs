@@ -9,6 +9,7 @@ mod balancers;
 mod busybox;
 mod certificates;
 mod databases;
+mod db_clients;
 mod floating;
 mod host;
 mod interim_responses;
@@ -16,7 +17,9 @@ mod kernel;
 mod promotion;
 mod rollouts;
 mod proxying;
+mod redundant;
 mod seed;
+mod site_lookup;
 mod sites;
 mod webserver;
 

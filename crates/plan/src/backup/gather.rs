@@ -145,10 +145,11 @@ impl Gathering<'_> {
 
     fn record(&mut self, before: &Snapshot, mut record: Record) -> Result<Record> {
         let (home, name) = (self.manager.name.clone(), &record.name);
-        if record.spec.floating().is_some() {
+        if matches!(record.spec, Spec::Vip(_)) {
             self.notes.push(format!("the floating IP of {name} still names its old servers"));
             return Ok(record);
         }
+        self.notes.extend(record.spec.floating().map(|vip| format!("{name} no longer has the floating IP {}", vip.address)));
         match &mut record.spec {
             Spec::Db(db) if !self.parts.contains_key(&db.server) => {
                 db.stopped = true;
@@ -158,6 +159,8 @@ impl Gathering<'_> {
                 let moved = db.allow.iter_mut().filter(|range| before.servers.values().any(|server| server.subnet == **range));
                 moved.for_each(|range| *range = self.manager.subnet);
                 db.allow = BTreeSet::from_iter(db.allow.drain(..)).into_iter().collect();
+                let by_server = db.clients.iter_mut().filter(|client| matches!(client, api::noun::DbClient::Server(_)));
+                by_server.for_each(|client| *client = api::noun::DbClient::Server(home.clone()));
                 self.notes.extend(db.replica.take().map(|_| format!("db {name} no longer has a replica")));
                 db.server = home;
             }
@@ -165,8 +168,11 @@ impl Gathering<'_> {
                 (endpoint.server, endpoint.address) = (home, self.address()?);
                 self.notes.push(format!("endpoint {name} is now at {}", endpoint.address));
             }
-            Spec::Webserver(webserver) => webserver.server = home,
-            Spec::Lb(lb) => self.only_manager(&mut lb.servers),
+            Spec::Webserver(webserver) => (webserver.server, webserver.servers, webserver.vip) = (home, Vec::new(), None),
+            Spec::Lb(lb) => {
+                lb.vip = None;
+                self.only_manager(&mut lb.servers);
+            }
             Spec::Network(network) => self.only_manager(&mut network.servers),
             _ => {}
         }

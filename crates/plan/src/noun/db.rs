@@ -30,7 +30,7 @@ const STOP: Span = Span::seconds(120);
 pub fn settle(snapshot: &Snapshot, record: &Record, mut spec: Db, before: Option<&Db>) -> Result<Db> {
     let (name, now) = (&record.name, record.changed);
     replica_name(name)?;
-    if spec.allow.is_empty() {
+    if spec.allow.is_empty() && spec.clients.is_empty() {
         spec.allow = std::iter::once(&spec.server).chain(&spec.replica).filter_map(|server| subnet(snapshot, server)).collect();
     }
     spec.allow.sort();

@@ -3,11 +3,10 @@
 use super::{
     Expansion,
     backends::{Member, Resolver, is_for_containers},
-    container_of,
     folder::{Folder, Https, https_port},
-    haproxy,
+    haproxy, instances,
     nginx::{self, Host, Nginx},
-    part_name, vip,
+    vip,
 };
 use api::{
     Error, Name, Result, Snapshot,
@@ -17,14 +16,13 @@ use api::{
         lb::{Engine, STATISTICS_PORT, Traffic},
     },
     snapshot::Forward,
-    spec::{ContainerSpec, ContainerTemplate, HealthCheck, JobSpec, PodTemplate, Probe, Protocol, Spread},
+    spec::{ContainerTemplate, HealthCheck, JobSpec, PodTemplate, Probe, Protocol, Spread},
 };
 use std::{num::NonZeroU16, sync::Arc};
 
 /// Refuses what the cluster stands against, and fills in what the floating IP checks.
 pub fn settle(snapshot: &Snapshot, name: &Name, mut spec: Lb, before: Option<&Lb>) -> Result<Lb> {
     before.map_or(Ok(()), |before| may_follow(name, before, &spec))?;
-    spec.servers.iter().try_for_each(|server| container_name(name, &spec, server).map(drop))?;
     if spec.engine == Engine::L4 {
         let resolver = Resolver::new(snapshot);
         let mut new = spec.backends.iter().filter(|backend| before.is_none_or(|before| !before.backends.contains(backend)));
@@ -45,20 +43,16 @@ pub fn settle(snapshot: &Snapshot, name: &Name, mut spec: Lb, before: Option<&Lb
     Ok(spec)
 }
 
-/// Refuses a change of engine, and a change of servers that would rename containers. A server that stays must keep its container.
+/// Refuses a change of engine, and a change between named servers and none, which would replace containers with a job.
 fn may_follow(name: &Name, before: &Lb, spec: &Lb) -> Result<()> {
     let why = if before.engine != spec.engine {
         "its engine"
-    } else if before.servers != spec.servers && spec.engine != Engine::L4 && before.servers.len().min(spec.servers.len()) < 2 {
-        "its servers unless it has two or more, before and after"
+    } else if spec.engine != Engine::L4 && before.servers.is_empty() != spec.servers.is_empty() {
+        "between named servers and none"
     } else {
         return Ok(());
     };
     Err(Error::usage(format!("{name} cannot change {why}")).hint("delete it, and make it anew"))
-}
-
-fn container_name(name: &Name, spec: &Lb, server: &Name) -> Result<Name> {
-    if spec.servers.len() == 1 { Ok(name.clone()) } else { part_name(name, server) }
 }
 
 /// What it comes to.
@@ -70,12 +64,8 @@ pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion 
     out.checked = folder.contents();
     let health = Some(HealthCheck::new(Probe::Tcp(STATISTICS_PORT)));
     let main = ContainerTemplate { health, ..folder.container(&record.name, image, &mut out) };
-    let mut template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
-    template.naming.aliases.extend((spec.servers.len() > 1).then(|| record.name.clone()));
-    out.containers.extend(spec.servers.iter().filter_map(|server| {
-        let name = container_name(&record.name, spec, server).ok()?;
-        Some(ContainerSpec { name, server: Some(server.clone()), ..container_of(record, template.clone()) })
-    }));
+    let template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
+    out.containers.extend(instances::containers(snapshot, record, template.clone()));
     out.jobs.extend(spec.servers.is_empty().then(|| job(record, template)));
     out
 }

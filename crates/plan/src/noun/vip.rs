@@ -1,16 +1,18 @@
 //! A floating IP is a container of keepalived on each of its servers, in the server's own network.
 
-use super::{Expansion, container_of, folder::Folder, part_name};
+use super::{Expansion, container_of, folder::Folder, instances, part_name};
 use api::{
     Error, Name, Result, Snapshot,
     chain::control,
-    noun::{Record, Vip},
+    noun::{Record, Vip, lb::STATISTICS_PORT},
     spec::{ContainerSpec, NetworkMode, PodTemplate},
 };
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Priority of the preferred holder. A backup waits the longer the lower its own is (RFC 3768, 6.1), so all are high.
 const PRIORITY: usize = 250;
+/// Subtracted from the priority of a server whose Nginx or HAProxy does not answer. It is more than the span of all priorities.
+const UNRESPONSIVE_PENALTY: usize = 100;
 
 /// Refuses an address that is taken or changes, and chooses the virtual router id.
 pub fn settle(snapshot: &Snapshot, name: &Name, spec: Vip, before: Option<&Vip>) -> Result<Vip> {
@@ -35,16 +37,17 @@ fn container_name(name: &Name, server: &Name) -> Result<Name> {
     part_name(name, format_args!("vrrp-{server}"))
 }
 
-/// What it comes to. A server that has left the cluster has no container.
+/// What it comes to. A server that has left the cluster has no container, and one that is drained has the lowest priority.
 pub fn expand(snapshot: &Snapshot, record: &Record, spec: &Vip) -> Expansion {
     let mut out = Expansion::default();
-    let servers: Vec<_> = spec.servers.iter().filter_map(|server| snapshot.servers.get(server)).collect();
+    let mut servers: Vec<_> = spec.servers.iter().filter_map(|server| snapshot.servers.get(server)).collect();
+    servers.sort_by_key(|server| server.draining);
     let addresses: Vec<IpAddr> = servers.iter().map(|server| server.address).collect();
     for (rank, server) in servers.into_iter().enumerate() {
         let Ok(name) = container_name(&record.name, &server.name) else { continue };
         let mut folder = Folder::new(include_str!("vip/control.sh"));
         folder.text("addresses", format!("{} {}\n", spec.address, server.address));
-        folder.text("keepalived.conf", configuration(spec, &addresses, rank));
+        folder.text("keepalived.conf", configuration(spec, &addresses, rank, instances::address(snapshot, record, &server.name)));
         folder.secret("password", &spec.password);
         let mut main = folder.container(&name, &spec.image, &mut out);
         main.rights.add = vec!["NET_ADMIN".to_owned(), "NET_RAW".to_owned()];
@@ -55,7 +58,10 @@ pub fn expand(snapshot: &Snapshot, record: &Record, spec: &Vip) -> Expansion {
 }
 
 /// Only VRRP 2 has authentication, and its shortest interval is a second. A backup takes over after two missed advertisements.
-fn configuration(spec: &Vip, servers: &[IpAddr], rank: usize) -> String {
+///
+/// `program` is the address of the Nginx or HAProxy on this server. The kernel accepts connections for one that hangs, so it must also
+/// answer a request. A failure only lowers the priority: when all servers are slow, one of them still holds the address.
+fn configuration(spec: &Vip, servers: &[IpAddr], rank: usize, program: Option<Ipv4Addr>) -> String {
     let (script, own, priority) = (control(&[]).concat(), servers[rank], PRIORITY - rank * 10);
     let Vip { address, router, checks, .. } = spec;
     let check = |port| {
@@ -63,8 +69,14 @@ fn configuration(spec: &Vip, servers: &[IpAddr], rank: usize) -> String {
             "vrrp_script port{port} {{\n    script \"{script} accepts {port}\"\n    interval 1\n    fall 2\n    rise 1\n    init_fail\n}}\n"
         )
     };
-    let scripts: String = checks.iter().map(check).collect();
-    let tracked = block("track_script", checks.iter().map(|port| format!("port{port}")));
+    let request = |program| {
+        format!(
+            "vrrp_script answers {{\n    script \"{script} answers {program} {STATISTICS_PORT}\"\n    interval 2\n    fall 2\n    rise 1\n    weight -{UNRESPONSIVE_PENALTY}\n}}\n"
+        )
+    };
+    let scripts: String = checks.iter().map(check).chain(program.map(request)).collect();
+    let tracked =
+        block("track_script", checks.iter().map(|port| format!("port{port}")).chain(program.map(|_| "answers".to_owned())));
     let peers = block("unicast_peer", servers.iter().filter(|peer| **peer != own).map(IpAddr::to_string));
     let source = if peers.is_empty() { String::new() } else { format!("    unicast_src_ip {own}\n    check_unicast_src\n") };
     format!(

@@ -1,28 +1,45 @@
-//! A web server is one container of Nginx, whose configuration changes while it runs.
+//! A web server is a container of Nginx on each of its servers, whose configuration changes while it runs.
 
 use super::{
     Expansion,
     backends::Resolver,
-    container_of,
     folder::{Https, https_port},
+    instances,
     nginx::{Host, Nginx, Route},
+    vip,
 };
 use api::{
-    noun::{Record, Site, Webserver, webserver::Destination},
+    Name, Result, Snapshot,
+    noun::{Record, Site, Vip, Webserver, webserver::Destination},
     spec::{ContainerSpec, ContainerTemplate, HealthCheck, PodTemplate, Probe},
 };
 
-/// What it comes to: one container of its name.
+/// Stores a single server in the released form, and fills in what the floating IP checks.
+pub fn settle(snapshot: &Snapshot, name: &Name, mut spec: Webserver, floating_before: Option<&Vip>) -> Result<Webserver> {
+    let servers = spec.all_servers().to_vec();
+    spec.set_servers(&servers);
+    if let Some(mut floating) = spec.vip.take() {
+        // Nginx listens at port 443 only once a site has a certificate, so the check is for port 80.
+        let plain = spec.publish.iter().find(|port| port.container == 80 && port.address.is_none());
+        floating.checks = plain.and_then(|port| std::num::NonZeroU16::new(port.host)).into_iter().collect();
+        spec.vip = Some(vip::settle(snapshot, name, floating, floating_before)?);
+    }
+    Ok(spec)
+}
+
+/// Its containers of Nginx, and those of keepalived if it has a floating IP.
 pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Webserver) -> Expansion {
     let folder = nginx(resolver, spec).folder();
-    let mut out = Expansion { checked: folder.contents(), ..Expansion::default() };
+    let floating = spec.vip.as_ref().map(|floating| vip::expand(resolver.snapshot(), record, floating));
+    let mut out = Expansion { checked: folder.contents(), ..floating.unwrap_or_default() };
     let main = ContainerTemplate {
         health: Some(HealthCheck::new(Probe::Tcp(80))),
         ..folder.container(&record.name, &spec.image, &mut out)
     };
     let template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
     // The first web servers had their files in another folder. One restart gives them this one.
-    out.containers.push(ContainerSpec { server: Some(spec.server.clone()), restarts: 1, ..container_of(record, template) });
+    let containers = instances::containers(resolver.snapshot(), record, template);
+    out.containers.extend(containers.into_iter().map(|container| ContainerSpec { restarts: 1, ..container }));
     out
 }
 
@@ -49,7 +66,6 @@ fn nginx<'a, 's: 'a>(resolver: &Resolver<'s>, spec: &'a Webserver) -> Nginx<'a> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::Snapshot;
 
     #[test]
     fn each_site_is_led_to_where_it_is_served() {

@@ -3,7 +3,9 @@
 mod completion;
 mod copies;
 mod data;
+mod db_clients;
 mod histories;
+mod instances;
 mod jobs;
 mod lone;
 mod mesh;

@@ -3,7 +3,7 @@
 use super::world::world;
 use crate::ways;
 use api::{
-    Name,
+    Target,
     reach::{Attempt, Ends, Hop, Outcome, Trial},
 };
 
@@ -14,7 +14,7 @@ fn found(ends: [&str; 2], outcome: impl Fn(&Attempt) -> Outcome) -> Vec<String> 
 fn among(commands: &str, ends: [&str; 2], outcome: impl Fn(&Attempt) -> Outcome) -> Vec<String> {
     let mut world = world("server s1 1G 1\nserver s2 1G 1");
     world.run(&format!("{commands}\nsettle"));
-    let name = |text: &str| Name::parse("test", text).ok();
+    let name = |text: &str| text.parse::<Target>().ok();
     let ways = ways(&world.snapshot, &Ends { from: name(ends[0]), to: name(ends[1]) }).unwrap();
     let judged = ways.iter().map(|way| way.judge(Some(&way.attempts().map(&outcome).collect::<Vec<_>>())));
     judged.map(|view| format!("{}-{} {}", view.from, view.to, view.broken.map_or("fine", Hop::word))).collect()

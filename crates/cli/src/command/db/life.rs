@@ -100,9 +100,9 @@ pub async fn serving(client: &Client, name: &Name) -> Result<()> {
     has_servers(name, &spec, &client.get::<Vec<ServerView>>(path::SERVERS).await?)?;
     managed::up(client, which(name)).await?;
     let chain = chain::find(client, name.as_str()).await?.unwrap_or_default();
-    let replica = spec.replica.map(|server| format!(", replica on {server}")).unwrap_or_default();
+    let replica = spec.replica.as_ref().map(|server| format!(", replica on {server}")).unwrap_or_default();
     let at = cell(chain.of(Part::Name).map(|link| &link.name));
-    say::done(&format!("{name} running on {}{replica} · {at} · for clients in {}", spec.server, cell(spec.allow)));
+    say::done(&format!("{name} running on {}{replica} · {at} · for clients in {}", spec.server, cell(spec.allowed())));
     Ok(())
 }
 

@@ -12,8 +12,6 @@ use api::{
     noun::{Db, Kind, db::Account},
 };
 use clap::{Args, Subcommand};
-use ipnet::Ipv4Net;
-use std::{net::Ipv4Addr, str::FromStr};
 use wire::client::Client;
 
 #[derive(Subcommand)]
@@ -47,18 +45,7 @@ pub enum Command {
         #[command(flatten)]
         password: PasswordArgs,
     },
-    /// Replace the addresses that may connect. Open connections go on
-    ///
-    /// Example: roost db allow mysql1 10.0.0.0/16
-    Allow {
-        /// The instance
-        name: Name,
-        /// Ranges or single addresses
-        #[arg(required = true, value_delimiter = ',')]
-        ranges: Vec<RangeArg>,
-        #[command(flatten)]
-        change: TryArgs,
-    },
+    Allow(super::clients::AllowArgs),
 }
 
 #[derive(Args)]
@@ -90,19 +77,6 @@ impl PasswordArgs {
     }
 }
 
-/// `10.0.4.0/24`, or one address.
-#[derive(Clone, Copy)]
-pub struct RangeArg(pub Ipv4Net);
-
-impl FromStr for RangeArg {
-    type Err = Error;
-
-    fn from_str(text: &str) -> Result<Self> {
-        let range = text.parse().ok().or_else(|| Some(text.parse::<Ipv4Addr>().ok()?.into()));
-        range.map(Self).ok_or_else(|| Error::usage(format!("{text:?} is not a range: write it as in 10.0.4.0/24")))
-    }
-}
-
 /// Runs a command about users.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
@@ -118,18 +92,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
             let code = who.edit(client, set).await?;
             who.mention_app(client).await.map(|()| code)
         }
-        Command::Allow { name, ranges, change } => {
-            let allow = |spec: &mut Db| {
-                spec.allow = ranges.iter().map(|range| range.0).collect();
-                Ok(())
-            };
-            let (_, before): (_, Db) = noun::get(client, Kind::Db, &name).await?;
-            let code = managed::edit(client, which(&name), allow, &change).await?;
-            for gone in before.allow.iter().filter(|old| !change.dry_run && !ranges.iter().any(|range| range.0.contains(*old))) {
-                say::note(&format!("the new list replaces the old one, which had {gone}"));
-            }
-            Ok(code)
-        }
+        Command::Allow(args) => super::clients::allow(client, &args).await,
     }
 }
 

@@ -6,9 +6,9 @@ use crate::{
     command::{
         chain,
         https::{self, AcmeArgs},
-        managed,
+        instances, managed,
         noun::{self, Which},
-        site, vip,
+        site,
     },
     flags::TryArgs,
     say,
@@ -81,8 +81,10 @@ pub enum Setting {
     Resolvers,
     /// A path that backends must answer
     Check,
-    /// Its servers, as in s1,s3: replaces a server of a pair
+    /// Its servers, as in s1,s3
     Servers,
+    /// A floating IP in front of its servers
+    Vip,
     /// on or off: send the PROXY protocol to backends
     ProxyProtocol,
     /// A path that is removed from the requests below it
@@ -149,7 +151,11 @@ fn add(spec: &mut Lb, backend: Backend) {
 pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     let name = &args.lb;
     if args.setting == Setting::Servers {
-        return set_servers(client, args).await;
+        let servers = instances::parse_servers(&args.value)?;
+        return instances::set_servers::<Lb>(client, Which { kind: Kind::Lb, name }, &servers, &args.change).await;
+    }
+    if args.setting == Setting::Vip {
+        return instances::set_vip::<Lb>(client, Which { kind: Kind::Lb, name }, &args.value, &args.change).await;
     }
     let code = managed::edit(client, Which { kind: Kind::Lb, name }, |spec| args.apply(spec), &args.change).await?;
     let (_, spec): (_, Lb) = noun::get(client, Kind::Lb, name).await?;
@@ -163,21 +169,6 @@ pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
         }
         (Setting::Acme | Setting::Url, Some(host)) if spec.acme.is_some() => https::issued(client, host).await?,
         _ => {}
-    }
-    Ok(code)
-}
-
-/// Changes the servers, and waits until the balancer serves on each.
-async fn set_servers(client: &Client, args: &SetArgs) -> Result<u8> {
-    let which = Which { kind: Kind::Lb, name: &args.lb };
-    let code = noun::edit(client, which, |spec| args.apply(spec), &args.change).await?;
-    if args.change.dry_run {
-        return Ok(code);
-    }
-    managed::up(client, which).await?;
-    let (_, spec): (_, Lb) = noun::get(client, Kind::Lb, &args.lb).await?;
-    if let Some(floating) = &spec.vip {
-        vip::held(client, &args.lb, floating).await?;
     }
     Ok(code)
 }
@@ -207,10 +198,7 @@ impl SetArgs {
                 let all = value.iter().flat_map(|value| value.split([',', ' '])).map(str::parse);
                 spec.resolvers = all.collect::<Result<_, _>>().map_err(|_| wrong("IPv4 addresses, as in 192.0.2.1,192.0.2.2"))?;
             }
-            Setting::Servers => {
-                spec.servers = value.iter().flat_map(|value| value.split(',')).map(str::parse).collect::<Result<_>>()?;
-                spec.vip.iter_mut().for_each(|vip| vip.servers.clone_from(&spec.servers));
-            }
+            Setting::Servers | Setting::Vip => {}
             Setting::Check => spec.check = value.map(str::to_owned),
             Setting::ProxyProtocol => spec.proxy_protocol = switch()?,
             Setting::Log => spec.log = switch()?,

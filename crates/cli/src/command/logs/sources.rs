@@ -103,6 +103,11 @@ async fn one(client: &Client, target: &str, args: &LogsArgs) -> Result<Opened> {
         None => None,
     };
     let Ok(job) = job(client, target).await else {
+        let containers = crate::command::instance_state::containers_of(client, target).await;
+        if !containers.is_empty() {
+            let opened = join_all(containers.iter().map(|name| Source::open(client, name.as_str(), &query))).await;
+            return Ok(Opened { there: available(opened)?, job: None });
+        }
         return match error {
             Some(error) => Err(error),
             None => Ok(Opened { there: vec![Source::open(client, target, &query).await?], job: None }),
@@ -112,6 +117,11 @@ async fn one(client: &Client, target: &str, args: &LogsArgs) -> Result<Opened> {
     let id = |slot| job.instances.iter().filter(|one| by_id && one.slot == slot).find_map(|one| one.id);
     let names: Vec<_> = (1..=job.spec.count).map(|slot| (format!("{target}/{slot}"), id(slot))).collect();
     let opened = join_all(names.iter().map(|(name, id)| Source::of_instance(client, name, *id, &query))).await;
+    Ok(Opened { there: available(opened)?, job: Some(job) })
+}
+
+/// The sources that could be opened. Fails if none could.
+fn available(opened: Vec<Result<Source>>) -> Result<Vec<Source>> {
     let (there, missing): (Vec<_>, Vec<_>) = opened.into_iter().partition(Result::is_ok);
     let mut missing: Vec<Error> = missing.into_iter().filter_map(Result::err).collect();
     if there.is_empty() && !missing.is_empty() {
@@ -119,7 +129,7 @@ async fn one(client: &Client, target: &str, args: &LogsArgs) -> Result<Opened> {
     }
     // What can be had is shown, and what cannot is named.
     missing.iter().for_each(|error| say::note(&format!("left out: {}", error.message)));
-    Ok(Opened { there: there.into_iter().collect::<Result<_>>()?, job: Some(job) })
+    there.into_iter().collect()
 }
 
 /// The only instance of a job is followed as several are; a container is by itself.

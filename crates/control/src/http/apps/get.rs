@@ -191,7 +191,7 @@ impl Getting {
         };
         let serves = |world: &crate::world::World| {
             let record = managed::webserver(&world.snapshot, &host).and_then(|(name, _)| world.snapshot.records.managed(name));
-            record.is_none_or(|record| crate::view::runs(&world.snapshot, record).iter().all(|runs| runs.serves))
+            record.is_none_or(|record| crate::view::runs(&world.snapshot, record).iter().all(api::noun::Runs::serves_or_is_lost))
         };
         let _ = timeout(WEB_SERVER, self.control.world.listen().wait_for(serves)).await;
         crate::settled::settled(&self.control).await;

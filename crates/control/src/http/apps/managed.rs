@@ -80,6 +80,7 @@ pub fn database(snapshot: &Snapshot, one: &mut Furnished, before: Option<&AppRec
         image: ImageRef { name: one.part.image(), digest: None },
         // The app may be made anew on any server.
         allow: vec![snapshot.cluster.as_ref()?.range],
+        clients: Vec::new(),
         databases: account.databases.clone(),
         users: [(told(&serves.user)?, account)].into(),
         replication: secret(hex::encode(base::env::random_bytes::<16>())),
@@ -119,7 +120,15 @@ impl Site {
         let name = names.find(|name| crate::admit::container::free(snapshot, name).is_ok()).ok_or_else(gone)?;
         let on = |server: &Name, ports: &[u16]| {
             let publish = ports.iter().copied().map(port).collect();
-            let new = Webserver { server: server.clone(), image: image.clone(), publish, sites: BTreeMap::new(), quiet: false };
+            let new = Webserver {
+                server: server.clone(),
+                servers: Vec::new(),
+                vip: None,
+                image: image.clone(),
+                publish,
+                sites: BTreeMap::new(),
+                quiet: false,
+            };
             revise(control, world, &name, self.added(&name, new)?.into())
         };
         let mut tries =

@@ -59,6 +59,13 @@ accepts)
     ! command -v bash > /dev/null || exec bash -c 'exec 3<> "/dev/tcp/$1/$2"' accepts "$own" "$2"
     exec busybox nc "$own" "$2" -e true
     ;;
+answers)
+    # keepalived ends a check that has not finished when the next one is due.
+    exec 2> /dev/null
+    ! command -v bash > /dev/null ||
+        exec bash -c 'exec 3<> "/dev/tcp/$1/$2" && printf "HEAD / HTTP/1.0\r\n\r\n" >&3 && read -r _ <&3' answers "$2" "$3"
+    exec busybox wget -q --spider "http://$2:$3/"
+    ;;
 note)
     # keepalived writes each change of state to this pipe, in order.
     while read -r _ _ state _; do

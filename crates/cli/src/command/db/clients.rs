@@ -1,0 +1,163 @@
+//! The ranges and named clients that may connect to a database instance.
+
+use super::which;
+use crate::{
+    command::{chain, managed, noun},
+    flags::TryArgs,
+    say,
+};
+use api::{
+    Error, Name, Result,
+    chain::Part,
+    noun::{Db, DbClient, Kind},
+};
+use clap::Args;
+use ipnet::Ipv4Net;
+use std::{fmt, net::Ipv4Addr, str::FromStr};
+use wire::client::Client;
+
+/// A range, one address, or a named client.
+#[derive(Clone)]
+enum ClientArg {
+    Range(Ipv4Net),
+    Named(DbClient),
+}
+
+impl FromStr for ClientArg {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let range = text.parse().ok().or_else(|| Some(text.parse::<Ipv4Addr>().ok()?.into()));
+        range.map_or_else(|| text.parse().map(Self::Named), |range| Ok(Self::Range(range)))
+    }
+}
+
+impl fmt::Display for ClientArg {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Range(range) => range.fmt(f),
+            Self::Named(client) => client.fmt(f),
+        }
+    }
+}
+
+/// The ranges among these arguments.
+fn ranges(all: &[ClientArg]) -> Vec<Ipv4Net> {
+    all.iter().filter_map(|one| if let ClientArg::Range(range) = one { Some(*range) } else { None }).collect()
+}
+
+/// The named clients among these arguments.
+fn named(all: &[ClientArg]) -> Vec<DbClient> {
+    all.iter().filter_map(|one| if let ClientArg::Named(client) = one { Some(client.clone()) } else { None }).collect()
+}
+
+/// The flag `--allow` of a new instance.
+#[derive(Args)]
+pub struct AllowFlag {
+    /// Allow a range, job:NAME, container:NAME, network:NAME, server:NAME or cluster instead of the containers on its servers
+    #[arg(short, long, value_name = "CLIENT", value_delimiter = ',')]
+    allow: Vec<ClientArg>,
+}
+
+/// A range that `--allow` gives.
+pub struct RangeArg(pub Ipv4Net);
+
+impl AllowFlag {
+    /// Its ranges.
+    pub fn iter(&self) -> impl Iterator<Item = RangeArg> {
+        ranges(&self.allow).into_iter().map(RangeArg)
+    }
+
+    /// Its named clients.
+    pub fn named(&self) -> Vec<DbClient> {
+        named(&self.allow)
+    }
+}
+
+/// Replace or change the list of clients that may connect, while open connections go on
+///
+/// Example: roost db allow mysql1 job:web 192.168.1.7
+///
+/// Example: roost db allow mysql1 --add network:blue
+#[derive(Args)]
+pub struct AllowArgs {
+    /// The instance
+    name: Name,
+    /// Ranges, addresses, job:NAME, container:NAME, network:NAME, server:NAME or cluster
+    #[arg(required = true, value_delimiter = ',')]
+    clients: Vec<ClientArg>,
+    /// Add them to the list instead of replacing it
+    #[arg(long)]
+    add: bool,
+    /// Remove them from the list
+    #[arg(long, conflicts_with = "add")]
+    remove: bool,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+impl AllowArgs {
+    fn apply(&self, spec: &mut Db) -> Result<()> {
+        if self.remove {
+            return self.take_out(spec);
+        }
+        if !self.add {
+            spec.allow.clear();
+            spec.clients.clear();
+        }
+        spec.allow.extend(ranges(&self.clients));
+        spec.clients.extend(named(&self.clients));
+        Ok(())
+    }
+
+    fn take_out(&self, spec: &mut Db) -> Result<()> {
+        let (name, before) = (&self.name, spec.allowed().join(", "));
+        for one in &self.clients {
+            let count = spec.allowed().len();
+            match one {
+                ClientArg::Range(range) => spec.allow.retain(|own| own != range),
+                ClientArg::Named(DbClient::Named(bare)) => spec.clients.retain(|own| own.name() != Some(bare)),
+                ClientArg::Named(client) => spec.clients.retain(|own| own != client),
+            }
+            if spec.allowed().len() == count {
+                return Err(Error::not_found(format!("{one} is not in the list of {name}, which has {before}")));
+            }
+        }
+        if spec.allowed().is_empty() {
+            return Err(Error::usage(format!("{name} needs at least one allowed client: add another first")));
+        }
+        Ok(())
+    }
+}
+
+/// `roost db allow`.
+pub async fn allow(client: &Client, args: &AllowArgs) -> Result<u8> {
+    let (_, before): (_, Db) = noun::get(client, Kind::Db, &args.name).await?;
+    let code = managed::edit(client, which(&args.name), |spec| args.apply(spec), &args.change).await?;
+    if args.change.dry_run {
+        return Ok(code);
+    }
+    let (_, after): (_, Db) = noun::get(client, Kind::Db, &args.name).await?;
+    let ranges = before.allow.iter().filter(|old| !after.allow.iter().any(|new| new.contains(*old))).map(ToString::to_string);
+    let clients = before.clients.iter().filter(|old| !after.clients.contains(old)).map(ToString::to_string);
+    for gone in ranges.chain(clients).filter(|_| !args.remove) {
+        say::note(&format!("the new list replaces the old one, which had {gone}"));
+    }
+    list_allowed(client, &args.name).await.map(|()| code)
+}
+
+async fn list_allowed(client: &Client, name: &Name) -> Result<()> {
+    let chain = chain::find(client, name.as_str()).await?.unwrap_or_default();
+    for link in chain.of(Part::Firewall) {
+        let separator = if link.name == "others" { "" } else { ":" };
+        say::note(&format!("  {}{separator} {}", link.name, link.detail));
+    }
+    Ok(())
+}
+
+/// Says which containers can connect to a new instance, and how to allow more.
+pub async fn announce(client: &Client, name: &Name) -> Result<()> {
+    list_allowed(client, name).await?;
+    say::note(&format!("  to allow a job, a network or the cluster: roost db allow {name} --add job:<name>"));
+    Ok(())
+}
