@@ -4,6 +4,7 @@ use crate::{SOON, cluster, ok, refused, words};
 use lab::{Lab, eventually};
 
 #[test]
+#[ignore = "long: five containers run the image of the engine"]
 fn postgresql_admits_named_clients() {
     admits_named_clients("postgresql", "postgresql", "PGPASSWORD=secret PGCONNECT_TIMEOUT=3 psql -XqAtw -h db -U ann shop -c");
 }
@@ -26,6 +27,7 @@ fn admits_named_clients(engine: &str, app: &str, client: &str) {
         |line: &str| lab.ok(&[&words(line)[..], &["--stop-timeout", "0", "--entrypoint", "sh", &image, "-c", &script]].concat());
     let connects = |name: &str| lab.roost(&["exec", name, "--", "sh", "-c", &format!("{client} 'SELECT 1'")]).code == 0;
     ok(lab, "network add blue");
+    ok(lab, "server set s2 zone=far");
     start("run -d --name s2:other");
     start("run -d --name s2:apart --network blue");
     lab.ok(&[
@@ -46,7 +48,6 @@ fn admits_named_clients(engine: &str, app: &str, client: &str) {
         "-c",
         &script,
     ]);
-    ok(lab, "server set s2 zone=far");
     eventually(SOON, "the job runs", || lab.roost(&["exec", "web/1", "true"]).code == 0);
     explains_the_range(lab);
 

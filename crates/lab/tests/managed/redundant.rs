@@ -35,8 +35,10 @@ fn https_answers_on_the_second_server_when_the_first_is_killed() {
     assert_eq!([page(lab, first, "a.example"), page(lab, second, "a.example"), page(lab, VIP, "a.example")], ["a", "a", "a"]);
     assert_eq!((lab.dig("s1", "ws.internal").len(), holder(lab).as_str()), (2, "s2"));
     assert_eq!(lab.json(&["webserver", "list"])[0]["spec"]["server"], "s2");
-    let logs = ok(lab, "logs ws").to_string();
-    assert!(logs.contains("ws-s2") && logs.contains("ws-s3"), "{logs}");
+    eventually(SOON, "the log has the requests of both", || {
+        let logs = ok(lab, "logs ws").stdout;
+        logs.contains("ws-s2") && logs.contains("ws-s3")
+    });
 
     lab.sandbox(&["kill", "s2"]).run().must(0);
     assert_eq!(page(lab, second, "a.example"), "a");

@@ -10,10 +10,13 @@ use clap::{Arg, builder::Resettable};
 use std::collections::BTreeMap;
 use wire::client::Client;
 
+/// The value of a second word that is left out. An empty value would be refused, as it is for every argument.
+const ABSENT: &str = "(absent)";
+
 /// Makes the words behind the first optional: without a web server, each comes one place earlier. [`complete`] checks them.
 pub fn loosen(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
-        "url" => arg.required(false).default_value("").hide_default_value(true),
+        "url" => arg.required(false).default_value(ABSENT).hide_default_value(true),
         "backend" => arg.required_unless_present(Resettable::Reset),
         "strip_prefix" => arg.requires(Resettable::Reset),
         _ => arg,
@@ -62,6 +65,9 @@ fn choose(all: &BTreeMap<Name, Webserver>, url: &str) -> Result<Name> {
 
 /// Puts the words of `site add` into their fields, and chooses the web server if none is named.
 pub async fn complete(client: &Client, mut args: SiteArgs) -> Result<SiteArgs> {
+    if args.url == ABSENT {
+        args.url.clear();
+    }
     if let Some(name) = named(&args.first)? {
         if args.url.is_empty() {
             return Err(Error::usage("the host name of the site is missing").hint("see: roost site add --help"));
