@@ -37,6 +37,7 @@ pages! {
     balancers: "docs/balancers.md", Start::Packaged(2, &["haproxy", "nginx", "keepalived"]);
     #[ignore = "long: makes images from packages"]
     databases: "docs/databases.md", Start::Packaged(2, &["mariadb"]);
+    dumps: "docs/dumps.md", Start::Packaged(1, &["mariadb"]);
     discovery: "docs/discovery.md", Start::Cluster(1);
     encryption: "docs/encryption.md", Start::Cluster(2);
     errors: "docs/reference/errors.md", Start::Cluster(1);

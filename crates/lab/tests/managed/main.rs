@@ -10,6 +10,7 @@ mod busybox;
 mod certificates;
 mod databases;
 mod db_clients;
+mod dumps;
 mod floating;
 mod host;
 mod interim_responses;

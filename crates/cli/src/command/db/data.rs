@@ -1,5 +1,7 @@
 //! The data of a database: backups, restores, and its end.
 
+mod load;
+
 use super::which;
 use crate::{
     command::{self, login, managed, noun, stream},
@@ -40,7 +42,9 @@ pub enum Command {
         #[arg(long)]
         no_check: bool,
     },
-    /// Replace the content of a database with a backup. A backup that cannot be loaded changes nothing
+    /// Replace the content of a database with a backup or another tool's dump. A file that cannot be loaded changes nothing
+    ///
+    /// The file may be SQL or an archive of pg_dump, and may be compressed with gzip, zstd, xz or bzip2.
     ///
     /// Example: roost db restore mysql1 wordpress -f wordpress.sql
     Restore {
@@ -51,6 +55,8 @@ pub enum Command {
         /// The backup; - for standard input
         #[arg(short, long)]
         file: String,
+        #[command(flatten)]
+        options: RestoreArgs,
         #[command(flatten)]
         consent: Consent,
     },
@@ -65,6 +71,22 @@ pub enum Command {
         #[command(flatten)]
         consent: Consent,
     },
+}
+
+#[derive(Args)]
+pub struct RestoreArgs {
+    /// The database to take from a dump of several. Default: the one with the same name
+    #[arg(long, value_name = "DATABASE")]
+    from: Option<String>,
+    /// Keep the database's present locale and encoding instead of taking the dump's
+    #[arg(long)]
+    keep_locale: bool,
+    /// Accept a file that lacks the closing lines which its tool writes
+    #[arg(long)]
+    allow_incomplete: bool,
+    /// Let the dump use the administrator's rights, which reach other databases too
+    #[arg(long)]
+    trusted: bool,
 }
 
 #[derive(Args)]
@@ -123,13 +145,12 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
             }
             .map(|()| 0)
         }
-        Command::Restore { name, database, file, consent } => {
+        Command::Restore { name, database, file, options, consent } => {
             let database = Database::find(client, &name, database).await?;
-            let input: Box<dyn AsyncRead + Unpin> = match file.as_str() {
-                "-" => Box::new(io::stdin()),
-                _ => Box::new(File::open(&file).await.map_err(|error| command::unreadable(&file, &error))?),
-            };
-            consent.to(&format!("replace all data in {} of {name}", database.name), database.restore(input)).await
+            let input = load::Input::open(&file)?;
+            let RestoreArgs { from: source, keep_locale, allow_incomplete, trusted } = options;
+            let options = sqldump::Options { source, trusted, allow_incomplete, keep_locale };
+            consent.to(&format!("replace all data in {} of {name}", database.name), database.restore(input, options)).await
         }
         Command::Drop { name, database, consent } => {
             let database = Database::find(client, &name, Some(database)).await?;
@@ -138,12 +159,18 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     }
 }
 
+/// Refuses an instance that is stopped.
+pub fn must_run(instance: &Name, spec: &Db) -> Result<()> {
+    if spec.stopped {
+        return Err(Error::conflict(format!("{instance} is stopped")).hint(format!("start it: roost db start {instance}")));
+    }
+    Ok(())
+}
+
 impl<'a> Database<'a> {
     async fn find(client: &'a Client, instance: &'a Name, asked: Option<String>) -> Result<Self> {
         let (_, spec): (_, Db) = noun::get(client, Kind::Db, instance).await?;
-        if spec.stopped {
-            return Err(Error::conflict(format!("{instance} is stopped")).hint(format!("start it: roost db start {instance}")));
-        }
+        must_run(instance, &spec)?;
         let known = managed::cell(&spec.databases);
         match asked.or(spec.databases.first().filter(|_| spec.databases.len() == 1).cloned()) {
             Some(name) if spec.databases.contains(&name) => Ok(Self { client, instance, engine: spec.engine, name }),
@@ -174,9 +201,7 @@ impl<'a> Database<'a> {
         let size = Bytes(partial.as_file().sync_all().and_then(|()| partial.as_file().metadata()).map_err(failed)?.len());
         if check {
             say::note(&format!("  restoring {size} into a scratch database"));
-            let unusable =
-                Error::failed("the backup could not be restored, and was not kept").hint("--no-check keeps it all the same");
-            interruptible(self.run("verify", open()?, io::sink())).await?.or(unusable)?;
+            interruptible(self.verify(partial.reopen().map_err(failed)?)).await?;
         }
         partial.persist(&file).map_err(|refused| failed(refused.error))?;
         say::done(&format!("{} · {size}{}", file.display(), if check { " · checked by restoring it" } else { "" }));
@@ -187,15 +212,6 @@ impl<'a> Database<'a> {
         let time: String =
             api::Timestamp(base::env::now_millis()).to_string().chars().filter(char::is_ascii_digit).take(14).collect();
         format!("{}-{}-{time}.{}", self.instance, self.name, if self.engine == Engine::Mysql { "sql" } else { "dump" }).into()
-    }
-
-    async fn restore(&self, input: impl AsyncRead + Unpin) -> Result<()> {
-        say::note("  loading the backup into a scratch database first");
-        let ended = self.run("restore", input, io::sink()).await;
-        let unknown = "the restore may be unfinished: repeat it, above all after a promotion";
-        ended.map_err(|error| error.detail(unknown))?.or(Error::failed("the backup cannot be restored"))?;
-        say::done(&format!("{} of {} is restored", self.name, self.instance));
-        Ok(())
     }
 
     /// The data goes first: should this be cut off, the database is still listed, and the command can be repeated.

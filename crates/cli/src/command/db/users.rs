@@ -1,6 +1,9 @@
 //! Who may use a database instance: users, their passwords, and the addresses they connect from.
 
-use super::which;
+use super::{
+    data::{self, Database},
+    which,
+};
 use crate::{
     command::{image, managed, noun},
     flags::TryArgs,
@@ -9,7 +12,7 @@ use crate::{
 use api::{
     Error, Name, Result,
     app::AppRecord,
-    noun::{Db, Kind, db::Account},
+    noun::{Db, Kind, Noun as _, db::Account},
 };
 use clap::{Args, Subcommand};
 use wire::client::Client;
@@ -19,6 +22,8 @@ pub enum Command {
     /// Give a user all rights in a database. The user and the database are made if they are new
     ///
     /// Example: roost db grant mysql1 shop shop
+    ///
+    /// Example: roost db grant postgresql1 synapse synapse --locale C
     Grant {
         #[command(flatten)]
         who: UserArgs,
@@ -26,6 +31,12 @@ pub enum Command {
         database: String,
         #[command(flatten)]
         password: PasswordArgs,
+        /// How a new database sorts and compares text: a locale of PostgreSQL such as C or de-DE, or a collation of MariaDB
+        #[arg(long, visible_alias = "collation")]
+        locale: Option<String>,
+        /// The encoding of a new database, such as LATIN1. Default: UTF-8
+        #[arg(long, visible_alias = "charset")]
+        encoding: Option<String>,
     },
     /// Take a user's rights in one database, or remove the user. The data stays
     ///
@@ -80,8 +91,12 @@ impl PasswordArgs {
 /// Runs a command about users.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
-        Command::Grant { who, database, password } => {
+        Command::Grant { who, database, password, locale, encoding } => {
             let new = password.account(&who.user).await?;
+            if locale.is_some() || encoding.is_some() {
+                let locale = sqldump::Locale { name: locale.as_deref(), encoding: encoding.as_deref() };
+                who.create_database(client, &database, &new, &locale).await?;
+            }
             who.edit(client, |spec| who.grant(spec, &database, &new)).await
         }
         Command::Revoke { who, database } => who.edit(client, |spec| who.revoke(spec, database.as_deref())).await,
@@ -100,6 +115,21 @@ impl UserArgs {
     async fn edit(&self, client: &Client, edit: impl Fn(&mut Db) -> Result<()>) -> Result<u8> {
         let code = managed::edit(client, which(&self.name), edit, &self.change).await?;
         mention_passwords(client, &self.name).await.map(|()| code)
+    }
+
+    /// Creates a database with a locale of its own, before the grant that takes it over.
+    async fn create_database(&self, client: &Client, name: &str, new: &Account, locale: &sqldump::Locale<'_>) -> Result<()> {
+        let (_, mut spec): (_, Db) = noun::get(client, Kind::Db, &self.name).await?;
+        data::must_run(&self.name, &spec)?;
+        self.grant(&mut spec, name, new)?;
+        api::validate::check(spec.complaints())?;
+        let database = Database { client, instance: &self.name, engine: spec.engine, name: name.to_owned() };
+        match locale.create_database(spec.engine, name, &database.facts().await?)? {
+            Some(statement) if !self.change.dry_run => {
+                database.query(&statement, &format!("{name} cannot be created")).await.map(drop)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// An app has its database's password in its environment, which does not change while its container exists.

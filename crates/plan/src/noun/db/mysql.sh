@@ -49,9 +49,18 @@ become_replica() {
     sql -e 'START SLAVE'
 }
 
+# Fills the time zone tables from the image's files, once for each version of those. A replica loads its own.
+load_time_zones() {
+    [ -d /usr/share/zoneinfo ] || return 0
+    version=$(head -n 1 /usr/share/zoneinfo/tzdata.zi 2> /dev/null || echo unknown)
+    [ "$(cat "$data/time_zones" 2> /dev/null)" != "$version" ] || return 0
+    mariadb-tzinfo-to-sql /usr/share/zoneinfo 2> /dev/null | unlogged mysql && echo "$version" > "$data/time_zones"
+}
+
 # The replica gets users from the primary. Only hashes of passwords reach the binary log.
 apply() {
     echo "SET GLOBAL init_connect = x'$(hex /etc/roost/init_connect.sql)'" | sql
+    load_time_zones || echo 'the time zone tables could not be loaded' >&2
     [ "$role" = primary ] || return 0
     {
         echo "SET @roost_replica = PASSWORD('$(replication_password)');"
@@ -102,73 +111,92 @@ drop() { sql -e "DROP DATABASE IF EXISTS \`$1\`"; }
 # The container has no locale, and the client would take its input for Latin-1.
 shell() { exec mariadb --default-character-set=utf8mb4 "$@"; }
 
+# Removes what a restore leaves. The copy of the old data stays for as long as an import may need it.
 tidy() {
     rm -f "$volume/spool" "$volume/spool.new"
+    for copy in "$volume"/previous.*.sql; do [ -e "$volume/import.${copy#*/previous.}" ] || rm -f "$copy"; done
     unlogged -e 'DROP DATABASE IF EXISTS roost_scratch; DROP USER IF EXISTS roost_scratch@localhost'
 }
 
+# Completes restores that were interrupted. An import that fails has put the old data back, and must not keep the server closed.
 finish() {
     tidy
-    for spool in "$volume"/restore.*.sql; do [ ! -e "$spool" ] || load "$spool"; done
+    for pending in "$volume"/import.*.sql; do [ ! -e "$pending" ] || import "$pending" || answers; done
+    for pending in "$volume"/restore.*.sql; do [ ! -e "$pending" ] || load "$pending"; done
+    tidy
 }
 
-# Applies an extended sed script to the spooled dump, whose bytes need not be text in any locale.
-edit_spool() {
-    (umask 077 && LC_ALL=C sed -E "$1" "$volume/spool" > "$volume/spool.new")
-    mv "$volume/spool.new" "$volume/spool"
+# `roost db restore` turns a dump into a script. Its last line is: -- NONCE OFFSET trusted|restricted. The script starts at that offset.
+field() { tail -n 1 "$2" | cut -d ' ' -f "$1"; }
+script() { tail -c "+$(($(field 3 "$1") + 1))" "$1"; }
+# A view that reads another database can be created only by an account that may read it too.
+trusted_rights() { [ "$(field 4 "$1")" != trusted ] || echo ', SELECT, EXECUTE'; }
+
+# Runs standard input as an account that has all rights in the database $1, and the global rights $2. Further arguments are the client's.
+# In binary mode the client runs no commands of its own. Outside strict mode, the server only warns when it damages text.
+as_loader() {
+    unlogged -e "CREATE OR REPLACE USER roost_scratch@localhost; GRANT $2 ON *.* TO roost_scratch@localhost;
+        GRANT ALL ON \`$(echo "$1" | sed 's/_/\\_/g')\`.* TO roost_scratch@localhost" < /dev/null || return 1
+    loaded=$1
+    shift 2
+    sql --user=roost_scratch --default-character-set=utf8mb4 --comments --local-infile=0 --show-warnings "$@" "$loaded" 2>&1 |
+        LC_ALL=C awk '/^ERROR [0-9]|^ERROR( at line [0-9]+)?:/ { print substr($0, 1, 500) }
+            /^Warning \(Code 1366\): Incorrect string value/ && !damaged++ { print "text is not in the encoding that the dump declares: " $0 }
+            END { exit damaged > 0 }' >&2
 }
 
-# Prints each definer that the spooled dump's statements name, once.
-definers() {
-    LC_ALL=C awk '/^(\/\*!|CREATE DEFINER)/ {
-        for (rest = $0; match(rest, "DEFINER=`[-_.A-Za-z0-9]+`@`[-_.%/:A-Za-z0-9]+`"); rest = substr(rest, RSTART + RLENGTH))
-            if (!seen[substr(rest, RSTART, RLENGTH)]++) print substr(rest, RSTART, RLENGTH)
-    }' "$volume/spool"
-}
-
-# Views, triggers and routines fail when their definer does not exist. Those of another instance's users go to a user of this database.
-adopt() {
-    heir=$(sql -e "SELECT MIN(user) FROM mysql.db WHERE host = '%' AND REPLACE(db, CHAR(92), '') = '$1' HAVING COUNT(*)")
-    known=$(sql -e "SELECT CONCAT('DEFINER=\`', user, '\`@\`', host, '\`') FROM mysql.user")
-    [ -n "$heir" ] || return 0
-    for definer in $(definers); do
-        case $known in
-        *"$definer"*) ;;
-        *) edit_spool "\\#^(/\\*!|CREATE DEFINER)# s#$definer#DEFINER=\`$heir\`@\`%\`#" ;;
-        esac
-    done
-}
-
-# Loads a dump into a scratch database, as a user who can touch no other.
+# verify DATABASE NONCE: loads a script into a scratch database. Without its definers, no object has more rights than the loader.
 verify() {
     trap tidy EXIT
     (umask 077 && cat > "$volume/spool")
-    case $(tail -c 200 "$volume/spool" | tr -d '\000') in
-    *'-- Dump completed'*) ;;
-    *) echo 'it is cut off, or not made by mariadb-dump' >&2 && return 1 ;;
-    esac
-    adopt "$1"
-    # A routine with another collation is wrapped in statements that name the database it came from.
-    ! LC_ALL=C grep -q '^ALTER DATABASE `' "$volume/spool" || edit_spool 's/^ALTER DATABASE `[^`]+`/ALTER DATABASE/'
-    unlogged -e 'CREATE OR REPLACE DATABASE roost_scratch; CREATE OR REPLACE USER roost_scratch@localhost;
-        GRANT ALL ON roost_scratch.* TO roost_scratch@localhost; GRANT SET USER, BINLOG ADMIN ON *.* TO roost_scratch@localhost'
-    unlogged --user=roost_scratch roost_scratch < "$volume/spool"
+    if [ "$(field 2 "$volume/spool")" != "${2:-none}" ]; then
+        echo 'the dump did not arrive whole, or the roost command is older than the cluster' >&2
+        return 1
+    fi
+    unlogged -e 'CREATE OR REPLACE DATABASE roost_scratch'
+    script "$volume/spool" | LC_ALL=C sed 's/^DEFINER  =  `[^`]*`@`[^`]*`$//' |
+        as_loader roost_scratch "BINLOG ADMIN$(trusted_rights "$volume/spool")" --init-command='SET sql_log_bin = 0'
+    unlogged -e 'DROP DATABASE roost_scratch'
 }
 
-# MariaDB cannot rename a database. So a dump that has proved good is kept until it is loaded, by `finish` if need be.
+# MariaDB cannot rename a database. So a script that has proved good is kept until it is loaded, by `finish` if need be.
 restore() {
-    verify "$1"
-    mv "$volume/spool" "$volume/restore.$1.sql"
+    verify "$@"
+    disconnect "$1"
+    if ! (umask 077 && dump "$1" > "$volume/previous.$1.sql" 2> /dev/null); then
+        rm -f "$volume/previous.$1.sql"
+        echo 'warning: the old data cannot be dumped, so it is replaced without a copy to fall back on' >&2
+    fi
+    mv "$volume/spool" "$volume/import.$1.sql"
     sync -f "$volume"
-    load "$volume/restore.$1.sql"
+    import "$volume/import.$1.sql"
 }
 
+disconnect() { sql -e "SELECT CONCAT('KILL ', id, ';') FROM information_schema.processlist WHERE db = '$1'" | sql --force 2> /dev/null || true; }
+recreate() { disconnect "$1" && sql -e "CREATE OR REPLACE DATABASE \`$1\`"; }
+
+# Loads a script into its database, or else puts the old data back. After a restart, this runs while the server is still read-only.
+import() {
+    database=${1#*/import.}
+    database=${database%.sql}
+    if recreate "$database" && script "$1" | as_loader "$database" "SET USER, READ_ONLY ADMIN$(trusted_rights "$1")"; then
+        rm "$1" && sync "$volume"
+        return
+    fi
+    answers || return 1
+    if [ -e "$volume/previous.$database.sql" ]; then
+        mv "$volume/previous.$database.sql" "$volume/restore.$database.sql" && rm "$1" &&
+            load "$volume/restore.$database.sql" && echo 'the old data was put back' >&2
+    else
+        rm "$1"
+        echo 'the database holds only a part of the dump' >&2
+    fi
+    return 1
+}
+
+# Loads a dump that this instance has made itself.
 load() {
     database=${1#*/restore.}
     database=${database%.sql}
-    sql -e "SELECT CONCAT('KILL ', id, ';') FROM information_schema.processlist WHERE db = '$database'" | sql --force || true
-    sql -e "CREATE OR REPLACE DATABASE \`$database\`"
-    sql "$database" < "$1"
-    rm "$1"
-    sync "$volume"
+    recreate "$database" && sql --comments "$database" < "$1" && rm "$1" && sync "$volume"
 }

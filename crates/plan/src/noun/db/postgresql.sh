@@ -87,6 +87,47 @@ apply() {
             printf '%s\n' "SELECT format('ALTER ROLE %I PASSWORD %L', '${file##*.}', convert_from('\\x$(hex "$file")', 'UTF8')) \\gexec"
         done
     } | sql > /dev/null
+    # A failure is reported for a change, and does not keep the server from opening.
+    adopt_databases || [ ! -e /dev/shm/ready ]
+}
+
+# Hands each granted database that an administrator has created to its owner role, with its objects. The database changes hands last,
+# so an interrupted run is repeated.
+adopt_databases() {
+    granted=$(sed -n 's/^-- databases: //p' /etc/roost/wanted.sql)
+    foreign=$(sql -c "SELECT datname FROM pg_database WHERE datname = ANY (string_to_array('$granted', ' ')) AND datallowconn
+        AND pg_get_userbyid(datdba) <> 'roost_owner_' || datname") || return 1
+    for database in $foreign; do
+        adoption | sql -d "$database" -v owner="roost_owner_$database" > /dev/null || return 1
+    done
+}
+
+# Roles that owned something keep their rights as members of the new owner. Extensions and functions in untrusted languages stay the
+# superuser's. Ids below 16384 are those of built-in objects.
+adoption() {
+    cat << 'SQL'
+SET ROLE NONE; SET search_path = pg_catalog; SET default_transaction_read_only = off; SET lock_timeout = '10s';
+CREATE TEMPORARY TABLE found AS SELECT owner, replace(type, 'statistics object', 'statistics') AS type, identity FROM (
+    SELECT tableoid, oid, nspowner FROM pg_namespace WHERE nspname !~ '^pg_'
+    UNION ALL SELECT tableoid, oid, relowner FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND relpersistence <> 't'
+    UNION ALL SELECT tableoid, oid, proowner FROM pg_proc WHERE prolang IN (SELECT oid FROM pg_language WHERE lanpltrusted) OR prokind = 'a'
+    UNION ALL SELECT tableoid, oid, typowner FROM pg_type
+    UNION ALL SELECT tableoid, oid, collowner FROM pg_collation
+    UNION ALL SELECT tableoid, oid, oprowner FROM pg_operator
+    UNION ALL SELECT tableoid, oid, stxowner FROM pg_statistic_ext
+    UNION ALL SELECT tableoid, oid, cfgowner FROM pg_ts_config
+    UNION ALL SELECT tableoid, oid, dictowner FROM pg_ts_dict
+    UNION ALL SELECT tableoid, oid, srvowner FROM pg_foreign_server
+) AS object (class, id, owner), pg_identify_object(class, id, 0)
+WHERE id >= 16384 AND coalesce(schema, '') !~ '^pg_' AND NOT EXISTS (
+    SELECT FROM pg_depend WHERE (classid, objid, objsubid) = (class, id, 0) AND (deptype IN ('e', 'i') OR deptype = 'a' AND type = 'sequence'))
+UNION ALL SELECT lomowner, 'large object', oid::text FROM pg_largeobject_metadata
+UNION ALL SELECT datdba, 'database', quote_ident(datname) FROM pg_database WHERE datname = current_database();
+SELECT format('GRANT %I TO %I', :'owner', rolname) FROM pg_roles
+    WHERE oid IN (SELECT owner FROM found) AND NOT rolsuper AND rolname !~ '^(pg|roost)_'
+    AND NOT pg_has_role(oid, 'roost_users', 'MEMBER') \gexec
+SELECT format('ALTER %s %s OWNER TO %I', type, identity, :'owner') FROM found ORDER BY type = 'database' \gexec
+SQL
 }
 
 applied='coalesce(pg_last_wal_receive_lsn() <= pg_last_wal_replay_lsn(), true)'
@@ -119,36 +160,133 @@ drop() { sql -c "DROP DATABASE IF EXISTS \"$1\" WITH (FORCE)"; }
 
 # In a database of ours the shell acts as its owner, so that its users can use the tables that are made there.
 shell() {
-    has_owner=$(echo "SELECT 1 FROM pg_roles WHERE rolname = :'name'" | sql -v name="roost_owner_${1:-}" || true)
+    has_owner=$(echo "SELECT 1 FROM pg_database WHERE datname = :'name' AND pg_get_userbyid(datdba) = 'roost_owner_' || datname" |
+        sql -v name="${1:-}" || true)
     [ -z "$has_owner" ] || export PGOPTIONS="-c role=roost_owner_$1"
     become_postgres psql -v ON_ERROR_STOP=1 "$@"
 }
 
-# Loads a dump into a scratch database. All of it belongs to one role then, whoever owned it before.
-verify() {
-    trap 'rm -f "$volume/spool"; drop roost_scratch' EXIT
-    drop roost_scratch
-    sql -c 'CREATE DATABASE roost_scratch TEMPLATE template0' -c 'REVOKE ALL ON DATABASE roost_scratch FROM PUBLIC'
-    as_postgres pg_restore --dbname=roost_scratch --no-owner --no-acl --no-subscriptions --role=roost_scratch --exit-on-error
+# `roost db restore` turns a dump into a script that starts at an offset. Its last line is: -- NONCE OFFSET trusted|restricted, and then
+# in Base64 the locales to try, the extensions to install, and statements that need a superuser.
+field() { tail -n 1 "$volume/spool" | cut -d ' ' -f "$1"; }
+attachment() { field "$1" | base64 -d; }
+
+# A load must not depend on the instance's settings, nor on those that the script gives the scratch database.
+load_options='-c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0 -c default_transaction_read_only=off
+    -c client_min_messages=warning -c standard_conforming_strings=on'
+
+in_scratch() (
+    export PGCLIENTENCODING=UTF8 PGOPTIONS="$load_options -c role=none -c search_path=pg_catalog,public"
+    become_postgres psql -XqAt -v ON_ERROR_STOP=1 -d roost_scratch "$@" > /dev/null
+)
+
+# Runs psql as a user of the system and as a role that have no rights outside the scratch database.
+as_loader() (
+    export PGCLIENTENCODING=UTF8 PGOPTIONS="$load_options"
+    set -- psql -Xq -v ON_ERROR_STOP=1 -U roost_loader -d roost_scratch "$@"
+    case $setpriv_version in
+    *util-linux*) exec setpriv --reuid=65534 --regid=65534 --clear-groups "$@" > /dev/null ;;
+    *) exec su -s /bin/sh -c 'exec "$@"' -- nobody sh "$@" > /dev/null ;;
+    esac
+)
+
+# Creates the scratch database with the first of the dump's locales that this image has.
+create_scratch() {
+    attachment 5 | {
+        missing=
+        while read -r options; do
+            if refusal=$(sql -c "CREATE DATABASE roost_scratch OWNER roost_loader TEMPLATE template0 $options" 2>&1 < /dev/null); then
+                [ -z "$missing" ] || echo "warning: this instance lacks the dump's locale ($missing), so the database has $options" >&2
+                exit 0
+            fi
+            missing=${missing:-$options}
+        done
+        echo "$refusal" >&2
+        exit 1
+    }
+    sql -c 'REVOKE ALL ON DATABASE roost_scratch FROM PUBLIC'
 }
 
-# Gives the scratch database the dump's grants, except to roles that do not exist here, and the old database's own settings and grants.
+# An extension belongs to the database's owner if that may install it, and else to the superuser. The script fills its tables.
+install_extensions() {
+    {
+        cat << 'SQL'
+CREATE FUNCTION pg_temp.install(extension text, schema text) RETURNS void LANGUAGE plpgsql SET search_path = public AS $$
+DECLARE command text := format('CREATE EXTENSION IF NOT EXISTS %I %s CASCADE', extension, 'SCHEMA ' || quote_ident(schema));
+BEGIN
+    IF schema IS NOT NULL AND to_regnamespace(quote_ident(schema)) IS NULL THEN
+        EXECUTE format('CREATE SCHEMA %I AUTHORIZATION roost_loader', schema);
+    END IF;
+    BEGIN
+        SET LOCAL ROLE roost_loader;
+        EXECUTE command;
+    EXCEPTION WHEN insufficient_privilege THEN
+        EXECUTE command;
+    END;
+END $$;
+SQL
+        attachment 6
+        cat << 'SQL'
+SELECT format('GRANT SELECT, UPDATE%s ON %s TO roost_loader', CASE WHEN relkind <> 'S' THEN ', INSERT, DELETE' END, c.oid::regclass),
+    format('GRANT USAGE ON SCHEMA %s TO roost_loader', relnamespace::regnamespace)
+    FROM pg_extension, pg_class c WHERE c.oid = ANY (extconfig) \gexec
+SELECT format('GRANT USAGE ON FOREIGN DATA WRAPPER %I TO roost_loader', fdwname) FROM pg_foreign_data_wrapper \gexec
+SELECT 'GRANT SET ON PARAMETER session_replication_role TO roost_loader' WHERE current_setting('server_version_num')::int >= 150000 \gexec
+SQL
+    } | in_scratch -v SHOW_CONTEXT=never
+}
+
+# Runs the script, and prints its error or else its first warnings. A psql that knows \restrict refuses its own commands too.
+run_script() {
+    if as_loader -c "\\restrict $1" 2> /dev/null; then set -- -c "\\restrict $1"; else set --; fi
+    if tail -c "+$(($(field 3) + 1))" "$volume/spool" |
+        as_loader "$@" -f - -c 'SET client_min_messages = error' -c COMMIT -c ANALYZE 2> "$volume/spool.log"; then
+        sed -n 's/^psql:<stdin>:[0-9]*: WARNING: */warning: /p' "$volume/spool.log" | awk '!seen[$0]++ && ++count <= 10' >&2
+    else
+        sed -nE '/ERROR:|FATAL:|error:/,$ { s/^psql:<stdin>:/line /; p; }' "$volume/spool.log" | cut -c 1-500 >&2
+        return 1
+    fi
+}
+
+discard_scratch() {
+    drop roost_scratch
+    echo "SELECT 'DROP OWNED BY roost_loader', 'DROP ROLE roost_loader' WHERE to_regrole('roost_loader') IS NOT NULL \\gexec" | sql
+}
+
+# verify DATABASE NONCE: loads a script into a scratch database. All of it belongs to the database's owner then, whoever owned it before.
+verify() {
+    trap 'rm -f "$volume/spool" "$volume/spool.log"; discard_scratch' EXIT
+    (umask 077 && cat > "$volume/spool")
+    if [ "$(field 2)" != "${2:-none}" ]; then
+        echo 'the dump did not arrive whole, or the roost command is older than the cluster' >&2
+        return 1
+    fi
+    discard_scratch
+    sql -c 'CREATE ROLE roost_loader LOGIN BYPASSRLS'
+    create_scratch
+    install_extensions
+    [ "$(field 4)" != trusted ] || sql -c 'ALTER ROLE roost_loader SUPERUSER'
+    run_script "$2"
+    in_scratch -c "REASSIGN OWNED BY roost_loader TO \"roost_owner_$1\"" -c 'DROP OWNED BY roost_loader'
+    attachment 7 | in_scratch
+}
+
+# Gives the scratch database the old one's own settings and grants. The dump's settings apply where the old one has none.
 carry_over() {
-    pg_restore --list "$volume/spool" | sed -nE '/^[0-9]+; [0-9]+ [0-9]+ (DEFAULT )?ACL /p' > /dev/shm/grants
-    [ ! -s /dev/shm/grants ] ||
-        pg_restore --use-list=/dev/shm/grants --no-owner --file=- "$volume/spool" | sql -d roost_scratch -v ON_ERROR_STOP=0 > /dev/null
     printf '%s\n' "
-        INSERT INTO pg_db_role_setting SELECT new.oid, setrole, setconfig FROM pg_db_role_setting, pg_database old, pg_database new
-            WHERE setdatabase = old.oid AND old.datname = :'old' AND new.datname = 'roost_scratch';
+        CREATE TEMPORARY TABLE merged AS SELECT setrole, array_agg(item) AS items FROM (
+            SELECT DISTINCT ON (setrole, split_part(item, '=', 1)) setrole, item FROM pg_db_role_setting, pg_database d, unnest(setconfig) item
+            WHERE setdatabase = d.oid AND datname IN (:'old', 'roost_scratch') AND setrole <> 'roost_loader'::regrole
+            ORDER BY setrole, split_part(item, '=', 1), datname = 'roost_scratch') AS chosen GROUP BY setrole;
+        DELETE FROM pg_db_role_setting USING pg_database d WHERE setdatabase = d.oid AND datname = 'roost_scratch';
+        INSERT INTO pg_db_role_setting SELECT oid, setrole, items FROM merged, pg_database WHERE datname = 'roost_scratch';
         SELECT format('GRANT %s ON DATABASE roost_scratch TO %s', privilege_type, grantee::regrole)
             FROM pg_database, aclexplode(datacl) WHERE datname = :'old' AND grantee <> 0 \gexec" | sql -v old="$1"
 }
 
 # The scratch database takes the place of the old one in one transaction.
 restore() {
-    (umask 077 && cat > "$volume/spool")
-    verify < "$volume/spool"
-    sql -d roost_scratch -c "REASSIGN OWNED BY roost_scratch TO \"roost_owner_$1\"" -c "ALTER DATABASE roost_scratch OWNER TO \"roost_owner_$1\""
+    verify "$@"
     carry_over "$1"
     drop roost_replaced
     # The first rename locks new clients out, and waits 5 s for the present ones to go.
@@ -161,8 +299,8 @@ restore() {
 }
 
 finish() {
-    rm -f "$volume/spool"
+    rm -f "$volume/spool" "$volume/spool.log"
     "$0" apply
-    drop roost_scratch
+    discard_scratch
     drop roost_replaced
 }

@@ -72,8 +72,10 @@ fn role(name: &str, rights: &str) -> String {
 
 /// For psql. Each database belongs to a role of its own, which its users act as: so all of them can change all of its tables.
 pub fn postgresql(spec: &Db) -> String {
-    let mut text =
-        [role(REPLICA, "LOGIN REPLICATION"), role("roost_scratch", "SUPERUSER"), role("roost_users", "NOLOGIN")].concat();
+    // The script reads the first line, and takes over those of these databases that an administrator has created.
+    let names: Vec<&str> = spec.databases.iter().map(String::as_str).collect();
+    let mut text = format!("-- databases: {}\n", names.join(" "));
+    text += &[role(REPLICA, "LOGIN REPLICATION"), role("roost_users", "NOLOGIN")].concat();
     // A client of the template blocks new databases, and what it leaves there would be in them.
     text += "REVOKE ALL ON DATABASE template1 FROM PUBLIC;\n";
     for database in &spec.databases {
@@ -112,9 +114,12 @@ fn slot(is_wanted: bool) -> String {
     )
 }
 
+/// The rules for the socket inside the container. The role roost_loader exists only while a dump is loaded.
+const LOCAL_RULES: &str = "local roost_scratch roost_loader trust\nlocal all all peer\n";
+
 /// PostgreSQL's own rules about who connects from where.
 pub fn hba(spec: &Db, replica: Option<Ipv4Net>) -> String {
     let clients = spec.allow.iter().map(|range| format!("host all all {range} scram-sha-256\n"));
     let replica = replica.map(|range| format!("host replication {REPLICA} {range} scram-sha-256\n"));
-    std::iter::once("local all all peer\n".to_owned()).chain(clients).chain(replica).collect()
+    std::iter::once(LOCAL_RULES.to_owned()).chain(clients).chain(replica).collect()
 }

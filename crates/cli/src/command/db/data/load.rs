@@ -1,0 +1,169 @@
+//! Converts a dump on this machine, and streams the resulting script into its instance.
+
+use super::Database;
+use crate::{
+    command::{self, noun, stream},
+    say,
+};
+use api::{
+    Bytes, Error, Result,
+    chain::control,
+    noun::{Db, Kind, db::Engine},
+};
+use base::supervise::Scope;
+use sqldump::{Facts, Options, Target};
+use std::{
+    convert::Infallible,
+    fs::File,
+    io::{BufWriter, Read},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+use tokio::io;
+use tokio_util::io::SyncIoBridge;
+use wire::exec::{self, Ended};
+
+/// Bytes of the script that may wait between the conversion and the connection.
+const BUFFER: usize = 256 << 10;
+/// Time between two lines of progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
+/// Words in the engines' errors that say that the dump needs more rights than its database has.
+const DENIALS: [&str; 5] = ["permission denied", "must be superuser", "Access denied", "command denied", "only superuser"];
+
+/// A dump that is being read.
+pub struct Input {
+    reader: Box<dyn Read + Send>,
+    /// The number of bytes that have been read.
+    count: Arc<AtomicU64>,
+}
+
+impl Input {
+    fn new(reader: impl Read + Send + 'static) -> Self {
+        Self { reader: Box::new(reader), count: Arc::default() }
+    }
+
+    /// Opens a file, or standard input for `-`.
+    pub fn open(file: &str) -> Result<Self> {
+        if file == "-" {
+            return Ok(Self::new(std::io::stdin()));
+        }
+        if std::path::Path::new(file).is_dir() {
+            return Err(Error::usage(format!("{file} is a directory"))
+                .hint("turn a directory of pg_dump into SQL with pg_restore --create --file dump.sql, and restore that file"));
+        }
+        File::open(file).map(Self::new).map_err(|error| command::unreadable(file, &error))
+    }
+}
+
+impl Read for Input {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let length = self.reader.read(buffer)?;
+        self.count.fetch_add(length as u64, Ordering::Relaxed);
+        Ok(length)
+    }
+}
+
+/// How a load ended in the instance, and the conversion's notes for the user.
+struct Loaded {
+    ended: Ended,
+    notes: Vec<String>,
+}
+
+impl Database<'_> {
+    /// Runs SQL as the administrator, outside any database, and returns its rows. `failure` is the message if it fails.
+    pub async fn query(&self, sql: &str, failure: &str) -> Result<String> {
+        let bare_rows = if self.engine == Engine::Mysql { "--skip-column-names" } else { "-XqAt" };
+        let (stream, mut rows) = (stream::open(self.client, self.instance, control(&["shell", bare_rows])).await?, Vec::new());
+        exec::run(stream, sql.as_bytes(), &mut rows).await?.or(Error::failed(failure))?;
+        Ok(String::from_utf8_lossy(&rows).into_owned())
+    }
+
+    /// Asks the instance what it supports, and which locale the database has.
+    pub async fn facts(&self) -> Result<Facts> {
+        let failure = format!("{} does not answer", self.instance);
+        Ok(Facts::parse(&self.query(&Facts::query(self.engine, &self.name), &failure).await?))
+    }
+
+    pub(super) async fn restore(&self, input: Input, options: Options) -> Result<()> {
+        say::note("  loading the backup into a scratch database first");
+        let is_trusted = options.trusted;
+        let Loaded { ended, notes } = self.load("restore", input, options).await?;
+        let mut failure = Error::failed("the backup cannot be restored");
+        if !is_trusted && DENIALS.iter().any(|words| ended.complaint.contains(words)) {
+            failure = failure.hint(format!("a dump has rights only in {}; if you trust the file, add --trusted", self.name));
+        }
+        let warnings = ended.complaint.clone();
+        ended.or(failure)?;
+        notes.iter().for_each(|note| say::note(&format!("  {note}")));
+        warnings.lines().for_each(say::note);
+        say::done(&format!("{} of {} is restored", self.name, self.instance));
+        Ok(())
+    }
+
+    /// Loads a backup that the instance has just made into a scratch database.
+    pub(super) async fn verify(&self, backup: File) -> Result<()> {
+        let unusable =
+            Error::failed("the backup could not be restored, and was not kept").hint("--no-check keeps it all the same");
+        match self.load("verify", Input::new(backup), Options { trusted: true, ..Options::default() }).await {
+            Ok(loaded) => loaded.ended.or(unusable),
+            Err(error) if error.kind == api::Kind::Failed => Err(unusable.detail(error.message)),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn target(&self, options: Options) -> Result<Target> {
+        let (_, spec): (_, Db) = noun::get(self.client, Kind::Db, self.instance).await?;
+        let users = spec.users.into_iter().filter(|(_, account)| account.databases.contains(&self.name));
+        Ok(Target {
+            engine: self.engine,
+            database: self.name.clone(),
+            users: users.map(|(user, _)| user).collect(),
+            facts: self.facts().await?,
+            nonce: hex::encode(base::env::random_bytes::<12>()),
+            options,
+        })
+    }
+
+    /// The instance receives the whole script before it loads any of it, so an error of the conversion changes nothing.
+    async fn load(&self, verb: &str, input: Input, options: Options) -> Result<Loaded> {
+        let target = self.target(options).await?;
+        let stream = stream::open(self.client, self.instance, control(&[verb, &self.name, &target.nonce])).await?;
+        let ((reader, writer), count) = (io::duplex(BUFFER), Arc::clone(&input.count));
+        let mut script = BufWriter::with_capacity(BUFFER, SyncIoBridge::new(writer));
+        let converting = Scope::blocking(move || sqldump::convert(input, &mut script, &target));
+        let running = exec::run(stream, reader, io::sink());
+        let progress = show_progress(&count);
+        tokio::pin!(converting, running, progress);
+        let mut notes = None;
+        loop {
+            tokio::select! {
+                converted = &mut converting, if notes.is_none() => notes = Some(converted.map_err(Error::failed)??),
+                ended = &mut running => {
+                    let unknown = "the restore may be unfinished: repeat it, above all after a promotion";
+                    let ended = ended.map_err(|error| if verb == "restore" { error.detail(unknown) } else { error })?;
+                    // A conversion that fails closes the script, and the instance may refuse that before the error arrives here.
+                    if notes.is_none() && ended.complaint.contains("did not arrive whole") {
+                        (&mut converting).await.map_err(Error::failed)??;
+                    }
+                    return Ok(Loaded { ended, notes: notes.unwrap_or_default() });
+                }
+                never = &mut progress => match never {},
+            }
+        }
+    }
+}
+
+async fn show_progress(count: &AtomicU64) -> Infallible {
+    let started = base::env::timer();
+    loop {
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+        say::note(&format!(
+            "  {} read, still working after {} s",
+            Bytes(count.load(Ordering::Relaxed)),
+            started.elapsed().as_secs()
+        ));
+    }
+}

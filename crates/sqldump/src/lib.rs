@@ -1,0 +1,78 @@
+//! Converts a dump of MariaDB, MySQL or PostgreSQL into a script that loads one database of a managed instance.
+//!
+//! The conversion streams, and holds one statement in memory at a time. It never changes row data. It is not the security boundary:
+//! the instance runs the script as an account that has rights in one database only.
+//!
+//! The script's last line is a comment with the caller's nonce. It is written only after the whole dump has been read, and the
+//! instance loads nothing without it.
+
+mod facts;
+mod locale;
+mod mysql;
+mod postgresql;
+mod scanner;
+mod script;
+mod selection;
+mod source;
+mod statement;
+#[cfg(test)]
+mod tests;
+
+pub use facts::Facts;
+pub use locale::Locale;
+
+use api::{Error, Result, noun::db::Engine};
+use source::Source;
+use std::io::{self, Read, Write};
+
+/// The database that a dump is converted for.
+pub struct Target {
+    /// The engine of its instance.
+    pub engine: Engine,
+    /// Its name.
+    pub database: String,
+    /// The users that have rights in it.
+    pub users: Vec<String>,
+    /// What its instance supports.
+    pub facts: Facts,
+    /// A random word of letters and digits that marks the end of the script.
+    pub nonce: String,
+    /// The user's choices.
+    pub options: Options,
+}
+
+/// Choices about how a dump is restored.
+#[derive(Clone, Default)]
+pub struct Options {
+    /// The database to take from a dump of several.
+    pub source: Option<String>,
+    /// Whether the dump may use the administrator's rights.
+    pub trusted: bool,
+    /// Whether a dump without its tool's closing lines is accepted.
+    pub allow_incomplete: bool,
+    /// Whether the target keeps its locale and encoding when the dump names others.
+    pub keep_locale: bool,
+}
+
+/// Reads a dump and writes its script. Returns notes for the user about what was left out or replaced.
+pub fn convert(input: impl Read, output: &mut dyn Write, target: &Target) -> Result<Vec<String>> {
+    let script = script::Script::new(output, target);
+    match (target.engine, source::open(input)?) {
+        (Engine::Mysql, Source::Text(text)) => mysql::convert(text, script),
+        (Engine::Mysql, Source::Archive(_)) => Err(wrong_engine("an archive of pg_dump", "MariaDB")),
+        (Engine::Postgresql, source) => postgresql::convert(source, script),
+    }
+}
+
+fn wrong_engine(found: &str, engine: &str) -> Error {
+    Error::failed(format!("the file is {found}, and the instance runs {engine}"))
+}
+
+fn unreadable(error: io::Error) -> Error {
+    match error.kind() {
+        io::ErrorKind::UnexpectedEof => Error::failed("the dump is cut off: the file ends in the middle of its data"),
+        _ => Error::failed(format!("the dump is damaged or cannot be read: {error}")),
+    }
+}
+
+const TRUSTED_HINT: &str = "if you trust the file, add --trusted";

@@ -1,0 +1,64 @@
+//! Gives views, triggers, routines and events a definer that is a user of the target database.
+//!
+//! An object whose definer does not exist fails when it is used. One whose definer is root could reach every database.
+
+use crate::{script::Script, statement::Statement};
+use api::{Error, Result};
+use std::ops::Range;
+
+/// Replaces or adds the `DEFINER` clause, if the statement defines such an object.
+///
+/// The clause gets a line of its own with doubled spaces. The instance removes those lines for its trial load, in which every object
+/// belongs to the account that loads it.
+pub fn assign(statement: &mut Statement, script: &mut Script<'_>) -> Result<()> {
+    let Some(clause) = clause(statement) else { return Ok(()) };
+    let target = script.target;
+    let (user, host) = account(statement, clause.clone());
+    let is_own = host == "%" && target.users.contains(&user);
+    let (user, host) = if is_own || target.options.trusted && target.facts.has("account", &format!("{user}@{host}")) {
+        (user, host)
+    } else {
+        let (heir, heir_host) = match target.users.first() {
+            Some(first) => (first.as_str(), "%"),
+            None if target.options.trusted => ("root", "localhost"),
+            None => {
+                return Err(Error::conflict(format!("{} has no user that could own its views and routines", target.database))
+                    .hint("give it one with: roost db grant <instance> <user> <database>"));
+            }
+        };
+        if !host.is_empty() {
+            script.note("definers were replaced", format!("{user}@{host} with {heir}@{heir_host}"));
+        }
+        (heir.to_owned(), heir_host.to_owned())
+    };
+    let line = format!("\nDEFINER  =  `{}`@`{}`\n", user.replace('`', "``"), host.replace('`', "``"));
+    if clause.is_empty() {
+        let next = statement.value(clause.start);
+        statement.replace(clause.start..clause.start + 1, &format!("{line}{next}"));
+    } else {
+        statement.replace(clause, &line);
+    }
+    Ok(())
+}
+
+/// The tokens of the clause. The range is empty, and marks the place for one, if the statement has none.
+fn clause(statement: &Statement) -> Option<Range<usize>> {
+    const OBJECTS: &str = "VIEW|TRIGGER|FUNCTION|PROCEDURE|EVENT|PACKAGE";
+    if !statement.starts("CREATE|ALTER") || statement.starts("ALTER FUNCTION|PROCEDURE") {
+        return None;
+    }
+    let start = statement.skip(statement.skip(1, "OR REPLACE"), "ALGORITHM = UNDEFINED|MERGE|TEMPTABLE");
+    let is_rest =
+        |index: &usize| statement.at(*index, "SQL SECURITY") || statement.at(statement.skip(*index, "AGGREGATE"), OBJECTS);
+    if statement.at(start, "DEFINER =") {
+        return (start + 3..statement.len()).find(is_rest).map(|end| start..end);
+    }
+    is_rest(&start).then_some(start..start)
+}
+
+fn account(statement: &Statement, clause: Range<usize>) -> (String, String) {
+    if clause.is_empty() {
+        return Default::default();
+    }
+    (statement.value(clause.start + 2), (clause.start + 4..clause.end).map(|index| statement.value(index)).collect())
+}

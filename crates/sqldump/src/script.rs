@@ -1,0 +1,139 @@
+//! The script that is being written, and what both engines track while they write it.
+
+use crate::{
+    Target,
+    selection::{Admission, Selection, listed},
+    statement::Statement,
+};
+use api::{Error, Result};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Write,
+};
+
+/// Maximum number of different `SET` statements that are remembered. Dump tools write a few dozen.
+const SETTINGS_MAX: usize = 1024;
+
+pub struct Script<'a> {
+    pub target: &'a Target,
+    pub selection: Selection,
+    /// Whether the chosen database has a `CREATE` statement.
+    pub creates_objects: bool,
+    /// Whether a dump tool's closing lines were seen. Only then is a dump without objects believed to be one of an empty database.
+    pub has_footer: bool,
+    /// The closing lines that the dump has announced and not yet delivered.
+    pub awaited: BTreeSet<&'static str>,
+    output: &'a mut dyn Write,
+    written: u64,
+    /// The offset at which the chosen database starts. The instance ignores what comes before.
+    start: u64,
+    /// The line that is being written, counted from `start`.
+    line: u64,
+    settings: Vec<Vec<u8>>,
+    notes: BTreeMap<&'static str, BTreeSet<String>>,
+}
+
+impl<'a> Script<'a> {
+    pub fn new(output: &'a mut dyn Write, target: &'a Target) -> Self {
+        Self {
+            target,
+            selection: Selection::new(target),
+            creates_objects: false,
+            has_footer: false,
+            awaited: BTreeSet::new(),
+            output,
+            written: 0,
+            start: 0,
+            line: 1,
+            settings: Vec::new(),
+            notes: BTreeMap::new(),
+        }
+    }
+
+    pub fn write(&mut self, bytes: &[u8]) -> Result<()> {
+        self.written += bytes.len() as u64;
+        self.line += memchr::memchr_iter(b'\n', bytes).count() as u64;
+        self.output.write_all(bytes).map_err(|error| Error::failed(format!("cannot send the dump: {error}")))
+    }
+
+    /// Writes empty lines up to this line, so that the engine's errors name the lines of the user's file.
+    pub fn move_to(&mut self, line: u64) -> Result<()> {
+        (self.line..line).try_for_each(|_| self.write(b"\n"))
+    }
+
+    pub fn statement(&mut self, statement: Statement) -> Result<()> {
+        self.move_to(statement.line)?;
+        self.write(&statement.render())?;
+        self.write(b";\n")
+    }
+
+    /// Writes a statement that changes only the session. It is repeated when a database is chosen later.
+    pub fn setting(&mut self, statement: Statement) -> Result<()> {
+        let (line, mut text) = (statement.line, statement.render());
+        text.extend_from_slice(b";\n");
+        if self.selection.has_chosen() {
+            self.move_to(line)?;
+            self.write(&text)?;
+        }
+        self.settings.retain(|earlier| *earlier != text);
+        if self.settings.len() < SETTINGS_MAX {
+            self.settings.push(text);
+        }
+        Ok(())
+    }
+
+    /// Decides about a statement of the current database, and starts the script again if that database is chosen now.
+    pub fn admit(&mut self, preamble: impl FnOnce() -> String) -> Result<Admission> {
+        let admission = self.selection.admit();
+        if admission == Admission::Begin {
+            (self.start, self.line, self.creates_objects) = (self.written, 1, false);
+            self.write(preamble().as_bytes())?;
+            let settings = self.settings.concat();
+            self.write(&settings)?;
+        }
+        Ok(admission)
+    }
+
+    pub fn note(&mut self, heading: &'static str, name: impl Into<String>) {
+        self.notes.entry(heading).or_default().insert(name.into());
+    }
+
+    /// Notes that a statement about the whole instance was left out. Only its keywords are shown: it may contain a password.
+    pub fn leave_out(&mut self, statement: &Statement) {
+        let words = if statement.starts("GRANT|REVOKE") { 1 } else { 2 };
+        let keywords: Vec<String> = (0..words).map(|index| statement.value(index).to_ascii_uppercase()).collect();
+        self.note("statements about the whole instance were left out", keywords.join(" "));
+    }
+
+    /// Fails for a statement that the end of the file has cut.
+    pub fn check_terminated(&self, statement: &Statement) -> Result<()> {
+        if statement.is_terminated || self.target.options.allow_incomplete || statement.len() == 1 && statement.starts("COMMIT") {
+            return Ok(());
+        }
+        Err(incomplete(&format!("the statement on line {} has no semicolon", statement.line)))
+    }
+
+    /// Checks that the dump is whole, and writes the last line: the nonce, the start offset, the trust, and these texts in Base64.
+    pub fn finish(mut self, attachments: &[String]) -> Result<Vec<String>> {
+        if let Some(missing) = self.awaited.first().filter(|_| !self.target.options.allow_incomplete) {
+            return Err(incomplete(&format!("it lacks {missing}")));
+        }
+        let others = self.selection.finish()?;
+        if !self.creates_objects && (!self.has_footer || !others.is_empty()) {
+            return Err(Error::failed("the dump creates no tables, so restoring it would only delete the data")
+                .hint("to run SQL in the present database, pipe it into: roost db shell <instance> <database>"));
+        }
+        others.into_iter().for_each(|name| self.note("other databases of the dump were left out", name));
+        let fields: String = attachments.iter().map(|text| format!(" {}", STANDARD.encode(format!("{text}\n")))).collect();
+        let trust = if self.target.options.trusted { "trusted" } else { "restricted" };
+        let trailer = format!("\n-- {} {} {trust}{fields}\n", self.target.nonce, self.start);
+        self.write(trailer.as_bytes())?;
+        self.output.flush().map_err(|error| Error::failed(format!("cannot send the dump: {error}")))?;
+        Ok(self.notes.into_iter().map(|(heading, names)| format!("{heading}: {}", listed(names.into_iter()))).collect())
+    }
+}
+
+fn incomplete(reason: &str) -> Error {
+    Error::failed(format!("the dump is cut off: {reason}")).hint("if you know that the file is whole, add --allow-incomplete")
+}
