@@ -231,6 +231,10 @@ impl Converter<'_> {
         for option in edits::remove_mysql_table_options(&mut statement) {
             self.script.note("table options that MariaDB lacks were left out", option);
         }
+        // A table's default names the database of its sequence, even in a dump that names no database elsewhere.
+        if self.script.selection.current.is_empty() && statement.starts("CREATE TABLE") {
+            edits::unqualify_sequences(&mut statement);
+        }
         definer::assign(&mut statement, &mut self.script)?;
         self.write(statement)
     }

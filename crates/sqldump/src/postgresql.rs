@@ -173,6 +173,14 @@ impl Converter<'_> {
         let is_about_instance = INSTANCE_STATEMENTS.iter().any(|pattern| statement.starts(pattern))
             && !statement.at(1, "USER MAPPING")
             || statement.starts("GRANT|REVOKE") && (!statement.contains("ON") || statement.contains("ON TABLESPACE|PARAMETER"));
+        // Each backup has this statement for each user, and the instance writes it again.
+        if statement.starts("ALTER ROLE")
+            && statement.at(3, "IN DATABASE")
+            && statement.at(6, "SET")
+            && statement.value(7) == "role"
+        {
+            return Ok(());
+        }
         if is_about_instance {
             self.script.leave_out(&statement);
         } else if statement.starts("CREATE DATABASE") {

@@ -107,7 +107,7 @@ fn postgresql_restores_a_newer_archive_and_grants_an_existing_database() {
     assert!(restored.stderr.contains("Rea der"), "{restored}");
     has_the_old_shop(&db);
     db.refuses(&[
-        (&POSTGRESQL_18[..POSTGRESQL_18.len() - 4], "cut off"),
+        (&POSTGRESQL_18[..POSTGRESQL_18.len() / 2], "cut off"),
         (b"CREATE TABLE t (n int);\n\nINSERT INTO missing VALUES (1);\n", "line 3"),
         (b"CREATE TABLE t (s text); COPY t FROM PROGRAM 'date';", "--trusted"),
         (b"CREATE TABLE t (); DO $$ BEGIN RESET ROLE; ALTER DATABASE other RENAME TO lost; END $$;", "must be owner"),

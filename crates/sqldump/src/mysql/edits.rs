@@ -54,6 +54,15 @@ pub fn unqualify(statement: &mut Statement, database: &str) {
     }
 }
 
+/// Removes any database's name from the sequences that a statement uses.
+pub fn unqualify_sequences(statement: &mut Statement) {
+    for index in 0..statement.len() {
+        if statement.at(index, "NEXTVAL|LASTVAL (") && statement.at(index + 3, ".") {
+            statement.replace(index + 2..index + 4, "");
+        }
+    }
+}
+
 /// Removes the options of MySQL's tables that MariaDB refuses. Returns those whose absence changes the table's behaviour.
 pub fn remove_mysql_table_options(statement: &mut Statement) -> Vec<String> {
     let mut removed = Vec::new();
