@@ -27,6 +27,8 @@ pub struct Status {
     pub vrrp: Option<Vrrp>,
     /// When that state began.
     pub since: Option<Timestamp>,
+    /// Of a database: the engine refused the stored settings, and runs with the last ones that worked.
+    pub settings_refused: bool,
     /// Of a replica: it receives changes from the primary.
     pub replicating: Option<bool>,
     /// Of a replica: the age of the changes that it has received and not applied.

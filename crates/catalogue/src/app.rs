@@ -61,6 +61,8 @@ pub struct App {
 /// The table `[packages]` of an app.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packages {
+    /// The Debian release that the packages come from.
+    pub release: &'static str,
     /// Names of packages, beside the base.
     pub install: Vec<String>,
     /// Files by their absolute paths. What begins as a script does can be run.

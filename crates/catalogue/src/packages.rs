@@ -20,8 +20,8 @@ const INSTALL: &str = "RUN --mount=type=cache,id=apt-lists,target=/var/lib/apt/l
 impl Packages {
     /// Whose packages.
     pub const DISTRIBUTION: &str = "debian";
-    /// The release. It does not follow the server's release, because it decides the major version of every database.
-    pub const RELEASE: &str = "bookworm";
+    /// The supported releases. The first is the default on every server, because the release decides the major version of a database.
+    pub const RELEASES: [&str; 2] = ["bookworm", "trixie"];
     /// Directory of the files in what the recipe copies from.
     const FILES: &str = "files";
     /// The same for the files of the compile stage.
@@ -35,7 +35,16 @@ impl Packages {
         let sources = self.compile.iter().flat_map(|compile| &compile.files);
         let files = self.files.iter().chain(sources).flat_map(|(path, content)| [path.clone(), content.clone()]);
         let image = tag(&[self.recipe()].into_iter().chain(files).collect::<Vec<_>>());
-        format!("app/{app}:{image}")
+        if self.release == Self::RELEASES[0] {
+            format!("app/{app}:{image}")
+        } else {
+            format!("app/{app}:{image}-{}", self.release)
+        }
+    }
+
+    /// Name of the base of its release, which takes the place of [`Self::BASE`] in a build.
+    pub fn base(&self) -> String {
+        format!("packages/{}:{}", Self::DISTRIBUTION, self.release)
     }
 
     /// The recipe that makes the image.
@@ -129,6 +138,7 @@ mod tests {
     #[test]
     fn a_recipe_as_it_is_built() {
         let packages = Packages {
+            release: "bookworm",
             install: vec!["nginx-light".into()],
             files: [("/etc/a.conf".to_owned(), "a\n".to_owned()), ("/bin/start".to_owned(), "#!/bin/sh\n".to_owned())].into(),
             run: vec!["echo \"hi\" > /x".into()],
@@ -154,6 +164,7 @@ mod tests {
         let image = packages.image("x");
         assert!(image.starts_with("app/x:") && image.len() == "app/x:".len() + TAG);
         for other in [
+            Packages { release: "trixie", ..packages.clone() },
             Packages { files: BTreeMap::new(), ..packages.clone() },
             Packages { install: vec!["nginx".into()], ..packages.clone() },
         ] {

@@ -10,6 +10,7 @@ mod backup;
 mod call;
 mod clock;
 mod commits;
+mod database;
 pub mod discovery;
 mod events;
 pub mod found;

@@ -131,7 +131,8 @@ async fn is_valid(control: &Control, snapshot: &Snapshot, record: &Record) -> Re
     }
 }
 
-fn archive(control: &Control, files: Vec<(String, GivenText)>) -> Result<Vec<u8>> {
+/// Packs files, with their secrets opened, for the `check` of a container's script.
+pub fn archive(control: &Control, files: Vec<(String, GivenText)>) -> Result<Vec<u8>> {
     let failed = |error| Error::failed(format!("cannot pack a configuration: {error}"));
     let mut bytes = Vec::new();
     let mut out = Packer::new(&mut bytes, Options::default());

@@ -19,7 +19,10 @@ impl Lab {
         if let Some(name) = &kept_name {
             self.typed(&["image", "import", &file, name]).limit(MADE).run().must(0);
         }
-        let (socket, request) = (self.socket("s1").display().to_string(), format!(r#"{{"app": "{app}", "from": "packages"}}"#));
+        // `app@release` names another Debian release than the default.
+        let (app, release) = app.split_once('@').unwrap_or((app, "bookworm"));
+        let request = format!(r#"{{"app": "{app}", "from": "packages", "release": "{release}"}}"#);
+        let socket = self.socket("s1").display().to_string();
         let made =
             self.inside(OUTSIDE, &["curl", "-sS", "--unix-socket", &socket, "--json", &request, "http://roost/v1/images:app"]);
         let made = made.limit(MADE).run().must(0);

@@ -256,5 +256,7 @@ fn container(runs: &Runs, status: Option<&Status>) -> Link {
     detail.extend(status.and_then(|status| status.lag).map(|lag| format!(", lag: {lag}")));
     let cut =
         status.is_some_and(|status| status.replicating == Some(false)).then(|| "it receives nothing from the primary".to_owned());
+    let refused = status.is_some_and(|status| status.settings_refused);
+    let cut = cut.or_else(|| refused.then(|| "it refused its settings and runs with the last good ones: see its log".to_owned()));
     Link::new(Part::Container, &runs.name, detail).unless(trouble(runs).or(cut))
 }

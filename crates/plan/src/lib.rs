@@ -66,6 +66,7 @@ pub use noun::{
     Expansion, Followed,
     backends::{followed_services, front_of},
     db_clients::database_of,
+    db::{advance_upgrade, database_trial, upgrade_helper},
     expand, expansion,
     first::set_first_network,
     followed, inborn,

@@ -6,6 +6,7 @@
 
 pub mod acme;
 pub mod client;
+pub mod database_ca;
 pub mod dialogue;
 pub mod exec;
 pub mod frames;

@@ -62,6 +62,9 @@ pub struct AppImageRequest {
     /// What it is made from; its makers' image when absent, and packages where that cannot be pulled.
     #[serde(default)]
     pub from: Option<Origin>,
+    /// The Debian release whose packages it is made from. Default: bookworm.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<String>,
     /// Who pulls it.
     #[serde(default)]
     pub login: Option<Login>,

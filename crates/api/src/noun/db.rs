@@ -1,5 +1,13 @@
 //! Databases: an instance of MariaDB or PostgreSQL, with its users and perhaps a replica.
 
+pub mod settings;
+mod tls;
+mod upgrade;
+
+pub use settings::{Limits, Settings};
+pub use tls::{DbTls, TlsMode};
+pub use upgrade::{Previous, Upgrade, UpgradeAction, UpgradePhase, Upgrades};
+
 use super::{Noun, Secret};
 use crate::{
     Name, Timestamp,
@@ -31,7 +39,7 @@ pub struct Db {
     /// The server of a read-only replica.
     #[serde(default)]
     pub replica: Option<Name>,
-    /// An image of the engine, based on Debian, Ubuntu or Alpine.
+    /// An image of the engine, based on Debian, Ubuntu or Alpine. A change starts an upgrade, and shows here when that is done.
     pub image: ImageRef,
     /// Addresses that clients may connect from. Default: the container subnets of its servers.
     #[serde(default)]
@@ -54,6 +62,18 @@ pub struct Db {
     /// The primary is shut down.
     #[serde(default)]
     pub stopped: bool,
+    /// Engine settings by their lower-case names. The engine checks them before they are used.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub settings: Settings,
+    /// The memory and CPU limits of the primary, and of the replica.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub limits: Limits,
+    /// TLS for its connections. Default: off.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tls: DbTls,
+    /// The state of its upgrades.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub upgrades: Upgrades,
     /// Kept by the manager.
     #[serde(default)]
     pub history: History,
@@ -69,6 +89,16 @@ pub struct History {
     pub replica: Timestamp,
     /// Changes of the image.
     pub upgrades: u32,
+    /// Restarts for settings that the engine cannot reload.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restarts: u32,
+    /// Restarts of the primary alone, between the phases of upgrades.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub primary_restarts: u32,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// A user.
@@ -151,12 +181,14 @@ impl Noun for Db {
         if self.replica.as_ref() == Some(&self.server) {
             out.push(format!("the primary is on {}: put the replica on another server", self.server));
         }
+        out.extend(settings::validate(self));
+        out.extend(self.tls.validate());
         out
     }
 
     fn secrets(&mut self) -> Vec<(String, &mut Secret)> {
         let users = self.users.iter_mut().map(|(user, account)| (format!("the password of {user}"), &mut account.password));
-        users.chain([("the replication password".to_owned(), &mut self.replication)]).collect()
+        users.chain([("the replication password".to_owned(), &mut self.replication)]).chain(self.tls.secrets()).collect()
     }
 
     fn ports(&mut self) -> Option<&mut Vec<PublishedPort>> {

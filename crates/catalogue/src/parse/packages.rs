@@ -12,6 +12,7 @@ use toml::Value;
 pub fn packages(fields: &mut Fields, out: &mut Complaints) -> Option<Packages> {
     let mut fields = Fields::new("packages.", fields.table("packages", out)?);
     let packages = Packages {
+        release: Packages::RELEASES[0],
         install: install(&mut fields, out),
         files: files(&mut fields, out),
         run: run(&mut fields, out),

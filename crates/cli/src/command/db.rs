@@ -3,6 +3,8 @@
 mod clients;
 mod data;
 mod life;
+mod settings;
+mod upgrade;
 mod users;
 
 use super::{
@@ -20,7 +22,7 @@ use api::{
     chain::control,
     noun::{
         Db, Kind, Spec,
-        db::{Engine, volume},
+        db::{DbTls, Engine, TlsMode, volume},
     },
     path,
     view::{ServerView, VolumeView},
@@ -72,6 +74,9 @@ pub enum Command {
     Data(data::Command),
     #[command(flatten)]
     Life(life::Command),
+    #[command(flatten)]
+    Settings(settings::Command),
+    Upgrade(upgrade::UpgradeArgs),
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -112,6 +117,11 @@ pub struct AddArgs {
     /// An image of the engine, based on Debian, Ubuntu or Alpine. Default: made of Debian's packages
     #[arg(long)]
     pub image: Option<String>,
+    /// The major version: 10.11 (default) or 11.8 of MariaDB, 15 (default) or 17 of PostgreSQL
+    #[arg(long, value_name = "VERSION", conflicts_with = "image")]
+    pub engine_version: Option<String>,
+    #[command(flatten)]
+    pub settings: settings::SettingsArgs,
     #[command(flatten)]
     pub change: TryArgs,
 }
@@ -135,6 +145,9 @@ const TABLE: Table = Table {
         column("ALLOWED", |row| cell(spec(row).iter().flat_map(|spec| spec.allowed()))),
         column("REPLICA", |row| or_dash(spec(row).and_then(|spec| spec.replica.as_ref()))),
         column("STATE", state),
+        wide("TLS", |row| or_dash(spec(row).map(|spec| spec.tls.mode.word()))),
+        wide("MEMORY", |row| or_dash(spec(row).and_then(|spec| spec.limits.memory))),
+        wide("CPU", |row| or_dash(spec(row).and_then(|spec| spec.limits.cpu))),
         wide("LAG", |row| or_dash(row.chain.lag)),
         wide("CONNECTIONS", |row| or_dash(row.chain.connections)),
     ],
@@ -142,6 +155,9 @@ const TABLE: Table = Table {
 
 /// The state of the primary; degraded if that serves and the replica does not follow it.
 fn state(row: &Row) -> String {
+    if spec(row).is_some_and(|spec| spec.upgrades.active().is_some()) {
+        return "upgrading".to_owned();
+    }
     let serves = row.view.runs.first().is_some_and(|primary| primary.serves);
     if serves && row.chain.links.iter().any(|link| link.fault.is_some()) { "degraded".to_owned() } else { row.state() }
 }
@@ -165,14 +181,17 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Users(command) => users::run(client, command).await,
         Command::Data(command) => data::run(client, command).await,
         Command::Life(command) => life::run(client, command).await,
+        Command::Settings(command) => settings::run(client, command).await,
+        Command::Upgrade(args) => upgrade::run(client, args).await,
     }
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
-    let (engine, app) = match args.engine {
-        EngineArg::Mysql => (Engine::Mysql, "mariadb"),
-        EngineArg::Postgresql => (Engine::Postgresql, "postgresql"),
+    let engine = match args.engine {
+        EngineArg::Mysql => Engine::Mysql,
+        EngineArg::Postgresql => Engine::Postgresql,
     };
+    let app = upgrade::app(engine, args.engine_version.as_deref())?;
     let mut account = args.password.account(&args.user).await?;
     account.databases.insert(args.database.clone());
     let servers: Vec<Name> = std::iter::once(args.server.clone()).chain(args.replica.clone()).collect();
@@ -188,8 +207,13 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         replication: managed::generated(),
         publish: Vec::new(),
         stopped: false,
+        settings: Default::default(),
+        limits: Default::default(),
+        tls: DbTls { mode: TlsMode::On, ..DbTls::default() },
+        upgrades: Default::default(),
         history: Default::default(),
     };
+    args.settings.read()?.apply(&mut spec);
     managed::prepare(client, &mut spec, &servers, &args.change).await?;
     let name = &managed::name(client, args.name, Kind::Db, engine.word()).await?;
     finds_its_data(client, name, &spec).await?;
@@ -198,6 +222,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         life::serving(client, name).await?;
         clients::announce(client, name).await?;
         users::mention_passwords(client, name).await?;
+        settings::confirm_added(client, name, &spec).await?;
     }
     Ok(code)
 }

@@ -40,8 +40,10 @@ pub fn image(asked: Option<String>, app: &str) -> ImageRef {
 /// Makes or pulls an image, unless the cluster has it.
 pub async fn obtain(client: &Client, image: &mut ImageRef) -> Result<()> {
     if let Some(app) = image.name.strip_prefix(OF_STORE) {
-        let request =
-            AppImageRequest { app: app.to_owned(), files: crate::store::own()?.files, from: Some(Origin::Packages), login: None };
+        // `app@release` names the Debian release.
+        let (app, release) = app.split_once('@').map_or((app, None), |(app, release)| (app, Some(release.to_owned())));
+        let files = crate::store::own()?.files;
+        let request = AppImageRequest { app: app.to_owned(), files, from: Some(Origin::Packages), release, login: None };
         image.name = getting::image(client, &request).await?;
         return Ok(());
     }

@@ -57,10 +57,20 @@ pub fn user(snapshot: &Snapshot, record: &ImageRecord) -> Option<String> {
     needed_by(snapshot, &record.digest)
 }
 
+/// The digests of the images that database instances could be rolled back to, each with its instance.
+pub fn rollback_images(snapshot: &Snapshot) -> impl Iterator<Item = (&api::Name, &str)> {
+    snapshot.records.of(api::noun::Kind::Db).filter_map(|record| {
+        let api::noun::Spec::Db(db) = &record.spec else { return None };
+        Some((&record.name, db.upgrades.previous.as_ref()?.image.digest.as_deref()?))
+    })
+}
+
 /// A container or job that needs content, whatever name leads to it.
 pub fn needed_by(snapshot: &Snapshot, digest: &str) -> Option<String> {
     let uses = |template: &PodTemplate| template.containers.iter().any(|c| c.image.digest.as_deref() == Some(digest));
     let lone = snapshot.containers.values().find(|spec| uses(&spec.template)).map(|spec| format!("container {}", spec.name));
+    let kept = rollback_images(snapshot).find(|(_, own)| *own == digest);
+    let lone = lone.or(kept.map(|(name, _)| format!("db {name} until its upgrade is finalized")));
     lone.or_else(|| {
         let job = snapshot.jobs.values().find(|job| uses(&job.template) || job.history.iter().any(|old| uses(&old.template)));
         job.map(|job| format!("job {}", job.name))

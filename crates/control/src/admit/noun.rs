@@ -66,7 +66,9 @@ fn changed(snapshot: &Snapshot, known: &ContainerSpec, spec: ContainerSpec, now:
     validate::check(validate::pod(&spec.template))?;
     let new = spec.template.publish.iter().filter(|port| moves || !known.template.publish.contains(port));
     are_free(snapshot, &new.copied().collect::<Vec<_>>(), &spec.name, Reach::On(spec.server.as_ref()))?;
-    if !moves {
+    // Other limits need room on the server, which the trial placement below finds out.
+    let limits = |spec: &ContainerSpec| spec.template.containers.first().map(|main| main.limits.clone());
+    if !moves && limits(known) == limits(&spec) {
         let placed = snapshot.container_plans.get(&spec.name).and_then(|plan| Some(plan.placement.as_ref()?.server.clone()));
         return plan::check_platform(snapshot, &spec.template, placed.as_slice());
     }

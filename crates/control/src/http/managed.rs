@@ -63,6 +63,7 @@ pub async fn certificates(State(control): State<Control>) -> Json<Vec<Certificat
         fronts
             .filter(|(_, front)| front.tls.is_some() || front.acme.is_some())
             .map(|(record, front)| view(record, front))
+            .chain(crate::database::certificates(&snapshot))
             .collect(),
     )
 }

@@ -179,6 +179,7 @@ async fn replace(
         admitted(&control, snapshot, succeed(before, name, with_digests(snapshot, spec.clone(), before)?, query.generation)?)
     };
     let promotion = Box::pin(try_out(&control, &which, query, &admitted)).await?;
+    let restart = Box::pin(crate::database::check(&control, kind, &admitted)).await?;
     let changed = change(&control, query.dry_run, |world| {
         let snapshot = &world.snapshot;
         if let Spec::Network(network) = &spec
@@ -188,7 +189,7 @@ async fn replace(
             let cluster = plan::set_first_network(snapshot, network)?;
             return Decision::saying(format!("change {word} {name}")).put(world, key::CLUSTER.to_owned(), &cluster);
         }
-        let fresh = admitted(snapshot)?;
+        let fresh = restart.applied_to(admitted(snapshot)?);
         if Kind::MANAGED.contains(&kind) && snapshot.records.get(kind, name).is_some_and(|before| before.spec == fresh.spec) {
             return Ok(Decision::unchanged(format!("{word} {name} needs no change")));
         }
@@ -263,6 +264,7 @@ fn with_digests(snapshot: &Snapshot, mut spec: Spec, before: Option<&Record>) ->
 /// The record as it is stored, unless the cluster stands against it.
 fn admitted(control: &Control, snapshot: &Snapshot, record: Record) -> api::Result<Record> {
     let before = snapshot.records.get(record.spec.kind(), &record.name).map(AsRef::as_ref);
+    let record = crate::database::with_certificate(control, snapshot, record)?;
     let mut fresh = admit::site::check(plan::settle(snapshot, record, before)?, before, &control.secrets)?;
     // A version whose key was given up cannot be restored.
     fresh.history.retain_mut(|old| old.sealed_values().iter().all(|value| control.secrets.open(value).is_ok()));

@@ -4,6 +4,7 @@ mod apps;
 mod certificates;
 mod commits;
 mod copies;
+mod databases;
 mod follow;
 mod keyring;
 mod keys;
@@ -25,6 +26,7 @@ pub fn start(control: &Control) {
     apps::start(control);
     commits::start(control);
     copies::start(control);
+    databases::start(control);
     transfers::start(control);
     volumes::start(control);
     snapshots::start(control);

@@ -11,6 +11,8 @@ mod certificates;
 mod databases;
 mod db_clients;
 mod dumps;
+mod db_settings;
+mod db_upgrades;
 mod floating;
 mod host;
 mod interim_responses;

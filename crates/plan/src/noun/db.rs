@@ -4,17 +4,21 @@
 //! replica's data in the volume of the same name. So the name always leads to the primary.
 
 mod sql;
+mod upgrade;
+
+pub use upgrade::{advance_upgrade, upgrade_helper};
 
 use super::{Expansion, container_of, folder::Folder, part_name};
 use api::{
-    Bytes, Error, Name, Result, Snapshot, Span,
+    Bytes, Cpu, Error, Name, Result, Snapshot, Span,
+    assignment::GivenText,
     chain::control,
     noun::{
         Db, Kind, Record, Spec,
-        db::{DATA, Engine, History, volume},
+        db::{DATA, Engine, History, TlsMode, Upgrade, UpgradePhase, settings, settings::TABLE_NAME_CASE, volume},
     },
     plan::Placement,
-    report::Phase,
+    report::{InstanceReport, Phase},
     server::Liveness,
     spec::{ContainerSpec, ContainerTemplate, HealthCheck, Mount, PodTemplate, Power, Probe},
 };
@@ -35,7 +39,15 @@ pub fn settle(snapshot: &Snapshot, record: &Record, mut spec: Db, before: Option
     }
     spec.allow.sort();
     spec.allow.dedup();
-    let Some(before) = before else { return Ok(Db { history: History { primary: now, replica: now, upgrades: 0 }, ..spec }) };
+    let Some(before) = before else {
+        let history = History { primary: now, replica: now, ..History::default() };
+        return Ok(Db { history, upgrades: Default::default(), ..spec });
+    };
+    if before.settings.get(TABLE_NAME_CASE) != spec.settings.get(TABLE_NAME_CASE) {
+        return Err(Error::usage(format!(
+            "{TABLE_NAME_CASE} can be set only when an instance is added: a change hides its tables"
+        )));
+    }
     if before.engine != spec.engine {
         return Err(Error::usage(format!("{name} cannot change its engine")));
     }
@@ -47,8 +59,7 @@ pub fn settle(snapshot: &Snapshot, record: &Record, mut spec: Db, before: Option
     if before.replica != spec.replica {
         spec.history.replica = now;
     }
-    spec.history.upgrades += u32::from(before.image.digest != spec.image.digest);
-    Ok(spec)
+    upgrade::admit(snapshot, record, spec, before)
 }
 
 /// A replica takes over only with a whole copy, and only when the primary takes no more writes, as far as anybody can know.
@@ -77,6 +88,17 @@ fn placement<'a>(snapshot: &'a Snapshot, container: &Name) -> Option<&'a Placeme
     snapshot.container_plans.get(container)?.placement.as_ref()
 }
 
+/// The report about a container, unless it is about the run before a restart that was asked for.
+fn report<'a>(snapshot: &'a Snapshot, container: &Name) -> Option<&'a InstanceReport> {
+    let spec = snapshot.containers.get(container)?;
+    let at = placement(snapshot, container).filter(|at| at.belongs_to(spec.created))?;
+    snapshot.report_of(at).filter(|report| report.asked.is_none_or(|asked| asked >= spec.restarts))
+}
+
+fn is_serving(snapshot: &Snapshot, container: &Name) -> bool {
+    report(snapshot, container).is_some() && placement(snapshot, container).is_some_and(|at| snapshot.serves(at))
+}
+
 fn subnet(snapshot: &Snapshot, server: &Name) -> Option<Ipv4Net> {
     snapshot.servers.get(server).map(|server| server.subnet)
 }
@@ -95,30 +117,79 @@ pub fn replica_address(snapshot: &Snapshot, name: &Name) -> Option<Ipv4Addr> {
 pub fn expand(snapshot: &Snapshot, record: &Record, spec: &Db) -> Expansion {
     let mut out = Expansion::default();
     let name = &record.name;
-    let pod = |container: &Name, server, out: &mut Expansion| {
-        let main = folder(snapshot, name, spec, server).container(container, &spec.image, out);
-        PodTemplate { allow: spec.allow.clone(), stop_grace: STOP, ..PodTemplate::new(tuned(main, name, spec.engine)) }
+    let starting = spec.upgrades.active().filter(|upgrade| upgrade.phase == UpgradePhase::Starting);
+    let pod = |container: &Name, server: &Name, out: &mut Expansion| {
+        let upgraded = starting.filter(|_| *server == spec.server).map(|upgrade| upgraded(spec, upgrade));
+        let own = upgraded.as_ref().unwrap_or(spec);
+        let role = if *server == spec.server { "primary" } else { "replica" };
+        let main = folder(snapshot, name, own, role).container(container, &own.image, out);
+        PodTemplate { allow: spec.allow.clone(), stop_grace: STOP, ..PodTemplate::new(tuned(main, name, spec)) }
     };
     let on = |server: &Name, created, template| ContainerSpec {
         server: Some(server.clone()),
         created,
-        restarts: spec.history.upgrades,
+        restarts: spec.history.upgrades + spec.history.restarts,
         ..container_of(record, template)
     };
     let mut primary = PodTemplate { publish: spec.publish.clone(), ..pod(name, &spec.server, &mut out) };
     primary.allow.extend(spec.replica.as_ref().and(replica_address(snapshot, name)).map(Ipv4Net::from));
     let power = if spec.stopped { Power::Off } else { Power::On };
-    out.containers.push(ContainerSpec { power, ..on(&spec.server, spec.history.primary, primary) });
+    if starting.is_some_and(|upgrade| upgrade.major) {
+        // A failed start returns to the old data, which would lose what a client had written meanwhile.
+        primary.allow = vec![Ipv4Net::from(Ipv4Addr::LOCALHOST)];
+    }
+    let primary = on(&spec.server, spec.history.primary, primary);
+    out.containers.push(ContainerSpec { power, restarts: primary.restarts + spec.history.primary_restarts, ..primary });
     if let (Some(server), Ok(name)) = (&spec.replica, replica_name(name)) {
         let template = pod(&name, server, &mut out);
         out.containers.push(ContainerSpec { name, ..on(server, spec.history.replica, template) });
     }
+    add_upgrade_helper(snapshot, record, spec, &mut out);
     out
 }
 
-fn folder(snapshot: &Snapshot, name: &Name, spec: &Db, server: &Name) -> Folder {
+/// The instance as it is after an upgrade.
+fn upgraded(spec: &Db, upgrade: &Upgrade) -> Db {
+    let mut next = Db { image: upgrade.image.clone(), ..spec.clone() };
+    next.settings.extend(upgrade.settings.clone());
+    next
+}
+
+/// Adds the container with the new image that checks and converts the data in the primary's volume.
+fn add_upgrade_helper(snapshot: &Snapshot, record: &Record, spec: &Db, out: &mut Expansion) {
+    let upgrade = spec.upgrades.active().filter(|upgrade| upgrade.phase != UpgradePhase::Starting);
+    let Some((upgrade, name)) = upgrade.zip(upgrade_helper(&record.name).ok()) else { return };
+    let main = folder(snapshot, &record.name, spec, "upgrade").container(&name, &upgrade.image, out);
+    let mut main = ContainerTemplate { health: None, ..tuned(main, &record.name, spec) };
+    // The helper has the primary's limits. It reserves next to nothing, since the primary is idle while the helper works.
+    main.limits.memory_reservation = spec.limits.memory.map(|_| Bytes(16 << 20));
+    main.limits.cpu_reservation = spec.limits.cpu.map(|_| Cpu(10));
+    let template = PodTemplate { stop_grace: Span::seconds(0), ..PodTemplate::new(main) };
+    let server = Some(spec.server.clone());
+    out.containers.push(ContainerSpec { name, server, created: upgrade.started, ..container_of(record, template) });
+}
+
+/// The files with which a running container tries these settings, limits and certificate.
+pub fn database_trial(spec: &Db) -> Vec<(String, GivenText)> {
+    let mut folder = Folder::new("");
+    add_settings(&mut folder, spec);
+    folder.contents()
+}
+
+fn add_settings(folder: &mut Folder, spec: &Db) {
+    folder.text("settings", settings::render(&spec.settings, spec.limits));
+    folder.text("tls", spec.tls.mode.word());
+    spec.tls.served().into_iter().for_each(|tls| folder.certificate("server", tls));
+}
+
+fn folder(snapshot: &Snapshot, name: &Name, spec: &Db, role: &str) -> Folder {
     let mut folder = Folder::new(include_str!("db/control.sh"));
-    let role = if *server == spec.server { "primary" } else { "replica" };
+    let server = spec.replica.as_ref().filter(|_| role == "replica").unwrap_or(&spec.server);
+    let upgrade = spec.upgrades.latest.as_ref().map(|upgrade| format!("{} {}\n", upgrade.phase.word(), upgrade.started.0));
+    folder.text("upgrade", upgrade.unwrap_or_else(|| "none 0\n".to_owned()));
+    folder.text("settings.sh", include_str!("db/settings.sh"));
+    folder.text("upgrade.sh", include_str!("db/upgrade.sh"));
+    add_settings(&mut folder, spec);
     let domain = snapshot.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str());
     let number = snapshot.servers.get(server).map_or(0, |server| server.number);
     folder.text("role", format!("{role} {} {name}.{domain} {number}\n", spec.history.replica.0));
@@ -128,19 +199,27 @@ fn folder(snapshot: &Snapshot, name: &Name, spec: &Db, server: &Name) -> Folder 
     match spec.engine {
         Engine::Mysql => {
             folder.text("engine.sh", include_str!("db/mysql.sh"));
+            folder.text("engine_settings.sh", include_str!("db/mysql_settings.sh"));
+            folder.text("engine_upgrade.sh", include_str!("db/mysql_upgrade.sh"));
+            folder.text("my.cnf", include_str!("db/my.cnf"));
             folder.text("wanted.sql", sql::mysql(spec));
             folder.text("init_connect.sql", sql::init_connect(spec, replica));
         }
         Engine::Postgresql => {
             folder.text("engine.sh", include_str!("db/postgresql.sh"));
+            folder.text("engine_settings.sh", include_str!("db/postgresql_settings.sh"));
+            folder.text("engine_upgrade.sh", include_str!("db/postgresql_upgrade.sh"));
             folder.text("wanted.sql", sql::postgresql(spec));
-            folder.text("pg_hba.conf", sql::hba(spec, replica));
+            let kind = if spec.tls.mode == TlsMode::Required { "\nhostssl " } else { "\nhost " };
+            folder.text("pg_hba.conf", sql::hba(spec, replica).replace("\nhost ", kind));
         }
     }
     folder
 }
 
-fn tuned(mut main: ContainerTemplate, name: &Name, engine: Engine) -> ContainerTemplate {
+fn tuned(mut main: ContainerTemplate, name: &Name, spec: &Db) -> ContainerTemplate {
+    let engine = spec.engine;
+    (main.limits.memory, main.limits.cpu) = (spec.limits.memory, spec.limits.cpu);
     main.mounts.push(Mount { source: volume(name), target: DATA.to_owned(), read_only: false, ..Default::default() });
     main.health = Some(HealthCheck {
         start_period: START,

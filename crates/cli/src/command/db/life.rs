@@ -1,6 +1,6 @@
-//! The life of a database instance: stop and start, its replica, promotion, upgrades.
+//! The life of a database instance: stop and start, its replica, and promotion.
 
-use super::{data::Database, which};
+use super::which;
 use crate::{
     command::{
         self, chain,
@@ -16,7 +16,6 @@ use api::{
     chain::{Part, control},
     noun::{Db, Kind},
     path,
-    spec::ImageRef,
     view::{Changed, ServerView},
 };
 use clap::{Args, Subcommand};
@@ -59,18 +58,6 @@ pub enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// Go to another minor version: back up every database into this directory, then restart with the image
-    ///
-    /// An image that does not start is taken back, with exit code 7.
-    ///
-    /// Example: roost db upgrade mysql1 --image mariadb:10.11
-    Upgrade {
-        #[command(flatten)]
-        one: One,
-        /// The new image
-        #[arg(long)]
-        image: String,
-    },
 }
 
 #[derive(Args)]
@@ -85,12 +72,17 @@ pub struct One {
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Stop(one) => one.set(client, |spec| spec.stopped = true).await,
-        Command::Start(one) => one.set(client, |spec| spec.stopped = false).await,
+        Command::Start(one) => {
+            let code = one.set(client, |spec| spec.stopped = false).await?;
+            if !one.change.dry_run {
+                super::settings::confirm_started(client, &one.name).await?;
+            }
+            Ok(code)
+        }
         Command::Replica { one, server } => {
             one.set(client, |spec| spec.replica = Some(server.clone()).filter(|server| server.as_str() != "none")).await
         }
         Command::Promote { one, force } => one.promote(client, force).await,
-        Command::Upgrade { one, image } => one.upgrade(client, ImageRef { name: image, digest: None }).await,
     }
 }
 
@@ -169,24 +161,5 @@ impl One {
         serving(client, name).await?;
         say::note(&format!("  {name} has no replica now; for a new one: roost db replica {name} <server>"));
         Ok(0)
-    }
-
-    async fn upgrade(&self, client: &Client, mut image: ImageRef) -> Result<u8> {
-        let instance = &self.name;
-        let (_, before): (_, Db) = noun::get(client, Kind::Db, instance).await?;
-        if self.change.dry_run {
-            return command::would(&format!("back up {instance}, and restart it with {}", image.name));
-        }
-        managed::obtain(client, &mut image).await?;
-        for name in before.databases {
-            Database { client, instance, engine: before.engine, name }.back_up(None, true).await?;
-        }
-        match self.set(client, |spec| spec.image = image.clone()).await {
-            Err(error) if error.kind == api::Kind::NotPlaced => {
-                self.set(client, |spec| spec.image = before.image.clone()).await?;
-                Err(Error { kind: api::Kind::RolledBack, ..error }.detail(format!("{instance} runs {} again", before.image.name)))
-            }
-            other => other,
-        }
     }
 }

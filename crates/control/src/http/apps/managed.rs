@@ -86,6 +86,10 @@ pub fn database(snapshot: &Snapshot, one: &mut Furnished, before: Option<&AppRec
         replication: secret(hex::encode(base::env::random_bytes::<16>())),
         publish: Vec::new(),
         stopped: false,
+        settings: Default::default(),
+        limits: Default::default(),
+        tls: Default::default(),
+        upgrades: Default::default(),
         history: Default::default(),
     };
     one.remembered.volumes = [(volume, api::noun::db::DATA.to_owned())].into();

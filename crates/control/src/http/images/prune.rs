@@ -58,6 +58,7 @@ pub fn keep(world: &World) -> BTreeSet<String> {
     let jobs = snapshot.jobs.values();
     let jobs = jobs.flat_map(|job| std::iter::once(&job.template).chain(job.history.iter().map(|old| &old.template)));
     let used = lone.chain(jobs).flat_map(|template| digests(template));
+    let used = used.chain(admit::image::rollback_images(snapshot).map(|(_, digest)| digest.to_owned()));
     named.chain(pushed).chain(used).collect()
 }
 
@@ -165,6 +166,7 @@ fn names(world: &World, all: bool) -> Decision {
 fn in_use(world: &World, digest: &str) -> bool {
     let snapshot = &world.snapshot;
     let lone = snapshot.containers.values().any(|spec| digests(&spec.template).any(|used| used == digest));
+    let lone = lone || admit::image::rollback_images(snapshot).any(|(_, kept)| kept == digest);
     lone || snapshot.jobs.values().any(|job| {
         let old = job.history.iter().any(|old| digests(&old.template).any(|used| used == digest));
         old || digests(&job.template).any(|used| used == digest)

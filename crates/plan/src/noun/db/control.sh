@@ -1,12 +1,12 @@
 #!/bin/sh
-# Drives a database. engine.sh has what differs between MariaDB and PostgreSQL.
+# Drives a database. The files named engine*.sh have what differs between MariaDB and PostgreSQL.
 # POSIX has pipefail since 2024, and BusyBox has it too. Debian 12's sh does not, but its images have bash.
 # shellcheck disable=SC3040
 (set -o pipefail) 2> /dev/null || exec bash "$0" "$@"
 set -euo pipefail
 cd /
 volume=/var/lib/database
-# primary or replica; a number that each new replica has another of; the primary's host name; this server's number.
+# primary, replica, or upgrade for the helper of an upgrade; a number that each new replica has another of; the primary's host name; this server's number.
 read -r role term primary number < /etc/roost/role
 
 hex() { od -An -v -tx1 "$1" | tr -d ' \n'; }
@@ -14,6 +14,12 @@ replication_password() { sha256sum < /etc/roost/replication | cut -c 1-32; }
 # Makes a directory that belongs to a user and to the group of the same name.
 owned_directory() { mkdir -p "$2" && chown "$1:$1" "$2"; }
 . /etc/roost/engine.sh
+. /etc/roost/settings.sh
+. /etc/roost/engine_settings.sh
+. /etc/roost/upgrade.sh
+. /etc/roost/engine_upgrade.sh
+# Roost's own sessions ignore the users' timeouts and modes. The server and the users' shell must not inherit that.
+case $1 in start | shell) ;; *) use_admin_session ;; esac
 
 # A new replica begins with a copy of the primary. What it finds in the volume may be the only copy of something, and is kept.
 set_aside() {
@@ -29,35 +35,49 @@ attend() {
     while read -r _; do "$0" finish < /dev/null || true; done <> /dev/shm/restores
 }
 
+apply_all() {
+    apply_settings
+    apply
+    apply_late_settings
+    [ "$role" != primary ] || remove_leftovers
+}
+
 case $1 in
 start)
     # The shell would drop an INT that comes while it waits for a command, and the stop would take its whole grace period.
     trap 'exit 0' INT
+    [ "$role" != upgrade ] || run_upgrade_helper
     # After a promotion the replica's container may still be shutting down. The server inherits the lock.
     exec 8> "$volume/lock"
     flock 8
     rm -f /dev/shm/ready
     chmod 755 "$volume"
-    if [ "$role" = replica ]; then set_aside; else rm -f "$volume/replica"; fi
+    if [ "$role" = replica ]; then set_aside; else rm -f "$volume/replica" && switch_data; fi
+    # The programs depend on the version of the data, which may just have changed.
+    . /etc/roost/engine.sh
+    adopt_data
     prepare
+    choose_settings
+    [ "$role.$upgrade_phase" != primary.converting ] || freeze
     [ -p /dev/shm/restores ] || mkfifo -m 600 /dev/shm/restores
     # A redirection of the function alone would keep a copy of the lock.
     ( (exec 8>&- && attend) &)
-    serve
+    serve_with "$settings/starting" /etc/roost
     ;;
 open)
     until answers; do sleep 0.1; done
+    confirm_settings
     "become_$role"
     exec 9> /dev/shm/applying
     flock 9
-    apply
+    apply_all
     touch /dev/shm/ready
     ;;
 apply)
     # Until it is ready, `open` will read the new files.
     exec 9> /dev/shm/applying
     flock 9
-    [ ! -e /dev/shm/ready ] || apply
+    [ ! -e /dev/shm/ready ] || apply_all
     ;;
 ready)
     [ -e /dev/shm/ready ] && answers
@@ -69,7 +89,13 @@ verify | restore | finish)
     [ "$1" = finish ] || echo 1<> /dev/shm/restores
     "$@"
     ;;
-status | catch_up | is_level | dump | drop | shell)
+status)
+    if [ -e "$refused" ]; then status | sed 's/}$/, "settings_refused": true}/'; else status; fi
+    ;;
+check | trial | refusal | convert | upgrade_state)
+    "$@"
+    ;;
+catch_up | is_level | dump | drop | shell)
     "$@"
     ;;
 esac

@@ -35,7 +35,11 @@ static BASE_IN_USE: Mutex<()> = Mutex::const_new(());
 
 /// `POST /v1/images:app`: the last line is the image.
 pub async fn get(State(control): State<Control>, Body(request): Body<AppImageRequest>) -> Result<Response, ApiError> {
-    let app = catalogue(&request.files)?.find(&request.app).map_err(Error::from)?.clone();
+    let mut app = catalogue(&request.files)?.find(&request.app).map_err(Error::from)?.clone();
+    if let Some((packages, asked)) = app.packages.as_mut().zip(request.release) {
+        let unknown = || Error::usage(format!("images are made from {}, not from {asked:?}", Packages::RELEASES.join(" or ")));
+        packages.release = Packages::RELEASES.into_iter().find(|release| *release == asked).ok_or_else(unknown)?;
+    }
     let logins = request.login.into_iter().map(|login| (app.image.clone(), login)).collect();
     Ok(telling(&control.clone(), GetProgress::Failed, |tell| async move {
         let store = Store { control: &control, logins: &logins, tell: &tell };
@@ -123,10 +127,10 @@ impl Store<'_> {
         if self.is_there(&name) {
             return Ok(());
         }
-        let was_there = self.is_there(Packages::BASE);
+        let was_there = self.is_there(&packages.base());
         match self.build_on_base(&name, packages).await {
-            Err(error) if was_there && !self.is_there(Packages::BASE) => {
-                let message = format!("{} cannot install packages, so it is made again", Packages::BASE);
+            Err(error) if was_there && !self.is_there(&packages.base()) => {
+                let message = format!("{} cannot install packages, so it is made again", packages.base());
                 tracing::warn!(%error, "{message}");
                 let _ = self.tell.send(GetProgress::Note(message)).await;
                 self.build_on_base(&name, packages).await
@@ -138,13 +142,14 @@ impl Store<'_> {
     /// Builds an image on the base image, which is made first if it is missing. A base that cannot install packages is deleted, so
     /// that the next attempt uses the sources that the server has then.
     async fn build_on_base(&self, name: &str, packages: &Packages) -> Result<()> {
-        if !self.is_there(Packages::BASE) {
-            let made = async |progress| images::bootstrapping(self.control, base()).await?.end(self.control, &progress).await;
-            shown(self.tell, Packages::BASE, made).await?;
+        if !self.is_there(&packages.base()) {
+            let made =
+                async |progress| images::bootstrapping(self.control, base(packages)).await?.end(self.control, &progress).await;
+            shown(self.tell, &packages.base(), made).await?;
         }
         let outcome = shown(self.tell, name, async |progress| built(self.control, name, packages, &progress).await).await;
         if outcome.as_ref().is_err_and(is_fault_of_base) {
-            let record = admit::image::find(&self.control.world.now().snapshot, Packages::BASE).cloned();
+            let record = admit::image::find(&self.control.world.now().snapshot, &packages.base()).cloned();
             if let Ok(record) = record
                 && let Err(ApiError(error)) = images::delete(self.control, &record, Trying::default()).await
             {
@@ -163,12 +168,12 @@ fn is_fault_of_base(error: &Error) -> bool {
 }
 
 /// The system that all such apps share. Not a whole one.
-fn base() -> BootstrapRequest {
+fn base(packages: &Packages) -> BootstrapRequest {
     BootstrapRequest {
         distribution: Packages::DISTRIBUTION.to_owned(),
-        release: Packages::RELEASE.to_owned(),
+        release: packages.release.to_owned(),
         include: Vec::new(),
-        name: Some(Packages::BASE.to_owned()),
+        name: Some(packages.base()),
         command: vec!["/bin/sh".to_owned()],
         server: None,
     }
@@ -177,6 +182,7 @@ fn base() -> BootstrapRequest {
 async fn built(control: &Control, name: &str, packages: &Packages, progress: &Progress) -> Result<ImageRecord> {
     let (name, file) = (name.to_owned(), "Dockerfile".to_owned());
     let (text, secret) = packages.recipe_for_server();
+    let text = text.replacen(Packages::BASE, &packages.base(), 1);
     let request = BuildRequest { name, file, text, secrets: [(secret, Secret(String::new()))].into(), ..BuildRequest::default() };
     let files = archive(&packages.context()).map_err(|error| Error::failed(format!("cannot pack an app's files: {error}")))?;
     build::begin(control, None, request, Cursor::new(files)).await?.end(control, progress).await

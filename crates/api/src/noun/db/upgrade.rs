@@ -1,0 +1,113 @@
+//! The state of a database instance's upgrade to another image.
+
+use super::Settings;
+use crate::{Timestamp, spec::ImageRef};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The upgrades of an instance. A change of the instance's `image` starts one, and `image` changes when it is done.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "DbUpgrades")]
+pub struct Upgrades {
+    /// The running or latest upgrade. Kept by the manager.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latest: Option<Upgrade>,
+    /// The state before the latest major upgrade, while its data is in the volume. Kept by the manager.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<Previous>,
+    /// In a change: what to do about an upgrade. It is not stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub action: Option<UpgradeAction>,
+}
+
+impl Upgrades {
+    /// The upgrade that is running.
+    pub fn active(&self) -> Option<&Upgrade> {
+        let is_active = |phase| matches!(phase, UpgradePhase::Checking | UpgradePhase::Converting | UpgradePhase::Starting);
+        self.latest.as_ref().filter(|upgrade| is_active(upgrade.phase))
+    }
+}
+
+/// One upgrade.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "DbUpgrade")]
+pub struct Upgrade {
+    /// When it began. This also identifies its directories in the volume.
+    pub started: Timestamp,
+    /// The image that it leads to.
+    pub image: ImageRef,
+    /// How far it is.
+    pub phase: UpgradePhase,
+    /// Whether it changes the major version, and so works on a copy of the data.
+    #[serde(default)]
+    pub major: bool,
+    /// Settings that it adds to keep defaults of the old version.
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    pub settings: Settings,
+    /// The current step, or the reason for the failure. It may have several lines.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub message: String,
+}
+
+/// The phases of an upgrade.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "DbUpgradePhase")]
+pub enum UpgradePhase {
+    /// The new engine checks its version, the settings and the disk space. The instance serves.
+    Checking,
+    /// The primary accepts no clients while a copy of its data is converted.
+    Converting,
+    /// The primary starts with the new image.
+    Starting,
+    /// The instance runs the new image.
+    Done,
+    /// The upgrade failed or was cancelled, and the instance runs the old image on the old data.
+    Failed,
+    /// The instance went back to the image and the data from before the upgrade.
+    RolledBack,
+    /// The data of earlier versions was deleted.
+    Finalized,
+}
+
+impl UpgradePhase {
+    /// The word in JSON and in the container's files.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Checking => "checking",
+            Self::Converting => "converting",
+            Self::Starting => "starting",
+            Self::Done => "done",
+            Self::Failed => "failed",
+            Self::RolledBack => "rolled_back",
+            Self::Finalized => "finalized",
+        }
+    }
+}
+
+/// What a rollback goes back to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "DbPrevious")]
+pub struct Previous {
+    /// When the upgrade began.
+    pub upgraded: Timestamp,
+    /// The image before it.
+    pub image: ImageRef,
+    /// The settings before it.
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    pub settings: Settings,
+}
+
+/// Requests about an upgrade.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "DbUpgradeAction")]
+pub enum UpgradeAction {
+    /// Stop the running upgrade, and keep the old version.
+    Cancel,
+    /// Go back to the image and the data from before the latest major upgrade. Later writes are set aside.
+    Rollback,
+    /// Delete the data that upgrades and rollbacks have set aside on the primary's server.
+    Finalize,
+}

@@ -1,0 +1,323 @@
+//! Engine settings, resource limits and TLS of a database instance.
+
+use super::which;
+use crate::{
+    command::{https::HttpsArgs, managed, noun, stream},
+    flags::TryArgs,
+    output::{self, Column, ListArgs, column},
+    say,
+};
+use api::{
+    Bytes, Cpu, Error, Name, Result,
+    chain::control,
+    noun::{
+        Db, Kind, Tls,
+        db::{
+            Settings, TlsMode,
+            settings::{TABLE_NAME_CASE, canonical_name},
+        },
+    },
+};
+use clap::{Args, Subcommand, ValueEnum};
+use serde::Serialize;
+use tokio::io;
+use wire::{client::Client, exec};
+
+#[derive(Subcommand)]
+pub enum Command {
+    Set(SetArgs),
+    /// List the engine settings that were set for an instance
+    ///
+    /// Example: roost db settings mysql1
+    Settings {
+        /// The instance
+        name: Name,
+        #[command(flatten)]
+        list: ListArgs,
+    },
+    /// Print the CA certificate with which clients verify an instance
+    ///
+    /// Example: roost db ca mysql1
+    Ca {
+        /// The instance
+        name: Name,
+    },
+}
+
+/// Change the engine settings, the memory and CPU limits, or the TLS of an instance
+///
+/// The engine checks the change first, and restarts only if it cannot reload it. A change that it cannot start with is taken back, with
+/// exit code 7.
+///
+/// Example: roost db set mysql1 max_connections=300 innodb_buffer_pool_size=512M --memory 1G
+///
+/// Example: roost db set postgresql1 --unset work_mem --tls required
+#[derive(Args)]
+pub struct SetArgs {
+    /// The instance
+    name: Name,
+    /// Engine settings
+    #[arg(value_name = "SETTING=VALUE")]
+    pairs: Vec<String>,
+    /// Return a setting to its default
+    #[arg(long, value_name = "SETTING", value_delimiter = ',')]
+    unset: Vec<String>,
+    #[command(flatten)]
+    settings: SettingsArgs,
+    /// Issue a new certificate from the instance's CA now, also in place of a certificate of yours
+    #[arg(long, conflicts_with = "certificate")]
+    renew_certificate: bool,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum TlsArg {
+    /// The engine gets no certificate
+    Off,
+    /// Clients choose
+    On,
+    /// Connections without TLS are refused
+    #[value(alias = "require")]
+    Required,
+}
+
+/// The flags that `db add` and `db set` share.
+#[derive(Args)]
+pub struct SettingsArgs {
+    /// An engine setting
+    #[arg(long = "set", value_name = "SETTING=VALUE")]
+    set: Vec<String>,
+    /// The memory limit of the primary and of the replica; 0 is no limit
+    #[arg(short, long, value_name = "SIZE")]
+    memory: Option<Bytes>,
+    /// The CPU limit of the primary and of the replica; 0 is no limit
+    #[arg(long, alias = "cpus", value_name = "CORES", value_parser = cores)]
+    cpu: Option<Cpu>,
+    /// Whether clients use TLS; a new instance has it on
+    #[arg(long, value_name = "MODE")]
+    tls: Option<TlsArg>,
+    /// The additional host names and IP addresses of the issued certificate, or none
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "certificate")]
+    tls_name: Vec<String>,
+    /// A PEM file with your own certificate and its intermediates
+    #[arg(short, long, value_name = "FILE")]
+    certificate: Option<String>,
+    /// A PEM file with the certificate's key, if the certificate's file does not have it
+    #[arg(short, long, value_name = "FILE", requires = "certificate")]
+    key: Option<String>,
+}
+
+fn cores(text: &str) -> Result<Cpu> {
+    if text == "0" { Ok(Cpu(0)) } else { text.parse() }
+}
+
+/// The shared flags with their files read.
+pub struct Changes<'a> {
+    args: &'a SettingsArgs,
+    settings: Settings,
+    custom: Option<Tls>,
+}
+
+impl SettingsArgs {
+    /// Parses the settings and reads the certificate.
+    pub fn read(&self) -> Result<Changes<'_>> {
+        if matches!(self.tls, Some(TlsArg::Off)) && (self.certificate.is_some() || !self.tls_name.is_empty()) {
+            return Err(Error::usage("--tls off does not go with --certificate or --tls-name"));
+        }
+        let (certificate, key) = (self.certificate.clone(), self.key.clone().or(self.certificate.clone()));
+        let files = HttpsArgs { certificate, key, self_signed: false, acme: None, ca: Default::default() };
+        Ok(Changes { args: self, settings: parse_pairs(&self.set)?, custom: files.tls(None)? })
+    }
+
+    fn is_empty(&self) -> bool {
+        let has_limit = self.memory.is_some() || self.cpu.is_some();
+        self.set.is_empty() && !has_limit && self.tls.is_none() && self.tls_name.is_empty() && self.certificate.is_none()
+    }
+}
+
+/// Parses `NAME=VALUE` words. Single quotes around a value are dropped, as in both engines' configuration files.
+fn parse_pairs(words: &[String]) -> Result<Settings> {
+    let parse = |word: &String| {
+        let missing = || Error::usage(format!("{word:?} has no value: write SETTING=VALUE"));
+        let (name, value) = word.split_once('=').ok_or_else(missing)?;
+        let value = if name.ends_with(' ') { value.trim_start() } else { value };
+        let unquoted = value.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')).filter(|inner| !inner.contains('\''));
+        Ok((canonical_name(name), unquoted.unwrap_or(value).to_owned()))
+    };
+    match words {
+        // `lb set` takes the name and the value as two words.
+        [name, value] if !name.contains('=') && !value.contains('=') => Ok([parse(&format!("{name}={value}"))?].into()),
+        _ => words.iter().map(parse).collect(),
+    }
+}
+
+impl Changes<'_> {
+    /// Changes an instance as the flags say.
+    pub fn apply(&self, spec: &mut Db) {
+        let args = self.args;
+        spec.settings.extend(self.settings.clone());
+        spec.limits.memory = args.memory.or(spec.limits.memory).filter(|memory| memory.0 > 0);
+        spec.limits.cpu = args.cpu.or(spec.limits.cpu).filter(|cpu| cpu.0 > 0);
+        if !args.tls_name.is_empty() {
+            let names = args.tls_name.iter().filter(|name| *name != "none");
+            spec.tls.names = names.map(|name| name.trim_end_matches('.').to_ascii_lowercase()).collect();
+        }
+        spec.tls.custom = self.custom.clone().or(spec.tls.custom.take());
+        spec.tls.mode = match args.tls {
+            Some(TlsArg::Off) => TlsMode::Off,
+            Some(TlsArg::On) => TlsMode::On,
+            Some(TlsArg::Required) => TlsMode::Required,
+            None if spec.tls.mode == TlsMode::Off && self.custom.is_some() => TlsMode::On,
+            None => spec.tls.mode,
+        };
+    }
+}
+
+#[derive(Serialize)]
+struct Row {
+    name: String,
+    value: String,
+}
+
+const COLUMNS: &[Column<Row>] = &[column("SETTING", |row| row.name.clone()), column("VALUE", |row| row.value.clone())];
+
+/// Runs a command about the settings of an instance.
+pub async fn run(client: &Client, command: Command) -> Result<u8> {
+    match command {
+        Command::Set(args) => set(client, &args).await,
+        Command::Settings { name, list } => {
+            let rows = get(client, &name).await?.settings.into_iter().map(|(name, value)| Row { name, value });
+            output::list(rows.collect(), COLUMNS, &list).map(|()| 0)
+        }
+        Command::Ca { name } => print_authority(&name, &get(client, &name).await?).map(|()| 0),
+    }
+}
+
+async fn get(client: &Client, name: &Name) -> Result<Db> {
+    Ok(noun::get(client, Kind::Db, name).await?.1)
+}
+
+fn print_authority(name: &Name, Db { tls, .. }: &Db) -> Result<()> {
+    match tls.authority.as_ref().filter(|_| tls.uses_authority()) {
+        Some(authority) => output::print(&authority.certificate),
+        None if tls.mode == TlsMode::Off => {
+            Err(Error::not_found(format!("{name} has TLS off")).hint(format!("turn it on: roost db set {name} --tls on")))
+        }
+        None => Err(Error::not_found(format!("{name} serves a certificate of yours: clients need the CA that signed it"))),
+    }
+}
+
+async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
+    let name = &args.name;
+    if args.pairs.is_empty() && args.unset.is_empty() && args.settings.is_empty() && !args.renew_certificate {
+        let error = Error::usage("name a change: SETTING=VALUE, --unset, --memory, --cpu or --tls");
+        return Err(error.hint(format!("to see the settings: roost db settings {name}")));
+    }
+    let mut changes = args.settings.read()?;
+    changes.settings.extend(parse_pairs(&args.pairs)?);
+    let before = get(client, name).await?;
+    let edit = |spec: &mut Db| {
+        for setting in args.unset.iter().map(|setting| canonical_name(setting)) {
+            let missing = Error::not_found(format!("{name} has no setting {setting}"));
+            spec.settings.remove(&setting).ok_or_else(|| missing.hint(format!("see: roost db settings {name}")))?;
+        }
+        changes.apply(spec);
+        if args.renew_certificate {
+            (spec.tls.custom, spec.tls.renew) = (None, true);
+        }
+        if !args.settings.tls_name.is_empty() && !spec.tls.uses_authority() {
+            return Err(Error::usage(format!("--tls-name needs a certificate that Roost issues, and {name} serves none")));
+        }
+        Ok(())
+    };
+    let code = noun::edit(client, which(name), edit, &args.change).await?;
+    if !args.change.dry_run {
+        wait_until_applied(client, name, &before).await?;
+    }
+    Ok(code)
+}
+
+/// Waits until the engine runs with the stored settings. If it cannot, stores the earlier ones again.
+async fn wait_until_applied(client: &Client, name: &Name, before: &Db) -> Result<()> {
+    let after = get(client, name).await?;
+    if after.stopped {
+        say::done(&format!("{name} is stopped: it checks and uses the change when it starts"));
+        return Ok(());
+    }
+    let restarts = after.history.restarts != before.history.restarts;
+    if restarts {
+        say::note(&format!("  restarting {name}, because the engine cannot take this change while it runs"));
+    }
+    let reason = match managed::up(client, which(name)).await {
+        Ok(_) => refusal(client, name).await?,
+        Err(error) if error.kind == api::Kind::NotPlaced && restarts => Some(error.message),
+        Err(error) => return Err(error),
+    };
+    let Some(reason) = reason else {
+        say::done(&format!("{name} runs with the change{}", if restarts { "" } else { ", without a restart" }));
+        return Ok(());
+    };
+    let restore = |spec: &mut Db| {
+        (spec.settings, spec.limits, spec.tls.mode) = (before.settings.clone(), before.limits, before.tls.mode);
+        // The key of a replaced certificate is gone, so the issued certificate takes the place of a new one.
+        spec.tls.custom.take_if(|custom| before.tls.custom.as_ref() != Some(custom));
+        Ok(())
+    };
+    let error = taken_back(format!("{name} cannot run with this change, so it was taken back"), &reason);
+    noun::edit(client, which(name), restore, &TryArgs { dry_run: false }).await?;
+    managed::up(client, which(name)).await?;
+    Err(error)
+}
+
+/// The error of a change that was undone, with the lines of the reason as details.
+pub fn taken_back(message: String, reason: &str) -> Error {
+    let lines = reason.lines().filter(|line| !line.trim().is_empty());
+    lines.fold(Error::new(api::Kind::RolledBack, message), |error, line| error.detail(line))
+}
+
+/// Why the primary runs with its last good settings instead of the stored ones, if it does.
+async fn refusal(client: &Client, name: &Name) -> Result<Option<String>> {
+    let (stream, mut reason) = (stream::open(client, name, control(&["refusal"])).await?, Vec::new());
+    let unknown = Error::failed(format!("{name} does not say which settings it runs with"));
+    exec::run(stream, io::empty(), &mut reason).await?.or(unknown)?;
+    Ok((!reason.is_empty()).then(|| String::from_utf8_lossy(&reason).into_owned()))
+}
+
+/// Fails if a new instance refused its settings, and removes them from it then.
+pub async fn confirm_added(client: &Client, name: &Name, spec: &Db) -> Result<()> {
+    if spec.settings.is_empty() {
+        return Ok(());
+    }
+    let Some(reason) = refusal(client, name).await? else { return Ok(()) };
+    let clear = |spec: &mut Db| {
+        spec.settings.retain(|setting, _| setting == TABLE_NAME_CASE);
+        Ok(())
+    };
+    noun::edit(client, which(name), clear, &TryArgs { dry_run: false }).await?;
+    managed::up(client, which(name)).await?;
+    let error = taken_back(format!("{name} refuses these settings, and runs without them"), &reason);
+    Err(error.hint(format!("set corrected ones: roost db set {name} SETTING=VALUE")))
+}
+
+/// Fails if an instance refused the settings that were stored while it was stopped.
+pub async fn confirm_started(client: &Client, name: &Name) -> Result<()> {
+    let Some(reason) = refusal(client, name).await? else { return Ok(()) };
+    let error = taken_back(format!("{name} refuses its settings, and runs with the last good ones"), &reason);
+    Err(error.hint(format!("correct them, or remove them with --unset; see: roost db settings {name}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_are_read_as_the_manuals_write_them() {
+        let parsed = |words: &[&str]| parse_pairs(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>());
+        for words in [&["work_mem=8MB"][..], &["Work-Mem='8MB'"], &["work_mem = '8MB'"], &["work_mem", "8MB"]] {
+            assert_eq!(parsed(words).unwrap(), [("work_mem".to_owned(), "8MB".to_owned())].into(), "{words:?}");
+        }
+        assert_eq!(parsed(&["a='b', 'c'"]).unwrap()["a"], "'b', 'c'");
+        assert!(parsed(&["work_mem"]).is_err() && parsed(&["work_mem", "a=1"]).is_err());
+    }
+}

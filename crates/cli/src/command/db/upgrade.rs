@@ -1,0 +1,224 @@
+//! Upgrades of a database instance. The manager carries them out; this command makes the backups and shows the progress.
+
+use super::{data::Database, life, settings::taken_back, which};
+use crate::{
+    command::{self, login, managed, noun},
+    flags::TryArgs,
+    interrupt::Interrupt,
+    progress::{self, AWAY},
+    say, terminal,
+};
+use api::{
+    Error, Name, Result,
+    noun::{
+        Db, Kind, RecordView,
+        db::{Engine, Upgrade, UpgradeAction, UpgradePhase, volume},
+    },
+};
+use clap::{ArgGroup, Args};
+use wire::client::Client;
+
+/// The major versions that images are made for, oldest first, each with its app in the store and its Debian release.
+const VERSIONS: [(Engine, &str, &str); 4] = [
+    (Engine::Mysql, "10.11", "mariadb"),
+    (Engine::Mysql, "11.8", "mariadb@trixie"),
+    (Engine::Postgresql, "15", "postgresql"),
+    (Engine::Postgresql, "17", "postgresql@trixie"),
+];
+
+/// Upgrade an instance to another major or minor version, after backing up its databases into this directory
+///
+/// A major upgrade converts a copy of the data, and clients cannot connect meanwhile. An upgrade that fails or is interrupted leaves the old
+/// version running on its old data, with exit code 7 for a failure.
+///
+/// Example: roost db upgrade postgresql1 --engine-version 17
+///
+/// Example: roost db upgrade mysql1 --image mariadb:10.11
+#[derive(Args)]
+#[command(group = ArgGroup::new("target").required(true).args(["image", "engine_version", "cancel", "rollback", "finalize"]))]
+pub struct UpgradeArgs {
+    /// The instance
+    name: Name,
+    /// The new image
+    #[arg(long)]
+    image: Option<String>,
+    /// The new major version, made of Debian's packages: 11.8 of MariaDB, 17 of PostgreSQL
+    #[arg(long, value_name = "VERSION")]
+    engine_version: Option<String>,
+    /// Stop the running upgrade, and keep the old version
+    #[arg(long)]
+    cancel: bool,
+    /// Go back to the version and the data from before the last major upgrade, without the writes since then
+    #[arg(long)]
+    rollback: bool,
+    /// Delete the data that upgrades and rollbacks have kept in the primary's volume
+    #[arg(long)]
+    finalize: bool,
+    /// Write no backup files; a major upgrade still keeps the old data in the volume
+    #[arg(long)]
+    no_backup: bool,
+    /// Answer yes to the question of --rollback or --finalize
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    change: TryArgs,
+}
+
+/// The app of the store that has this major version of an engine, or its default version.
+pub fn app(engine: Engine, version: Option<&str>) -> Result<&'static str> {
+    let known = || VERSIONS.into_iter().filter(move |(own, ..)| *own == engine);
+    let is_meant = |known: &str| version.is_none_or(|asked| known == asked || known.split('.').next() == Some(asked));
+    let Some((.., app)) = known().find(|(_, known, _)| is_meant(known)) else {
+        let versions: Vec<&str> = known().map(|(_, version, _)| version).collect();
+        let error = Error::usage(format!("Roost makes images of {} {} only", engine.word(), versions.join(" and ")));
+        return Err(error.hint("name an image of another version with --image"));
+    };
+    Ok(app)
+}
+
+async fn get(client: &Client, name: &Name) -> Result<Db> {
+    Ok(noun::get(client, Kind::Db, name).await?.1)
+}
+
+/// Runs `db upgrade`.
+pub async fn run(client: &Client, args: UpgradeArgs) -> Result<u8> {
+    let (name, before) = (&args.name, get(client, &args.name).await?);
+    let actions = [
+        (args.cancel, UpgradeAction::Cancel),
+        (args.rollback, UpgradeAction::Rollback),
+        (args.finalize, UpgradeAction::Finalize),
+    ];
+    if let Some((_, action)) = actions.into_iter().find(|(is_asked, _)| *is_asked) {
+        return act(client, &args, action, &before).await;
+    }
+    let mut image = managed::image(args.image.clone(), app(before.engine, args.engine_version.as_deref())?);
+    if before.stopped {
+        return Err(Error::conflict(format!("{name} is stopped")).hint(format!("start it: roost db start {name}")));
+    }
+    if args.change.dry_run {
+        let target = args.engine_version.as_ref().map_or(image.name, |version| format!("version {version}"));
+        return command::would(&format!("back up {name}, and upgrade it to {target}"));
+    }
+    managed::obtain(client, &mut image).await?;
+    let view: RecordView = client.get(&noun::one(Kind::Db, name)).await?;
+    // An instance that does not run cannot be dumped. The manager accepts another image for it only as a repair.
+    if !args.no_backup && before.upgrades.active().is_none() && view.runs.first().is_some_and(|primary| primary.serves) {
+        for database in before.databases.clone() {
+            Database { client, instance: name, engine: before.engine, name: database }.back_up(None, true).await?;
+        }
+    }
+    let mut interrupt = Interrupt::listen()?;
+    let edit = |spec: &mut Db| {
+        spec.image = image.clone();
+        Ok(())
+    };
+    noun::edit(client, which(name), edit, &args.change).await?;
+    let ended = tokio::select! {
+        ended = follow(client, name) => ended?,
+        () = interrupt.wait() => return cancel_after_interrupt(client, name).await,
+    };
+    drop(interrupt);
+    let is_new = |upgrade: &Upgrade| before.upgrades.active().is_some() || before.upgrades.latest.as_ref() != Some(upgrade);
+    report(client, name, ended.filter(is_new)).await
+}
+
+/// Prints the steps of the running upgrade, and returns it when it has ended.
+async fn follow(client: &Client, name: &Name) -> Result<Option<Upgrade>> {
+    let (mut shown, mut heard) = (String::new(), base::env::timer());
+    loop {
+        match get(client, name).await {
+            Ok(spec) => {
+                let Some(Upgrade { message, .. }) = spec.upgrades.active() else { return Ok(spec.upgrades.latest) };
+                if *message != shown && !message.is_empty() {
+                    say::note(&format!("  {message}"));
+                    shown.clone_from(message);
+                }
+                heard = base::env::timer();
+            }
+            // A manager that restarts continues the upgrade.
+            Err(error) if error.kind == api::Kind::Unreachable && heard.elapsed() < AWAY => {}
+            Err(error) => return Err(error.detail("the manager continues the upgrade, or returns to the old version")),
+        }
+        tokio::time::sleep(managed::LOOK).await;
+    }
+}
+
+async fn report(client: &Client, name: &Name, ended: Option<Upgrade>) -> Result<u8> {
+    let Some(upgrade) = ended else {
+        say::done(&format!("{name} has this image already"));
+        return Ok(0);
+    };
+    progress::settled(client).await;
+    if upgrade.phase == UpgradePhase::Failed {
+        let error = taken_back(format!("{name} was not upgraded, and keeps its old version and data"), &upgrade.message);
+        return Err(match life::serving(client, name).await {
+            Ok(()) => error,
+            Err(down) => error.detail(down.message).hint(format!("see: roost why {name}")),
+        });
+    }
+    if upgrade.major {
+        let spec = get(client, name).await?;
+        let kept = format!("{}.before-upgrade-{}", spec.engine.word(), upgrade.started.0);
+        say::done(&format!("{name} is upgraded to {}", upgrade.image.name));
+        for (setting, value) in &upgrade.settings {
+            say::note(&format!("  set {setting}={value} to keep the old version's default"));
+        }
+        say::note(&format!("  the old data, with every write before the upgrade, is {kept} in volume {}", volume(name)));
+        say::note(&format!("  to go back to it: roost db upgrade {name} --rollback"));
+        say::note(&format!("  to free its space: roost db upgrade {name} --finalize"));
+        spec.replica.iter().for_each(|server| say::note(&format!("  copying the data to the replica on {server}")));
+    }
+    life::serving(client, name).await.map(|()| 0)
+}
+
+async fn request(client: &Client, name: &Name, action: UpgradeAction, change: &TryArgs) -> Result<u8> {
+    let edit = |spec: &mut Db| {
+        spec.upgrades.action = Some(action);
+        Ok(())
+    };
+    noun::edit(client, which(name), edit, change).await
+}
+
+async fn cancel_after_interrupt(client: &Client, name: &Name) -> Result<u8> {
+    say::note("  cancelling the upgrade");
+    let cancelled = request(client, name, UpgradeAction::Cancel, &TryArgs { dry_run: false }).await;
+    if let Err(error) = cancelled {
+        // The upgrade may have ended just now.
+        let spec = get(client, name).await?;
+        return if spec.upgrades.active().is_some() { Err(error) } else { report(client, name, spec.upgrades.latest).await };
+    }
+    life::serving(client, name).await?;
+    Err(Error::new(api::Kind::Interrupted, format!("the upgrade was cancelled: {name} keeps its old version and data")))
+}
+
+/// Cancels, rolls back or finalizes an upgrade.
+async fn act(client: &Client, args: &UpgradeArgs, action: UpgradeAction, before: &Db) -> Result<u8> {
+    let name = &args.name;
+    let loss = match (action, &before.upgrades.previous) {
+        (UpgradeAction::Rollback, Some(previous)) => {
+            Some(format!("return {name} to its data of {}, without the writes since then", previous.upgraded))
+        }
+        (UpgradeAction::Finalize, _) => Some(format!("delete the data that {name} has kept of other versions")),
+        _ => None,
+    };
+    if let Some(what) = loss.filter(|_| !args.yes && !args.change.dry_run) {
+        if !terminal::is_there() {
+            return Err(Error::usage(format!("this would {what}: add -y to agree")));
+        }
+        if !matches!(login::typed(&format!("{what}? [y/N] "), false).await?.trim(), "y" | "yes") {
+            return Err(Error::failed("nothing was changed"));
+        }
+    }
+    let code = request(client, name, action, &args.change).await?;
+    if args.change.dry_run {
+        return Ok(code);
+    }
+    if let (UpgradeAction::Rollback, Some(previous)) = (action, &before.upgrades.previous) {
+        let kept = format!("{}.after-upgrade-{}", before.engine.word(), previous.upgraded.0);
+        say::note(&format!("  the newer version's data is kept as {kept} in volume {}", volume(name)));
+    }
+    if !before.stopped {
+        life::serving(client, name).await?;
+    }
+    Ok(code)
+}
