@@ -97,7 +97,7 @@ fn takes_settings_limits_and_tls(lab: &Lab, engine: &str) {
     assert!(!accepts_plain_text(lab, engine) && serial(lab, engine) != first);
     assert_eq!(lab.container("db").started, started, "nothing so far needs a restart");
 
-    let (fixed, expected) = if engine == "mysql" { ("innodb_read_io_threads=3", "3") } else { ("shared_buffers=48MB", "48MB") };
+    let (fixed, expected) = if engine == "mysql" { ("back_log=90", "90") } else { ("shared_buffers=48MB", "48MB") };
     assert!(ok(lab, &format!("db set db {fixed} --memory 400M")).stderr.contains("restarting"));
     assert_eq!(value(lab, ann, fixed.split('=').next().unwrap()), expected);
     let limits = lab.container("db").limits_in_force.unwrap();
