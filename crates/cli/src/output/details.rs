@@ -160,13 +160,13 @@ fn fields<'a>(all: impl Iterator<Item = (String, Value<'a>)>) -> Option<Node> {
             ("command" | "entrypoint", Some(Node::List(words))) => vec![(key, command_line(words))],
             (_, Some(content)) => vec![(key, content)],
         };
-        added.into_iter().for_each(|field| add_field(&mut out, field));
+        added.into_iter().for_each(|(key, value)| add_field(&mut out, key, value));
     }
     (!out.is_empty()).then_some(Node::Fields(out))
 }
 
 /// Adds a field. A view repeats fields of the spec that it contains, so a value that equals or extends an earlier one replaces it.
-fn add_field(fields: &mut Vec<(String, Node)>, (key, value): (String, Node)) {
+fn add_field(fields: &mut Vec<(String, Node)>, key: String, value: Node) {
     let is_repeated = |earlier: &Node| match (earlier, &value) {
         (Node::Text(earlier), Node::Text(later)) => later.starts_with(earlier.as_str()),
         (earlier, later) => earlier == later,

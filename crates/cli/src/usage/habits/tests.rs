@@ -1,3 +1,5 @@
+//! Half-remembered commands of other tools, and the Roost command that each must lead to.
+
 use crate::{flat, usage};
 use std::ffi::OsString;
 
