@@ -89,8 +89,8 @@ make_image() {
 
 add_job() {
     title "A job of six instances, with a health check and a published port"
-    run roost addjob nginx 6 --name web -p 8080:80 --health-http 80/ -e VERSION=1 -- sh -c "$SITE"
-    run roost showjob web
+    run roost job add nginx 6 --name web -p 8080:80 --health-http 80/ -e VERSION=1 -- sh -c "$SITE"
+    run roost job show web
 }
 
 ask_names() {
@@ -151,7 +151,7 @@ upgrade() {
     title "Upgraded under constant requests"
     start_load
     sleep 1
-    run roost upgradejob web -e VERSION=2
+    run roost job upgrade web -e VERSION=2
     await 60 "the old instances to be gone" only 6
     sleep 1
     stop_load
@@ -165,10 +165,10 @@ upgrade() {
 
 # Are there so many instances, all healthy, and none else?
 only() {
-    roost showjob web -o json | jq -e --argjson n "$1" '.running == $n and (.instances | length) == $n' >/dev/null
+    roost job show web -o json | jq -e --argjson n "$1" '.running == $n and (.instances | length) == $n' >/dev/null
 }
 healed() {
-    roost showjob web -o json | jq -e '[.instances[] | select(.server != "s2" and .health == "healthy")] | length == 6' >/dev/null
+    roost job show web -o json | jq -e '[.instances[] | select(.server != "s2" and .health == "healthy")] | length == 6' >/dev/null
 }
 
 lose_server() {
@@ -178,14 +178,14 @@ lose_server() {
     run roost sandbox kill --name "$SANDBOX" s2
     await 30 "six healthy instances on the servers that are left" healed
     saw "6 of 6 healthy again $(since "$killed") s after the kill"
-    run roost showjob web
+    run roost job show web
     run roost events | tail -n 5
 }
 
 remove_all() {
     local left
     title "Everything is removed"
-    run roost deljob web
+    run roost job delete web
     run roost sandbox down --name "$SANDBOX"
     left=$(traces)
     [[ -z $left ]] || fail "something is left: $left"

@@ -44,7 +44,7 @@ fn home(snapshot: &Snapshot) -> Result<Ipv4Net> {
     let first = Ipv4Net::new(cluster.range.network(), cluster.server_prefix).map_err(|error| Error::failed(error.to_string()))?;
     match snapshot.servers.values().find(|server| server.subnet.contains(&first) || first.contains(&server.subnet)) {
         Some(server) => Err(Error::conflict(format!("virtual addresses would be in {first}, which server {} has", server.name))
-            .hint(format!("give it another: roost setsubnet {} <subnet>", server.name))),
+            .hint(format!("give it another: roost server set-subnet {} <subnet>", server.name))),
         None => Ok(first),
     }
 }

@@ -383,6 +383,6 @@ fn server(look: &Look<'_>, index: usize) -> Why {
         lines.push(format!("{lone} of them are containers of their own, which a drain does not move"));
     }
     lines.extend(seen.report.into_iter().flat_map(|report| report.problems.iter().cloned()));
-    let fix = seen.spec.draining.then(|| format!("roost undrain {name}"));
+    let fix = seen.spec.draining.then(|| format!("roost server undrain {name}"));
     Why { answer: format!("{name} {state}"), facts: lines, fix }
 }

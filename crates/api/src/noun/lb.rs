@@ -193,7 +193,7 @@ impl Lb {
             (l4 && !self.publish.is_empty(), "l4 listens on its servers themselves: choose the port with --port"),
             (!l4 && self.image.is_none(), "haproxy and nginx need an image"),
             (!l4 && OWN_PORTS.contains(&self.port), "ports 8404 to 8406 are the balancer's own: choose another"),
-            (!haproxy && self.check.is_some(), "only haproxy checks a path: give the backends a check with roost addcheck"),
+            (!haproxy && self.check.is_some(), "only haproxy checks a path: give the backends a check with roost check add"),
             (!haproxy && self.proxy_protocol, "only haproxy speaks the PROXY protocol"),
             (http && self.is_secure() && self.port == 443, "port 443 is for HTTPS: choose another for plain HTTP"),
             (

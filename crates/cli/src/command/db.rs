@@ -38,7 +38,7 @@ pub enum Command {
     Add(AddArgs),
     /// List database instances
     ///
-    /// Example: roost listdbs
+    /// Example: roost db list
     #[command(visible_alias = "ls")]
     List(ListArgs),
     /// Show the settings of an instance, or its generated passwords
@@ -56,7 +56,7 @@ pub enum Command {
     },
     /// Delete instances. Their data stays in its volume, where an instance of the same name finds it again
     ///
-    /// Example: roost deldb mysql1
+    /// Example: roost db delete mysql1
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
     /// Run the engine's own client as the administrator, at a terminal or with SQL on standard input
@@ -91,9 +91,9 @@ pub enum EngineArg {
 
 /// Make a database instance with one user and one database
 ///
-/// Example: roost adddb mysql s1 wordpress wordpress
+/// Example: roost db add mysql s1 wordpress wordpress
 ///
-/// Example: roost adddb postgresql s1 shop shop -a 10.0.0.0/16 --replica s2
+/// Example: roost db add postgresql s1 shop shop -a 10.0.0.0/16 --replica s2
 #[derive(Args)]
 pub struct AddArgs {
     /// The engine

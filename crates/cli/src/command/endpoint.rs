@@ -21,7 +21,7 @@ pub enum Command {
     Add(AddArgs),
     /// List endpoints
     ///
-    /// Example: roost listep
+    /// Example: roost endpoint list
     #[command(visible_alias = "ls")]
     List(ListArgs),
     /// Show an endpoint
@@ -30,7 +30,7 @@ pub enum Command {
     Show(ShowArgs),
     /// Delete endpoints. What others know stays, and so does what was registered
     ///
-    /// Example: roost delep consul-10
+    /// Example: roost endpoint delete consul-10
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
@@ -39,7 +39,7 @@ pub enum Command {
 ///
 /// With several endpoints, names are found as long as one of them is there.
 ///
-/// Example: roost addep s1 10.0.4.10
+/// Example: roost endpoint add s1 10.0.4.10
 #[derive(Args)]
 pub struct AddArgs {
     /// The server

@@ -19,7 +19,7 @@ const END: &str = "# END Roost";
 pub enum Command {
     /// Make a host name resolve to an address on this machine
     ///
-    /// Example: roost addhosts myminio.org 10.0.4.100
+    /// Example: roost hosts add myminio.org 10.0.4.100
     Add {
         /// The host name
         url: String,
@@ -30,7 +30,7 @@ pub enum Command {
     },
     /// Remove a host name that was added this way
     ///
-    /// Example: roost delhosts myminio.org
+    /// Example: roost hosts delete myminio.org
     #[command(visible_alias = "rm")]
     Delete {
         /// The host name

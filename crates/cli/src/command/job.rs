@@ -197,7 +197,7 @@ async fn settle(client: &Client, Goal { name, asked, format }: Goal<'_>, change:
     say::done(&format!("{name}   {revision}{running}/{count} healthy{completed}   {:.1} s", took.as_secs_f32()));
     places(&job, format == Format::Wide).iter().for_each(|line| say::note(&format!("  {line}")));
     if asked == Asked::Revision {
-        say::note(&format!("  back: roost rollback {name}"));
+        say::note(&format!("  back: roost job rollback {name}"));
     } else if let Ok(version) = client.get::<api::view::Version>(path::VERSION).await {
         say::note(&format!("  name  {name}.{}", version.domain));
     }

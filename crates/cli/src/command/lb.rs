@@ -2,8 +2,8 @@
 
 mod change;
 mod options;
-mod set;
 mod servers;
+mod set;
 
 use super::{
     chain,
@@ -35,7 +35,7 @@ pub enum Command {
     Add(Box<AddArgs>),
     /// List load balancers with their healthy backends and open connections
     ///
-    /// Example: roost listlbs
+    /// Example: roost lb list
     #[command(visible_alias = "ls")]
     List(ListArgs),
     /// Show the settings of a load balancer
@@ -48,7 +48,7 @@ pub enum Command {
     Backends(change::Backends),
     /// Delete load balancers
     ///
-    /// Example: roost dellb ha1
+    /// Example: roost lb delete ha1
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
@@ -68,9 +68,9 @@ pub enum EngineArg {
 /// On one server it answers at its own address until you publish a port. On several servers, or with none named, its ports are published
 /// at once.
 ///
-/// Example: roost addlb haproxy s1 -n ha1 -b job:web:80 -p 80
+/// Example: roost lb add haproxy s1 -n ha1 -b job:web:80 -p 80
 ///
-/// Example: roost addlb haproxy s1,s2 --vip 192.168.122.100 -b service:wordpress
+/// Example: roost lb add haproxy s1,s2 --vip 192.168.122.100 -b service:wordpress
 #[derive(Args)]
 pub struct AddArgs {
     /// The program that balances
@@ -253,5 +253,5 @@ fn announce(name: &Name, spec: &Lb, runs: &[Runs]) {
         return say::done(&format!("{name} answers on {servers} · ports {}", ports(spec)));
     }
     say::done(&format!("{name} running on {servers} at {}", cell(runs.iter().flat_map(|runs| runs.address))));
-    say::note(&format!("  to reach it from outside: roost pub {name} {}", spec.port));
+    say::note(&format!("  to reach it from outside: roost publish {name} {}", spec.port));
 }

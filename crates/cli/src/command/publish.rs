@@ -19,7 +19,7 @@ use wire::client::Client;
 ///
 /// A container's port is published on its server, and a job's port on every server. --list shows all published ports.
 ///
-/// Example: roost pub s1:ha1 80, roost publish web 8080:80
+/// Example: roost publish s1:ha1 80, roost publish web 8080:80
 #[derive(Args)]
 pub struct PublishArgs {
     /// [server:]container, or a job
@@ -39,7 +39,7 @@ pub struct PublishArgs {
 
 /// Stop publishing a port of a container or job
 ///
-/// Example: roost unpub s1:ha1 80
+/// Example: roost unpublish s1:ha1 80
 #[derive(Args)]
 pub struct UnpublishArgs {
     /// [server:]container, or a job
@@ -95,7 +95,7 @@ pub async fn publish(client: &Client, args: PublishArgs) -> Result<u8> {
             change(client, target, Wish { port, remove: false }, args.change.dry_run).await
         }
         _ if args.list => list(client, args.target.as_deref(), &args.output).await.map(|()| 0),
-        _ => Err(Error::usage("say which container and port: roost pub c1 8080:80")),
+        _ => Err(Error::usage("say which container and port: roost publish c1 8080:80")),
     }
 }
 

@@ -45,11 +45,11 @@ pub enum ServerCommand {
     Show(ShowArgs),
     /// Move a server's instances away, and give it no new ones
     ///
-    /// Example: roost drain s2
+    /// Example: roost server drain s2
     Drain(DrainArgs),
     /// Let a server take instances again
     ///
-    /// Example: roost undrain s2
+    /// Example: roost server undrain s2
     Undrain(DrainArgs),
     Set(SetArgs),
     SetSubnet(SetSubnetArgs),
@@ -94,7 +94,7 @@ pub struct SetArgs {
 
 /// Set the addresses of a server's containers
 ///
-/// Example: roost setsubnet s1 10.0.4.0/24
+/// Example: roost server set-subnet s1 10.0.4.0/24
 #[derive(Args)]
 pub struct SetSubnetArgs {
     /// [server] subnet; without a server, the one this is typed on
@@ -240,7 +240,7 @@ async fn set_subnet(client: &Client, args: SetSubnetArgs) -> Result<u8> {
     let (name, subnet) = match args.words.as_slice() {
         [name, subnet] => (Name::parse("server", name)?, subnet),
         [subnet] => (this_server(client).await?, subnet),
-        _ => return Err(Error::usage("write a server and a subnet, as in: roost setsubnet s1 10.0.4.0/24")),
+        _ => return Err(Error::usage("write a server and a subnet, as in: roost server set-subnet s1 10.0.4.0/24")),
     };
     if !subnet.contains('/') {
         return Err(Error::usage(format!("{subnet:?} is not a subnet: write an address and a prefix, as in 10.0.4.0/24")));
@@ -256,6 +256,6 @@ async fn this_server(client: &Client) -> Result<Name> {
     match (own, servers.as_slice()) {
         (Some(server), _) => Ok(server.spec.name.clone()),
         (None, [only]) => Ok(only.spec.name.clone()),
-        _ => Err(Error::usage("say which server: roost setsubnet <server> <subnet>")),
+        _ => Err(Error::usage("say which server: roost server set-subnet <server> <subnet>")),
     }
 }

@@ -23,19 +23,19 @@ pub enum ServiceCommand {
     Publish(PublishArgs),
     /// Withdraw a service that was published by its address
     ///
-    /// Example: roost delpubservice minio
+    /// Example: roost service unpublish minio
     Unpublish {
         /// The service
         service: Name,
     },
     /// List services with their checks, and whether others are led to them
     ///
-    /// Example: roost services, roost listservice c1
+    /// Example: roost service list, roost service list c1
     #[command(visible_alias = "ls")]
     List(OfArgs),
     /// Withdraw a service of a container or job; all of them, when none is named
     ///
-    /// Example: roost delservice c1 wordpress
+    /// Example: roost service delete c1 wordpress
     #[command(visible_alias = "rm")]
     Delete {
         /// [server:]container, or a job
@@ -49,7 +49,7 @@ pub enum ServiceCommand {
 
 /// Make a service outside of the cluster's containers known to all endpoints
 ///
-/// Example: roost pubservice minio 10.0.7.10:9000
+/// Example: roost service publish minio 10.0.7.10:9000
 #[derive(Args)]
 pub struct PublishArgs {
     /// The name that others find it under
@@ -66,7 +66,7 @@ pub struct PublishArgs {
 ///
 /// Several may offer one service. Its name then leads to each in turn.
 ///
-/// Example: roost addservice c1 wordpress 80
+/// Example: roost service add c1 wordpress 80
 #[derive(Args)]
 pub struct AddArgs {
     /// [server:]container, or a job
@@ -97,19 +97,19 @@ pub enum CheckCommand {
     Publish(PublishCheckArgs),
     /// Remove a check that was published by its address
     ///
-    /// Example: roost delpubcheck minio-check
+    /// Example: roost check unpublish minio-check
     Unpublish {
         /// The check
         check: Name,
     },
     /// List checks, and how they went last
     ///
-    /// Example: roost listchecks c1
+    /// Example: roost check list c1
     #[command(visible_alias = "ls")]
     List(OfArgs),
     /// Remove a check
     ///
-    /// Example: roost delcheck c1 mycheck
+    /// Example: roost check delete c1 mycheck
     #[command(visible_alias = "rm")]
     Delete {
         /// [server:]container, or a job
@@ -123,7 +123,7 @@ pub enum CheckCommand {
 
 /// Check a container or job: while a check fails, nobody is led to its services
 ///
-/// Example: roost addcheck c1 mycheck tcp 80, roost addcheck c1 mycheck http mywordpress.org
+/// Example: roost check add c1 mycheck tcp 80, roost check add c1 mycheck http mywordpress.org
 #[derive(Args)]
 pub struct CheckArgs {
     /// [server:]container, or a job
@@ -157,7 +157,7 @@ pub struct CheckArgs {
 
 /// Have all endpoints check something outside of the cluster's containers. While it fails, nobody is led to services at its address
 ///
-/// Example: roost pubcheck minio-check tcp 10.0.7.10:9000
+/// Example: roost check publish minio-check tcp 10.0.7.10:9000
 #[derive(Args)]
 pub struct PublishCheckArgs {
     /// The name of the check
@@ -254,7 +254,7 @@ pub async fn run(client: &Client, command: ServiceCommand) -> Result<u8> {
                 .await
         }
         ServiceCommand::Unpublish { service } => withdraw(client, ServiceKind::Service, &service).await,
-        // `roost services` shows all there is to know; a container's are only its services.
+        // `roost service list` shows all there is to know; a container's are only its services.
         ServiceCommand::List(args) => {
             let kind = args.target.is_some().then_some(ServiceKind::Service);
             list(client, args, kind).await

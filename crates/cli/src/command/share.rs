@@ -23,7 +23,7 @@ pub enum Command {
     /// The share is also a volume of the same name. The server needs the packages nfs-ganesha and nfs-ganesha-vfs, unless it runs the
     /// kernel's NFS server.
     ///
-    /// Example: roost addshare media s1 /srv/media
+    /// Example: roost share add media s1 /srv/media
     Add(AddArgs),
     /// Mount a share on more servers, so that their containers can use it
     ///
@@ -37,11 +37,11 @@ pub enum Command {
     },
     /// Unmount a share on servers, and end their access
     ///
-    /// Example: roost unshare media s3
+    /// Example: roost share unmount media s3
     Unmount(ClientArgs),
     /// List shares
     ///
-    /// Example: roost listshares
+    /// Example: roost share list
     #[command(visible_alias = "ls")]
     List(ListArgs),
     /// Show a share with its health
@@ -50,7 +50,7 @@ pub enum Command {
     Show(ShowArgs),
     /// Stop sharing directories. Their files stay
     ///
-    /// Example: roost delshare media
+    /// Example: roost share delete media
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
@@ -111,7 +111,7 @@ async fn mount(client: &Client, ClientArgs { name, servers, change }: &ClientArg
 async fn unmount(client: &Client, ClientArgs { name, servers, change }: &ClientArgs) -> Result<u8> {
     let edit = |share: &mut Share| match servers.iter().find(|server| !share.clients.contains_key(*server)) {
         Some(server) if *server == share.server => Err(Error::usage(format!("{server} has the directory of share {name}"))
-            .hint(format!("to stop sharing it: roost delshare {name}"))),
+            .hint(format!("to stop sharing it: roost share delete {name}"))),
         Some(server) => Err(Error::not_found(format!("share {name} is not shared with {server}"))),
         None => {
             share.clients.retain(|server, _| !servers.contains(server));

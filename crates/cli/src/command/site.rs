@@ -39,7 +39,7 @@ pub enum Command {
     },
     /// Remove sites from a web server
     ///
-    /// Example: roost delapp nginx1 blog.example.org
+    /// Example: roost site delete nginx1 blog.example.org
     #[command(visible_alias = "rm", override_usage = "roost site delete [OPTIONS] [WEBSERVER] <URLS>...")]
     Delete {
         /// The web server, which may be left out if only one has each host name
@@ -56,11 +56,11 @@ pub enum Command {
 /// With a certificate it is served by HTTPS at port 443, and port 80 redirects there. Certificates, limits and users hold for the whole
 /// host name, and stay when a later command leaves them out. Web sockets need no flag.
 ///
-/// Example: roost pubapp nginx1 blog.example.org wordpress.app:80 --acme me@example.org
+/// Example: roost site add nginx1 blog.example.org wordpress.app:80 --acme me@example.org
 ///
 /// Example: roost site add nginx1 blog.example.org -c renewed.pem -k renewed.key
 ///
-/// Example: roost pubapp nginx1 blog.example.org/api job:api:8080
+/// Example: roost site add nginx1 blog.example.org/api job:api:8080
 #[derive(Args)]
 #[command(mut_args(lookup::loosen), override_usage = "roost site add [OPTIONS] [WEBSERVER] <URL> [HOST:PORT]")]
 pub struct SiteArgs {
@@ -235,7 +235,7 @@ async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
         proxy::mention_unverified(asked.backend.parse::<Backend>().ok().as_slice(), &options.take());
         if secure.get() && is_closed.get() {
             say::note(&format!(
-                "warning: requests are redirected to HTTPS, whose port is not published: roost pub {name} 8443:443"
+                "warning: requests are redirected to HTTPS, whose port is not published: roost publish {name} 8443:443"
             ));
         }
     }

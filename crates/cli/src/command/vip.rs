@@ -108,7 +108,7 @@ async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
     if let Some(owner) = owners.find(|record| args.names.contains(&record.name)) {
         let (name, kind) = (&owner.name, owner.spec.kind());
         let (what, delete) = if kind == Kind::Lb {
-            ("load balancer", format!("roost dellb {name}"))
+            ("load balancer", format!("roost lb delete {name}"))
         } else {
             ("web server", kind.command("delete", name))
         };

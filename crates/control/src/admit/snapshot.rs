@@ -59,7 +59,7 @@ pub fn restored(snapshot: &Snapshot, spec: &ContainerSpec, image: &ImageRecord, 
         container::present(snapshot, server)?;
         if snapshot.servers.get(server).is_some_and(|server| server.draining) {
             return Err(Error::not_placed(format!("server {server} is drained, and would not take {} back", spec.name))
-                .hint(format!("first: roost undrain {server}")));
+                .hint(format!("first: roost server undrain {server}")));
         }
     }
     let mut fresh = ContainerSpec { template: commits::with_image(&spec.template, image), ..spec.clone() };

@@ -152,6 +152,6 @@ pub async fn committed(control: &Control, base: &Target) -> Result<ImageRecord> 
 
 /// Says what else can be done when the container a job was made of cannot be read.
 pub fn explain(error: Error, job: &Name) -> Error {
-    let hint = format!("or upgrade to an image: roost upgradejob {job} --image <image>");
+    let hint = format!("or upgrade to an image: roost job upgrade {job} --image <image>");
     Error { message: format!("job {job} was made of a container, and {}", error.message), hint: Some(hint), ..error }
 }

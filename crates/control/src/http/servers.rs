@@ -188,7 +188,7 @@ fn is_empty(snapshot: &Snapshot, server: &ServerSpec) -> api::Result<()> {
     let count = if held.len() == 1 { "1 container".to_owned() } else { format!("{} containers", held.len()) };
     let step = match server.draining {
         true => format!("the drain has not moved {}: wait for it, move or remove what stays", first.name()),
-        false => format!("roost drain {name}"),
+        false => format!("roost server drain {name}"),
     };
     Err(Error::conflict(format!("server {name} still has {count}")).hint(format!("{step}, or repeat with --force")))
 }

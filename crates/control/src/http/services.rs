@@ -112,7 +112,7 @@ async fn withdraw(State(control): State<Control>, Path(name): Path<Name>, Query(
         }
     };
     if found.is_empty() {
-        return Err(Error::not_found(format!("no {what} {name} was published")).hint("see: roost services").into());
+        return Err(Error::not_found(format!("no {what} {name} was published")).hint("see: roost service list").into());
     }
     submit(&control, found.into_iter().map(Command::Deregister).collect(), format!("withdraw {what} {name}")).await
 }

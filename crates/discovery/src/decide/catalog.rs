@@ -57,7 +57,7 @@ impl State {
         match self.services.get(&format!("{node}/{id}")) {
             Some(known) if known.origin == Origin::Cluster => {
                 Err(Error::conflict(format!("service {id} on {node} belongs to a container of the cluster"))
-                    .hint("change it there: roost listservice"))
+                    .hint("change it there: roost service list"))
             }
             _ => Ok(()),
         }

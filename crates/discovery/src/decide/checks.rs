@@ -57,7 +57,7 @@ impl State {
         match self.checks.get(key) {
             Some(known) if known.origin == Origin::Cluster => {
                 Err(Error::conflict(format!("check {} on {} belongs to a container of the cluster", known.id, known.node))
-                    .hint("change it there: roost delcheck"))
+                    .hint("change it there: roost check delete"))
             }
             _ => Ok(()),
         }

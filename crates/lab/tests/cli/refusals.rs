@@ -394,7 +394,7 @@ fn a_server_with_data_is_not_given_up_unasked() {
       move them to another server first, or delete them with the rest: roost leave -y
     ");
     lab.ok(&["exec", "c1", "ls", "/data"]);
-    assert!(no(&lab, "server delete s2", 4).contains("roost drain s2"));
+    assert!(no(&lab, "server delete s2", 4).contains("roost server drain s2"));
     lab.ok(&["drain", "s2"]);
     assert_snapshot!(no(&lab, "server delete s2", 4), @r"
     error: server s2 still has 1 container

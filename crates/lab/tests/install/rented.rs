@@ -136,8 +136,8 @@ fn backup(machine: &Machine) {
 
 fn balancer_and_site(machine: &Machine) {
     machine.sh("roost run -d --name web tiny -- /bin/httpd -f -h /www");
-    machine.sh("roost addlb haproxy s1 -n balancer -b web.app:80; roost pub balancer 8000:80");
-    machine.sh("roost addws s2 -n sites; roost pubapp sites shop.example.org web.app:80");
+    machine.sh("roost lb add haproxy s1 -n balancer -b web.app:80; roost publish balancer 8000:80");
+    machine.sh("roost webserver add s2 -n sites; roost site add sites shop.example.org web.app:80");
     for request in ["10.200.0.1:8000", "-H Host:shop.example.org 10.200.0.2"] {
         eventually(SOON, request, || machine.script(&format!("curl -sm 5 {request}")).run().stdout == "tiny\n");
     }
@@ -145,7 +145,7 @@ fn balancer_and_site(machine: &Machine) {
 
 fn databases(machine: &Machine) {
     for engine in ["mysql", "postgresql"] {
-        machine.sh(&format!("roost adddb {engine} s1 shop shop -n {engine}"));
+        machine.sh(&format!("roost db add {engine} s1 shop shop -n {engine}"));
         let sql = "CREATE TABLE t (n int); INSERT INTO t VALUES (40000), (321); SELECT sum(n) FROM t;";
         let answer = machine.sh(&format!("echo '{sql}' | roost db shell {engine} shop"));
         assert!(answer.contains("40321"), "{engine}: {answer}");

@@ -59,7 +59,7 @@ fn a_balancer_with_a_floating_ip_changes_its_backends_and_reloads() {
     eventually(SOON, "both backends answer", || pages(lab, &format!("{ADDRESS}/"), 6) == ["a", "b"]);
     ok(lab, "setlb pair mode source");
     eventually(SOON, "one backend answers", || pages(lab, &format!("{ADDRESS}/"), 6).len() == 1);
-    refused(lab, &[("delvip pair", 4, "roost dellb pair")]);
+    refused(lab, &[("delvip pair", 4, "roost lb delete pair")]);
     assert_eq!(ok(lab, "listvips -q -f state=up -f holder=s1").text(), "pair");
     let accepts = |port: &str| lab.roost(&["exec", "pair-vrrp-s1", "/etc/roost/control", "accepts", port]).code == 0;
     assert!(accepts("80") && !accepts("81"));

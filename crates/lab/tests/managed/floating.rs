@@ -82,7 +82,7 @@ fn a_pair_of_balancers_gives_the_address_to_the_one_that_answers() {
     ok(lab, &format!("addlb haproxy s2,s3 --vip {ADDRESS} -n pair -b a.app:80"));
     assert_eq!((curl(lab, ADDRESS).as_str(), holders(lab, ADDRESS)), ("a", vec!["s2"]));
     assert_eq!(lab.dig("s1", "pair.internal").len(), 2);
-    refused(lab, &[("delvip pair", 4, "roost dellb pair")]);
+    refused(lab, &[("delvip pair", 4, "roost lb delete pair")]);
     let typo = ok(lab, "addbackends pair job:wbe:80 --allow-missing");
     assert!(typo.stderr.contains("takes no requests now: there is no job wbe"), "{typo}");
     // Its server lives, and its balancer accepts nothing.

@@ -145,7 +145,7 @@ fn share_flow(lab: &Lab) {
     eventually(SOON, "one reads", || !reads("s1") && reads("s4"));
     assert!(ok(lab, "listshares").stdout.contains("healthy"));
     refused(lab, "run --rm --server s1 -v media:/m tiny -- /bin/true", 6, "volume media is on s3");
-    refused(lab, "volume delete media", 4, "roost delshare media");
+    refused(lab, "volume delete media", 4, "roost share delete media");
     ok(lab, "volume prune --all --force");
     assert!(reads("s4"));
 }

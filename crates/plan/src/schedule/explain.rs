@@ -61,7 +61,7 @@ fn fix(view: View<'_, '_>, counts: &[Count<'_>]) -> String {
         Reason::Memory => Some((1, format!("try a smaller --memory, or {ADD_SERVER}"))),
         Reason::Cpu => Some((2, format!("try a smaller --cpu, or {ADD_SERVER}"))),
         Reason::Closed(Closed::Draining) => {
-            Some((3, format!("let a server take instances again: roost undrain <server>, or {ADD_SERVER}")))
+            Some((3, format!("let a server take instances again: roost server undrain <server>, or {ADD_SERVER}")))
         }
         Reason::Port(..) => Some((4, format!("publish another port, or {ADD_SERVER}"))),
         Reason::Label(key, value) => {

@@ -196,7 +196,7 @@ fn answers_to_why() {
       2 instances placed
       0B of 16G reserved
       0 of 2 cores reserved
-    fix: roost undrain s3
+    fix: roost server undrain s3
 
     ? s1
     s1 has a silent agent on a machine that answers: it keeps what it has and gets nothing new

@@ -105,7 +105,7 @@ fn has_servers(name: &Name, spec: &Db, servers: &[ServerView]) -> Result<()> {
         (true, Some(replica)) if !has_left(replica) => {
             ("primary", &spec.server, format!("use its replica: roost db promote {name}"))
         }
-        (true, _) => ("primary", &spec.server, format!("make it anew, and restore a backup. First: roost deldb {name}")),
+        (true, _) => ("primary", &spec.server, format!("make it anew, and restore a backup. First: roost db delete {name}")),
         (false, Some(replica)) if has_left(replica) => {
             ("replica", replica, format!("go on without it: roost db replica {name} none"))
         }

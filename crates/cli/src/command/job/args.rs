@@ -18,7 +18,7 @@ pub enum JobCommand {
     Add(Box<AddArgs>),
     /// List jobs
     ///
-    /// Example: roost listjobs -o json
+    /// Example: roost job list -o json
     #[command(visible_alias = "ls")]
     List(ListArgs),
     Show(ShowArgs),
@@ -35,7 +35,7 @@ pub enum JobCommand {
 ///
 /// With --restart on-failure they run to completion: an instance that ends with exit code 0 has done its work.
 ///
-/// Example: roost addjob web 6 -r 2
+/// Example: roost job add web 6 -r 2
 #[derive(Args)]
 pub struct AddArgs {
     /// A container whose like is wanted, or an image
@@ -160,7 +160,7 @@ pub enum StrategyArg {
 
 /// Show a job with its instances
 ///
-/// Example: roost showjob web
+/// Example: roost job show web
 #[derive(Args)]
 pub struct ShowArgs {
     /// Its name
@@ -172,7 +172,7 @@ pub struct ShowArgs {
 
 /// Change how many instances a job has: a number, or +2, or -2
 ///
-/// Example: roost scalejob web 8
+/// Example: roost job scale web 8
 #[derive(Args)]
 pub struct ScaleArgs {
     /// Its name
@@ -194,7 +194,7 @@ pub struct ScaleArgs {
 
 /// Replace a job's instances by new ones, some at a time; goes back by itself when new ones are not healthy
 ///
-/// Example: roost upgradejob web --image nginx:1.29 -i 20
+/// Example: roost job upgrade web --image nginx:1.29 -i 20
 #[derive(Args)]
 pub struct UpgradeArgs {
     /// Its name
@@ -234,7 +234,7 @@ pub struct UpgradeArgs {
 
 /// Go back to an earlier revision of a job
 ///
-/// Example: roost rollbackjob web
+/// Example: roost job rollback web
 #[derive(Args)]
 pub struct RollbackArgs {
     /// Its name
@@ -262,7 +262,7 @@ pub struct StartEmptyArgs {
 
 /// Delete jobs and their instances
 ///
-/// Example: roost deljob web
+/// Example: roost job delete web
 #[derive(Args)]
 pub struct DeleteArgs {
     /// Their names

@@ -24,7 +24,7 @@ use wire::client::Client;
 pub enum Backends {
     /// Add backends to a load balancer, or change their weights
     ///
-    /// Example: roost addbackends ha1 web1:10.0.4.20:9000 service:wordpress
+    /// Example: roost lb backends add ha1 web1:10.0.4.20:9000 service:wordpress
     Add {
         /// The load balancer
         lb: Name,
@@ -38,7 +38,7 @@ pub enum Backends {
     },
     /// Remove backends from a load balancer. Their open connections go on
     ///
-    /// Example: roost delbackends ha1 10.0.4.20:9000
+    /// Example: roost lb backends delete ha1 10.0.4.20:9000
     #[command(visible_alias = "rm")]
     Delete {
         /// The load balancer
@@ -162,10 +162,10 @@ pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     match (args.setting, &spec.url) {
         _ if args.change.dry_run => {}
         (Setting::Cert, _) if spec.next_certificate.is_some() => {
-            say::note(&format!("the certificate waits for its key: roost setlb {name} key <file>"))
+            say::note(&format!("the certificate waits for its key: roost lb set {name} key <file>"))
         }
         (Setting::Key, _) if spec.next_key.is_some() => {
-            say::note(&format!("the key waits for its certificate: roost setlb {name} cert <file>"))
+            say::note(&format!("the key waits for its certificate: roost lb set {name} cert <file>"))
         }
         (Setting::Acme | Setting::Url, Some(host)) if spec.acme.is_some() => https::issued(client, host).await?,
         _ => {}

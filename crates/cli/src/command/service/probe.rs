@@ -95,7 +95,7 @@ pub fn outside(args: PublishCheckArgs) -> Result<PublishRequest> {
     let target = Target::parse(&args.target, args.kind, args.request.tls)?;
     let has_port = target.authority.rsplit(']').next().is_some_and(|end| end.contains(':'));
     let (place, check): (PlaceArg, _) = match args.kind {
-        CheckKind::Command => return Err(Error::usage("a command needs a container to run in: use roost addcheck")),
+        CheckKind::Command => return Err(Error::usage("a command needs a container to run in: use roost check add")),
         CheckKind::Tcp => (args.target.parse()?, OutsideCheck::Tcp),
         CheckKind::Grpc => (target.authority.parse()?, OutsideCheck::Grpc(target.grpc_service())),
         CheckKind::Http | CheckKind::Https if has_port => (target.authority.parse()?, OutsideCheck::Http(target.path)),

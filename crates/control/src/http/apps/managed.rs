@@ -145,7 +145,7 @@ impl Site {
         let site = own.sites.entry(host.clone()).or_default();
         if !site.backend.is_empty() && site.backend != *backend {
             return Err(Error::conflict(format!("{name} has {host} already, at {}", site.backend))
-                .hint(format!("remove it first: roost delapp {name} {host}")));
+                .hint(format!("remove it first: roost site delete {name} {host}")));
         }
         (site.backend, site.acme) = (backend.clone(), self.acme.clone().or(site.acme.take()));
         if self.https && site.tls.is_none() && site.acme.is_none() {

@@ -204,9 +204,8 @@ fn unused(snapshot: &Snapshot, name: &str, server: Option<&Name>) -> Result<Volu
             .hint(format!("see: roost volume show {name}")));
     }
     if view.is_whole_share() {
-        return Err(
-            Error::conflict(format!("volume {name} is a whole share")).hint(format!("to stop sharing it: roost delshare {name}"))
-        );
+        return Err(Error::conflict(format!("volume {name} is a whole share"))
+            .hint(format!("to stop sharing it: roost share delete {name}")));
     }
     if let Some(user) = view.used_by.first() {
         return Err(Error::conflict(format!("volume {name} is used by {user}")).hint(format!("see: roost show {user}")));
