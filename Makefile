@@ -73,9 +73,10 @@ audit: ## Check the dependencies with cargo-deny: licences, sources, duplicates,
 	@cargo deny --version >/dev/null 2>&1 || { echo "make audit needs cargo-deny: cargo install --locked cargo-deny" >&2 && exit 1; }
 	cargo deny $(LOCKED) check --hide-inclusion-graph $(AUDIT)
 
-conformance: packages ## Check the API against its OpenAPI document, with tools from PyPI and npm (API_EXAMPLES for each operation)
+conformance: packages ## Check the API against its OpenAPI document, and discovery against Traefik (API_EXAMPLES for each operation)
 	cargo build $(LOCKED) --workspace --bins
 	@ROOST=$(DEBUG) .ci/api/run $(TARGET_DIR)/conformance
+	@ROOST=$(DEBUG) .ci/traefik/run $(TARGET_DIR)/conformance
 
 fuzz: packages ## Try the laws of every parser on made-up input (FUZZ_SECONDS each, FUZZ_JOBS at once, FUZZ_TARGETS)
 	@.ci/packages crates/fuzz/packages.txt

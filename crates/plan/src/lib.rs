@@ -65,8 +65,8 @@ pub use noun::backends::missing::{MissingBackend, missing_backend};
 pub use noun::{
     Expansion, Followed,
     backends::{followed_services, front_of},
-    db_clients::database_of,
     db::{advance_upgrade, database_trial, upgrade_helper},
+    db_clients::database_of,
     expand, expansion,
     first::set_first_network,
     followed, inborn,

@@ -36,6 +36,9 @@ pub struct Webserver {
     /// Its sites by host name.
     #[serde(default)]
     pub sites: BTreeMap<String, Site>,
+    /// Senders whose `X-Forwarded-For` and `X-Forwarded-Proto` every site believes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub trusted_proxies: Vec<ipnet::IpNet>,
     /// Write no log line for each request.
     #[serde(default)]
     pub quiet: bool,
@@ -104,6 +107,7 @@ pub fn target_path(target: &str) -> &str {
 impl Noun for Webserver {
     fn complaints(&self) -> Vec<String> {
         let mut out = self.server_complaints();
+        out.extend(super::proxy::trust_complaint(&self.trusted_proxies));
         if self.sites.len() > SITES_MAX {
             out.push(format!("a web server has at most {SITES_MAX} sites, not {}", self.sites.len()));
         }
@@ -213,6 +217,7 @@ mod tests {
             image: ImageRef { name: "nginx".to_owned(), digest: None },
             publish: Vec::new(),
             quiet: false,
+            trusted_proxies: Vec::new(),
             sites: [(host.to_owned(), site)].into(),
         }
     }

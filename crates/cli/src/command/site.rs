@@ -73,8 +73,7 @@ pub struct SiteArgs {
     /// The host name, perhaps with a path, which the backend gets unless --strip-prefix removes it
     pub url: String,
     /// Where the app is: 10.0.5.20:9000, wordpress.app:80, minio.consul:9000, service:NAME or job:NAME:PORT; https://, grpc:// or grpcs:// may come first
-    #[arg(value_name = "HOST:PORT", required_unless_present = "redirect")]
-    #[arg(required_unless_present_any = ["certificate", "self_signed", "acme", "max_body", "rate", "auth"])]
+    #[arg(value_name = "HOST:PORT")]
     pub backend: Option<String>,
     /// Answer with a permanent redirect to a URL or a /path instead. A URL without a path keeps the path of the request
     #[arg(long, value_name = "URL", conflicts_with = "backend")]
@@ -97,7 +96,7 @@ pub struct SiteArgs {
     #[arg(long, value_name = "FILE")]
     pub auth: Option<String>,
     /// Remove the site's path from each request, as a / behind the backend does
-    #[arg(long, requires = "backend", conflicts_with = "redirect")]
+    #[arg(long, conflicts_with = "redirect")]
     pub strip_prefix: bool,
     #[command(flatten)]
     pub http: HttpArgs,

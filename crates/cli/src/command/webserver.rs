@@ -4,6 +4,7 @@ use super::{
     instance_state, instances,
     managed::{self, cell},
     noun::{self, DeleteArgs, ShowArgs, Which},
+    proxy::TrustArgs,
     vip,
 };
 use crate::{
@@ -75,10 +76,12 @@ pub struct AddArgs {
     #[arg(long)]
     pub no_log: bool,
     #[command(flatten)]
+    pub trust: TrustArgs,
+    #[command(flatten)]
     pub change: TryArgs,
 }
 
-/// Change the servers or the floating IP of a web server, while requests go on
+/// Change the servers, floating IP or trusted proxies of a web server, while requests go on
 ///
 /// Example: roost webserver set nginx1 servers s1,s2
 ///
@@ -102,6 +105,9 @@ pub enum Setting {
     Servers,
     /// A floating IP in front of its servers, or none
     Vip,
+    /// Address ranges of proxies whose forwarding headers every site believes, or none
+    #[value(alias = "trusted-proxies")]
+    TrustedProxy,
 }
 
 /// Runs a command about web servers.
@@ -164,6 +170,14 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
             instances::set_servers::<Webserver>(client, which, &instances::parse_servers(&value)?, &args.change).await
         }
         Setting::Vip => instances::set_vip::<Webserver>(client, which, &value, &args.change).await,
+        Setting::TrustedProxy => {
+            let ranges = TrustArgs { trusted_proxy: args.value.clone() }.ranges()?;
+            let replace = |spec: &mut Webserver| {
+                spec.trusted_proxies.clone_from(&ranges);
+                Ok(())
+            };
+            managed::edit(client, which, replace, &args.change).await
+        }
     }
 }
 
@@ -173,8 +187,16 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let image = managed::image(args.image, APP);
     let server = args.servers.first().cloned().ok_or_else(|| Error::usage("a web server needs at least one server"))?;
     let vip = args.vip.map(|address| vip::new(args.servers.clone(), address, None));
-    let mut spec =
-        Webserver { server, servers: args.servers.clone(), vip, image, publish, sites: BTreeMap::new(), quiet: args.no_log };
+    let mut spec = Webserver {
+        server,
+        servers: args.servers.clone(),
+        vip,
+        image,
+        publish,
+        sites: BTreeMap::new(),
+        trusted_proxies: args.trust.ranges()?,
+        quiet: args.no_log,
+    };
     managed::prepare(client, &mut spec, &args.servers, &args.change).await?;
     let name = managed::name(client, args.name, Kind::Webserver, APP).await?;
     // A floating IP is of no use without the ports.

@@ -6,6 +6,6 @@ mod contract;
 mod deprecated;
 mod files;
 mod lists;
-mod newcomer;
 mod missing_names;
+mod newcomer;
 mod refusals;

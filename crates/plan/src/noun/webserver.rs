@@ -58,6 +58,7 @@ fn nginx<'a, 's: 'a>(resolver: &Resolver<'s>, spec: &'a Webserver) -> Nginx<'a> 
         port: 80,
         https_port: https_port(&spec.publish),
         log: !spec.quiet,
+        trusted_proxies: &spec.trusted_proxies,
         hosts: spec.sites.iter().map(host).collect(),
         ..Nginx::default()
     }

@@ -6,7 +6,7 @@ use api::{
     Error, Name, Result,
     noun::{Kind, Spec, Webserver},
 };
-use clap::{Arg, builder::Resettable};
+use clap::Arg;
 use std::collections::BTreeMap;
 use wire::client::Client;
 
@@ -17,8 +17,6 @@ const ABSENT: &str = "(absent)";
 pub fn loosen(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "url" => arg.required(false).default_value(ABSENT).hide_default_value(true),
-        "backend" => arg.required_unless_present(Resettable::Reset),
-        "strip_prefix" => arg.requires(Resettable::Reset),
         _ => arg,
     }
 }

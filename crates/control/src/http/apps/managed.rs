@@ -131,6 +131,7 @@ impl Site {
                 image: image.clone(),
                 publish,
                 sites: BTreeMap::new(),
+                trusted_proxies: Vec::new(),
                 quiet: false,
             };
             revise(control, world, &name, self.added(&name, new)?.into())

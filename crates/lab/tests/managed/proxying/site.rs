@@ -89,8 +89,8 @@ fn paths_have_their_own_options(setup: &Setup) {
 
 fn stands_behind_a_balancer(setup: &Setup) {
     let (lab, outside) = (&setup.lab, &setup.outside);
-    ok(lab, "webserver add s1 -n inner -p 4080:80");
-    ok(lab, &format!("site add inner app.example {outside}:8000 -s --rate 1 --trusted-proxy {}/24", lab.resolver("s1")));
+    ok(lab, &format!("webserver add s1 -n inner -p 4080:80 --trusted-proxy {}/24", lab.resolver("s1")));
+    ok(lab, &format!("site add inner app.example {outside}:8000 -s --rate 1"));
     ok(lab, &format!("lb add haproxy s1 -n outer -b inner:80 -p 5443:443 -s --trusted-proxy {outside}"));
     for client in ["203.0.113.1", "203.0.113.2", "203.0.113.3", "203.0.113.4"] {
         let seen = setup.seen(&["-H", &format!("X-Forwarded-For: {client}"), "https://app.example:5443/"]);
@@ -98,4 +98,10 @@ fn stands_behind_a_balancer(setup: &Setup) {
     }
     assert!(setup.curl(&["https://app.example:5443/?[1-10]"]).stdout.contains("429"));
     assert!(setup.status(&["-H", "X-Forwarded-Proto: https", "app.example:4080/"]).starts_with("301"));
+    ok(lab, &format!("webserver set inner trusted-proxy {outside}"));
+    assert!(
+        setup
+            .status(&["-H", "X-Forwarded-Proto: https", "-H", "X-Forwarded-For: 203.0.113.9", "app.example:4080/"])
+            .starts_with("200")
+    );
 }
