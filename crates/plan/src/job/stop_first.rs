@@ -75,7 +75,7 @@ impl Draft<'_> {
     /// its own batch size, a batch stays on one server, and waits until no other replacement is under way.
     pub(super) fn order_by_server(&mut self, look: &Look<'_>) {
         let first = self.needs.iter().find(|need| need.cause == Cause::Outdated);
-        if first.is_none_or(|need| self.homes(look, need.slot).is_empty()) {
+        if first.is_none_or(|need| self.plan.homes.is_empty() && self.homes(look, need.slot).is_empty()) {
             return;
         }
         let placements = &self.plan.placements;

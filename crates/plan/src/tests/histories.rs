@@ -143,6 +143,16 @@ fn is_converged(world: &World) -> Result<(), String> {
     Ok(())
 }
 
+#[test]
+fn a_rollback_to_a_revision_with_data_keeps_the_laws_when_some_slots_have_none() {
+    let servers = "server s1 4G 8\nserver s2 4G 8\nserver s3 4G 8\nserver s4 6G 8";
+    let mut world = world(&format!("{servers}\njob a 5 memory=1G volume=data\njob b 5 memory=1G volume=data"));
+    world.run("settle\nupgrade b memory=1G\nlook\nscale b 8\ncontainer c1 memory=1G\nlook\nupgrade b memory=2G");
+    world.heal();
+    world.run("settle");
+    assert_eq!(is_converged(&world), Ok(()));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, max_shrink_iters: 4_000, ..ProptestConfig::default() })]
 
