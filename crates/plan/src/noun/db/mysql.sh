@@ -40,7 +40,8 @@ become_replica() {
     echo "CHANGE MASTER TO master_host = '$primary', master_user = 'roost_replica', master_password = '$(replication_password)',
         master_connect_retry = 1, master_use_gtid = slave_pos" | sql
     if [ ! -e "$data/copied" ]; then
-        (umask 077 && printf '[client]\nhost=%s\nuser=roost_replica\npassword=%s\n' "$primary" "$(replication_password)" > /dev/shm/primary.cnf)
+        (umask 077 && printf '[client]\nhost=%s\nuser=roost_replica\npassword=%s\nskip-ssl-verify-server-cert\n' \
+            "$primary" "$(replication_password)" > /dev/shm/primary.cnf)
         mariadb-dump --defaults-file=/dev/shm/primary.cnf --all-databases --master-data --gtid --single-transaction --routines --events \
             --max-allowed-packet=1G | unlogged
         unlogged -e 'FLUSH PRIVILEGES'
@@ -110,7 +111,8 @@ dump() {
 
 drop() { sql -e "DROP DATABASE IF EXISTS \`$1\`"; }
 # The container has no locale, and the client would take its input for Latin-1.
-shell() { exec mariadb --default-character-set=utf8mb4 "$@"; }
+# From 11.4 on the client would verify the certificate even on the local socket.
+shell() { exec mariadb --skip-ssl --default-character-set=utf8mb4 "$@"; }
 
 # Removes what a restore leaves. The copy of the old data stays for as long as an import may need it.
 tidy() {

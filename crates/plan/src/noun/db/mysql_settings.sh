@@ -75,6 +75,11 @@ try_engine() {
     }
     # The server only warns of a value that is out of range or no boolean, and of a plugin that it cannot load.
     warnings=$(sed -n "s/.*\(option '.*\)/\1/p; s/.*\(Can't open shared library.*\)/\1/p" "$scratch/log")
+    for one in $(setting_names "$tried/settings"); do
+        case $warnings in
+        *"option '$one'"*) refuse "$one cannot be $(setting "$tried/settings" "$one"): $warnings" ;;
+        esac
+    done
     [ -z "$warnings" ] || refuse "$warnings"
     record_values "$tried/settings"
 }
