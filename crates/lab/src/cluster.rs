@@ -27,6 +27,8 @@ const PREFIX: &str = "lab";
 const BEGUN: Duration = Duration::from_secs(20);
 /// How long making or removing a sandbox may take on a loaded machine.
 const UP_DOWN: Duration = Duration::from_secs(90);
+/// Longest time to remove a sandbox. A disk that discards each freed block takes minutes to delete unpacked database images.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(400);
 
 /// A sandbox of a test: a whole cluster, removed when this is dropped.
 pub struct Lab {
@@ -284,7 +286,7 @@ impl Drop for Lab {
         if std::thread::panicking() {
             self.last_words();
         }
-        let out = self.sandbox(&["down"]).limit(UP_DOWN).run();
+        let out = self.sandbox(&["down"]).limit(REMOVAL_TIMEOUT).run();
         // A panic within a panic would hide the first.
         assert!(out.code == 0 || std::thread::panicking(), "the sandbox does not go\n{out}");
     }
