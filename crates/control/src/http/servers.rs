@@ -109,8 +109,8 @@ async fn set(
         let spec = snapshot.servers.get(&name).ok_or_else(|| no_server(snapshot, &name))?;
         let mut fresh = spec.as_ref().clone();
         for (label, value) in &settings.labels {
-            // A dry run answers that nothing would change.
-            if value.is_none() && !spec.labels.contains_key(label) && !trying.dry_run {
+            // A dry run answers that nothing would change. `server add` clears Roost's own labels whether or not they are set.
+            if value.is_none() && !spec.labels.contains_key(label) && !trying.dry_run && !label.starts_with("roost.") {
                 let error = Error::not_found(format!("server {name} has no label {label}"));
                 return Err(error.hint(format!("see: roost server show {name}")));
             }
