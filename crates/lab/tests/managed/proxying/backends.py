@@ -3,6 +3,8 @@
 Arguments: the address to listen at, a certificate chain and its key.
 """
 
+import base64
+import hashlib
 import http.server
 import json
 import ssl
@@ -24,7 +26,9 @@ class Echo(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self):
         if self.headers.get("Upgrade") == "websocket":
-            self.wfile.write(b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\n")
+            digest = hashlib.sha1(f"{self.headers['Sec-WebSocket-Key']}258EAFA5-E914-47DA-95CA-C5AB0DC85B11".encode()).digest()
+            self.wfile.write(b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n")
+            self.wfile.write(b"Sec-WebSocket-Accept: " + base64.b64encode(digest) + b"\r\n\r\n")
             self.wfile.write(self.rfile.readline().upper())
             self.close_connection = True
             return

@@ -57,7 +57,9 @@ def read_head(stream):
 
 def websocket():
     stream = connect()
-    send(stream, f"GET / HTTP/1.1\r\nHost: {HOST}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\n")
+    # HAProxy refuses a handshake that has no key.
+    key = "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: cm9vc3Qtd2Vic29ja2V0IQ=="
+    send(stream, f"GET / HTTP/1.1\r\nHost: {HOST}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n{key}\r\n\r\n")
     head = read_head(stream)
     assert head.startswith("http/1.1 101"), head
     assert head.count("upgrade: websocket") == 1, head

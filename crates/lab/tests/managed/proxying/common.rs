@@ -139,14 +139,19 @@ fn times_out(front: &Front<'_>) {
 
 fn reloads_under_http2(front: &Front<'_>) {
     let (setup, stop) = (front.setup, file(&front.setup.lab, &format!("stop-{}", front.name)));
-    let curl = "curl -sSk --http2 --connect-to ::10.200.0.1: -d a -H X-Sleep:0.005 -w '\\nstatus %{http_code}\\n'";
+    let curl = "curl -vsSk --http2 --connect-to ::10.200.0.1: -d a -H X-Sleep:0.005 -w '\\nstatus %{http_code}\\n'";
     let script = format!("for _ in $(seq 200); do {curl} '{}'; [ -e {stop} ] && break; done", front.url("/?[1-50]"));
     let load = setup.lab.inside(OUTSIDE, &["sh", "-c", &script]).start();
     eventually(SOON, "requests are under way", || load.stdout().contains("status"));
     (1..=3).for_each(|round| front.set(&format!("--response-header X-Round:{round}")));
     std::fs::write(stop, "").unwrap();
     let out = load.wait(SOON);
-    assert_eq!(out.stdout.matches("status 200").count(), out.stdout.matches("\nstatus ").count(), "{}", out.stderr);
+    // Nginx's GOAWAY can cross a new request, which Nginx then has not read. RFC 9113 lets the client repeat it, but curl 7.88 does not.
+    let lines: Vec<&str> = out.stderr.lines().collect();
+    let errors: Vec<&[&str]> = lines.windows(5).filter(|trace| trace[4].starts_with("curl: (")).collect();
+    let is_unread = |trace: &&&[&str]| front.name != "haproxy" && trace.iter().any(|line| line.contains("GOAWAY"));
+    let unread = errors.iter().filter(is_unread).count();
+    assert_eq!(out.stdout.matches("status 200").count() + unread, out.stdout.matches("\nstatus ").count(), "{errors:#?}");
 }
 
 fn reaches_tls_backends(front: &Front<'_>) {
