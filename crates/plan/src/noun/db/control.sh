@@ -39,7 +39,7 @@ apply_all() {
     apply_settings
     apply
     apply_late_settings
-    [ "$role" != primary ] || remove_leftovers
+    [ "$role" != primary ] || [ ! -p /dev/shm/leftovers ] || echo 1<> /dev/shm/leftovers
 }
 
 case $1 in
@@ -62,6 +62,8 @@ start)
     [ -p /dev/shm/restores ] || mkfifo -m 600 /dev/shm/restores
     # A redirection of the function alone would keep a copy of the lock.
     ( (exec 8>&- && attend) &)
+    [ -p /dev/shm/leftovers ] || mkfifo -m 600 /dev/shm/leftovers
+    ( (exec 8>&- && remove_leftovers_on_request) &)
     serve_with "$settings/starting" /etc/roost
     ;;
 open)
@@ -92,7 +94,7 @@ verify | restore | finish)
 status)
     if [ -e "$refused" ]; then status | sed 's/}$/, "settings_refused": true}/'; else status; fi
     ;;
-check | trial | refusal | convert | upgrade_state)
+check | trial | refusal | convert | upgrade_state | remove_leftovers)
     "$@"
     ;;
 catch_up | is_level | dump | drop | shell)

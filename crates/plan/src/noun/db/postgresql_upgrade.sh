@@ -62,10 +62,10 @@ convert_data() {
     start_private "$work" -c full_page_writes=off -c max_wal_size=256MB -c archive_mode=off || give_up "$(server_errors)"
     check_old_cluster
     report working 'copying the data'
-    # The new cluster has the role postgres already.
+    # The new cluster has the role postgres already. A database that is read-only by default must still take its objects.
     pg_dumpall -h "$work/old" -U postgres --quote-all-identifiers |
         LC_ALL=C sed '1,/^CREATE ROLE "postgres";$/ { /^CREATE ROLE "postgres";$/d; }' |
-        PGOPTIONS="$PGOPTIONS -c client_min_messages=error" private_sql -f - > /dev/null
+        PGOPTIONS="$PGOPTIONS -c client_min_messages=error -c default_transaction_read_only=off" private_sql -f - > /dev/null
     report working 'comparing the tables'
     in_each_database old_sql "$row_counts" > "$work/rows.old"
     in_each_database private_sql "$row_counts" > "$work/rows.new"

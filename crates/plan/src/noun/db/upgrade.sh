@@ -38,13 +38,18 @@ adopt_data() {
     [ "$(stat -c %u "$data")" = "$(id -u "$engine_user")" ] || find "$data" -depth -exec chown -h "$engine_user:$engine_user" {} +
 }
 
-# Deletes the files of upgrades that have ended, in the background.
+# Deletes the files of upgrades that have ended.
 remove_leftovers() {
     case $upgrade_phase in
     checking | converting | starting) return 0 ;;
     finalized) set -- "$data".before-upgrade-* "$data".after-upgrade-* ;;
     esac
-    (rm -rf "$volume"/upgrade-* "$data".upgraded-* "$@" > /dev/null 2>&1 9>&- &)
+    rm -rf "$volume"/upgrade-* "$data".upgraded-* "$@"
+}
+
+# Runs beside the server. Deleting old data can take minutes, and `apply` cannot leave a process behind to do it.
+remove_leftovers_on_request() {
+    while read -r _; do "$0" remove_leftovers < /dev/null || true; done <> /dev/shm/leftovers
 }
 
 # report WORD TEXT: records the helper's state for the manager.
