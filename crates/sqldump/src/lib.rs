@@ -71,6 +71,8 @@ fn wrong_engine(found: &str, engine: &str) -> Error {
 fn unreadable(error: io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => Error::failed("the dump is cut off: the file ends in the middle of its data"),
+        // The tar crate gives this error no kind.
+        _ if error.to_string().contains("unexpected EOF") => unreadable(io::ErrorKind::UnexpectedEof.into()),
         _ => Error::failed(format!("the dump is damaged or cannot be read: {error}")),
     }
 }

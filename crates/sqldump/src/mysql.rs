@@ -190,7 +190,13 @@ impl Converter<'_> {
             self.syntax.backslash_escapes = !statement.value(at + 2).to_ascii_uppercase().contains("NO_BACKSLASH_ESCAPES");
             self.has_set_sql_mode = true;
         }
-        self.is_compact |= !self.has_set_sql_mode && statement.starts("SET @ saved_cs_client");
+        if !self.is_compact && !self.has_set_sql_mode && statement.starts("SET @ saved_cs_client") {
+            self.is_compact = true;
+            // Sequences come before the first table, so the preamble may have been written already.
+            if self.script.selection.has_chosen() {
+                self.script.write(COMPACT_PREAMBLE.as_bytes())?;
+            }
+        }
         if statement.starts("SET NAMES") && self.is_transcoded && !statement.value(2).starts_with("utf8") {
             statement.replace(2..statement.len(), "utf8mb4");
         } else if statement.starts("SET NAMES") {
