@@ -45,6 +45,7 @@ pub type HeaderRules = BTreeMap<String, Option<String>>;
 /// How requests and responses pass a site or a load balancer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[schemars(rename = "ProxyOptions")]
 pub struct HttpOptions {
     /// Headers that replace those of the client. Null removes a header.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
