@@ -39,7 +39,7 @@ const INSTANCE_STATEMENTS: [&str; 7] = [
     "SET PASSWORD|ROLE",
     "SET DEFAULT ROLE",
 ];
-const PLAIN_STATEMENTS: &str = "CREATE|ALTER|DROP|RENAME|TRUNCATE|INSERT|REPLACE|UPDATE|DELETE|SELECT|WITH|DO|SET|SHOW|LOCK|UNLOCK|\
+const PLAIN_STATEMENTS: &str = "CREATE|ALTER|DROP|RENAME|TRUNCATE|INSERT|REPLACE|UPDATE|DELETE|SELECT|WITH|DO|SET|SHOW|\
     START|COMMIT|ROLLBACK|SAVEPOINT|RELEASE|ANALYZE|OPTIMIZE|CHECK|REPAIR";
 /// Statements that run SQL which is computed while the dump loads, and whose definers therefore cannot be replaced.
 const DYNAMIC_STATEMENTS: &str = "CALL|PREPARE|EXECUTE|DEALLOCATE|BEGIN|IF|CASE|FOR|WHILE|LOOP|REPEAT";
@@ -116,6 +116,10 @@ impl Converter<'_> {
         }
         self.track_completeness(&statement);
         let after_create = statement.skip(1, "OR REPLACE");
+        // A locked table cannot use a sequence that is not locked, and mariadb-dump locks one table at a time.
+        if statement.starts("LOCK|UNLOCK") {
+            return self.script.check_terminated(&statement);
+        }
         // Percona Server's mysqldump probes for RocksDB in comments of this version.
         if statement.starts("FLUSH") || statement.starts("DROP DATABASE|SCHEMA") || statement.text.starts_with(b"/*!50112") {
             return self.script.check_terminated(&statement);
