@@ -5,8 +5,8 @@ use crate::nfnetlink::UdpLeads;
 use api::spec::Protocol;
 
 impl Ruleset {
-    /// Published ports of UDP that lead elsewhere than by `former` rules, with where they lead now: flows begun before would go on as
-    /// they did for as long as somebody sends. All of them when the former rules are not known.
+    /// The published UDP ports whose targets differ from those in `former`, with their new targets. Existing flows would keep the old
+    /// target for as long as their client sends. Returns all UDP ports if the former rules are not known.
     pub(crate) fn udp_changes(&self, former: Option<&Self>) -> UdpLeads {
         // Listing the ports of a range takes milliseconds, so that is done only after a change.
         if former.is_some_and(|former| former.routes == self.routes && former.ranges == self.ranges) {
