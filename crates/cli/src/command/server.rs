@@ -233,7 +233,9 @@ async fn set(client: &Client, args: SetArgs) -> Result<u8> {
         .iter()
         .map(|PairArg(key, value)| (key.clone(), Some(value.clone()).filter(|value| !value.is_empty())))
         .collect();
-    super::change(client, super::To::patch(&one(&args.name)), &serde_json::json!({ "labels": labels }), args.change.dry_run).await
+    // A dry run reports that nothing would change, so it is not strict.
+    let path = format!("{}{}", one(&args.name), if args.change.dry_run { "" } else { "?strict=true" });
+    super::change(client, super::To::patch(&path), &serde_json::json!({ "labels": labels }), args.change.dry_run).await
 }
 
 async fn set_subnet(client: &Client, args: SetSubnetArgs) -> Result<u8> {

@@ -19,7 +19,7 @@ use super::{
     nouns,
     publish::Publishing,
     registry::RegistryChange,
-    servers::Settings,
+    servers::{Settings, SettingsQuery},
     services::Withdrawing,
     stats::Looking,
     streams::Kill,
@@ -79,7 +79,7 @@ const OPERATIONS: &[Operation] = &[
     get("/v1/servers", "list_servers", "List servers").watched::<Vec<ServerView>>(),
     get("/v1/servers/{name}", "show_server", "Show a server").answers::<ServerView>(),
     patch("/v1/servers/{name}", "set_server", "Set labels or subnet of a server")
-        .query::<Trying>()
+        .query::<SettingsQuery>()
         .takes::<Settings>()
         .answers::<Changed>(),
     delete("/v1/servers/{name}", "remove_server", "Remove a server").query::<Removal>().answers::<Changed>(),

@@ -98,19 +98,29 @@ pub struct Settings {
     subnet: Option<ipnet::Ipv4Net>,
 }
 
+/// The query parameters of a change to a server.
+#[derive(Deserialize, JsonSchema)]
+pub struct SettingsQuery {
+    /// Report what would change, and change nothing.
+    #[serde(default)]
+    dry_run: bool,
+    /// Fail if a label that is to be removed does not exist.
+    #[serde(default)]
+    strict: bool,
+}
+
 async fn set(
     State(control): State<Control>,
     Path(name): Path<Name>,
-    Query(trying): Query<Trying>,
+    Query(query): Query<SettingsQuery>,
     Body(settings): Body<Settings>,
 ) -> Answer<Changed> {
-    let changed = change(&control, trying.dry_run, |world| {
+    let changed = change(&control, query.dry_run, |world| {
         let snapshot = &world.snapshot;
         let spec = snapshot.servers.get(&name).ok_or_else(|| no_server(snapshot, &name))?;
         let mut fresh = spec.as_ref().clone();
         for (label, value) in &settings.labels {
-            // A dry run answers that nothing would change. `server add` clears Roost's own labels whether or not they are set.
-            if value.is_none() && !spec.labels.contains_key(label) && !trying.dry_run && !label.starts_with("roost.") {
+            if query.strict && value.is_none() && !spec.labels.contains_key(label) {
                 let error = Error::not_found(format!("server {name} has no label {label}"));
                 return Err(error.hint(format!("see: roost server show {name}")));
             }

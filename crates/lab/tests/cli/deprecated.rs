@@ -1,15 +1,20 @@
 //! The routes and flags of release f301db0, used as that release took them.
 
-use lab::{Lab, OUTSIDE, Root, line::ok};
+use lab::{Lab, OUTSIDE, Output, Root, line::ok};
 use serde_json::{Value, json};
+
+#[track_caller]
+fn curl(lab: &Lab, route: &str, body: &str) -> Output {
+    let (method, path) = route.split_once(' ').unwrap();
+    let (socket, url) = (lab.socket("s1").display().to_string(), format!("http://roost{path}"));
+    let curl = ["curl", "-sSi", "-H", "Expect:", "--unix-socket", &socket, "-X", method, "--data-binary", body, &url];
+    lab.inside(OUTSIDE, &curl).run().must(0)
+}
 
 /// Calls a deprecated route with curl. Returns the status, and the last line of the body.
 #[track_caller]
 fn call(lab: &Lab, route: &str, body: &str) -> (u16, Value) {
-    let (method, path) = route.split_once(' ').unwrap();
-    let (socket, url) = (lab.socket("s1").display().to_string(), format!("http://roost{path}"));
-    let curl = ["curl", "-sSi", "-H", "Expect:", "--unix-socket", &socket, "-X", method, "--data-binary", body, &url];
-    let out = lab.inside(OUTSIDE, &curl).run().must(0);
+    let out = curl(lab, route, body);
     assert!(out.stdout.contains("deprecation: @"), "{out}");
     (out.stdout.split(' ').nth(1).unwrap().parse().unwrap(), serde_json::from_str(out.stdout.lines().last().unwrap()).unwrap())
 }
@@ -45,6 +50,8 @@ fn the_routes_of_the_first_release_are_served() {
     done("POST /v1/images/pull", &json!({"image": remote, "insecure": true, "login": login}).to_string());
     let (_, refusal) = call(lab, "POST /v1/images/bootstrap", r#"{"distribution": "plan9", "release": "fourth"}"#);
     assert!(refusal.to_string().contains("plan9"), "{refusal}");
+    let removal = curl(lab, "PATCH /v1/servers/s1", r#"{"labels": {"absent": null}}"#);
+    assert!(removal.stdout.starts_with("HTTP/1.1 200") && removal.stdout.contains(r#""unchanged":true"#), "{removal}");
     let (status, pruned) = call(lab, "POST /v1/images/prune?all=true&dry_run=true", "");
     assert!(status == 200 && pruned["names"].as_u64() >= Some(2), "{pruned}");
 

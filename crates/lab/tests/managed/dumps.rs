@@ -56,6 +56,18 @@ impl<'a> Instance<'a> {
         assert_eq!(self.ask("other", "SELECT count(*) FROM precious"), "1");
     }
 
+    /// Checks and restores a backup of `from` as the command line of 0.1.0 does: unconverted, and without a nonce.
+    fn copy_as_the_first_release(&self, from: &str, to: &str) {
+        let script = api::chain::control(&[]).join(" ");
+        let backup = self.dump(&format!("{script} dump {from}"));
+        let send = |verb: &str, dump: &[u8]| {
+            self.lab.typed(&["exec", "-i", "db", "--", &script, verb, to]).stdin(dump).limit(SOON * 3).run()
+        };
+        send("verify", &backup).must(0);
+        send("restore", &backup).must(0);
+        send("restore", &backup[..backup.len() / 2]).must(1);
+    }
+
     fn copy(&self, from: &str, to: &str) {
         let backup = file(self.lab, "backup");
         ok(self.lab, &format!("db backup db {from} -f {backup}"));
@@ -93,6 +105,8 @@ fn mariadb_restores_a_dump_of_mysql() {
         (b"SET sql_mode = ''; CREATE TABLE t (s TEXT); INSERT INTO t VALUES ('caf\xe9');", "encoding"),
         (second_load.as_bytes(), "the old data was put back"),
     ]);
+    db.copy_as_the_first_release("my_app", "other");
+    assert_eq!(db.ask("other", "INSERT INTO t (id2) VALUES (3); SELECT f('a'), (SELECT count(*) FROM v)"), "ax\t3");
     ok(lab, "db grant db ann western --locale latin1_german2_ci");
     db.copy("western", "my_app");
     db.restore("my_app", "CREATE TABLE t (n INT);").must(0);
@@ -112,6 +126,8 @@ fn postgresql_restores_a_newer_archive_and_grants_an_existing_database() {
         (b"CREATE TABLE t (s text); COPY t FROM PROGRAM 'date';", "--trusted"),
         (b"CREATE TABLE t (); DO $$ BEGIN RESET ROLE; ALTER DATABASE other RENAME TO lost; END $$;", "must be owner"),
     ]);
+    db.copy_as_the_first_release("my_app", "other");
+    assert_eq!(db.ask("other", "INSERT INTO t (s) VALUES ('more'); SELECT count(*), g(1) FROM t"), "3|3");
     db.admin(
         "CREATE DATABASE names TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'de-DE';\n\\connect names\n\
          CREATE EXTENSION pg_buffercache; CREATE SCHEMA s; CREATE TYPE s.mood AS ENUM ('ok'); CREATE SEQUENCE s.free;

@@ -201,6 +201,7 @@ fn folder(snapshot: &Snapshot, name: &Name, spec: &Db, role: &str) -> Folder {
             folder.text("engine.sh", include_str!("db/mysql.sh"));
             folder.text("engine_settings.sh", include_str!("db/mysql_settings.sh"));
             folder.text("engine_upgrade.sh", include_str!("db/mysql_upgrade.sh"));
+            folder.text("engine_raw.sh", include_str!("db/mysql_raw.sh"));
             folder.text("my.cnf", include_str!("db/my.cnf"));
             folder.text("wanted.sql", sql::mysql(spec));
             folder.text("init_connect.sql", sql::init_connect(spec, replica));
@@ -209,6 +210,7 @@ fn folder(snapshot: &Snapshot, name: &Name, spec: &Db, role: &str) -> Folder {
             folder.text("engine.sh", include_str!("db/postgresql.sh"));
             folder.text("engine_settings.sh", include_str!("db/postgresql_settings.sh"));
             folder.text("engine_upgrade.sh", include_str!("db/postgresql_upgrade.sh"));
+            folder.text("engine_raw.sh", include_str!("db/postgresql_raw.sh"));
             folder.text("wanted.sql", sql::postgresql(spec));
             let kind = if spec.tls.mode == TlsMode::Required { "\nhostssl " } else { "\nhost " };
             folder.text("pg_hba.conf", sql::hba(spec, replica).replace("\nhost ", kind));

@@ -18,6 +18,7 @@ owned_directory() { mkdir -p "$2" && chown "$1:$1" "$2"; }
 . /etc/roost/engine_settings.sh
 . /etc/roost/upgrade.sh
 . /etc/roost/engine_upgrade.sh
+. /etc/roost/engine_raw.sh
 # Roost's own sessions ignore the users' timeouts and modes. The server and the users' shell must not inherit that.
 case $1 in start | shell) ;; *) use_admin_session ;; esac
 

@@ -152,8 +152,12 @@ as_loader() {
 verify() {
     trap tidy EXIT
     (umask 077 && cat > "$volume/spool")
-    if [ "$(field 2 "$volume/spool")" != "${2:-none}" ]; then
-        echo 'the dump did not arrive whole, or the roost command is older than the cluster' >&2
+    if [ $# = 1 ]; then
+        verify_raw "$1"
+        return
+    fi
+    if [ "$(field 2 "$volume/spool")" != "$2" ]; then
+        echo 'the dump did not arrive whole' >&2
         return 1
     fi
     unlogged -e 'CREATE OR REPLACE DATABASE roost_scratch'

@@ -257,8 +257,12 @@ discard_scratch() {
 verify() {
     trap 'rm -f "$volume/spool" "$volume/spool.log"; discard_scratch' EXIT
     (umask 077 && cat > "$volume/spool")
-    if [ "$(field 2)" != "${2:-none}" ]; then
-        echo 'the dump did not arrive whole, or the roost command is older than the cluster' >&2
+    if [ $# = 1 ]; then
+        verify_raw "$1"
+        return
+    fi
+    if [ "$(field 2)" != "$2" ]; then
+        echo 'the dump did not arrive whole' >&2
         return 1
     fi
     discard_scratch
