@@ -8,6 +8,7 @@ use crate::{
     inner::Inner,
     ledger::{Failure, Record},
     pod::Pod,
+    pull::pull,
     resolve::{self, Place},
     state::State,
     steps::Step,
@@ -262,12 +263,6 @@ fn one_kind(template: &PodTemplate) -> Result<ContainerKind, DriverError> {
     } else {
         Err(DriverError::fatal("the pod mixes application and system containers: use one kind in a pod"))
     }
-}
-
-/// Gets images, with their content from there.
-pub fn pull(inner: &Inner, digests: &[String], source: &dyn BlobSource) -> Result<Vec<LocalImage>, DriverError> {
-    let images = &inner.drivers.images;
-    digests.iter().map(|digest| images.ensure(digest, source, &|_| {})).collect()
 }
 
 /// A drain that cannot count waits for its time-out.

@@ -39,6 +39,7 @@ mod plane;
 mod pod;
 mod prepare;
 mod probe;
+mod pull;
 mod renew;
 mod report;
 mod resolve;

@@ -1,6 +1,6 @@
 //! Files of a container that was made and never started, so that `cp` reads and changes them as those of one that was stopped.
 
-use crate::{action, exec, hold::Hold, inner::Inner, resolve, volumes};
+use crate::{action, exec, hold::Hold, inner::Inner, pull::pull, resolve, volumes};
 use api::{
     error::{Error, Result},
     name::InstanceId,
@@ -56,7 +56,7 @@ fn images(inner: &Inner, id: InstanceId) -> Result<()> {
         (resolve::digests(told.template), (inner.sources)(assignment))
     };
     let _content = inner.content.blocking_read();
-    let images = action::pull(inner, &digests, source.as_ref()).map_err(failed)?;
+    let images = pull(inner, &digests, source.as_ref()).map_err(failed)?;
     inner.lock().images.extend(images.into_iter().map(|image| (image.digest.clone(), Arc::new(image))));
     Ok(())
 }

@@ -59,7 +59,7 @@ impl Subject {
     pub fn volume(&self) -> Option<String> {
         match self {
             Self::Volume(name) => Some(name.clone()),
-            Self::Db(name) => Some(crate::noun::db::volume(name)),
+            Self::Db(name) => Some(crate::name::database_volume(name)),
             Self::Container(_) | Self::Job(_) | Self::Config(_) | Self::Secret(_) | Self::Cluster => None,
         }
     }

@@ -190,6 +190,11 @@ impl fmt::Display for Target {
     }
 }
 
+/// The name of a database instance's volume. It cannot collide with a container's name, which has no dot.
+pub fn database_volume(name: &Name) -> String {
+    format!("{name}.db")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

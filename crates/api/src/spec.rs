@@ -1,10 +1,12 @@
 //! Specs: what a person asked for. Written by the API only.
 
+pub(crate) mod bgp;
 mod check;
 mod disks;
 mod follow;
 mod given;
 mod logging;
+pub(crate) mod network_type;
 mod offers;
 mod order;
 mod ports;
@@ -36,9 +38,10 @@ pub use template::{
 pub use tuning::{Host, Tuning, ULIMITS, Ulimit, UlimitArg};
 pub use vip::{Spread, Vip, VipPort};
 
+use network_type::NetworkType;
+use bgp::Bgp;
 use crate::{
     name::Name,
-    noun::{NetworkType, network::Bgp},
     quantity::{Span, Timestamp},
 };
 use schemars::JsonSchema;

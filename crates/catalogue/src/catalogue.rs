@@ -4,7 +4,8 @@ use crate::{
     app::{App, Engine},
     line::line_of,
     near,
-    parse::{file_name, parse},
+    parse::parse,
+    problem::file_name,
     problem::{Complaint, Problem, Problems},
     relations,
 };

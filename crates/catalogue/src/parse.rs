@@ -8,6 +8,7 @@ mod references;
 mod serves;
 mod settings;
 
+use crate::problem::file_name;
 use crate::{
     app::App,
     fields::{Complaints, Fields},
@@ -33,11 +34,6 @@ pub fn parse(id: &str, text: &str) -> Result<App, Problems> {
         }
         None => Err(out.refuse()),
     }
-}
-
-/// What the file of an app is called.
-pub fn file_name(id: &str) -> String {
-    format!("apps/{id}.toml")
 }
 
 fn table(text: &str, out: &mut Complaints) -> Option<Table> {

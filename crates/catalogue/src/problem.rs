@@ -150,3 +150,8 @@ fn engines(possible: &[Engine]) -> String {
     let words: Vec<&str> = possible.iter().map(|engine| engine.as_str()).collect();
     if words.is_empty() { "it uses no database".to_owned() } else { choice(&words) }
 }
+
+/// What the file of an app is called.
+pub fn file_name(id: &str) -> String {
+    format!("apps/{id}.toml")
+}

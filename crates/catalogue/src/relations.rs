@@ -1,6 +1,6 @@
 //! How apps stand to each other: what one needs must be there and must not need it back, and each has its own title.
 
-use crate::{app::App, near, parse::file_name, problem::Complaint, words::choice};
+use crate::{app::App, near, problem::{Complaint, file_name}, words::choice};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What is wrong between these apps.

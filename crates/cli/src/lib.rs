@@ -11,6 +11,7 @@ mod contexts;
 mod conversation;
 mod credentials;
 mod deferred;
+mod dispatch;
 mod docker;
 mod filter;
 mod flags;
@@ -163,7 +164,7 @@ fn as_in_docker<A: clap::Args>(command: clap::Command) -> clap::Command {
 /// Runs a request to the cluster and says how it went.
 pub async fn run(command: ClientCommand) -> ExitCode {
     let ClientCommand { command, global, habit } = command;
-    match command::run(*command, &global).await {
+    match dispatch::run(*command, &global).await {
         Ok(code) => ExitCode::from(code),
         Err(mut error) => {
             error.details.extend(habit.map(str::to_owned));

@@ -24,6 +24,7 @@ mod mirror;
 mod ports;
 mod proxy;
 mod reconcile;
+mod records;
 mod relay;
 #[cfg(test)]
 mod released_state;

@@ -8,7 +8,8 @@ use crate::{
 use api::{
     Name, Snapshot, Timestamp,
     assignment::NameTable,
-    noun::Kind,
+    noun::{Kind, Webserver},
+    server::Liveness,
     plan::{Placement, Wanted},
     spec::{NetworkMode, PodTemplate},
 };
@@ -138,7 +139,7 @@ fn hosts(look: &Look<'_>) -> BTreeMap<String, Vec<Ipv4Addr>> {
             return None;
         }
         match (webserver(host), snapshot.servers.get(&placement.server)?.address) {
-            (Some(own), _) => Some(crate::noun::instances::entry_addresses(snapshot, own)),
+            (Some(own), _) => Some(entry_addresses(snapshot, own)),
             (None, IpAddr::V4(address)) => Some(vec![address]),
             (None, IpAddr::V6(_)) => None,
         }
@@ -161,4 +162,18 @@ pub(crate) fn serving<'a>(look: &Look<'_>, placements: &'a [Placement]) -> BTree
 /// May names and routes lead to this instance?
 pub(crate) fn leads_to(look: &Look<'_>, placement: &Placement) -> bool {
     placement.wanted == Wanted::Run && look.sight(placement) == Sight::Serving
+}
+
+/// The addresses at which containers reach a web server: its floating IP, else those of its servers that are not lost.
+fn entry_addresses(snapshot: &Snapshot, webserver: &Webserver) -> Vec<Ipv4Addr> {
+    if let Some(vip) = &webserver.vip {
+        return vec![vip.address];
+    }
+    let servers = webserver.all_servers();
+    let live = servers.iter().filter(|server| servers.len() == 1 || snapshot.liveness(server) != Liveness::Lost);
+    let address = |server| match snapshot.servers.get::<Name>(server)?.address {
+        IpAddr::V4(address) => Some(address),
+        IpAddr::V6(_) => None,
+    };
+    live.filter_map(address).collect()
 }

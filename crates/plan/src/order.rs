@@ -1,9 +1,8 @@
 //! Order: instances are placed when what has to come first is there.
 
 use crate::{
-    job::is_completed,
     look::{Look, Sight},
-    template::effective_revision,
+    template::{effective_revision, is_completed},
 };
 use api::{
     Name, Snapshot,

@@ -1,5 +1,6 @@
 //! One look at everything: what is given back is settled first, then places are found, then what waits is explained.
 
+use crate::template::is_completed;
 use crate::{
     container,
     fleet::{Fleet, Room},
@@ -202,7 +203,7 @@ pub(crate) fn fleet<'a>(look: &Look<'a>, drafts: &Drafts<'_>, seed: u64) -> Flee
                 .entry(placement.revision)
                 .or_insert_with(|| template_of(spec, placement.revision).map_or(Room::default(), |template| Room::of(template)));
             // What the instances of a predecessor reserved is gone with its template, and who has done its work needs nothing.
-            let done = plan.is_some_and(|plan| job::is_completed(plan, placement.slot, placement.revision));
+            let done = plan.is_some_and(|plan| is_completed(plan, placement.slot, placement.revision));
             let needs = placement.belongs_to(spec.created) && !done;
             let room = if needs { *room } else { Room::default() };
             hold(look, &mut fleet, Held { name, placement, room });

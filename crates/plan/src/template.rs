@@ -34,3 +34,8 @@ pub fn template_of(spec: &JobSpec, revision: u32) -> Option<&Arc<PodTemplate>> {
     }
     spec.history.iter().rev().find(|past| past.revision == revision).map(|past| &past.template)
 }
+
+/// Has a slot done the work of this revision?
+pub(crate) fn is_completed(plan: &JobPlan, slot: u32, revision: u32) -> bool {
+    plan.completed.iter().any(|done| (done.slot, done.revision) == (slot, revision))
+}

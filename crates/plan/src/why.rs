@@ -1,5 +1,6 @@
 //! Why something is as it is, in words: for `roost why`.
 
+use crate::template::is_completed;
 use crate::{
     container, job,
     job::{Ground, Groups, Job},
@@ -76,7 +77,7 @@ fn instance(look: &Look<'_>, spec: &JobSpec, slot: u32) -> Result<Why> {
     if slot > spec.count {
         return beyond(look, spec, slot, newest(&|_| true));
     }
-    let done = job::is_completed(&plan, slot, effective_revision(spec, Some(&plan)));
+    let done = is_completed(&plan, slot, effective_revision(spec, Some(&plan)));
     if done && !own.iter().any(|one| one.wanted == Wanted::Run) {
         return Ok(Why {
             answer: format!("{display} has done its work, and its instance is gone"),

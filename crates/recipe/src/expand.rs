@@ -66,5 +66,10 @@ pub fn heredoc(text: &str, lookup: Lookup<'_>) -> Result<String, ExpandError> {
     scanner.all().map(|output| output.text)
 }
 
+/// Whether a text means itself: no variables, quotes or escapes. Only then can it be judged before it is expanded.
+pub fn is_plain(text: &str) -> bool {
+    !text.contains(['$', '"', '\'', '\\', '`'])
+}
+
 #[cfg(test)]
 mod tests;

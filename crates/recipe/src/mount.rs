@@ -1,6 +1,6 @@
 //! `RUN --mount`: what is only there while the command runs.
 
-use crate::{error::Problem, parse::is_plain, suggest};
+use crate::{error::Problem, expand::is_plain, suggest};
 
 const TYPES: [&str; 5] = ["bind", "cache", "secret", "ssh", "tmpfs"];
 const SHARINGS: [&str; 3] = ["shared", "private", "locked"];

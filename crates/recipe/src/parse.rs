@@ -131,8 +131,3 @@ pub fn trigger(text: &str) -> Result<Verb, Problem> {
 pub fn unknown(word: &str, words: &[&str]) -> Problem {
     Problem::UnknownInstruction { word: word.to_owned(), hint: suggest::hint(word, "there are", words) }
 }
-
-/// Whether a text means itself: no variables, quotes or escapes. Only then can it be judged before it is expanded.
-pub fn is_plain(text: &str) -> bool {
-    !text.contains(['$', '"', '\'', '\\', '`'])
-}

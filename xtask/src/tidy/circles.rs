@@ -1,6 +1,6 @@
-//! Circles: files of a package that use each other in a round, so that none can be read before the others.
+//! Finds cycles of files that use each other within a package.
 //!
-//! A module and those below it are one thing, and may use each other. Names are followed through `use` to where they are defined.
+//! A cycle is allowed only between a module and its descendants. Names are followed through `use` to where they are defined.
 
 use super::{
     Finding,
@@ -60,14 +60,13 @@ impl<'a> Crate<'a> {
         }
     }
 
-    /// Whom each file uses, and by which names; not those above and below it.
+    /// The other files that each file uses, with the names that it takes from them.
     fn arrows(&self) -> BTreeMap<&ModulePath, BTreeMap<&ModulePath, BTreeSet<&str>>> {
         let mut arrows: BTreeMap<_, BTreeMap<_, BTreeSet<_>>> = BTreeMap::new();
         for (from, file) in &self.files {
             let own = arrows.entry(from).or_default();
             for path in &file.used {
-                let Some(to) = self.definition(path, MAX_STEPS) else { continue };
-                if !from.starts_with(to) && !to.starts_with(from) {
+                if let Some(to) = self.definition(path, MAX_STEPS).filter(|to| *to != from) {
                     own.entry(to).or_default().extend(path.last().map(String::as_str));
                 }
             }
@@ -75,15 +74,18 @@ impl<'a> Crate<'a> {
         arrows
     }
 
+    /// A cycle within one module and its descendants is allowed, if the descendants form no cycle without that module.
     fn circles(&self) -> Vec<Finding> {
         let arrows = self.arrows();
-        let reached: BTreeMap<_, _> = arrows.keys().map(|from| (*from, reach(&arrows, from))).collect();
-        let mut seen = BTreeSet::new();
         let mut findings = Vec::new();
-        for (first, far) in &reached {
-            let circle: BTreeSet<_> = far.iter().copied().filter(|other| reached[other].contains(first)).collect();
-            if circle.len() > 1 && seen.insert(circle.clone()) {
-                findings.push(self.finding(&circle, &arrows));
+        let mut unchecked = cycles(&arrows, &arrows.keys().copied().collect());
+        while let Some(mut cycle) = unchecked.pop() {
+            match cycle.first().copied().filter(|top| cycle.iter().all(|other| other.starts_with(top))) {
+                Some(top) => {
+                    cycle.remove(top);
+                    unchecked.extend(cycles(&arrows, &cycle));
+                }
+                None => findings.push(self.finding(&cycle, &arrows)),
             }
         }
         findings
@@ -115,16 +117,24 @@ impl<'a> Crate<'a> {
     }
 }
 
-fn reach<'m>(
+/// The strongly connected components with several files, in the part of the graph that consists of `files`.
+fn cycles<'m>(
     arrows: &BTreeMap<&'m ModulePath, BTreeMap<&'m ModulePath, BTreeSet<&str>>>,
-    from: &'m ModulePath,
-) -> BTreeSet<&'m ModulePath> {
-    let mut reached = BTreeSet::new();
-    let mut waiting = vec![from];
-    while let Some(next) = waiting.pop() {
-        waiting.extend(arrows.get(next).into_iter().flat_map(BTreeMap::keys).filter(|to| reached.insert(**to)));
-    }
-    reached
+    files: &BTreeSet<&'m ModulePath>,
+) -> Vec<BTreeSet<&'m ModulePath>> {
+    let reachable_from = |from: &'m ModulePath| {
+        let mut reached = BTreeSet::new();
+        let mut waiting = vec![from];
+        while let Some(next) = waiting.pop() {
+            let used = arrows.get(next).into_iter().flat_map(BTreeMap::keys);
+            waiting.extend(used.filter(|to| files.contains(**to) && reached.insert(**to)));
+        }
+        reached
+    };
+    let reached: BTreeMap<_, _> = files.iter().map(|from| (*from, reachable_from(from))).collect();
+    let component = |first: &&ModulePath| reached[*first].iter().copied().filter(|other| reached[other].contains(first)).collect();
+    let components: BTreeSet<BTreeSet<_>> = files.iter().map(component).collect();
+    components.into_iter().filter(|component| component.len() > 1).collect()
 }
 
 /// The module that a file below `src` is. None: a program of its own.

@@ -171,6 +171,19 @@ fn files_that_use_each_other_in_a_circle() {
 }
 
 #[test]
+fn a_cycle_through_a_parent_module_is_found() {
+    let files = |a: &str, b: &str, c: &str| {
+        let files = [("lib", "mod a;\nmod b;"), ("a", a), ("b", b), ("b/c", c)]
+            .map(|(name, text)| (format!("crates/api/src/{name}.rs"), format!("//! M.\n{text}\n")));
+        found(&files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect::<Vec<_>>())
+    };
+    let (a, b) = ("use crate::b::B;\npub struct A;", "mod c;\npub struct B(c::C);");
+    let [finding] = &files(a, b, "use crate::a::A;\npub struct C;")[..] else { panic!("one finding is expected") };
+    assert!(finding.contains("a → b (B); b → b::c (C); b::c → a (A)"), "{finding}");
+    assert_eq!(files(a, b, "use super::B;\npub struct C;"), NONE);
+}
+
+#[test]
 fn many_parameters_and_methods() {
     let file = |text: &str| found(&[("crates/api/src/lib.rs", &format!("//! M.\n{text}\n"))]);
     let says = |name| format!("crates/api/src/lib.rs:2: `{name}` takes 5 parameters, over the limit of 4: make them a struct");

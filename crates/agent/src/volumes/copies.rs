@@ -3,7 +3,7 @@
 //! A lone container keeps those in its writable layer. The kernel does not define what happens when a second container writes
 //! to that layer, so the second one gets a copy at each start. The copy is removed with it.
 
-use crate::{action, archive, inner::Inner};
+use crate::{archive, inner::Inner, pull::pull};
 use api::{
     InstanceId, Name,
     spec::{ContainerTemplate, CopiedVolume},
@@ -78,7 +78,7 @@ fn copy_from_image(inner: &Inner, container: &ContainerTemplate, path: &str, int
     let source = inner.lock().told.as_ref().map(|assignment| (inner.sources)(assignment));
     let source = source.ok_or_else(|| DriverError::retryable("this server has no assignment yet"))?;
     let _content = inner.content.blocking_read();
-    let images = action::pull(inner, container.image.digest.as_slice(), source.as_ref())?;
+    let images = pull(inner, container.image.digest.as_slice(), source.as_ref())?;
     images.iter().try_for_each(|image| inner.drivers.builder.copy_out(&image.layers, path, into))
 }
 

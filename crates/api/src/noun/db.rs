@@ -150,11 +150,6 @@ impl Db {
     }
 }
 
-/// The volume of the instance of this name. No container's name has a dot.
-pub fn volume(name: &Name) -> String {
-    format!("{name}.db")
-}
-
 /// Names go into SQL and file names, so they have only characters that mean nothing there.
 fn name_complaint(what: &str, name: &str) -> Option<String> {
     let is_plain = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"_-".contains(&b));

@@ -7,6 +7,7 @@ mod settings;
 mod upgrade;
 mod users;
 
+use api::name::database_volume;
 use super::{
     managed::{self, Row, Table, cell},
     noun::{self, DeleteArgs, Which},
@@ -22,7 +23,7 @@ use api::{
     chain::control,
     noun::{
         Db, Kind, Spec,
-        db::{DbTls, Engine, TlsMode, volume},
+        db::{DbTls, Engine, TlsMode},
     },
     path,
     view::{ServerView, VolumeView},
@@ -231,14 +232,14 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
 async fn finds_its_data(client: &Client, name: &Name, Db { server, engine, .. }: &Db) -> Result<()> {
     let all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
     let homes: Vec<Name> =
-        all.into_iter().filter(|one| one.name == volume(name) && one.used_by.is_empty()).filter_map(|one| one.server).collect();
+        all.into_iter().filter(|one| one.name == database_volume(name) && one.used_by.is_empty()).filter_map(|one| one.server).collect();
     if homes.contains(server) {
-        say::note(&format!("  {name} takes over the {} data in volume {}, if there is any", engine.word(), volume(name)));
+        say::note(&format!("  {name} takes over the {} data in volume {}, if there is any", engine.word(), database_volume(name)));
         for other in homes.iter().filter(|home| *home != server) {
             say::note(&format!(
                 "warning: {other} has a volume {} too. If the last primary ran there, the data on {server} is older: \
                  delete {name}, and add it on {other}",
-                volume(name)
+                database_volume(name)
             ));
         }
     } else if !homes.is_empty() {
@@ -246,7 +247,7 @@ async fn finds_its_data(client: &Client, name: &Name, Db { server, engine, .. }:
             "the data of an earlier {name} is on {}: use that server, or another name",
             cell(homes)
         ));
-        return Err(error.hint(format!("to delete the data: roost volume delete {}", volume(name))));
+        return Err(error.hint(format!("to delete the data: roost volume delete {}", database_volume(name))));
     }
     Ok(())
 }
@@ -292,11 +293,11 @@ fn kept(name: &Name, Db { server, replica, .. }: &Db, is_member: impl Fn(&Name) 
     if is_member(server) {
         return format!(
             "the data of {name} is kept on {server}; to delete it: roost volume delete {} --server {server}",
-            volume(name)
+            database_volume(name)
         );
     }
     let copy = replica.as_ref().filter(|replica| is_member(replica));
-    let copy = copy.map(|replica| format!("; its replica's copy is kept on {replica}, in volume {}", volume(name)));
+    let copy = copy.map(|replica| format!("; its replica's copy is kept on {replica}, in volume {}", database_volume(name)));
     format!("the data of {name} was on {server}, which is no longer in the cluster{}", copy.unwrap_or_default())
 }
 

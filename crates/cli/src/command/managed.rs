@@ -1,5 +1,6 @@
 //! What the commands of load balancers, web servers, databases and floating IPs have in common.
 
+use api::name::database_volume;
 use super::{
     chain, getting, image,
     noun::{self, DeleteArgs, Which, all},
@@ -14,7 +15,7 @@ use api::{
     app::{AppImageRequest, Origin},
     chain::Chain,
     image::ImageRecord,
-    noun::{Kind, RecordView, Runs, Secret, Spec, db::volume},
+    noun::{Kind, RecordView, Runs, Secret, Spec},
     path,
     spec::{ImageRef, Protocol, PublishedPort},
     validate,
@@ -86,7 +87,7 @@ pub async fn name(client: &Client, asked: Option<Name>, kind: Kind, stem: &str) 
     taken.extend(client.get::<Vec<VolumeView>>(path::VOLUMES).await?.into_iter().map(|view| view.name));
     let mut names = (1..=taken.len() + 1).filter_map(|number| format!("{stem}{number}").parse::<Name>().ok());
     names
-        .find(|name| !taken.contains(name.as_str()) && !taken.contains(&volume(name)))
+        .find(|name| !taken.contains(name.as_str()) && !taken.contains(&database_volume(name)))
         .ok_or_else(|| Error::usage("choose a name with -n"))
 }
 

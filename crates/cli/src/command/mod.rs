@@ -33,7 +33,6 @@ pub mod making;
 pub mod managed;
 pub mod network;
 pub mod noun;
-mod outage;
 pub mod own;
 pub mod pool;
 pub mod proxy;
@@ -66,89 +65,13 @@ pub mod wait;
 pub mod webhook;
 pub mod webserver;
 
-use crate::{args::Command, connect, deferred::Deferred, flags::Global, input::unreadable};
+use crate::input::unreadable;
 use api::{Result, view::Changed};
 use http::Method;
 use wire::client::Client;
 
 /// Exit code when a dry run would change something.
 const WOULD_CHANGE: u8 = 2;
-
-/// Runs a command; its exit code.
-pub async fn run(command: Command, global: &Global) -> Result<u8> {
-    // The store's catalogue, logins and the hosts file are there without a cluster.
-    let mut command = match command {
-        Command::Apps(args) => return apps::run(global, args).await,
-        Command::Search(args) => return apps::search(&args),
-        Command::Logout(args) => return login::logout(&args).map(|()| 0),
-        Command::Hosts(Deferred(command)) => return hosts::run(command),
-        Command::Context(Deferred(command)) => return context::run(global, command).await,
-        other => other,
-    };
-    let client = &outage::choose_client(connect::client(global)?, &mut command).await?;
-    match command {
-        Command::Get(args) => get::get(client, args).await,
-        Command::Run(args) => run::run(client, args).await,
-        Command::Create(args) => run::create(client, args).await,
-        Command::Exec(args) => stream::exec(client, args).await,
-        Command::Job(Deferred(args)) => job::run(client, args).await,
-        Command::Inspect(args) => inspect::inspect(client, args).await,
-        Command::Wait(args) => wait::wait(client, args).await,
-        Command::Start(args) => start::start(client, args).await,
-        Command::Stop(args) => container::stop(client, args, container::Verb::Stop).await,
-        Command::Restart(args) => container::stop(client, args.containers, container::Verb::Restart).await,
-        Command::Freeze(args) => container::power(client, args, container::Verb::Freeze).await,
-        Command::Unfreeze(args) => container::power(client, args.containers, container::Verb::Unfreeze).await,
-        Command::Kill(args) => container::kill(client, args).await,
-        Command::Rm(args) => container::remove(client, args).await,
-        Command::Prune(args) => prune::prune(client, args).await,
-        Command::Build(args) => build::build(client, args).await,
-        Command::Commit(args) => commit::commit(client, args).await,
-        Command::Clone(args) => commit::clone(client, args).await,
-        Command::Transfers(verb) => transfer::run(client, verb).await,
-        Command::Snapshot(args) => commit::snapshot(client, args).await,
-        Command::Rename(args) => container::rename(client, args).await,
-        Command::Set(args) => system::set(client, args).await,
-        Command::Attach(args) => stream::attach(client, args).await,
-        Command::Cp(args) => files::cp(client, args).await,
-        Command::Publish(args) => publish::publish(client, args).await,
-        Command::Unpublish(args) => publish::unpublish(client, args).await,
-        Command::Image(Deferred(args)) => image::run(client, args).await,
-        Command::Server(Deferred(args)) => server::run(client, args).await,
-        Command::Registry(Deferred(args)) => registry::run(client, args).await,
-        Command::Token(Deferred(args)) => token::run(client, args).await,
-        Command::Volume(Deferred(args)) => volume::run(client, args).await,
-        Command::Noun(noun) => noun::run(client, noun).await,
-        Command::Ip(Deferred(args)) => ip::run(client, args).await,
-        Command::Site(Deferred(args)) => site::run(client, args).await,
-        Command::Why(args) => events::why(client, args).await,
-        Command::Service(Deferred(args)) => service::run(client, args).await,
-        Command::Check(Deferred(args)) => service::check(client, args).await,
-        shows => show(client, shows).await.map(|()| 0),
-    }
-}
-
-/// Runs a command that has no exit code of its own.
-async fn show(client: &Client, command: Command) -> Result<()> {
-    match command {
-        Command::Ls(args) => list::ls(client, args).await,
-        Command::Ps(args) => ps::ps(client, args).await,
-        Command::Show(args) => show::show(client, args).await,
-        Command::Port(args) => wait::port(client, args).await,
-        Command::Logs(args) => logs::logs(client, args).await,
-        Command::Diff(args) => own::diff(client, args).await,
-        Command::Export(args) => own::export(client, args).await,
-        Command::Stats(args) => stats::stats(client, args).await,
-        Command::Top(args) => stats::top(client, args).await,
-        Command::Login(args) => login::login(client, args).await,
-        Command::Events(args) => events::events(client, args).await,
-        Command::Certificates(args) => https::list(client, &args).await,
-        Command::Metrics { server } => list::metrics(client, server).await,
-        Command::Version(args) => list::version(client, args).await,
-        // Those of `run`, and host commands, which `parse` hands to the caller.
-        _ => unreachable!("these are run elsewhere"),
-    }
-}
 
 /// Where a change is asked for.
 struct To<'a> {

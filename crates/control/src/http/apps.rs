@@ -219,7 +219,7 @@ async fn remove_volumes(control: &Control, snapshot: &Snapshot, record: &AppReco
     // Of one that has just been made nobody may have written down yet where it was.
     // A managed database also leaves data on the servers of its replicas and former primaries.
     let homes = |part: &AppPart| {
-        let is_anywhere = part.server.is_none() || part.volumes.contains_key(&api::noun::db::volume(&part.container));
+        let is_anywhere = part.server.is_none() || part.volumes.contains_key(&api::name::database_volume(&part.container));
         let is_home = |server: &&Name| part.server.as_ref() == Some(*server) || is_anywhere && alive(server);
         snapshot.servers.keys().filter(is_home).cloned().collect::<Vec<_>>()
     };

@@ -1,7 +1,8 @@
 //! What managed services have beyond their records: chains, certificates, and passwords that are shown once.
 
+use crate::records;
 use super::{
-    Answer, nouns,
+    Answer,
     write::{change, heard},
 };
 use crate::{
@@ -86,7 +87,7 @@ async fn passwords(
         let found = world.snapshot.records.get(Kind::Db, &name);
         let mut record = Record::clone(found.ok_or_else(|| absent(&world.snapshot, Kind::Db, &name))?);
         *shown.lock().unwrap_or_else(PoisonError::into_inner) = take_unseen(&control, &mut record, whose.user.as_ref())?;
-        nouns::revise(&control, world, &name, record.spec)
+        records::revise(&control, world, &name, record.spec)
     });
     changed.await?;
     Ok(Json(shown.into_inner().unwrap_or_else(PoisonError::into_inner)))

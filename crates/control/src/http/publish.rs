@@ -1,7 +1,8 @@
 //! Ports of containers and jobs, changed while they run.
 
+use crate::records;
 use super::{
-    Answer, containers, nouns,
+    Answer, containers,
     write::{Decision, Trying, change},
 };
 use crate::{
@@ -57,7 +58,7 @@ async fn handle(
                 if decision.unchanged {
                     Ok(decision)
                 } else {
-                    Ok(decision.and(nouns::revise(&control, world, &fresh.name, fresh.spec)?))
+                    Ok(decision.and(records::revise(&control, world, &fresh.name, fresh.spec)?))
                 }
             }
             (None, Some(spec)) => {

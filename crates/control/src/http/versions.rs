@@ -1,8 +1,9 @@
 //! Earlier versions of configs and secrets: listed, and restored as a new version.
 
+use crate::records::succeed;
 use super::{
     Answer,
-    nouns::{find, succeed},
+    nouns::find,
     write::{Decision, change},
 };
 use crate::{Control, admit};

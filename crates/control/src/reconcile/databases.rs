@@ -1,9 +1,9 @@
 //! Databases: advances their upgrades, and renews their certificates.
 
+use crate::records;
 use crate::{
     Control, clock, database,
     http::{
-        nouns,
         write::{Decision, change, heard},
     },
     managed,
@@ -66,7 +66,7 @@ async fn advance(control: &Control, seen: &Record) -> Result<()> {
         let phase = |db: &api::noun::Db| db.upgrades.latest.as_ref().map(|upgrade| upgrade.phase);
         let entered = phase(&next).filter(|new| database::of(seen).and_then(phase) != Some(*new));
         let summary = entered.map(|phase| format!("upgrade: {}", phase.word())).into_iter().collect();
-        let record = nouns::succeed(current.map(AsRef::as_ref), name, next.into(), None)?;
+        let record = records::succeed(current.map(AsRef::as_ref), name, next.into(), None)?;
         Decision { guards: vec![control.leader.guard()], summary, ..Decision::default() }.put(
             world,
             key::noun(Kind::Db, name),
@@ -90,7 +90,7 @@ async fn renew_all(control: &Control) -> Outcome {
     for name in &due {
         // Admission replaces a certificate that is due.
         let renewed = change(control, false, |world| match world.snapshot.records.get(Kind::Db, name) {
-            Some(record) if is_due(record) => nouns::revise(control, world, name, record.spec.clone()),
+            Some(record) if is_due(record) => records::revise(control, world, name, record.spec.clone()),
             _ => Ok(Decision::unchanged("")),
         });
         match renewed.await {

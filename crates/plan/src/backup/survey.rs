@@ -13,7 +13,7 @@ use api::{
         session::{Capture, Writer},
     },
     chain::control,
-    noun::{Backup, Db, Kind, Spec, backup::Hooks, db},
+    noun::{Backup, Db, Kind, Spec, backup::Hooks},
     plan::{Owner, Placement, Wanted},
     report::Phase,
     server::Liveness,
@@ -82,7 +82,7 @@ fn volumes(snapshot: &Snapshot, server: &Name) -> BTreeSet<String> {
         snapshot.volumes.values().filter(|volume| !volume.deleting && saver(snapshot, volume).as_ref() == Some(server));
     all.extend(recorded.map(|volume| volume.name.clone()));
     for record in snapshot.records.of(Kind::Db).filter(|record| matches!(&record.spec, Spec::Db(db) if db.server != *server)) {
-        all.remove(&db::volume(&record.name));
+        all.remove(&api::name::database_volume(&record.name));
     }
     all
 }

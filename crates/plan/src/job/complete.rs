@@ -3,6 +3,7 @@
 //! That is so for jobs whose restart policy is `on-failure`. The plan remembers it, so that nothing
 //! is done twice when a server is lost or emptied afterwards. The instance stays for its logs and files, as long as its server does.
 
+use crate::template::is_completed;
 use super::Draft;
 use crate::{
     look::{Look, Sight},
@@ -31,9 +32,4 @@ impl Draft<'_> {
         let is_there = |done: &Completed| placements.iter().any(|one| (one.slot, one.revision) == (done.slot, done.revision));
         completed.retain(|done| done.slot <= self.spec.count || is_there(done));
     }
-}
-
-/// Has a slot done the work of this revision?
-pub(crate) fn is_completed(plan: &JobPlan, slot: u32, revision: u32) -> bool {
-    plan.completed.iter().any(|done| (done.slot, done.revision) == (slot, revision))
 }

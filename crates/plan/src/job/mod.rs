@@ -9,11 +9,11 @@ mod rollout;
 mod slot;
 mod stop_first;
 
-pub(crate) use complete::is_completed;
 pub(crate) use group::Groups;
 pub(crate) use place::{explain_waiting, place, reasons};
 pub(crate) use slot::misplaced;
 
+use crate::template::is_completed;
 use crate::{
     fleet::Fleet,
     look::{Look, Sight},

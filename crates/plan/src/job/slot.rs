@@ -1,6 +1,7 @@
 //! One slot: which of its instances stay, and whether it needs another.
 
-use super::{Cause, Draft, Groups, Need, is_completed};
+use crate::template::is_completed;
+use super::{Cause, Draft, Groups, Need};
 use crate::look::{Look, Sight};
 use api::{
     Name,

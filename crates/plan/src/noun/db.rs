@@ -8,6 +8,7 @@ mod upgrade;
 
 pub use upgrade::{advance_upgrade, upgrade_helper};
 
+use api::name::database_volume;
 use super::{Expansion, container_of, folder::Folder, part_name};
 use api::{
     Bytes, Cpu, Error, Name, Result, Snapshot, Span,
@@ -15,7 +16,7 @@ use api::{
     chain::control,
     noun::{
         Db, Kind, Record, Spec,
-        db::{DATA, Engine, History, TlsMode, Upgrade, UpgradePhase, settings, settings::TABLE_NAME_CASE, volume},
+        db::{DATA, Engine, History, TlsMode, Upgrade, UpgradePhase, settings, settings::TABLE_NAME_CASE},
     },
     plan::Placement,
     report::{InstanceReport, Phase},
@@ -222,7 +223,7 @@ fn folder(snapshot: &Snapshot, name: &Name, spec: &Db, role: &str) -> Folder {
 fn tuned(mut main: ContainerTemplate, name: &Name, spec: &Db) -> ContainerTemplate {
     let engine = spec.engine;
     (main.limits.memory, main.limits.cpu) = (spec.limits.memory, spec.limits.cpu);
-    main.mounts.push(Mount { source: volume(name), target: DATA.to_owned(), read_only: false, ..Default::default() });
+    main.mounts.push(Mount { source: database_volume(name), target: DATA.to_owned(), read_only: false, ..Default::default() });
     main.health = Some(HealthCheck {
         start_period: START,
         start_interval: Some(Span::millis(300)),

@@ -7,12 +7,11 @@ use super::{container_of, part_name};
 use api::{
     Error, Name, Result, Snapshot,
     chain::{Link, Part},
-    noun::{Record, Webserver},
-    server::Liveness,
+    noun::Record,
     spec::{ContainerSpec, PodTemplate},
 };
 use std::{
-    net::{IpAddr, Ipv4Addr},
+    net::Ipv4Addr,
     sync::Arc,
 };
 
@@ -99,20 +98,6 @@ pub fn with_renames(snapshot: &Snapshot, record: &Record) -> Result<Snapshot> {
     // A new single container takes the record's name, which must be free.
     next.records.remove(kind, &record.name);
     Ok(next)
-}
-
-/// The addresses at which containers reach a web server: its floating IP, else those of its servers that are not lost.
-pub(crate) fn entry_addresses(snapshot: &Snapshot, webserver: &Webserver) -> Vec<Ipv4Addr> {
-    if let Some(vip) = &webserver.vip {
-        return vec![vip.address];
-    }
-    let servers = webserver.all_servers();
-    let live = servers.iter().filter(|server| servers.len() == 1 || snapshot.liveness(server) != Liveness::Lost);
-    let address = |server| match snapshot.servers.get::<Name>(server)?.address {
-        IpAddr::V4(address) => Some(address),
-        IpAddr::V6(_) => None,
-    };
-    live.filter_map(address).collect()
 }
 
 fn set_command(record: &Record) -> String {

@@ -1,9 +1,10 @@
 //! `COPY` and `ADD`.
 
+use crate::expand::is_plain;
 use super::{
     Text,
     flags::{Flags, Takes},
-    is_plain, simple,
+    simple,
 };
 use crate::{
     error::Problem,

@@ -1,5 +1,6 @@
 //! Upgrades of a database instance. The manager carries them out; this command makes the backups and shows the progress.
 
+use api::name::database_volume;
 use super::{data::Database, life, settings::taken_back, which};
 use crate::{
     command::{self, login, managed, noun},
@@ -12,7 +13,7 @@ use api::{
     Error, Name, Result,
     noun::{
         Db, Kind, RecordView,
-        db::{Engine, Upgrade, UpgradeAction, UpgradePhase, volume},
+        db::{Engine, Upgrade, UpgradeAction, UpgradePhase},
     },
 };
 use clap::{ArgGroup, Args};
@@ -163,7 +164,7 @@ async fn report(client: &Client, name: &Name, ended: Option<Upgrade>) -> Result<
         for (setting, value) in &upgrade.settings {
             say::note(&format!("  set {setting}={value} to keep the old version's default"));
         }
-        say::note(&format!("  the old data, with every write before the upgrade, is {kept} in volume {}", volume(name)));
+        say::note(&format!("  the old data, with every write before the upgrade, is {kept} in volume {}", database_volume(name)));
         say::note(&format!("  to go back to it: roost db upgrade {name} --rollback"));
         say::note(&format!("  to free its space: roost db upgrade {name} --finalize"));
         spec.replica.iter().for_each(|server| say::note(&format!("  copying the data to the replica on {server}")));
@@ -215,7 +216,7 @@ async fn act(client: &Client, args: &UpgradeArgs, action: UpgradeAction, before:
     }
     if let (UpgradeAction::Rollback, Some(previous)) = (action, &before.upgrades.previous) {
         let kept = format!("{}.after-upgrade-{}", before.engine.word(), previous.upgraded.0);
-        say::note(&format!("  the newer version's data is kept as {kept} in volume {}", volume(name)));
+        say::note(&format!("  the newer version's data is kept as {kept} in volume {}", database_volume(name)));
     }
     if !before.stopped {
         life::serving(client, name).await?;

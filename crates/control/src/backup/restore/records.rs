@@ -1,11 +1,11 @@
 //! Restores configs and secrets. One that exists with another value is overwritten only when it was named and `replace` is set.
 
+use crate::records;
 use super::source::Source;
 use crate::{
     Control,
     backup::{Done, Job, definitions},
     http::{
-        nouns,
         write::{Decision, change},
     },
     world::World,
@@ -48,7 +48,7 @@ impl RecordRestore {
                 "{} exists with another value: overwrite it with --replace, or restore beside it with --as",
                 self.summary()
             ))),
-            _ => nouns::revise(control, world, &self.name, self.spec.clone()),
+            _ => records::revise(control, world, &self.name, self.spec.clone()),
         }
     }
 
@@ -63,7 +63,7 @@ impl RecordRestore {
 
     /// Adds the record to a copy of the cluster, for the admission of what mounts it.
     pub fn assume(&self, snapshot: &mut Snapshot) -> Result<()> {
-        snapshot.records.insert(Arc::new(nouns::succeed(None, &self.name, self.spec.shown(), None)?));
+        snapshot.records.insert(Arc::new(records::succeed(None, &self.name, self.spec.shown(), None)?));
         Ok(())
     }
 }

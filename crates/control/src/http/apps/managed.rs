@@ -1,8 +1,10 @@
 //! The managed services of an app: its site on a web server, and its database. They are written in the app's own commit.
 
+use api::name::database_volume;
 use crate::{
     Control,
-    http::{nouns::revise, write::Decision},
+    http::write::Decision,
+    records::revise,
     world::World,
 };
 use api::{
@@ -10,7 +12,7 @@ use api::{
     app::AppRecord,
     noun::{
         Acme, Db, Kind, Secret, Spec, Tls, Webserver,
-        db::{Account, Engine, volume},
+        db::{Account, Engine},
     },
     spec::{ContainerSpec, ImageRef, Protocol, PublishedPort},
 };
@@ -62,7 +64,7 @@ pub fn webserver<'a>(snapshot: &'a Snapshot, host: &str) -> Option<(&'a Name, &'
 pub fn database(snapshot: &Snapshot, one: &mut Furnished, before: Option<&AppRecord>) -> Option<Db> {
     let serves = one.part.app.serves.as_ref().filter(|_| one.part.serves.is_some() && one.part.packages)?;
     let engine = [Engine::Mysql, Engine::Postgresql].into_iter().find(|engine| engine.word() == serves.engine.as_str())?;
-    let volume = volume(&one.part.container);
+    let volume = database_volume(&one.part.container);
     if before
         .iter()
         .flat_map(|record| &record.parts)
