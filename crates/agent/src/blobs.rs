@@ -1,6 +1,7 @@
 //! Content from other servers: their agents hand out blobs by digest. The manager says who has an image when it is needed, and they alone are
 //! asked; so nothing has to be told whenever an image arrives somewhere. While the manager cannot be asked, or knows of nobody, all are.
 
+use base::sync::IgnorePoison as _;
 use crate::{Options, inner::Sources};
 use api::{
     assignment::Assignment,
@@ -13,7 +14,7 @@ use std::{
     io::{self, Read},
     net::{IpAddr, SocketAddr},
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::{
@@ -101,7 +102,7 @@ impl BlobSource for Peers {
             }
         }
         // They are gone, or have it no more: whoever tries again asks who has it now.
-        self.holders.lock().unwrap_or_else(PoisonError::into_inner).remove(image);
+        self.holders.lock().ignore_poison().remove(image);
         Err(DriverError::retryable(match answers.is_empty() {
             true => format!("{digest} is not here, and there is no other server to ask"),
             false => format!("{digest} is not here, and nobody else gave it: {}", answers.join("; ")),
@@ -112,12 +113,12 @@ impl BlobSource for Peers {
 impl Peers {
     /// Who has an image, asked once. Nobody, if the manager does not say.
     fn holders(&self, image: &str) -> Arc<[Name]> {
-        let known = self.holders.lock().unwrap_or_else(PoisonError::into_inner).get(image).cloned();
+        let known = self.holders.lock().ignore_poison().get(image).cloned();
         known.unwrap_or_else(|| {
             let path = format!("{AGENT_HOLDERS}/{}", segment(image));
             let asked = self.manager.as_ref().map(|manager| self.handle.block_on(manager.get::<Vec<Name>>(&path)));
             let said: Arc<[Name]> = asked.and_then(Result::ok).unwrap_or_default().into();
-            self.holders.lock().unwrap_or_else(PoisonError::into_inner).insert(image.to_owned(), Arc::clone(&said));
+            self.holders.lock().ignore_poison().insert(image.to_owned(), Arc::clone(&said));
             said
         })
     }

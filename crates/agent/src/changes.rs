@@ -1,11 +1,12 @@
 //! How a runtime's "something changed" reaches the agent: a set of pods, so that any number of calls stays small.
 
+use base::sync::IgnorePoison as _;
 use api::name::InstanceId;
 use base::supervise::Signal;
 use driver::runtime::PodChanged;
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 /// The agent's end.
@@ -26,14 +27,14 @@ impl ChangedReceiver {
     pub fn callback(&self) -> PodChanged {
         let (pods, signal) = (Arc::clone(&self.pods), self.signal.clone());
         Box::new(move |id| {
-            pods.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
+            pods.lock().ignore_poison().insert(id);
             signal.wake();
         })
     }
 
     /// Pods that changed since the last call.
     pub fn take(&self) -> BTreeSet<InstanceId> {
-        std::mem::take(&mut *self.pods.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.pods.lock().ignore_poison())
     }
 
     /// Wakes when there is something to take.

@@ -1,10 +1,11 @@
 //! Copies of images that come for safety: they give way to whoever removes content.
 
+use base::sync::IgnorePoison as _;
 use driver::{DriverError, Result, image::BlobSource};
 use std::{
     io::{self, Read},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -19,12 +20,12 @@ pub struct Copies(Mutex<Flag>);
 impl Copies {
     /// A source that fails as soon as copies are to end.
     pub fn source(&self, from: Arc<dyn BlobSource>) -> Yielding {
-        Yielding { from, over: Arc::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner)) }
+        Yielding { from, over: Arc::clone(&self.0.lock().ignore_poison()) }
     }
 
     /// Ends those under way, soon; says whether there are any.
     pub fn end(&self) -> bool {
-        let old = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let old = std::mem::take(&mut *self.0.lock().ignore_poison());
         old.store(true, Ordering::Relaxed);
         Arc::strong_count(&old) > 1
     }

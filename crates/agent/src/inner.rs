@@ -3,6 +3,7 @@
 //!
 //! *Invariant:* one worker per pod at a time; the lock on the state is never held across a driver's call.
 
+use base::sync::IgnorePoison as _;
 use crate::{Drivers, copies::Copies, ledger::Ledger, logs, pod::Pod, samples::Samples, state::State, steps::Step, turns::Turns};
 use api::{
     assignment::Assignment,
@@ -13,7 +14,7 @@ use base::supervise::{Scope, Signal};
 use driver::{image::BlobSource, runtime::Runtime};
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 use tokio::sync::{RwLock, Semaphore};
@@ -150,12 +151,12 @@ impl Inner {
 
     /// The state. Held for moments only.
     pub fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 
     /// What instances used lately. Held for moments only.
     pub fn samples(&self) -> MutexGuard<'_, Samples> {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
+        self.samples.lock().ignore_poison()
     }
 
     /// Whether this server has the instance, or is told of it within so long.

@@ -2,10 +2,11 @@
 //! has half of it at most, so that none keeps others out. What ends by itself, such as a copy, waits for its place for a while; what
 //! flows for as long as a person likes is refused at once.
 
+use base::sync::IgnorePoison as _;
 use api::error::{Error, Result};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 use tokio::{sync::Notify, time::timeout};
@@ -107,7 +108,7 @@ impl Turns {
     }
 
     fn lock(&self) -> MutexGuard<'_, Counts> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock().ignore_poison()
     }
 }
 

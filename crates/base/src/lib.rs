@@ -10,4 +10,5 @@ pub mod reconcile;
 pub mod root;
 pub mod signals;
 pub mod supervise;
+pub mod sync;
 pub mod undo;

@@ -1,5 +1,6 @@
 //! A build from beginning to end: receive, plan, get the bases, build stages side by side, write the image.
 
+use base::sync::IgnorePoison as _;
 use crate::{
     Builder, archive,
     bases::{Bases, Getting},
@@ -17,7 +18,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io::{self, Read},
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, Mutex, PoisonError, atomic::Ordering, mpsc},
+    sync::{Arc, Mutex, atomic::Ordering, mpsc},
 };
 
 /// Stages built at the same time.
@@ -141,7 +142,7 @@ fn stages(site: &Site<'_>) -> Result<()> {
             complete.insert(id);
             match built {
                 Ok(built) => {
-                    site.complete.lock().unwrap_or_else(PoisonError::into_inner).insert(id, Arc::new(built));
+                    site.complete.lock().ignore_poison().insert(id, Arc::new(built));
                 }
                 Err(error) => {
                     site.failed.store(true, Ordering::Relaxed);

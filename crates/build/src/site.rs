@@ -1,5 +1,6 @@
 //! What all stages of a build share, and what becomes of each.
 
+use base::sync::IgnorePoison as _;
 use crate::{
     Builder,
     archive::Received,
@@ -16,7 +17,7 @@ use std::{
     collections::BTreeMap,
     path::PathBuf,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -89,7 +90,7 @@ impl Site<'_> {
 
     /// A stage that is complete.
     pub fn complete(&self, id: StageId) -> Result<Arc<Built>> {
-        let complete = self.complete.lock().unwrap_or_else(PoisonError::into_inner);
+        let complete = self.complete.lock().ignore_poison();
         complete.get(&id).cloned().ok_or_else(|| Error::Wrong(format!("stage {id} is not built yet")))
     }
 

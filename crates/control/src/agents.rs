@@ -2,11 +2,12 @@
 
 mod calls;
 
+use base::sync::IgnorePoison as _;
 use api::{Error, Name, Result, path, server::ServerSpec};
 use std::{
     collections::HashMap,
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 use wire::{client::Client, identity::Identity};
 
@@ -35,7 +36,7 @@ impl Agents {
     pub fn client(&self, server: &ServerSpec) -> Result<Client> {
         let address = SocketAddr::new(server.address, path::AGENT_PORT);
         let route = Route { address, is_direct: server.accepts_inbound() };
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock().ignore_poison();
         if let Some((known, client)) = clients.get(&server.name)
             && *known == route
         {

@@ -3,6 +3,7 @@
 
 mod file;
 
+use base::sync::IgnorePoison as _;
 use api::{
     event::{Event, Noun},
     quantity::Timestamp,
@@ -11,7 +12,7 @@ use base::supervise::Scope;
 use std::{
     collections::VecDeque,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 use tokio::sync::watch;
@@ -65,7 +66,7 @@ impl Events {
     }
 
     fn latest(&self) -> MutexGuard<'_, Latest> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+        self.latest.lock().ignore_poison()
     }
 
     /// Writes what happens to the file, for ever.

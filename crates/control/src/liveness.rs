@@ -1,5 +1,6 @@
 //! Who is there: heartbeats in, liveness out. The rule itself is [`plan::liveness::decide`].
 
+use base::sync::IgnorePoison as _;
 use crate::{Control, ControlError};
 use api::{
     Name, Timestamp,
@@ -13,7 +14,7 @@ use std::{
     collections::HashMap,
     io::ErrorKind,
     net::SocketAddr,
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     time::Duration,
 };
 use wire::heartbeat::{Key, Listener};
@@ -47,7 +48,7 @@ struct Seen {
 
 impl Beats {
     fn with<T>(&self, server: &Name, change: impl FnOnce(&mut Seen) -> T) -> T {
-        let mut signs = self.signs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut signs = self.signs.lock().ignore_poison();
         change(signs.entry(server.clone()).or_default())
     }
 
@@ -80,12 +81,12 @@ impl Beats {
 
     /// The key of a server's new session, for the listener to pick up.
     pub fn key(&self, server: &Name, key: Key) {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner).insert(server.clone(), key);
+        self.keys.lock().ignore_poison().insert(server.clone(), key);
         self.keyed.wake();
     }
 
     fn take_keys(&self) -> HashMap<Name, Key> {
-        std::mem::take(&mut *self.keys.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.keys.lock().ignore_poison())
     }
 }
 

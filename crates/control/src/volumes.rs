@@ -2,6 +2,7 @@
 
 pub mod failover;
 
+use base::sync::IgnorePoison as _;
 use crate::{
     Control, agents,
     http::write::{Decision, change},
@@ -20,7 +21,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use std::{
     collections::BTreeMap,
     fmt::Display,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -45,7 +46,7 @@ pub struct Notes {
 
 impl Board {
     pub fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Notes>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     pub fn with<T>(&self, name: &str, work: impl FnOnce(&mut Notes) -> T) -> T {

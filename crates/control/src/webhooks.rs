@@ -8,6 +8,7 @@ mod worker;
 #[cfg(test)]
 pub(crate) use worker::Cursor;
 
+use base::sync::IgnorePoison as _;
 use crate::{Control, world::World};
 use api::{
     Name, Snapshot, Timestamp,
@@ -21,7 +22,7 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
 };
 use wire::webhook::{Failure, Receiver};
 
@@ -31,7 +32,7 @@ pub struct Board(Mutex<BTreeMap<Name, Deliveries>>);
 
 impl Board {
     fn all(&self) -> MutexGuard<'_, BTreeMap<Name, Deliveries>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     /// That of every webhook.

@@ -13,10 +13,11 @@ pub use images::FakeImages;
 pub use network::{FakeNetwork, FakePorts};
 pub use runtime::{FakeInspect, FakeRuntime};
 
+use base::sync::IgnorePoison as _;
 use crate::{DriverError, Result};
 use std::{
     collections::BTreeMap,
-    sync::{Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Condvar, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -93,7 +94,7 @@ impl Faults {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().ignore_poison()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Makes an image be here from a place that has its blobs: another server, a registry, an unpacked OCI layout.
 
+use base::sync::IgnorePoison as _;
 use crate::{
     digest::Digest,
     error::{Error, Result, on},
@@ -15,7 +16,7 @@ use std::{
     io::{self, Read, Seek as _, SeekFrom},
     path::PathBuf,
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -159,9 +160,9 @@ pub fn each<J: Sync, T: Send>(jobs: &[J], work: &Work<'_>, run: impl Fn(&J) -> R
                 return;
             }
             match run(job) {
-                Ok(value) => done.lock().unwrap_or_else(PoisonError::into_inner).push((index, value)),
+                Ok(value) => done.lock().ignore_poison().push((index, value)),
                 Err(error) => {
-                    failed.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(error);
+                    failed.lock().ignore_poison().get_or_insert(error);
                     work.cancel();
                 }
             }
@@ -173,10 +174,10 @@ pub fn each<J: Sync, T: Send>(jobs: &[J], work: &Work<'_>, run: impl Fn(&J) -> R
         }
         worker();
     });
-    if let Some(error) = failed.into_inner().unwrap_or_else(PoisonError::into_inner) {
+    if let Some(error) = failed.into_inner().ignore_poison() {
         return Err(error);
     }
-    let mut done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut done = done.into_inner().ignore_poison();
     done.sort_by_key(|(index, _)| *index);
     Ok(done.into_iter().map(|(_, value)| value).collect())
 }

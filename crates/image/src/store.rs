@@ -4,6 +4,7 @@ mod work;
 
 pub(crate) use work::{Busy, Layer, Part, Turn, Work, describe};
 
+use base::sync::IgnorePoison as _;
 use crate::{
     apt,
     digest::Digest,
@@ -21,7 +22,7 @@ use std::{
     fs::{self, File},
     io::Read as _,
     path::{Path, PathBuf},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, Mutex, MutexGuard},
 };
 use work::Making;
 
@@ -225,7 +226,7 @@ impl ContentStore {
         let (layout, settling) = (self.layout.clone(), Arc::clone(&self.settling));
         let work = move || {
             // One at a time: the second finds little left to write.
-            let _one = settling.lock().unwrap_or_else(PoisonError::into_inner);
+            let _one = settling.lock().ignore_poison();
             let settled = layout.sync().and_then(|()| marker.settle(&layout));
             if let Err(error) = settled {
                 tracing::warn!(manifest = %marker.manifest, %error, "an image may have to be fetched again after a power failure");
@@ -254,7 +255,7 @@ impl ContentStore {
 
     /// A panic of a caller's progress function leaves nothing half changed: the state is changed last.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 
     /// What is known of an image that is here.
@@ -315,7 +316,7 @@ impl ContentStore {
             if state.busy.insert(making.clone()) {
                 return Turn::Ours(Busy { store: self, making });
             }
-            state = self.free.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self.free.wait(state).ignore_poison();
         }
     }
 
@@ -336,7 +337,7 @@ impl ContentStore {
             if state.busy.insert(making.clone()) {
                 return Some(Busy { store: self, making });
             }
-            state = self.free.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self.free.wait(state).ignore_poison();
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! What has come stays when a connection breaks or the process ends. Nothing of it is content before its digest is right.
 
+use base::sync::IgnorePoison as _;
 use crate::{
     compression::read_full,
     digest::{Digest, Hasher},
@@ -17,7 +18,7 @@ use std::{
     io::{self, Read, Write as _},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -49,7 +50,7 @@ pub struct Upload {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().ignore_poison()
 }
 
 fn unknown() -> Refusal {

@@ -1,5 +1,6 @@
 //! A sandbox as a test's own cluster.
 
+use base::sync::IgnorePoison as _;
 use crate::{Output, Process, Root, Typed, eventually_some, packages, place::Place, processes};
 use api::{
     path,
@@ -13,7 +14,7 @@ use std::{
     path::{Path, PathBuf},
     process::Command,
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         atomic::{AtomicU32, Ordering},
     },
     time::Duration,
@@ -220,7 +221,7 @@ impl Lab {
     /// The address of a server's DNS server: the first of its containers' subnet. It needs the manager, the first time.
     #[track_caller]
     pub fn resolver(&self, server: &str) -> Ipv4Addr {
-        let mut known = self.resolvers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.resolvers.lock().ignore_poison();
         if known.is_empty() {
             let first = |view: &ServerView| view.spec.subnet.hosts().next().unwrap_or(Ipv4Addr::UNSPECIFIED);
             known.extend(self.server_views().iter().map(|view| (view.spec.name.to_string(), first(view))));

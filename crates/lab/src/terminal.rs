@@ -1,5 +1,6 @@
 //! A person at a terminal: a command on a pseudo-terminal of the test's own, keys, and what the screen shows.
 
+use base::sync::IgnorePoison as _;
 use crate::{eventually, processes};
 use nix::{
     pty::{Winsize, openpty},
@@ -14,7 +15,7 @@ use std::{
     io::{Read, Write},
     os::{fd::OwnedFd, unix::process::ExitStatusExt},
     process::{Child, Command, Stdio},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     thread::JoinHandle,
     time::Duration,
 };
@@ -83,7 +84,7 @@ impl Terminal {
 
     /// Everything shown so far.
     pub fn screen(&self) -> String {
-        String::from_utf8_lossy(&self.screen.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
+        String::from_utf8_lossy(&self.screen.lock().ignore_poison()).into_owned()
     }
 
     /// Waits until this is shown.
@@ -164,7 +165,7 @@ impl Drop for Terminal {
 fn collect(mut shown: File, into: &Mutex<Vec<u8>>) {
     let mut buffer = [0; 4096];
     while let Ok(count @ 1..) = shown.read(&mut buffer) {
-        into.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&buffer[..count]);
+        into.lock().ignore_poison().extend_from_slice(&buffer[..count]);
     }
 }
 

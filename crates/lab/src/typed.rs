@@ -1,5 +1,6 @@
 //! A command as somebody types it, and what came of it.
 
+use base::sync::IgnorePoison as _;
 use crate::{Terminal, Window};
 use nix::{
     sys::signal::{Signal, kill},
@@ -9,7 +10,7 @@ use std::{
     fmt,
     io::{Read, Write},
     process::{Child, Command, ExitStatus, Stdio},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     thread::JoinHandle,
     time::Duration,
 };
@@ -142,7 +143,7 @@ impl Collected {
     }
 
     fn text(&self) -> String {
-        String::from_utf8_lossy(&self.bytes.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
+        String::from_utf8_lossy(&self.bytes.lock().ignore_poison()).into_owned()
     }
 
     fn whole(&mut self) -> String {
@@ -159,7 +160,7 @@ fn collect(mut pipe: impl Read, into: &Mutex<Vec<u8>>) {
         if count == 0 {
             return;
         }
-        into.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&buffer[..count]);
+        into.lock().ignore_poison().extend_from_slice(&buffer[..count]);
     }
 }
 

@@ -52,6 +52,7 @@ pub use reach::connected_subnets;
 pub use rules::{Ruleset, render_changes, render_whole};
 pub use wires::host_link;
 
+use base::sync::IgnorePoison as _;
 use api::{
     InstanceId,
     dataplane::{BRIDGE, Dataplane, PodLink, Segment},
@@ -67,7 +68,7 @@ use pods::Pods;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 use table::Table;
@@ -249,7 +250,7 @@ impl KernelNetwork {
     }
 
     fn known(&self) -> MutexGuard<'_, BTreeMap<InstanceId, PodLink>> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+        self.links.lock().ignore_poison()
     }
 
     /// What stands in our way and is not ours to change, in sentences: what the kernel lacks, and chains of the host's firewall that drop
@@ -277,7 +278,7 @@ impl KernelNetwork {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 }
 

@@ -1,5 +1,6 @@
 //! Network namespaces that outlive who made them: each is held by a bind mount on a file.
 
+use base::sync::IgnorePoison as _;
 use crate::{
     delegated,
     error::{Error, Result},
@@ -17,7 +18,7 @@ use std::{
     fs::{self, File},
     io,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     thread,
 };
 
@@ -101,7 +102,7 @@ pub fn open(path: &Path) -> Result<Option<File>> {
 fn create(path: &Path, mother: &Mother, owner: Owner) -> Result<Netlink> {
     let failed = |e: io::Error| Error::kernel(format!("make a network namespace at {}", path.display()), e);
     if let Some(directory) = path.parent() {
-        let mut held = mother.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = mother.held.lock().ignore_poison();
         if !held.contains(directory) {
             fs::create_dir_all(directory).and_then(|()| hold(directory)).map_err(failed)?;
             held.insert(directory.to_owned());

@@ -2,6 +2,7 @@
 //!
 //! The socket stays in the network namespace in which it was opened, whichever thread uses it later.
 
+use base::sync::IgnorePoison as _;
 use crate::error::{Error, Result};
 use nix::sys::{
     socket::{setsockopt, sockopt},
@@ -16,7 +17,7 @@ use std::{
     io,
     num::NonZeroI32,
     os::fd::{AsRawFd, BorrowedFd},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 /// Messages sent at once: their acknowledgements must fit into the socket's receive buffer.
@@ -67,7 +68,7 @@ impl Netlink {
 
     /// Does all requests in order; the first refusal is the error, and later requests have been tried as well.
     pub fn batch(&self, requests: Vec<Request>) -> Result<()> {
-        let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.0.lock().ignore_poison();
         let mut rest = requests.into_iter().peekable();
         while rest.peek().is_some() {
             inner.batch(rest.by_ref().take(BATCH_MAX).collect())?;
@@ -77,13 +78,13 @@ impl Netlink {
 
     /// All answers to a question. Messages the packet library does not understand are left out: they are not of our making.
     pub fn dump(&self, what: &str, message: RouteNetlinkMessage) -> Result<Vec<RouteNetlinkMessage>> {
-        let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.0.lock().ignore_poison();
         inner.dump(message).map_err(|e| Error::kernel(what, e))
     }
 
     /// One answer; None if the kernel knows no such thing (`ENODEV`, `ENOENT`, `ENETUNREACH`).
     pub fn get(&self, what: &str, message: RouteNetlinkMessage) -> Result<Option<RouteNetlinkMessage>> {
-        let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.0.lock().ignore_poison();
         match inner.get(message) {
             Err(e) if matches!(e.raw_os_error(), Some(libc::ENODEV | libc::ENOENT | libc::ENETUNREACH)) => Ok(None),
             answer => answer.map_err(|e| Error::kernel(what, e)),

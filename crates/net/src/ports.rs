@@ -3,6 +3,7 @@
 //! A published port is led to pods before any program could hear of it. So a socket is bound to it that nobody listens on, and a program
 //! that wants the port is told that it is in use, as it would be by any other.
 
+use base::sync::IgnorePoison as _;
 use crate::{
     error::{Error, Result},
     listeners::Known,
@@ -12,7 +13,7 @@ use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, sock
 use std::{
     collections::{BTreeMap, BTreeSet},
     os::fd::{AsRawFd as _, OwnedFd},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 /// The bridge's own DNS server has this port at the bridge's address, which is never led away; a socket for all addresses would be in
@@ -30,7 +31,7 @@ pub struct ServerPorts {
 
 impl driver::Ports for ServerPorts {
     fn keep(&self, wanted: &BTreeSet<(u16, Protocol)>) -> Vec<HeldPort> {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock().ignore_poison();
         kept.retain(|port, _| wanted.contains(port));
         let (own, others): (BTreeSet<_>, BTreeSet<_>) = wanted
             .iter()
@@ -50,7 +51,7 @@ impl driver::Ports for ServerPorts {
     }
 
     fn held(&self) -> Vec<HeldPort> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).held()
+        self.known.lock().ignore_poison().held()
     }
 
     fn connections(&self, pid: u32) -> u32 {

@@ -3,6 +3,7 @@
 //!
 //! They are numbered by slots, and what a slot is called and which addresses it has follows from its number.
 
+use base::sync::IgnorePoison as _;
 use crate::{
     KernelNetwork,
     error::{Error, Result},
@@ -24,7 +25,7 @@ use std::{
     net::Ipv4Addr,
     os::fd::AsRawFd as _,
     path::PathBuf,
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 /// The first address of their range.
@@ -45,7 +46,7 @@ pub struct Slots(Mutex<BTreeMap<u32, InstanceId>>);
 
 impl Slots {
     fn take(&self, id: InstanceId) -> Result<u32> {
-        let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.0.lock().ignore_poison();
         let free = (0..MOST).find(|slot| !taken.contains_key(slot));
         let slot =
             free.ok_or_else(|| Error::kernel("find a free network for a build", io::Error::from_raw_os_error(libc::EBUSY)))?;
@@ -54,12 +55,12 @@ impl Slots {
     }
 
     fn of(&self, id: InstanceId) -> Option<u32> {
-        let taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let taken = self.0.lock().ignore_poison();
         taken.iter().find(|(_, owner)| **owner == id).map(|(slot, _)| *slot)
     }
 
     fn free(&self, slot: u32) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&slot);
+        self.0.lock().ignore_poison().remove(&slot);
     }
 }
 

@@ -16,6 +16,7 @@ pub mod tunnel;
 pub use keys::Keys;
 pub use state::{LinkState, PeerState};
 
+use base::sync::IgnorePoison as _;
 use crate::{
     error::{Error, Result},
     kernel::order::{check_interface, link_request, new_link, remove_link_request},
@@ -34,7 +35,7 @@ use std::{
     collections::BTreeMap,
     ffi::OsString,
     path::PathBuf,
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 /// The kind of link that the kernel's own WireGuard has.
@@ -91,7 +92,7 @@ impl WireGuard {
         let private_key = self.keys.private(&wanted.name)?;
         let in_kernel = self.create(&wanted.name)?;
         let seen = if in_kernel { self.kernel.state(&wanted.name) } else { self.processes.state(&wanted.name) }?;
-        let mut all = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.known.lock().ignore_poison();
         let saved = || Known { places: self.endpoints.load(&wanted.name), ..Known::default() };
         let known = all.entry(wanted.name.clone()).or_insert_with(saved);
         let order = orders(wanted, &private_key, &seen, known);
@@ -156,7 +157,7 @@ impl WireGuard {
         let was_there = self.netlink.link(name)?.is_some();
         self.processes.end(name)?;
         self.netlink.batch(vec![remove_link_request(name)])?;
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
+        self.known.lock().ignore_poison().remove(name);
         Ok(was_there)
     }
 }

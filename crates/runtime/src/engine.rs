@@ -1,5 +1,6 @@
 //! The agent's side of a pod's life, the same for both kinds: find the shim, start one, ask it, clean up behind it.
 
+use base::sync::IgnorePoison as _;
 use crate::{
     Error, Options, Result,
     cgroup::Shape,
@@ -29,7 +30,7 @@ use std::{
     },
     path::{Path, PathBuf},
     process::Stdio,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -130,7 +131,7 @@ impl Engine {
     /// Makes the pod run.
     pub fn ensure(&self, pod: &PodRun) -> Result<PodStatus> {
         let lock = self.inner.lock(pod.id);
-        let _held = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _held = lock.lock().ignore_poison();
         if self.inner.connect(pod.id).is_ok() {
             return Ok(self.status(pod.id));
         }
@@ -163,7 +164,7 @@ impl Engine {
     /// Gives a pod that never ran its directories and its record; whoever looks at its files mounts them.
     pub fn prepare(&self, pod: &PodRun) -> Result<PodStatus> {
         let lock = self.inner.lock(pod.id);
-        let held = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let held = lock.lock().ignore_poison();
         if !self.inner.paths(pod.id).pod().exists() {
             self.inner.put_down(pod)?;
         }
@@ -185,7 +186,7 @@ impl Engine {
     /// Stops the pod and waits until it is gone.
     pub fn stop(&self, id: InstanceId, grace: Span) -> Result<PodStatus> {
         let lock = self.inner.lock(id);
-        let _held = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _held = lock.lock().ignore_poison();
         self.inner.stop(id, grace)?;
         Ok(self.inner.ended_while_locked(id))
     }
@@ -193,7 +194,7 @@ impl Engine {
     /// Removes all of the pod.
     pub fn remove(&self, id: InstanceId) -> Result<()> {
         let lock = self.inner.lock(id);
-        let held = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let held = lock.lock().ignore_poison();
         self.inner.stop(id, Span(0))?;
         let paths = self.inner.paths(id);
         let _mounts = paths.lock_mounts()?;
@@ -205,7 +206,7 @@ impl Engine {
             }
         }
         drop(held);
-        self.inner.locks.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+        self.inner.locks.lock().ignore_poison().remove(&id);
         Ok(())
     }
 
@@ -218,7 +219,7 @@ impl Engine {
     /// Holds containers of a pod that runs to other limits, and remembers them.
     pub fn limit(&self, id: InstanceId, limits: &[(api::Name, Limits)]) -> Result<()> {
         let lock = self.inner.lock(id);
-        let _held = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _held = lock.lock().ignore_poison();
         let (mut pod, _) = self.running(id)?;
         for container in &mut pod.containers {
             let Some((_, new)) = limits.iter().find(|(name, _)| *name == container.name) else { continue };
@@ -279,7 +280,7 @@ impl Inner {
     }
 
     fn lock(&self, id: InstanceId) -> Arc<Mutex<()>> {
-        Arc::clone(self.locks.lock().unwrap_or_else(PoisonError::into_inner).entry(id).or_default())
+        Arc::clone(self.locks.lock().ignore_poison().entry(id).or_default())
     }
 
     /// Connects to the pod's shim. Fails if and only if there is none.

@@ -1,12 +1,13 @@
 //! One thread that hears of the end of every pod: it polls the hang-ups of all shims' sockets.
 
+use base::sync::IgnorePoison as _;
 use crate::{Error, Result, sys};
 use api::InstanceId;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::{
     collections::HashMap,
     os::fd::{AsFd as _, OwnedFd},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 /// Called on the watcher's thread with the pod whose shim is gone.
@@ -36,7 +37,7 @@ impl Watcher {
 
     /// Watches a connection to the pod's shim, instead of one to its former shim.
     pub fn add(&self, id: InstanceId, connection: OwnedFd) {
-        let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut watched = self.watched.lock().ignore_poison();
         watched.insert(id, Arc::new(connection));
         drop(watched);
         let _ = nix::unistd::write(&self.wake, b"w");
@@ -44,7 +45,7 @@ impl Watcher {
 
     /// Is the pod watched?
     pub fn has(&self, id: InstanceId) -> bool {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&id)
+        self.watched.lock().ignore_poison().contains_key(&id)
     }
 }
 
@@ -52,7 +53,7 @@ impl Watcher {
 fn watch(woken: &OwnedFd, watched: &Mutex<Watched>, on_end: &OnEnd) {
     loop {
         let polled: Vec<(InstanceId, Arc<OwnedFd>)> = {
-            let watched = watched.lock().unwrap_or_else(PoisonError::into_inner);
+            let watched = watched.lock().ignore_poison();
             watched.iter().map(|(id, fd)| (*id, Arc::clone(fd))).collect()
         };
         let mut all = vec![PollFd::new(woken.as_fd(), PollFlags::POLLIN)];
@@ -71,7 +72,7 @@ fn watch(woken: &OwnedFd, watched: &Mutex<Watched>, on_end: &OnEnd) {
         }
         drop(all);
         for ((id, connection), _) in polled.into_iter().zip(ended).filter(|(_, ended)| *ended) {
-            let mut now = watched.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut now = watched.lock().ignore_poison();
             // Meanwhile the pod may have a new shim, of which this connection says nothing.
             let same = now.get(&id).is_some_and(|current| Arc::ptr_eq(current, &connection));
             if same {

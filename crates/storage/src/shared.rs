@@ -19,6 +19,7 @@ mod worker;
 pub use context::Layout;
 pub use worker::main as worker;
 
+use base::sync::IgnorePoison as _;
 use api::{
     Name,
     noun::{pool::PoolType, share::Export},
@@ -30,7 +31,7 @@ use driver::{shared::SharedStorage, volume::Volumes};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 /// The shares and pools of this server.
@@ -55,7 +56,7 @@ struct Memory {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock().ignore_poison()
 }
 
 impl Shared {

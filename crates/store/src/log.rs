@@ -1,9 +1,10 @@
 //! Recent changes, kept in memory for watchers: bounded, so that a watcher who is too far behind has to start over.
 
+use base::sync::IgnorePoison as _;
 use crate::{Entry, Revision};
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 use tokio::sync::watch;
@@ -74,7 +75,7 @@ impl Log {
     }
 
     fn ring(&self) -> MutexGuard<'_, Ring> {
-        self.ring.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ring.lock().ignore_poison()
     }
 
     /// Appends the change of the next revision. The newest is always kept, whatever its size.

@@ -1,5 +1,6 @@
 //! A store that forgets: for tests and simulation, with the same semantics as the durable ones.
 
+use base::sync::IgnorePoison as _;
 use crate::{
     BoxFuture, Commit, Entry, Result, Revision, Store, Watch,
     commit::Prepared,
@@ -8,7 +9,7 @@ use crate::{
 };
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, Weak},
 };
 
 /// A store in memory. Dropping it ends its watches.
@@ -52,7 +53,7 @@ impl State {
 
 impl Shared {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 
     fn commit(&self, commit: Commit) -> Result<Revision> {

@@ -7,6 +7,7 @@
 //! The manager acknowledges every second beat with a datagram of the same form and another magic. An agent thereby notices a dead
 //! manager in about a second, where TCP takes ten.
 
+use base::sync::IgnorePoison as _;
 use api::{Error, Name, Result};
 use base::env;
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -15,7 +16,7 @@ use std::{
     collections::HashMap,
     fmt, io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, Mutex, MutexGuard},
     thread::JoinHandle,
     time::Duration,
 };
@@ -112,7 +113,7 @@ struct State {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 }
 
@@ -172,7 +173,7 @@ fn beat(shared: &Shared, name: &Name, key: &Key, acknowledged: impl Fn()) {
         failing = sent.is_err();
         state = shared.lock();
         if !state.stop && state.manager == manager {
-            (state, _) = shared.changed.wait_timeout(state, INTERVAL).unwrap_or_else(PoisonError::into_inner);
+            (state, _) = shared.changed.wait_timeout(state, INTERVAL).ignore_poison();
         }
     }
 }
@@ -281,7 +282,7 @@ impl Listener {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Name, Session>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sessions.lock().ignore_poison()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Measures for how long the manager has been silent.
 
+use base::sync::IgnorePoison as _;
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::Duration,
 };
 use tokio::time::{Instant, sleep};
@@ -64,7 +65,7 @@ impl Contact {
     }
 
     fn lock(&self) -> MutexGuard<'_, Signs> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 }
 

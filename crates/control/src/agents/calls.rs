@@ -2,11 +2,12 @@
 //!
 //! Every stream has a TCP connection of its own, so a large copy does not delay a terminal.
 
+use base::sync::IgnorePoison as _;
 use api::{Error, Name, Result};
 use futures_util::{Stream, stream};
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     time::Duration,
 };
 use tokio::{
@@ -37,7 +38,7 @@ struct Queue {
 
 impl Calls {
     fn queue(&self, server: &Name) -> watch::Sender<Queue> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(server.clone()).or_default().clone()
+        self.0.lock().ignore_poison().entry(server.clone()).or_default().clone()
     }
 
     /// A connection to the port of a server's agent.

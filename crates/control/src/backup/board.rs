@@ -1,9 +1,10 @@
 //! The work that is under way in this process.
 
+use base::sync::IgnorePoison as _;
 use api::{Error, Name, Result};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -23,7 +24,7 @@ pub struct Entry {
 
 impl Board {
     fn all(&self) -> MutexGuard<'_, BTreeMap<Name, Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     pub(super) fn begin(&self, name: &Name, repository: &str) -> Result<Entry> {

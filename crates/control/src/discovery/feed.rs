@@ -1,10 +1,11 @@
 //! What endpoints follow: the whole state once, then every change in order; or only what is new, to who was there a moment ago.
 
+use base::sync::IgnorePoison as _;
 use discovery::{Batch, State};
 use futures_util::{Stream, StreamExt as _, stream};
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 use tokio::sync::watch;
 
@@ -31,7 +32,7 @@ struct Inner {
 
 impl Feed {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().ignore_poison()
     }
 
     /// The state as this manager found it.

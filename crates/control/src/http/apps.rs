@@ -8,6 +8,7 @@ mod get;
 mod managed;
 pub mod through;
 
+use base::sync::IgnorePoison as _;
 use super::{
     Answer,
     write::{Decision, Trying, change, vacated},
@@ -30,7 +31,7 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use wire::server::{ApiError, Body};
 
 pub fn routes() -> Router<Control> {
@@ -105,11 +106,11 @@ async fn commit(
         let parts = containers.iter().map(|spec| managed.part(control, world, spec));
         let mut all = parts.chain(managed.site.iter().map(|site| site.publish(control, world, here)));
         let decision = all.try_fold(decision, |decision, next| next.map(|next| decision.and(next)));
-        *made.lock().unwrap_or_else(PoisonError::into_inner) = containers;
+        *made.lock().ignore_poison() = containers;
         decision
     });
     changed.await?;
-    Ok(made.into_inner().unwrap_or_else(PoisonError::into_inner))
+    Ok(made.into_inner().ignore_poison())
 }
 
 /// The containers as they are to be made, each admitted as if those before it were there.

@@ -1,5 +1,6 @@
 //! What managed services have beyond their records: chains, certificates, and passwords that are shown once.
 
+use base::sync::IgnorePoison as _;
 use crate::records;
 use super::{
     Answer,
@@ -26,7 +27,7 @@ use axum::{
 };
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 pub fn routes() -> Router<Control> {
@@ -86,11 +87,11 @@ async fn passwords(
     let changed = change(&control, false, |world| {
         let found = world.snapshot.records.get(Kind::Db, &name);
         let mut record = Record::clone(found.ok_or_else(|| absent(&world.snapshot, Kind::Db, &name))?);
-        *shown.lock().unwrap_or_else(PoisonError::into_inner) = take_unseen(&control, &mut record, whose.user.as_ref())?;
+        *shown.lock().ignore_poison() = take_unseen(&control, &mut record, whose.user.as_ref())?;
         records::revise(&control, world, &name, record.spec)
     });
     changed.await?;
-    Ok(Json(shown.into_inner().unwrap_or_else(PoisonError::into_inner)))
+    Ok(Json(shown.into_inner().ignore_poison()))
 }
 
 fn take_unseen(control: &Control, record: &mut Record, only: Option<&String>) -> api::Result<BTreeMap<String, String>> {

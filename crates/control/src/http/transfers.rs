@@ -2,6 +2,7 @@
 
 pub mod steps;
 
+use base::sync::IgnorePoison as _;
 use super::{
     Answer,
     containers::{home_of, lone},
@@ -24,7 +25,7 @@ use axum::{
 use futures_util::stream;
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 use wire::{
@@ -41,7 +42,7 @@ pub struct Running(Mutex<BTreeMap<InstanceId, TransferProgress>>);
 
 impl Running {
     pub fn lock(&self) -> MutexGuard<'_, BTreeMap<InstanceId, TransferProgress>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 }
 
@@ -66,11 +67,11 @@ async fn begin(
     let id = Mutex::new(None);
     let changed = change(&control, request.dry_run, |world| {
         let (chosen, decision) = admitted(world, &target, &request)?;
-        *id.lock().unwrap_or_else(PoisonError::into_inner) = chosen;
+        *id.lock().ignore_poison() = chosen;
         Ok(decision)
     });
     let summary = changed.await?.summary;
-    Ok(Json(TransferAccepted { id: id.into_inner().unwrap_or_else(PoisonError::into_inner), summary }))
+    Ok(Json(TransferAccepted { id: id.into_inner().ignore_poison(), summary }))
 }
 
 /// A repeated request gets the transfer that is under way.

@@ -1,5 +1,6 @@
 //! Images made for clones and jobs go a while after the last that needed them.
 
+use base::sync::IgnorePoison as _;
 use crate::{
     Control, admit,
     http::{forget, write},
@@ -8,7 +9,7 @@ use api::{Snapshot, image::COMMITS, key};
 use base::{reconcile::Outcome, supervise::Signal};
 use std::{
     collections::BTreeMap,
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     time::Duration,
 };
 
@@ -29,7 +30,7 @@ pub fn start(control: &Control) {
 
 async fn look(control: &Control, idle: &Idle) -> Outcome {
     let snapshot = control.world.now().snapshot;
-    let due = due(&unneeded(&snapshot), &mut idle.lock().unwrap_or_else(PoisonError::into_inner), base::env::timer());
+    let due = due(&unneeded(&snapshot), &mut idle.lock().ignore_poison(), base::env::timer());
     let mut outcome = Outcome::Settled;
     for name in due {
         if let Err(error) = remove(control, &name).await {

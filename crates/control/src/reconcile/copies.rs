@@ -1,5 +1,6 @@
 //! Images are on several servers, so that losing one loses no image: one copy at a time, in the background.
 
+use base::sync::IgnorePoison as _;
 use crate::{Control, http::forget, proxy, world::World};
 use api::{Name, Result, Snapshot, event::Noun, image::ImageProgress, path};
 use axum::http::Method;
@@ -7,7 +8,7 @@ use base::reconcile::Outcome;
 use plan::ImageCopy;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     time::Duration,
 };
 use tokio::time::{Instant, timeout};
@@ -47,7 +48,7 @@ async fn look(control: &Control, failed: &Failed) -> Outcome {
             Ok(()) => control.events.note(Noun::Image, &copy.image, format!("copied to {}", copy.server)),
             Err(error) => {
                 tracing::warn!(image = copy.image, server = %copy.server, %error, "image not copied");
-                let mut failed = failed.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut failed = failed.lock().ignore_poison();
                 failed.insert((copy.digest, copy.server), base::env::timer());
             }
         }
@@ -56,7 +57,7 @@ async fn look(control: &Control, failed: &Failed) -> Outcome {
 
 /// Those that are not to be tried yet; forgets the others.
 fn resting(failed: &Failed, now: Instant) -> BTreeSet<(String, Name)> {
-    let mut failed = failed.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut failed = failed.lock().ignore_poison();
     failed.retain(|_, since| now.saturating_duration_since(*since) < AGAIN);
     failed.keys().cloned().collect()
 }

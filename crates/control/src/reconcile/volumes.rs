@@ -3,6 +3,7 @@
 mod moving;
 mod shipping;
 
+use base::sync::IgnorePoison as _;
 use crate::{
     Control, admit, clock,
     http::write::change,
@@ -15,7 +16,7 @@ use api::{
 use base::{backoff::Backoff, reconcile::Outcome};
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::time::{sleep, timeout};
@@ -79,11 +80,11 @@ fn look(control: &Control, running: &Arc<Mutex<BTreeSet<Key>>>) -> Outcome {
     for volume in snapshot.volumes.values() {
         let keys =
             duties(&snapshot, volume).into_iter().map(|duty| Key { volume: volume.name.clone(), epoch: volume.epoch, duty });
-        for key in keys.filter(|key| running.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone())) {
+        for key in keys.filter(|key| running.lock().ignore_poison().insert(key.clone())) {
             let (task, running) = (Task { control: control.clone(), key }, Arc::clone(running));
             control.scope.vital("volume", async move {
                 Box::pin(task.run()).await;
-                running.lock().unwrap_or_else(PoisonError::into_inner).remove(&task.key);
+                running.lock().ignore_poison().remove(&task.key);
                 task.control.look.wake();
             });
         }

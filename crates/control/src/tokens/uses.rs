@@ -1,12 +1,13 @@
 //! Soft state of API tokens in use: when each was last seen, what it has uploaded, and the signal that ends its connections.
 
+use base::sync::IgnorePoison as _;
 use super::record::{BearerRecord, hash};
 use crate::world::World;
 use api::{Error, Result, Timestamp};
 use base::supervise::Signal;
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -35,7 +36,7 @@ pub struct Bearer {
 
 impl Uses {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Use>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     /// Checks a token, and notes its use. A first use wakes `look`, whose reconciler then watches the token's end.

@@ -2,12 +2,13 @@
 
 pub mod request;
 
+use base::sync::IgnorePoison as _;
 use super::Endpoint;
 use base::supervise::Scope;
 use discovery::{Check, Command, Probe, Report, State, Status};
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::{
@@ -69,7 +70,7 @@ pub fn start(endpoint: &Arc<Endpoint>, scope: &Scope) {
 /// Checks whose time has come. They are due again an interval from now.
 fn due(endpoint: &Endpoint, memory: &Memory) -> Vec<Check> {
     let (state, now) = (endpoint.replica.now(), base::env::timer());
-    let mut memory = memory.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut memory = memory.lock().ignore_poison();
     if memory.seen != state.checks.touched() {
         memory.learn(&state, now);
     }
@@ -110,7 +111,7 @@ async fn try_once(endpoint: &Endpoint, memory: &Memory, check: Check) {
 
 /// Counts a result, and returns the status that the check has from now on. None: too few results in a row agree.
 fn count_result(memory: &Memory, check: &Check, status: Status) -> Option<Status> {
-    let mut memory = memory.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut memory = memory.lock().ignore_poison();
     let tried = memory.tried.get_mut(&format!("{}/{}", check.node, check.id))?;
     let good = status != Status::Critical;
     tried.row = if good { tried.row.max(0) + 1 } else { tried.row.min(0) - 1 };

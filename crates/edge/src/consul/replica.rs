@@ -1,5 +1,6 @@
 //! A copy of the manager's state that follows it, and answers while the manager is away.
 
+use base::sync::IgnorePoison as _;
 use super::Upstream;
 use base::backoff::Backoff;
 use discovery::{Batch, Change, Entry, Origin, State};
@@ -7,7 +8,7 @@ use futures_util::StreamExt as _;
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc, RwLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -39,7 +40,7 @@ impl Default for Replica {
 impl Replica {
     /// What is known now. Its index is 0 as long as nothing was heard.
     pub fn now(&self) -> Arc<State> {
-        Arc::clone(&self.state.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.state.read().ignore_poison())
     }
 
     /// To be told when it changes.
@@ -63,7 +64,7 @@ impl Replica {
 
     fn publish(&self, state: State) {
         let index = state.index();
-        *self.state.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(state);
+        *self.state.write().ignore_poison() = Arc::new(state);
         self.moved.send_replace(index);
     }
 

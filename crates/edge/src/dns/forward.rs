@@ -1,5 +1,6 @@
 //! Questions that others must answer: passed on as they are to the server's own resolvers, in the order they are listed.
 
+use base::sync::IgnorePoison as _;
 use super::{
     answer::is_plain,
     question::{HEADER, KIND_AND_CLASS, Question, Transport, question_end, refusal},
@@ -14,7 +15,7 @@ use std::{
     fs, io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
+    sync::{Arc, Mutex, MutexGuard, RwLock},
     time::{Duration, Instant, SystemTime},
 };
 use tokio::{
@@ -115,17 +116,17 @@ impl Forwarder {
             end.push(0);
             Domain { end, servers: servers.iter().map(|server| SocketAddr::new((*server).into(), PORT)).collect() }
         };
-        *self.domains.write().unwrap_or_else(PoisonError::into_inner) = domains.iter().map(domain).collect();
+        *self.domains.write().ignore_poison() = domains.iter().map(domain).collect();
     }
 
     /// Removes these addresses from later answers for the domains of [`Forwarder::set_domains`].
     pub fn set_withheld(&self, addresses: &BTreeSet<Ipv4Addr>) {
-        self.withheld.write().unwrap_or_else(PoisonError::into_inner).clone_from(addresses);
+        self.withheld.write().ignore_poison().clone_from(addresses);
     }
 
     fn without_withheld(&self, question: &[u8], answer: Vec<u8>) -> Vec<u8> {
-        let withheld = self.withheld.read().unwrap_or_else(PoisonError::into_inner);
-        let is_ours = || self.domains.read().unwrap_or_else(PoisonError::into_inner).iter().any(|domain| domain.has(question));
+        let withheld = self.withheld.read().ignore_poison();
+        let is_ours = || self.domains.read().ignore_poison().iter().any(|domain| domain.has(question));
         if withheld.is_empty() || !is_ours() {
             return answer;
         }
@@ -134,7 +135,7 @@ impl Forwarder {
 
     /// Who can answer this question.
     fn knowing(&self, question: &[u8]) -> Arc<[SocketAddr]> {
-        let domains = self.domains.read().unwrap_or_else(PoisonError::into_inner);
+        let domains = self.domains.read().ignore_poison();
         match domains.iter().find(|domain| domain.has(question)) {
             Some(domain) => Arc::clone(&domain.servers),
             None => self.resolvers(),
@@ -197,12 +198,12 @@ impl Forwarder {
     }
 
     fn silence(&self) -> MutexGuard<'_, Silence> {
-        self.silence.lock().unwrap_or_else(PoisonError::into_inner)
+        self.silence.lock().ignore_poison()
     }
 
     /// Who is asked now. Looks at the file at most every [`LOOK_EVERY`], reads it if its time or length is another.
     fn resolvers(&self) -> Arc<[SocketAddr]> {
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut read = self.read.lock().ignore_poison();
         let now = base::env::instant();
         if read.looked.is_some_and(|looked| now.duration_since(looked) < LOOK_EVERY) {
             return Arc::clone(&read.resolvers);

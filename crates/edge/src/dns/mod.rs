@@ -19,6 +19,7 @@ mod zone;
 
 pub use forward::Upstreams;
 
+use base::sync::IgnorePoison as _;
 use api::assignment::NameTable;
 use base::supervise::Scope;
 use forward::Forwarder;
@@ -29,7 +30,7 @@ use std::{
     io,
     net::{IpAddr, SocketAddr, TcpListener, UdpSocket},
     os::fd::OwnedFd,
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, RwLock},
 };
 use zone::Zone;
 
@@ -101,7 +102,7 @@ impl serve::Answers for Shared {
 
 impl Shared {
     fn zone(&self) -> Arc<Zone> {
-        self.zone.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.zone.read().ignore_poison().clone()
     }
 }
 
@@ -126,7 +127,7 @@ impl DnsServer {
     pub fn set_names(&self, names: Arc<NameTable>) {
         self.shared.forwarder.set_domains(&names.domains);
         self.shared.forwarder.set_withheld(&names.withheld);
-        let mut zone = self.shared.zone.write().unwrap_or_else(PoisonError::into_inner);
+        let mut zone = self.shared.zone.write().ignore_poison();
         *zone = Arc::new(zone.with(names));
     }
 

@@ -1,6 +1,7 @@
 //! Obtains the credential that a registry asks for: a password (RFC 7617), or a token from its token service (the distribution
 //! project's "Token Authentication Specification" and "Oauth2 Token Authentication").
 
+use base::sync::IgnorePoison as _;
 use super::{
     failure::{Attempt, Failure},
     reply::Reply,
@@ -14,7 +15,7 @@ use reqwest::{
 };
 use serde_json::Value;
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
@@ -68,7 +69,7 @@ impl<'a> Authenticator<'a> {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().ignore_poison()
     }
 
     /// The password or identity token, which messages must not show.

@@ -1,11 +1,12 @@
 //! Repeats requests that failed for a passing reason.
 
+use base::sync::IgnorePoison as _;
 use super::failure::{Attempt, Failure, Retry};
 use crate::error::{Error, Result};
 use api::image::ImageProgress;
 use driver::image::Progress;
 use std::{
-    sync::{Condvar, Mutex, PoisonError},
+    sync::{Condvar, Mutex},
     time::Duration,
 };
 
@@ -64,14 +65,14 @@ impl<'a> Retrier<'a> {
     /// Returns false if another thread gave up meanwhile.
     fn sleep(&self, pause: Duration) -> bool {
         let (abandoned, changed) = &self.abandoned;
-        let guard = abandoned.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = abandoned.lock().ignore_poison();
         let (guard, _) =
-            changed.wait_timeout_while(guard, pause, |abandoned| !*abandoned).unwrap_or_else(PoisonError::into_inner);
+            changed.wait_timeout_while(guard, pause, |abandoned| !*abandoned).ignore_poison();
         !*guard
     }
 
     fn give_up(&self, error: Error, retry: Retry) -> Error {
-        *self.abandoned.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.abandoned.0.lock().ignore_poison() = true;
         self.abandoned.1.notify_all();
         match retry {
             Retry::After(wait) if wait > RETRY_AFTER_MAX => {

@@ -1,5 +1,6 @@
 //! Images being made: whose turn it is, what work under way counts on, and the commit.
 
+use base::sync::IgnorePoison as _;
 use super::ContentStore;
 use crate::{
     compression::Compression,
@@ -18,7 +19,7 @@ use std::{
     fs,
     path::PathBuf,
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -64,7 +65,7 @@ pub(crate) struct Work<'a> {
 
 impl Drop for Work<'_> {
     fn drop(&mut self) {
-        let pinned = std::mem::take(&mut *self.pinned.lock().unwrap_or_else(PoisonError::into_inner));
+        let pinned = std::mem::take(&mut *self.pinned.lock().ignore_poison());
         let mut state = self.store.state();
         for digest in pinned {
             if let Some(count) = state.pins.get_mut(&digest) {
@@ -158,7 +159,7 @@ impl<'a> Work<'a> {
         }
         for digest in [blob, diff_id] {
             *state.pins.entry(digest.clone()).or_default() += 1;
-            self.pinned.lock().unwrap_or_else(PoisonError::into_inner).push(digest.clone());
+            self.pinned.lock().ignore_poison().push(digest.clone());
         }
         Some(MarkedLayer { digest: blob.clone(), diff_id: diff_id.clone(), size })
     }
@@ -169,7 +170,7 @@ impl<'a> Work<'a> {
         let path = self.store.layout.blob(blob);
         path.is_file().then(|| {
             *state.pins.entry(blob.clone()).or_default() += 1;
-            self.pinned.lock().unwrap_or_else(PoisonError::into_inner).push(blob.clone());
+            self.pinned.lock().ignore_poison().push(blob.clone());
             path
         })
     }

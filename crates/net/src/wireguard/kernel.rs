@@ -1,5 +1,6 @@
 //! The kernel's own WireGuard, asked by generic netlink (`linux/wireguard.h`).
 
+use base::sync::IgnorePoison as _;
 use super::state::{LinkOrder, LinkState, PeerOrder, PeerState};
 use crate::{
     error::{Error, Result},
@@ -11,7 +12,7 @@ use rtnetlink::sys::protocols::NETLINK_GENERIC;
 use std::{
     io,
     net::{IpAddr, SocketAddr},
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
 };
 
 // Of `linux/genetlink.h`: the controller, which knows the others by name.
@@ -61,7 +62,7 @@ impl Kernel {
 
     /// How a link is.
     pub fn state(&self, name: &str) -> Result<LinkState> {
-        let mut socket = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut socket = self.0.lock().ignore_poison();
         let asked = family(&mut socket).and_then(|family| {
             socket.send(family, NLM_F_DUMP, [GET_DEVICE, 1, 0, 0], &link_name(name))?;
             socket.list(MESSAGES_MAX)
@@ -75,7 +76,7 @@ impl Kernel {
 
     /// Changes a link.
     pub fn order(&self, name: &str, order: &LinkOrder) -> Result<()> {
-        let mut socket = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut socket = self.0.lock().ignore_poison();
         let mut done = || -> io::Result<()> {
             let family = family(&mut socket)?;
             for content in contents(order) {

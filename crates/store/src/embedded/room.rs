@@ -4,6 +4,7 @@
 //! whole file are taken when it grows, and those of the growth after it at the same time: behind the file's end, where they cost
 //! nothing but their place. When the disk is full the cluster's state can still change, and what fills the disk can be removed.
 
+use base::sync::IgnorePoison as _;
 use nix::{
     errno::Errno,
     fcntl::{FallocateFlags, fallocate},
@@ -13,7 +14,7 @@ use std::{
     fs::File,
     io,
     os::unix::fs::FileExt as _,
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
@@ -53,7 +54,7 @@ impl Roomy {
 
     fn look_ahead(&self, length: u64) {
         let wanted = length * 2 + SPARE;
-        let mut ahead = self.ahead.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ahead = self.ahead.lock().ignore_poison();
         let due = match *ahead {
             Ahead::Taken(up_to) => up_to < wanted,
             Ahead::Refused(at) => at.elapsed() >= PATIENCE,
@@ -90,7 +91,7 @@ impl StorageBackend for Roomy {
             take(&self.file, FallocateFlags::empty(), length)?;
         } else {
             // What was taken behind the end goes with the rest.
-            *self.ahead.lock().unwrap_or_else(PoisonError::into_inner) = Ahead::Taken(0);
+            *self.ahead.lock().ignore_poison() = Ahead::Taken(0);
         }
         self.file.set_len(length)?;
         self.look_ahead(length);

@@ -1,5 +1,6 @@
 //! The HTTP client for a CA. It honours `Retry-After`, and reports rate limits and outages as what they are.
 
+use base::sync::IgnorePoison as _;
 use super::Failure;
 use crate::web;
 use api::{Error, Result, Span, Timestamp, noun::Acme};
@@ -9,7 +10,7 @@ use http_body_util::{BodyExt as _, Limited};
 use instant_acme::{AccountBuilder, BodyWrapper, BytesResponse, HttpClient, Problem};
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -50,11 +51,11 @@ impl Transport {
 
     /// The `Retry-After` of the last response.
     pub fn retry_after(&self) -> Option<Span> {
-        *self.retry_after.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.retry_after.lock().ignore_poison()
     }
 
     fn set_retry_after(&self, span: Option<Span>) {
-        *self.retry_after.lock().unwrap_or_else(PoisonError::into_inner) = span;
+        *self.retry_after.lock().ignore_poison() = span;
     }
 
     /// Adds the `Retry-After` of the last response to an error.

@@ -1,5 +1,6 @@
 //! Connections to one server: a few are kept for small requests.
 
+use base::sync::IgnorePoison as _;
 use super::{
     call::{Call, Endpoint},
     outage,
@@ -17,7 +18,7 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
@@ -54,12 +55,12 @@ impl Pool {
 
     /// Lets a stream that begins at once take over an idle connection.
     pub fn offer_to_stream(&self) {
-        *self.offered.lock().unwrap_or_else(PoisonError::into_inner) = Some(env::instant());
+        *self.offered.lock().ignore_poison() = Some(env::instant());
     }
 
     /// The connection that was offered a moment ago, or a new one.
     pub async fn connect_for_stream(&self) -> Result<Sender> {
-        let offered = self.offered.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let offered = self.offered.lock().ignore_poison().take();
         match offered.filter(|at| at.elapsed() < OFFERED_FOR).and_then(|_| self.take()) {
             Some(sender) => Ok(sender),
             None => self.connect().await,
@@ -127,7 +128,7 @@ impl Pool {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<(Sender, Instant)>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock().ignore_poison()
     }
 }
 

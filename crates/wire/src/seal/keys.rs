@@ -1,5 +1,6 @@
 //! The keys that one process holds, and the file that keeps them: one key a line, oldest first.
 
+use base::sync::IgnorePoison as _;
 use super::{NONCE_LEN, SealKey, damaged};
 use api::{Error, Result};
 use std::{
@@ -7,7 +8,7 @@ use std::{
     io::{self, Write as _},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 /// A set of keys. Clones share it.
@@ -46,7 +47,7 @@ impl Keys {
     }
 
     fn held(&self) -> MutexGuard<'_, Held> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 
     /// Their ids, oldest first.

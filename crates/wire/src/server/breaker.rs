@@ -1,10 +1,11 @@
 //! Cuts a connection when the credentials of its request end, whatever flows on it by then: lines, an upload, an upgraded stream.
 
+use base::sync::IgnorePoison as _;
 use crate::io::Connection;
 use std::{
     io,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     task::{Context, Poll},
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -43,7 +44,7 @@ impl Breaker {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Waits>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().ignore_poison()
     }
 }
 

@@ -1,5 +1,6 @@
 //! The certificate that a server shows. curl and Prometheus compare it with the host in their URL, so a manager's follows its host names.
 
+use base::sync::IgnorePoison as _;
 use crate::{
     identity::{Authority, Identity},
     tls,
@@ -7,7 +8,7 @@ use crate::{
 use api::Result;
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 use tokio_rustls::TlsAcceptor;
 
@@ -31,7 +32,7 @@ impl Certificate {
         let last = Mutex::new((BTreeSet::new(), acceptor(&identity)?));
         Ok(Self(Arc::new(move || {
             let wanted = hosts();
-            let (named, current) = &mut *last.lock().unwrap_or_else(PoisonError::into_inner);
+            let (named, current) = &mut *last.lock().ignore_poison();
             if *named != wanted {
                 match authority.with_hosts(&identity, &wanted).and_then(|identity| acceptor(&identity)) {
                     Ok(fresh) => *current = fresh,

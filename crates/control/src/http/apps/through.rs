@@ -1,5 +1,6 @@
 //! Seeing an app through that is being made: until all of it is healthy, or nothing of it is left. Whoever asked for it may have gone.
 
+use base::sync::IgnorePoison as _;
 use super::{Forgetting, forget};
 use crate::{
     Control,
@@ -18,7 +19,7 @@ use api::{
 use axum::extract::{Path, Query, State};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::{sync::watch, time::timeout};
@@ -49,7 +50,7 @@ struct Stage {
 
 impl Under {
     fn stage<T>(&self, name: &Name, use_it: impl FnOnce(&mut Stage) -> T) -> T {
-        use_it(self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(name.clone()).or_default())
+        use_it(self.0.lock().ignore_poison().entry(name.clone()).or_default())
     }
 
     /// To be told how it comes out.
@@ -62,7 +63,7 @@ impl Under {
     }
 
     fn forget(&self, name: &Name) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
+        self.0.lock().ignore_poison().remove(name);
     }
 }
 

@@ -1,10 +1,11 @@
 //! Answers of others, for as long as they say that they hold.
 
+use base::sync::IgnorePoison as _;
 use crate::dns::question::{HEADER, question_end};
 use hickory_proto::op::{Message, ResponseCode};
 use std::{
     collections::HashMap,
-    sync::{Mutex, PoisonError},
+    sync::Mutex,
     time::{Duration, Instant},
 };
 
@@ -28,7 +29,7 @@ impl Cache {
     /// The answer to this question, with the time that is left of it.
     pub fn find(&self, question: &[u8], now: Instant) -> Option<Vec<u8>> {
         let key = key(question)?;
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.0.lock().ignore_poison();
         let kept = kept.get(&key)?;
         let age = now.saturating_duration_since(kept.came);
         if age >= kept.lasts {
@@ -53,7 +54,7 @@ impl Cache {
             return;
         }
         let lasts = Duration::from_secs(lasts.into()).min(LONGEST);
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.lock().ignore_poison();
         if kept.len() >= KEPT_MAX {
             kept.retain(|_, one| now.saturating_duration_since(one.came) < one.lasts);
         }
