@@ -8,8 +8,31 @@ const SUGGESTIONS_MAX: usize = 5;
 const LISTED_MAX: usize = 10;
 /// Fewest characters that count as the beginning of a longer word.
 const PREFIX_MIN: usize = 3;
+/// A word may contain one typing error for every this many characters.
+const CHARACTERS_PER_ERROR: usize = 3;
 /// Longest word, in bytes, that is compared. The comparison takes quadratic time.
 const WORD_MAX: usize = 256;
+
+/// The number of insertions, deletions, replacements and swaps of neighbours that turn one word into the other, ignoring case.
+fn distance(a: &str, b: &str) -> usize {
+    strsim::osa_distance(&a.to_lowercase(), &b.to_lowercase())
+}
+
+/// The number of typing errors that separate `word` from `known`, or `None` if there are too many for a misspelling.
+pub fn typing_errors(word: &str, known: &str) -> Option<usize> {
+    if word.len() > WORD_MAX {
+        return None;
+    }
+    let length = word.chars().count();
+    let allowed = (length / CHARACTERS_PER_ERROR).max(1).min(length.saturating_sub(1));
+    Some(distance(word, known)).filter(|errors| *errors <= allowed)
+}
+
+/// The known word that `word` is most likely a misspelling of. The first one wins a tie.
+pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let near = known.into_iter().filter_map(|known| Some((typing_errors(word, known)?, known)));
+    near.min_by_key(|(errors, _)| *errors).map(|(_, known)| known)
+}
 
 /// The known words that are closest to `word`, if any is close enough to have been meant.
 ///
@@ -19,12 +42,11 @@ pub fn similar<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<
         return Vec::new();
     }
     let word = word.to_lowercase();
-    let length = word.chars().count();
-    let allowed = if length >= 8 { 2 } else { usize::from(length > 1) };
+    let allowed = if word.chars().count() >= 8 { 2 } else { 1 };
     let rank = |other: &'a str| {
-        let distance = strsim::osa_distance(&word, other);
+        let errors = typing_errors(&word, other).filter(|errors| *errors <= allowed);
         let is_prefix = word.len().min(other.len()) >= PREFIX_MIN && (other.starts_with(&word) || word.starts_with(other));
-        (distance <= allowed).then_some(distance).or(is_prefix.then_some(usize::MAX)).map(|rank| (rank, other))
+        errors.or(is_prefix.then_some(usize::MAX)).map(|rank| (rank, other))
     };
     let mut ranked: Vec<(usize, &str)> = known.into_iter().filter_map(rank).collect();
     ranked.sort_unstable();
@@ -57,6 +79,40 @@ impl Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn edit_distance_ignores_case() {
+        for (a, b, letters) in
+            [("", "", 0), ("", "abc", 3), ("ghost", "GHOST", 0), ("gohst", "ghost", 1), ("kitten", "sitting", 3), ("ab", "ba", 1)]
+        {
+            assert_eq!(distance(a, b), letters, "{a} {b}");
+            assert_eq!(distance(b, a), letters, "{b} {a}");
+        }
+    }
+
+    #[test]
+    fn only_a_near_word_is_suggested() {
+        let known = ["wordpress", "wordcount", "ghost"];
+        assert_eq!(nearest("wordpres", known), Some("wordpress"));
+        assert_eq!(nearest("gost", known), Some("ghost"));
+        assert_eq!(nearest("nextcloud", known), None);
+        assert_eq!(nearest("", known), None);
+        assert_eq!(nearest("x", ["", "y", "xy"]), None);
+        assert_eq!(nearest("xy", ["xz"]), Some("xz"));
+    }
+
+    #[test]
+    fn near_words_are_found() {
+        let words = ["RUN", "COPY", "CMD", "ENTRYPOINT"];
+        let near = |word: &str| nearest(word, words);
+        assert_eq!(near("RUNN"), Some("RUN"));
+        assert_eq!(near("copi"), Some("COPY"));
+        assert_eq!(near("ENTRYPINT"), Some("ENTRYPOINT"));
+        assert_eq!(near("COMD"), Some("CMD"));
+        assert_eq!(near("LABEL"), None);
+        assert_eq!(near(""), None);
+        assert_eq!(near(&"x".repeat(10_000)), None);
+    }
 
     #[test]
     fn only_close_words_are_suggested() {

@@ -1,9 +1,9 @@
 //! All apps together: those that are compiled in, and a user's own.
 
+use api::suggest;
 use crate::{
     app::{App, Engine},
     line::line_of,
-    near,
     parse::parse,
     problem::file_name,
     problem::{Complaint, Problem, Problems},
@@ -82,7 +82,7 @@ impl Catalogue {
     pub fn near(&self, word: &str) -> Vec<&str> {
         let letters = |app: &App| {
             let words = app.title.split(|c: char| !c.is_alphanumeric()).chain([app.id.as_str()]);
-            words.filter_map(|known| near::nearness(word, known)).min()
+            words.filter_map(|known| suggest::typing_errors(word, known)).min()
         };
         let mut near: Vec<(usize, &str)> = self.apps().filter_map(|app| Some((letters(app)?, app.id.as_str()))).collect();
         near.sort_unstable();

@@ -1,8 +1,8 @@
 //! Fields of a table, taken out one by one, so that everything that is wrong is found in one reading.
 
+use api::suggest;
 use crate::{
     line::line_of,
-    near,
     problem::{Complaint, Problems},
     words::list,
 };
@@ -133,7 +133,7 @@ impl Fields {
     pub fn finish(self, out: &mut Complaints) {
         for name in self.table.keys() {
             let path = self.path(name);
-            let meant = match near::nearest(name, self.asked.iter().copied()) {
+            let meant = match suggest::nearest(name, self.asked.iter().copied()) {
                 Some(near) => format!("did you mean {near}?"),
                 None => format!("known are {}", list(&self.asked)),
             };

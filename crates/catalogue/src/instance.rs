@@ -1,9 +1,9 @@
 //! From an app and a request to what is run: the pure part of `roost get`.
 
+use api::suggest;
 use crate::{
     address::Address,
     app::{App, Check, Port, Source},
-    near,
     problem::Problem,
     request::Request,
     resolve::Resolver,
@@ -82,7 +82,7 @@ fn check_settings(app: &App, request: &Request) -> Result<(), Problem> {
     let known = || app.settings.keys().map(String::as_str);
     for (setting, value) in &request.settings {
         if !app.settings.contains_key(setting) {
-            let near = near::nearest(setting, known()).map(str::to_owned);
+            let near = suggest::nearest(setting, known()).map(str::to_owned);
             return Err(Problem::UnknownSetting { app: app.id.clone(), setting: setting.clone(), near });
         }
         if value.contains('\0') || value.len() > limits::ENV_VALUE {

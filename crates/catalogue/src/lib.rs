@@ -15,7 +15,6 @@ mod compose;
 mod fields;
 mod instance;
 mod line;
-mod near;
 mod packages;
 mod parse;
 mod problem;
@@ -35,7 +34,6 @@ pub use app::{App, Check, Compile, Database, Engine, Packages, Port, Serves, Set
 pub use catalogue::Catalogue;
 pub use compose::{Furnished, Order, Part, Reach, no_packages};
 pub use instance::{Instance, instantiate};
-pub use near::nearness;
 pub use parse::parse;
 pub use problem::file_name;
 pub use problem::{Complaint, Problem, Problems};

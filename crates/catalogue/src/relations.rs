@@ -1,6 +1,7 @@
 //! How apps stand to each other: what one needs must be there and must not need it back, and each has its own title.
 
-use crate::{app::App, near, problem::{Complaint, file_name}, words::choice};
+use api::suggest;
+use crate::{app::App, problem::{Complaint, file_name}, words::choice};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What is wrong between these apps.
@@ -17,7 +18,7 @@ fn complaint(id: &str, field: &str, says: String) -> Complaint {
 
 fn unknown_needs(app: &App, apps: &BTreeMap<String, App>) -> Vec<Complaint> {
     let unknown = app.needs.iter().filter(|need| !apps.contains_key(*need));
-    let says = |need: &String| match near::nearest(need, apps.keys().map(String::as_str)) {
+    let says = |need: &String| match suggest::nearest(need, apps.keys().map(String::as_str)) {
         Some(near) => format!("it needs {need}, which is no app: did you mean {near}?"),
         None => format!("it needs {need}, which is no app"),
     };

@@ -8,6 +8,7 @@ pub use names::StageId;
 pub use scope::PROXIES;
 pub(crate) use scope::Scope;
 
+use api::suggest::nearest;
 use crate::{
     dockerfile::{Dockerfile, Section},
     effect::Origin,
@@ -151,7 +152,7 @@ impl Plan {
 
     /// The stage whose name is nearest to that of an image, for when there is no such image.
     pub fn nearest_stage(&self, image: &str) -> Option<&str> {
-        suggest::nearest(image.strip_suffix(":latest").unwrap_or(image), self.scope.names.all())
+        nearest(image.strip_suffix(":latest").unwrap_or(image), self.scope.names.all())
     }
 }
 

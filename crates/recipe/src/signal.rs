@@ -1,6 +1,7 @@
 //! Names of signals, as `STOPSIGNAL` takes them.
 
-use crate::{error::Problem, suggest};
+use api::suggest::nearest;
+use crate::{error::Problem};
 
 /// Signals of Linux that have names, without `SIG`.
 const NAMES: [&str; 33] = [
@@ -34,7 +35,7 @@ pub fn check(text: &str) -> Result<(), Problem> {
 fn unknown(text: &str) -> Problem {
     let upper = text.to_ascii_uppercase();
     let name = upper.strip_prefix("SIG").unwrap_or(&upper);
-    let near = suggest::nearest(name, NAMES).unwrap_or("TERM");
+    let near = nearest(name, NAMES).unwrap_or("TERM");
     Problem::Signal { text: text.to_owned(), near }
 }
 

@@ -1,9 +1,9 @@
 //! What the settings of an app refer to: it must be there, and lead back to nobody.
 
+use api::suggest;
 use crate::{
     app::{App, Database, Source},
     fields::Complaints,
-    near,
     relations::{circle, round},
     text::Reference,
 };
@@ -61,7 +61,7 @@ fn wrong(app: &App, reference: &Reference) -> Option<String> {
         Reference::Need(need) if app.needs.contains(need) => None,
         Reference::Need(need) => Some(format!("it does not need {need}: add [[needs]], app = \"{need}\"")),
         Reference::Secret(name) | Reference::Setting(name) => match app.settings.get(name) {
-            None => Some(match near::nearest(name, app.settings.keys().map(String::as_str)) {
+            None => Some(match suggest::nearest(name, app.settings.keys().map(String::as_str)) {
                 Some(near) => format!("there is no such setting: did you mean {near}?"),
                 None => "there is no such setting".to_owned(),
             }),

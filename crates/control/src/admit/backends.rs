@@ -16,7 +16,7 @@ pub fn check(snapshot: &Snapshot, discovered: &discovery::State, name: &Name, sp
 fn refusal(missing: &MissingBackend<'_>) -> Error {
     let MissingBackend { place, name, is_service, known, is_other_kind } = missing;
     let (kind, list) = if *is_service { ("service", "roost service list") } else { ("job or container", "roost ls") };
-    let mut near: Vec<_> = known.iter().filter_map(|other| Some((catalogue::nearness(name, other)?, *other))).collect();
+    let mut near: Vec<_> = known.iter().filter_map(|other| Some((api::suggest::typing_errors(name, other)?, *other))).collect();
     near.sort_unstable();
     let near: Vec<&str> = near.into_iter().take(SUGGESTIONS_MAX).map(|(_, other)| other).collect();
     let hint = match (is_other_kind, is_service) {

@@ -1,5 +1,6 @@
 //! What all stages of a build share: names of stages, arguments before the first `FROM`, arguments that were passed.
 
+use api::suggest::nearest;
 use super::{Base, Options, StageId, names::Names};
 use crate::{
     dockerfile::Dockerfile,
@@ -10,7 +11,6 @@ use crate::{
     kind::Kind,
     parse::from::SCRATCH,
     platform::Platform,
-    suggest,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -126,7 +126,7 @@ impl Scope {
             Some(stage) => Ok(Origin::Stage(stage)),
             None if name == SCRATCH => Ok(Origin::Scratch),
             None => api::image::normalise(name).map(Origin::Image).map_err(|error| {
-                let near = suggest::nearest(name, self.names.all());
+                let near = nearest(name, self.names.all());
                 let hint = near.map_or_else(|| format!(": {}", error.message), |near| format!(": did you mean {near}?"));
                 Problem::UnknownFrom { what, name: name.to_owned(), hint }
             }),
