@@ -1,13 +1,13 @@
 //! Content from other servers: their agents hand out blobs by digest. The manager says who has an image when it is needed, and they alone are
 //! asked; so nothing has to be told whenever an image arrives somewhere. While the manager cannot be asked, or knows of nobody, all are.
 
-use base::sync::IgnorePoison as _;
 use crate::{Options, inner::Sources};
 use api::{
     assignment::Assignment,
     name::Name,
     path::{AGENT_HOLDERS, AGENT_PORT, BLOBS, segment},
 };
+use base::sync::IgnorePoison as _;
 use driver::{DriverError, image::BlobSource};
 use std::{
     collections::BTreeMap,

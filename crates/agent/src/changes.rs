@@ -1,8 +1,8 @@
 //! How a runtime's "something changed" reaches the agent: a set of pods, so that any number of calls stays small.
 
-use base::sync::IgnorePoison as _;
 use api::name::InstanceId;
 use base::supervise::Signal;
+use base::sync::IgnorePoison as _;
 use driver::runtime::PodChanged;
 use std::{
     collections::BTreeSet,

@@ -3,7 +3,6 @@
 //!
 //! *Invariant:* one worker per pod at a time; the lock on the state is never held across a driver's call.
 
-use base::sync::IgnorePoison as _;
 use crate::{Drivers, copies::Copies, ledger::Ledger, logs, pod::Pod, samples::Samples, state::State, steps::Step, turns::Turns};
 use api::{
     assignment::Assignment,
@@ -11,6 +10,7 @@ use api::{
     spec::ContainerKind,
 };
 use base::supervise::{Scope, Signal};
+use base::sync::IgnorePoison as _;
 use driver::{image::BlobSource, runtime::Runtime};
 use std::{
     path::PathBuf,

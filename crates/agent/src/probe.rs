@@ -13,20 +13,19 @@ use api::{
 };
 use base::supervise::Scope;
 use driver::runtime::PodState;
-use healthcheck::tls::Trust;
+use healthcheck::{
+    http::{self as client, Line},
+    tls::Trust,
+};
 use std::{
-    net::{Ipv4Addr, SocketAddr},
+    net::{Ipv4Addr, SocketAddrV4},
     sync::Arc,
     time::Duration,
 };
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    time::timeout,
-};
+use tokio::{net::TcpStream, time::timeout};
 
-/// Longest status line of an answer that is read.
-const STATUS_LINE_MAX: usize = 1024;
+/// The number of bytes of a response body that are searched for the expected text.
+const MAX_BODY_BYTES: usize = 64 * 1024;
 /// Output is looked at this often while tries fail: most containers fail their first ones, and nobody wants to know.
 const LINES_PERIOD: Duration = Duration::from_secs(1);
 
@@ -154,7 +153,8 @@ pub async fn attempt(inner: &Arc<Inner>, id: InstanceId, target: &Target) -> Res
                 return limited(most, http(target.address, *port, path, &host)).await;
             }
             let url = format!("{}://{host}:{port}{path}", if options.tls { "https" } else { "http" });
-            limited(most, request(&url, (target.address, *port).into(), options)).await.map_err(|why| format!("{url}: {why}"))
+            let attempt = http_with_options(SocketAddrV4::new(target.address, *port), path, &host, options);
+            limited(most, attempt).await.map_err(|why| format!("{url}: {why}"))
         }
         Probe::Grpc { port, service, tls } => {
             let (address, port) = (target.address, *port);
@@ -190,28 +190,38 @@ async fn tcp(address: Ipv4Addr, port: u16) -> Result<(), String> {
     connect(address, port).await.map(drop)
 }
 
-/// A check that needs a whole HTTP client: for TLS, or to read a body.
-async fn request(url: &str, at: SocketAddr, options: &HttpOptions) -> Result<(), String> {
-    let get = wire::web::Get { url, at, headers: &options.headers, verify: false, body: options.body.is_some() };
-    let answer = get.send_as(options.method.as_deref().unwrap_or("GET"), options.data.clone()).await?;
-    options.objection(answer.status, &answer.body).map_or(Ok(()), Err)
+fn http_request(path: &str, host: &str, options: &HttpOptions) -> Result<client::Request, String> {
+    let line = Line { method: options.method.as_deref().unwrap_or("GET"), target: path };
+    let defaults = [("Host", host), ("User-Agent", "roost")];
+    client::request(line, &defaults, &options.headers, options.data.as_deref().unwrap_or_default())
 }
 
-/// The usual check, which reads the status line only.
+/// An HTTP check with options, such as TLS or an expected body. Its `Host` header includes a port that is not the scheme's default.
+async fn http_with_options(address: SocketAddrV4, path: &str, host: &str, options: &HttpOptions) -> Result<(), String> {
+    let port = address.port();
+    let authority = if port == if options.tls { 443 } else { 80 } { host.to_owned() } else { format!("{host}:{port}") };
+    let request = http_request(path, &authority, options)?;
+    let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
+    let stream =
+        if options.tls { healthcheck::tls::connect(stream, host, Trust::Any, "http/1.1").await? } else { Box::new(stream) };
+    let max_body = if options.body.is_some() { MAX_BODY_BYTES } else { 0 };
+    let response = client::send(stream, request, max_body).await.map_err(|failure| failure.message)?;
+    options.objection(response.status.as_u16(), &response.body).map_or(Ok(()), Err)
+}
+
+/// An HTTP check without options. The status line alone decides, so it also passes when the rest of the response is malformed.
 async fn http(address: Ipv4Addr, port: u16, path: &str, host: &str) -> Result<(), String> {
-    let mut stream = connect(address, port).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: roost\r\nAccept: */*\r\nConnection: close\r\n\r\n");
-    let failed = |error: std::io::Error| format!("http {address}:{port}{path}: {error}");
-    stream.write_all(request.as_bytes()).await.map_err(failed)?;
-    let mut answer = Vec::new();
-    let mut chunk = [0; 256];
-    while answer.len() < STATUS_LINE_MAX && !answer.contains(&b'\n') {
-        match stream.read(&mut chunk).await.map_err(failed)? {
-            0 => break,
-            n => answer.extend_from_slice(&chunk[..n]),
-        }
-    }
-    status(&answer).map_err(|why| format!("http {address}:{port}{path}: {why}"))
+    let stream = connect(address, port).await?;
+    let result = match client::send(Box::new(stream), http_request(path, host, &HttpOptions::default())?, 0).await {
+        Ok(response) => check_status_code(response.status.as_u16()),
+        Err(failure) if failure.received.is_empty() => Err(failure.message),
+        Err(failure) => status(&failure.received),
+    };
+    result.map_err(|why| format!("http {address}:{port}{path}: {why}"))
+}
+
+fn check_status_code(code: u16) -> Result<(), String> {
+    if (200..=399).contains(&code) { Ok(()) } else { Err(format!("status {code}")) }
 }
 
 /// Healthy on 200 to 399, as [`Probe::Http`] says.
@@ -219,8 +229,7 @@ fn status(answer: &[u8]) -> Result<(), String> {
     let line = String::from_utf8_lossy(answer.split(|byte| *byte == b'\n').next().unwrap_or_default()).trim().to_owned();
     let code = line.strip_prefix("HTTP/1.").and_then(|rest| rest.split(' ').nth(1)).and_then(|code| code.parse::<u16>().ok());
     match code {
-        Some(200..=399) => Ok(()),
-        Some(code) => Err(format!("status {code}")),
+        Some(code) => check_status_code(code),
         None => Err(format!("answered {:?}, which is not HTTP", line.chars().take(60).collect::<String>())),
     }
 }
@@ -228,6 +237,7 @@ fn status(answer: &[u8]) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::io::AsyncWriteExt as _;
 
     #[test]
     fn status_lines() {

@@ -2,8 +2,8 @@
 //! has half of it at most, so that none keeps others out. What ends by itself, such as a copy, waits for its place for a while; what
 //! flows for as long as a person likes is refused at once.
 
-use base::sync::IgnorePoison as _;
 use api::error::{Error, Result};
+use base::sync::IgnorePoison as _;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard},

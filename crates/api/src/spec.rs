@@ -38,12 +38,12 @@ pub use template::{
 pub use tuning::{Host, Tuning, ULIMITS, Ulimit, UlimitArg};
 pub use vip::{Spread, Vip, VipPort};
 
-use network_type::NetworkType;
-use bgp::Bgp;
 use crate::{
     name::Name,
     quantity::{Span, Timestamp},
 };
+use bgp::Bgp;
+use network_type::NetworkType;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};

@@ -1,6 +1,5 @@
 //! A build from beginning to end: receive, plan, get the bases, build stages side by side, write the image.
 
-use base::sync::IgnorePoison as _;
 use crate::{
     Builder, archive,
     bases::{Bases, Getting},
@@ -9,6 +8,7 @@ use crate::{
     site::{Built, Site},
 };
 use api::{image::LocalImage, spec::ContainerKind};
+use base::sync::IgnorePoison as _;
 use driver::{
     build::GivenUp,
     image::{BlobSource, Progress, Upper},

@@ -1,6 +1,5 @@
 //! What all stages of a build share, and what becomes of each.
 
-use base::sync::IgnorePoison as _;
 use crate::{
     Builder,
     archive::Received,
@@ -10,6 +9,7 @@ use crate::{
     work::Work,
 };
 use api::{Timestamp, image::LocalImage};
+use base::sync::IgnorePoison as _;
 use driver::{build::GivenUp, image::Progress};
 use recipe::{Kind, Plan, StageId, StageState, effect::Origin};
 use serde_json::Value;

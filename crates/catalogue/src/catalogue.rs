@@ -1,6 +1,5 @@
 //! All apps together: those that are compiled in, and a user's own.
 
-use api::suggest;
 use crate::{
     app::{App, Engine},
     line::line_of,
@@ -9,6 +8,7 @@ use crate::{
     problem::{Complaint, Problem, Problems},
     relations,
 };
+use api::suggest;
 use std::collections::BTreeMap;
 
 /// The files of `apps`, in the order of their names.

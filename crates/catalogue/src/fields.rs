@@ -1,12 +1,12 @@
 //! Fields of a table, taken out one by one, so that everything that is wrong is found in one reading.
 
-use api::suggest;
 use crate::{
     line::line_of,
     problem::{Complaint, Problems},
     words::list,
 };
 use api::error::sentence;
+use api::suggest;
 use toml::{Table, Value};
 
 /// What is wrong with a file, as it is found.

@@ -1,6 +1,5 @@
 //! From an app and a request to what is run: the pure part of `roost get`.
 
-use api::suggest;
 use crate::{
     address::Address,
     app::{App, Check, Port, Source},
@@ -9,6 +8,7 @@ use crate::{
     resolve::Resolver,
 };
 use api::spec::{Probe, limits};
+use api::suggest;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,

@@ -1,7 +1,11 @@
 //! How apps stand to each other: what one needs must be there and must not need it back, and each has its own title.
 
+use crate::{
+    app::App,
+    problem::{Complaint, file_name},
+    words::choice,
+};
 use api::suggest;
-use crate::{app::App, problem::{Complaint, file_name}, words::choice};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What is wrong between these apps.

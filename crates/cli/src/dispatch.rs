@@ -2,7 +2,17 @@
 
 mod outage;
 
-use crate::{args::Command, command::{apps, build, commit, container, context, events, files, get, hosts, https, image, inspect, ip, job, list, login, logs, noun, own, prune, ps, publish, registry, run, server, service, show, site, start, stats, stream, system, token, transfer, volume, wait}, connect, deferred::Deferred, flags::Global};
+use crate::{
+    args::Command,
+    command::{
+        apps, build, commit, container, context, events, files, get, hosts, https, image, inspect, ip, job, list, login, logs,
+        noun, own, prune, ps, publish, registry, run, server, service, show, site, start, stats, stream, system, token, transfer,
+        volume, wait,
+    },
+    connect,
+    deferred::Deferred,
+    flags::Global,
+};
 use api::Result;
 use wire::client::Client;
 

@@ -2,8 +2,8 @@
 
 mod calls;
 
-use base::sync::IgnorePoison as _;
 use api::{Error, Name, Result, path, server::ServerSpec};
+use base::sync::IgnorePoison as _;
 use std::{
     collections::HashMap,
     net::SocketAddr,

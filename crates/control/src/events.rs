@@ -3,12 +3,12 @@
 
 mod file;
 
-use base::sync::IgnorePoison as _;
 use api::{
     event::{Event, Noun},
     quantity::Timestamp,
 };
 use base::supervise::Scope;
+use base::sync::IgnorePoison as _;
 use std::{
     collections::VecDeque,
     path::{Path, PathBuf},

@@ -1,6 +1,5 @@
 //! Who is there: heartbeats in, liveness out. The rule itself is [`plan::liveness::decide`].
 
-use base::sync::IgnorePoison as _;
 use crate::{Control, ControlError};
 use api::{
     Name, Timestamp,
@@ -10,13 +9,8 @@ use api::{
     server::{Liveness, ServerSpec},
 };
 use base::supervise::Signal;
-use std::{
-    collections::HashMap,
-    io::ErrorKind,
-    net::SocketAddr,
-    sync::Mutex,
-    time::Duration,
-};
+use base::sync::IgnorePoison as _;
+use std::{collections::HashMap, io::ErrorKind, net::SocketAddr, sync::Mutex, time::Duration};
 use wire::heartbeat::{Key, Listener};
 
 /// How often the rule is applied to a server that is silent or new: a small part of the silence that makes a server lost.

@@ -3,7 +3,11 @@
 pub mod promotion;
 
 use crate::{Control, admit, clock, http::write::Decision, keyring, world::World};
-use api::{Error, Name, Snapshot, Timestamp, key, noun::{Kind, Record, Spec}, validate};
+use api::{
+    Error, Name, Snapshot, Timestamp, key,
+    noun::{Kind, Record, Spec},
+    validate,
+};
 
 /// Fills in the digests of images. One that the record had stays, whatever its tag means by now: only an upgrade changes an image.
 pub fn with_digests(snapshot: &Snapshot, mut spec: Spec, before: Option<&Record>) -> api::Result<Spec> {

@@ -2,7 +2,6 @@
 
 pub mod failover;
 
-use base::sync::IgnorePoison as _;
 use crate::{
     Control, agents,
     http::write::{Decision, change},
@@ -16,6 +15,7 @@ use api::{
     volume::{Volume, lease::Wait, order::Inspected},
 };
 use axum::http::Method;
+use base::sync::IgnorePoison as _;
 use imbl::OrdMap;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{

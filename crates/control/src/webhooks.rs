@@ -8,7 +8,6 @@ mod worker;
 #[cfg(test)]
 pub(crate) use worker::Cursor;
 
-use base::sync::IgnorePoison as _;
 use crate::{Control, world::World};
 use api::{
     Name, Snapshot, Timestamp,
@@ -18,6 +17,7 @@ use api::{
         webhook::{Deliveries, WebhookStatus},
     },
 };
+use base::sync::IgnorePoison as _;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use serde_json::json;
 use std::{

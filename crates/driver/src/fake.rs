@@ -13,8 +13,8 @@ pub use images::FakeImages;
 pub use network::{FakeNetwork, FakePorts};
 pub use runtime::{FakeInspect, FakeRuntime};
 
-use base::sync::IgnorePoison as _;
 use crate::{DriverError, Result};
+use base::sync::IgnorePoison as _;
 use std::{
     collections::BTreeMap,
     sync::{Condvar, Mutex, MutexGuard},

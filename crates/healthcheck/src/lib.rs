@@ -3,6 +3,7 @@
 //! *Invariant:* the caller opens the connection and limits the time. An error is a sentence for the output of the check.
 
 pub mod grpc;
+pub mod http;
 pub mod tls;
 
 use tokio::io::{AsyncRead, AsyncWrite};

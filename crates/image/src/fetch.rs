@@ -1,6 +1,5 @@
 //! Makes an image be here from a place that has its blobs: another server, a registry, an unpacked OCI layout.
 
-use base::sync::IgnorePoison as _;
 use crate::{
     digest::Digest,
     error::{Error, Result, on},
@@ -10,6 +9,7 @@ use crate::{
 };
 use api::image::LocalImage;
 use base::backoff::Backoff;
+use base::sync::IgnorePoison as _;
 use driver::image::{BlobSource, Progress};
 use std::{
     fs::File,

@@ -4,7 +4,6 @@ mod work;
 
 pub(crate) use work::{Busy, Layer, Part, Turn, Work, describe};
 
-use base::sync::IgnorePoison as _;
 use crate::{
     apt,
     digest::Digest,
@@ -14,6 +13,7 @@ use crate::{
     prune, uploads,
 };
 use api::{Bytes, image::LocalImage};
+use base::sync::IgnorePoison as _;
 use driver::image::Progress;
 use nix::fcntl::Flock;
 use std::{

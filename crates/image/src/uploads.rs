@@ -2,7 +2,6 @@
 //!
 //! What has come stays when a connection breaks or the process ends. Nothing of it is content before its digest is right.
 
-use base::sync::IgnorePoison as _;
 use crate::{
     compression::read_full,
     digest::{Digest, Hasher},
@@ -11,6 +10,7 @@ use crate::{
     prune::{self, AN_HOUR},
 };
 use api::registry::{Code, Refusal};
+use base::sync::IgnorePoison as _;
 use nix::sys::statvfs::statvfs;
 use std::{
     collections::BTreeMap,

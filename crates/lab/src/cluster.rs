@@ -1,11 +1,11 @@
 //! A sandbox as a test's own cluster.
 
-use base::sync::IgnorePoison as _;
 use crate::{Output, Process, Root, Typed, eventually_some, packages, place::Place, processes};
 use api::{
     path,
     view::{ContainerView, JobView, ServerView},
 };
+use base::sync::IgnorePoison as _;
 use serde::de::DeserializeOwned;
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,7 @@
 //! A person at a terminal: a command on a pseudo-terminal of the test's own, keys, and what the screen shows.
 
-use base::sync::IgnorePoison as _;
 use crate::{eventually, processes};
+use base::sync::IgnorePoison as _;
 use nix::{
     pty::{Winsize, openpty},
     sys::{

@@ -1,7 +1,7 @@
 //! A command as somebody types it, and what came of it.
 
-use base::sync::IgnorePoison as _;
 use crate::{Terminal, Window};
+use base::sync::IgnorePoison as _;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,

@@ -52,12 +52,12 @@ pub use reach::connected_subnets;
 pub use rules::{Ruleset, render_changes, render_whole};
 pub use wires::host_link;
 
-use base::sync::IgnorePoison as _;
 use api::{
     InstanceId,
     dataplane::{BRIDGE, Dataplane, PodLink, Segment},
     spec::NetworkMode,
 };
+use base::sync::IgnorePoison as _;
 use bird::Bird;
 use companion::{Companion, Ways};
 use error::Result;

@@ -1,12 +1,12 @@
 //! Network namespaces that outlive who made them: each is held by a bind mount on a file.
 
-use base::sync::IgnorePoison as _;
 use crate::{
     delegated,
     error::{Error, Result},
     netlink::Netlink,
     sysctl,
 };
+use base::sync::IgnorePoison as _;
 use nix::{
     errno::Errno,
     mount::{MntFlags, MsFlags, mount, umount2},

@@ -2,8 +2,8 @@
 //!
 //! The socket stays in the network namespace in which it was opened, whichever thread uses it later.
 
-use base::sync::IgnorePoison as _;
 use crate::error::{Error, Result};
+use base::sync::IgnorePoison as _;
 use nix::sys::{
     socket::{setsockopt, sockopt},
     time::{TimeVal, TimeValLike},

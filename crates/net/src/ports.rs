@@ -3,12 +3,12 @@
 //! A published port is led to pods before any program could hear of it. So a socket is bound to it that nobody listens on, and a program
 //! that wants the port is told that it is in use, as it would be by any other.
 
-use base::sync::IgnorePoison as _;
 use crate::{
     error::{Error, Result},
     listeners::Known,
 };
 use api::{dataplane::own_port, report::HeldPort, spec::Protocol};
+use base::sync::IgnorePoison as _;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, socket};
 use std::{
     collections::{BTreeMap, BTreeSet},

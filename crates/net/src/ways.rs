@@ -3,7 +3,6 @@
 //!
 //! They are numbered by slots, and what a slot is called and which addresses it has follows from its number.
 
-use base::sync::IgnorePoison as _;
 use crate::{
     KernelNetwork,
     error::{Error, Result},
@@ -14,19 +13,13 @@ use crate::{
     repairs::without_ipv6,
 };
 use api::InstanceId;
+use base::sync::IgnorePoison as _;
 use driver::{WayOut, build::Way};
 use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_EXCL},
     packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute, LinkMessage},
 };
-use std::{
-    collections::BTreeMap,
-    fs, io,
-    net::Ipv4Addr,
-    os::fd::AsRawFd as _,
-    path::PathBuf,
-    sync::Mutex,
-};
+use std::{collections::BTreeMap, fs, io, net::Ipv4Addr, os::fd::AsRawFd as _, path::PathBuf, sync::Mutex};
 
 /// The first address of their range.
 const FIRST: u32 = u32::from_be_bytes([169, 254, 192, 0]);

@@ -16,13 +16,13 @@ pub mod tunnel;
 pub use keys::Keys;
 pub use state::{LinkState, PeerState};
 
-use base::sync::IgnorePoison as _;
 use crate::{
     error::{Error, Result},
     kernel::order::{check_interface, link_request, new_link, remove_link_request},
     netlink::Netlink,
 };
 use api::wireguard::WireGuardLink;
+use base::sync::IgnorePoison as _;
 use endpoints::Endpoints;
 use kernel::Kernel;
 use process::Processes;
@@ -31,12 +31,7 @@ use rtnetlink::{
     packet_route::link::InfoKind,
 };
 use state::{Known, LinkOrder, handshakes, orders};
-use std::{
-    collections::BTreeMap,
-    ffi::OsString,
-    path::PathBuf,
-    sync::Mutex,
-};
+use std::{collections::BTreeMap, ffi::OsString, path::PathBuf, sync::Mutex};
 
 /// The kind of link that the kernel's own WireGuard has.
 const KIND: &str = "wireguard";

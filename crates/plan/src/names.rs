@@ -9,8 +9,8 @@ use api::{
     Name, Snapshot, Timestamp,
     assignment::NameTable,
     noun::{Kind, Webserver},
-    server::Liveness,
     plan::{Placement, Wanted},
+    server::Liveness,
     spec::{NetworkMode, PodTemplate},
 };
 use std::{

@@ -8,7 +8,6 @@ pub use names::StageId;
 pub use scope::PROXIES;
 pub(crate) use scope::Scope;
 
-use api::suggest::nearest;
 use crate::{
     dockerfile::{Dockerfile, Section},
     effect::Origin,
@@ -18,6 +17,7 @@ use crate::{
     platform::Platform,
     suggest,
 };
+use api::suggest::nearest;
 use graph::{Edge, Graph};
 use names::Names;
 use std::{

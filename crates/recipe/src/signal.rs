@@ -1,7 +1,7 @@
 //! Names of signals, as `STOPSIGNAL` takes them.
 
+use crate::error::Problem;
 use api::suggest::nearest;
-use crate::{error::Problem};
 
 /// Signals of Linux that have names, without `SIG`.
 const NAMES: [&str; 33] = [

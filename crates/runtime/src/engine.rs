@@ -1,6 +1,5 @@
 //! The agent's side of a pod's life, the same for both kinds: find the shim, start one, ask it, clean up behind it.
 
-use base::sync::IgnorePoison as _;
 use crate::{
     Error, Options, Result,
     cgroup::Shape,
@@ -19,6 +18,7 @@ use api::{
     quantity::Span,
     spec::{ContainerKind, Limits},
 };
+use base::sync::IgnorePoison as _;
 use driver::runtime::{PodChanged, PodRun, PodState, PodStatus};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use std::{

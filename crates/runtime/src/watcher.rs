@@ -1,8 +1,8 @@
 //! One thread that hears of the end of every pod: it polls the hang-ups of all shims' sockets.
 
-use base::sync::IgnorePoison as _;
 use crate::{Error, Result, sys};
 use api::InstanceId;
+use base::sync::IgnorePoison as _;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::{
     collections::HashMap,

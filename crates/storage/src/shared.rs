@@ -19,13 +19,13 @@ mod worker;
 pub use context::Layout;
 pub use worker::main as worker;
 
-use base::sync::IgnorePoison as _;
 use api::{
     Name,
     noun::{pool::PoolType, share::Export},
     shared::{AssignedSource, Check, MountState, Source, SourceReport},
     volume::Driver,
 };
+use base::sync::IgnorePoison as _;
 use context::{Context, put};
 use driver::{shared::SharedStorage, volume::Volumes};
 use std::{

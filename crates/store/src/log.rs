@@ -1,7 +1,7 @@
 //! Recent changes, kept in memory for watchers: bounded, so that a watcher who is too far behind has to start over.
 
-use base::sync::IgnorePoison as _;
 use crate::{Entry, Revision};
+use base::sync::IgnorePoison as _;
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard},

@@ -1,12 +1,12 @@
 //! A store that forgets: for tests and simulation, with the same semantics as the durable ones.
 
-use base::sync::IgnorePoison as _;
 use crate::{
     BoxFuture, Commit, Entry, Result, Revision, Store, Watch,
     commit::Prepared,
     log::{Change, Log},
     watch::Source,
 };
+use base::sync::IgnorePoison as _;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, Weak},

@@ -7,9 +7,9 @@
 //! The manager acknowledges every second beat with a datagram of the same form and another magic. An agent thereby notices a dead
 //! manager in about a second, where TCP takes ten.
 
-use base::sync::IgnorePoison as _;
 use api::{Error, Name, Result};
 use base::env;
+use base::sync::IgnorePoison as _;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use std::{

@@ -1,12 +1,9 @@
-//! Single requests to web servers that are not Roost: health checks, and `roost why <url>`.
+//! Single requests to web servers that are not Roost: the last step of `roost why <url>`.
 
 use crate::tls;
 use api::Timestamp;
 use rustls::CertificateError;
-use std::{collections::BTreeMap, net::SocketAddr};
-
-/// Bytes of a body that are read.
-const BODY_MAX: usize = 64 * 1024;
+use std::net::SocketAddr;
 
 /// A GET. Redirects are not followed, and no proxy is used. The caller limits the time.
 pub struct Get<'a> {
@@ -14,31 +11,19 @@ pub struct Get<'a> {
     pub url: &'a str,
     /// Where the connection goes, whatever DNS says about the host.
     pub at: SocketAddr,
-    /// Further headers.
-    pub headers: &'a BTreeMap<String, String>,
     /// Verify the certificate against the CAs of this machine.
     pub verify: bool,
-    /// Read the beginning of the body.
-    pub body: bool,
 }
 
 /// What a web server answered.
 pub struct Answer {
     /// The status code.
     pub status: u16,
-    /// The first 64 KiB of the body, if they were asked for.
-    pub body: String,
 }
 
 impl Get<'_> {
     /// Sends the request. The error is its innermost cause, in words.
     pub async fn send(&self) -> Result<Answer, String> {
-        self.send_as("GET", None).await
-    }
-
-    /// Sends the request with another method, and with `data` as its body.
-    pub async fn send_as(&self, method: &str, data: Option<String>) -> Result<Answer, String> {
-        let method = method.parse::<reqwest::Method>().map_err(|error| error.to_string())?;
         let mut url = reqwest::Url::parse(self.url).map_err(|error| error.to_string())?;
         let mut client = builder().no_proxy().redirect(reqwest::redirect::Policy::none());
         match url.domain() {
@@ -46,17 +31,8 @@ impl Get<'_> {
             None => url.set_ip_host(self.at.ip()).map_err(|()| format!("{} has no host", self.url))?,
         }
         let client = client.danger_accept_invalid_certs(!self.verify).build().map_err(|error| cause(&error))?;
-        let request = data.into_iter().fold(client.request(method, url), reqwest::RequestBuilder::body);
-        let request = self.headers.iter().fold(request, |request, (name, value)| request.header(name, value));
-        let mut response = request.send().await.map_err(|error| cause(&error))?;
-        let mut body = Vec::new();
-        while self.body
-            && body.len() < BODY_MAX
-            && let Some(chunk) = response.chunk().await.map_err(|error| cause(&error))?
-        {
-            body.extend_from_slice(&chunk);
-        }
-        Ok(Answer { status: response.status().as_u16(), body: String::from_utf8_lossy(&body).into_owned() })
+        let response = client.get(url).send().await.map_err(|error| cause(&error))?;
+        Ok(Answer { status: response.status().as_u16() })
     }
 }
 

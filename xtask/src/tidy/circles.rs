@@ -132,7 +132,8 @@ fn cycles<'m>(
         reached
     };
     let reached: BTreeMap<_, _> = files.iter().map(|from| (*from, reachable_from(from))).collect();
-    let component = |first: &&ModulePath| reached[*first].iter().copied().filter(|other| reached[other].contains(first)).collect();
+    let component =
+        |first: &&ModulePath| reached[*first].iter().copied().filter(|other| reached[other].contains(first)).collect();
     let components: BTreeSet<BTreeSet<_>> = files.iter().map(component).collect();
     components.into_iter().filter(|component| component.len() > 1).collect()
 }

@@ -2,7 +2,10 @@
 
 mod lan;
 
-pub use crate::spec::{bgp::{Bgp, Router, USUAL_AS}, network_type::NetworkType};
+pub use crate::spec::{
+    bgp::{Bgp, Router, USUAL_AS},
+    network_type::NetworkType,
+};
 pub use lan::Lan;
 
 use super::Noun;

@@ -1,12 +1,12 @@
 //! What the settings of an app refer to: it must be there, and lead back to nobody.
 
-use api::suggest;
 use crate::{
     app::{App, Database, Source},
     fields::Complaints,
     relations::{circle, round},
     text::Reference,
 };
+use api::suggest;
 
 /// Whether it does without its address, from the field `url`.
 pub fn url(app: &App, word: Option<&str>, out: &mut Complaints) -> bool {

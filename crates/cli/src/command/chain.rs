@@ -95,7 +95,7 @@ fn addresses(view: &RecordView, servers: &[ServerView]) -> Vec<IpAddr> {
 }
 
 async fn ask(url: &str, at: SocketAddr) -> Link {
-    let get = Get { url, at, headers: &Default::default(), verify: true, body: false };
+    let get = Get { url, at, verify: true };
     let link = |detail| Link::new(Part::Answer, format!("from {at}"), detail);
     match tokio::time::timeout(PATIENCE, get.send())
         .await

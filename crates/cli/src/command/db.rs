@@ -7,7 +7,6 @@ mod settings;
 mod upgrade;
 mod users;
 
-use api::name::database_volume;
 use super::{
     managed::{self, Row, Table, cell},
     noun::{self, DeleteArgs, Which},
@@ -18,6 +17,7 @@ use crate::{
     output::{self, Format, ListArgs, column, or_dash, wide},
     say,
 };
+use api::name::database_volume;
 use api::{
     Name, Result,
     chain::control,
@@ -231,10 +231,17 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
 /// Refuses to begin empty under a name whose data is on another server, and warns when several servers have data of that name.
 async fn finds_its_data(client: &Client, name: &Name, Db { server, engine, .. }: &Db) -> Result<()> {
     let all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
-    let homes: Vec<Name> =
-        all.into_iter().filter(|one| one.name == database_volume(name) && one.used_by.is_empty()).filter_map(|one| one.server).collect();
+    let homes: Vec<Name> = all
+        .into_iter()
+        .filter(|one| one.name == database_volume(name) && one.used_by.is_empty())
+        .filter_map(|one| one.server)
+        .collect();
     if homes.contains(server) {
-        say::note(&format!("  {name} takes over the {} data in volume {}, if there is any", engine.word(), database_volume(name)));
+        say::note(&format!(
+            "  {name} takes over the {} data in volume {}, if there is any",
+            engine.word(),
+            database_volume(name)
+        ));
         for other in homes.iter().filter(|home| *home != server) {
             say::note(&format!(
                 "warning: {other} has a volume {} too. If the last primary ran there, the data on {server} is older: \

@@ -1,6 +1,5 @@
 //! What the commands of load balancers, web servers, databases and floating IPs have in common.
 
-use api::name::database_volume;
 use super::{
     chain, getting, image,
     noun::{self, DeleteArgs, Which, all},
@@ -10,6 +9,7 @@ use crate::{
     output::{self, Column, ListArgs},
     progress::{self, Awaited, Standing},
 };
+use api::name::database_volume;
 use api::{
     Error, Kind as ErrorKind, Name, Result,
     app::{AppImageRequest, Origin},

@@ -2,8 +2,8 @@
 //!
 //! Every stream has a TCP connection of its own, so a large copy does not delay a terminal.
 
-use base::sync::IgnorePoison as _;
 use api::{Error, Name, Result};
+use base::sync::IgnorePoison as _;
 use futures_util::{Stream, stream};
 use std::{
     collections::{BTreeMap, HashMap},

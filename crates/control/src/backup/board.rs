@@ -1,7 +1,7 @@
 //! The work that is under way in this process.
 
-use base::sync::IgnorePoison as _;
 use api::{Error, Name, Result};
+use base::sync::IgnorePoison as _;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard},

@@ -8,7 +8,6 @@ mod get;
 mod managed;
 pub mod through;
 
-use base::sync::IgnorePoison as _;
 use super::{
     Answer,
     write::{Decision, Trying, change, vacated},
@@ -29,6 +28,7 @@ use axum::{
     response::IntoResponse,
     routing::{self, post},
 };
+use base::sync::IgnorePoison as _;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::{Arc, Mutex};

@@ -1,11 +1,10 @@
 //! What managed services have beyond their records: chains, certificates, and passwords that are shown once.
 
-use base::sync::IgnorePoison as _;
-use crate::records;
 use super::{
     Answer,
     write::{change, heard},
 };
+use crate::records;
 use crate::{
     Control,
     admit::{references::absent, site::opened},
@@ -25,10 +24,8 @@ use axum::{
     extract::{Path, Query, State},
     routing::{get, post},
 };
-use std::{
-    collections::BTreeMap,
-    sync::Mutex,
-};
+use base::sync::IgnorePoison as _;
+use std::{collections::BTreeMap, sync::Mutex};
 
 pub fn routes() -> Router<Control> {
     Router::new()

@@ -13,7 +13,11 @@ use crate::{
     Control,
     admit::{self, references::absent},
     keyring, managed,
-    records::{admitted, promotion::{self, Promotion}, succeed, with_digests},
+    records::{
+        admitted,
+        promotion::{self, Promotion},
+        succeed, with_digests,
+    },
     world::World,
 };
 use api::{

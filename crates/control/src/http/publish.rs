@@ -1,10 +1,10 @@
 //! Ports of containers and jobs, changed while they run.
 
-use crate::records;
 use super::{
     Answer, containers,
     write::{Decision, Trying, change},
 };
+use crate::records;
 use crate::{
     Control,
     admit::publish::{self, Wish},

@@ -2,7 +2,6 @@
 
 pub mod steps;
 
-use base::sync::IgnorePoison as _;
 use super::{
     Answer,
     containers::{home_of, lone},
@@ -22,6 +21,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::{get, post},
 };
+use base::sync::IgnorePoison as _;
 use futures_util::stream;
 use std::{
     collections::BTreeMap,

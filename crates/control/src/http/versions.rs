@@ -1,11 +1,11 @@
 //! Earlier versions of configs and secrets: listed, and restored as a new version.
 
-use crate::records::succeed;
 use super::{
     Answer,
     nouns::find,
     write::{Decision, change},
 };
+use crate::records::succeed;
 use crate::{Control, admit};
 use api::{
     Error, Name, Result,

@@ -1,17 +1,13 @@
 //! Images made for clones and jobs go a while after the last that needed them.
 
-use base::sync::IgnorePoison as _;
 use crate::{
     Control, admit,
     http::{forget, write},
 };
 use api::{Snapshot, image::COMMITS, key};
+use base::sync::IgnorePoison as _;
 use base::{reconcile::Outcome, supervise::Signal};
-use std::{
-    collections::BTreeMap,
-    sync::Mutex,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 /// Looked at so often.
 const PERIOD: Duration = Duration::from_secs(15);

@@ -1,10 +1,10 @@
 //! Images are on several servers, so that losing one loses no image: one copy at a time, in the background.
 
-use base::sync::IgnorePoison as _;
 use crate::{Control, http::forget, proxy, world::World};
 use api::{Name, Result, Snapshot, event::Noun, image::ImageProgress, path};
 use axum::http::Method;
 use base::reconcile::Outcome;
+use base::sync::IgnorePoison as _;
 use plan::ImageCopy;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -3,9 +3,7 @@
 use crate::records;
 use crate::{
     Control, clock, database,
-    http::{
-        write::{Decision, change, heard},
-    },
+    http::write::{Decision, change, heard},
     managed,
 };
 use api::{

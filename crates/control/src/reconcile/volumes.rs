@@ -3,7 +3,6 @@
 mod moving;
 mod shipping;
 
-use base::sync::IgnorePoison as _;
 use crate::{
     Control, admit, clock,
     http::write::change,
@@ -13,6 +12,7 @@ use api::{
     Error, Name, Result, Snapshot, Span,
     volume::{Departure, Volume, order::Create},
 };
+use base::sync::IgnorePoison as _;
 use base::{backoff::Backoff, reconcile::Outcome};
 use std::{
     collections::BTreeSet,

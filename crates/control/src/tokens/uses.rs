@@ -1,10 +1,10 @@
 //! Soft state of API tokens in use: when each was last seen, what it has uploaded, and the signal that ends its connections.
 
-use base::sync::IgnorePoison as _;
 use super::record::{BearerRecord, hash};
 use crate::world::World;
 use api::{Error, Result, Timestamp};
 use base::supervise::Signal;
+use base::sync::IgnorePoison as _;
 use std::{
     collections::{HashMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard},

@@ -2,9 +2,9 @@
 
 pub mod request;
 
-use base::sync::IgnorePoison as _;
 use super::Endpoint;
 use base::supervise::Scope;
+use base::sync::IgnorePoison as _;
 use discovery::{Check, Command, Probe, Report, State, Status};
 use std::{
     collections::HashMap,

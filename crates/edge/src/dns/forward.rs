@@ -1,6 +1,5 @@
 //! Questions that others must answer: passed on as they are to the server's own resolvers, in the order they are listed.
 
-use base::sync::IgnorePoison as _;
 use super::{
     answer::is_plain,
     question::{HEADER, KIND_AND_CLASS, Question, Transport, question_end, refusal},
@@ -8,6 +7,7 @@ use super::{
     stream::{read_message, write_message},
     withhold,
 };
+use base::sync::IgnorePoison as _;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use hickory_proto::op::ResponseCode;
 use std::{

@@ -19,9 +19,9 @@ mod zone;
 
 pub use forward::Upstreams;
 
-use base::sync::IgnorePoison as _;
 use api::assignment::NameTable;
 use base::supervise::Scope;
+use base::sync::IgnorePoison as _;
 use forward::Forwarder;
 use hickory_proto::{ProtoError, rr::Name};
 use nix::sys::socket::{AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, bind, listen, setsockopt, socket, sockopt};

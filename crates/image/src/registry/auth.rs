@@ -1,7 +1,6 @@
 //! Obtains the credential that a registry asks for: a password (RFC 7617), or a token from its token service (the distribution
 //! project's "Token Authentication Specification" and "Oauth2 Token Authentication").
 
-use base::sync::IgnorePoison as _;
 use super::{
     failure::{Attempt, Failure},
     reply::Reply,
@@ -9,6 +8,7 @@ use super::{
 };
 use crate::error::Error;
 use api::view::Login;
+use base::sync::IgnorePoison as _;
 use reqwest::{
     Method, StatusCode, Url,
     header::{CONTENT_TYPE, WWW_AUTHENTICATE},

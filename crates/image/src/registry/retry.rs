@@ -1,9 +1,9 @@
 //! Repeats requests that failed for a passing reason.
 
-use base::sync::IgnorePoison as _;
 use super::failure::{Attempt, Failure, Retry};
 use crate::error::{Error, Result};
 use api::image::ImageProgress;
+use base::sync::IgnorePoison as _;
 use driver::image::Progress;
 use std::{
     sync::{Condvar, Mutex},
@@ -66,8 +66,7 @@ impl<'a> Retrier<'a> {
     fn sleep(&self, pause: Duration) -> bool {
         let (abandoned, changed) = &self.abandoned;
         let guard = abandoned.lock().ignore_poison();
-        let (guard, _) =
-            changed.wait_timeout_while(guard, pause, |abandoned| !*abandoned).ignore_poison();
+        let (guard, _) = changed.wait_timeout_while(guard, pause, |abandoned| !*abandoned).ignore_poison();
         !*guard
     }
 

@@ -1,6 +1,5 @@
 //! Images being made: whose turn it is, what work under way counts on, and the commit.
 
-use base::sync::IgnorePoison as _;
 use super::ContentStore;
 use crate::{
     compression::Compression,
@@ -13,6 +12,7 @@ use crate::{
     unpack::Summary,
 };
 use api::image::LocalImage;
+use base::sync::IgnorePoison as _;
 use driver::image::Progress;
 use std::{
     ffi::OsString,

@@ -1,12 +1,12 @@
 //! The kernel's own WireGuard, asked by generic netlink (`linux/wireguard.h`).
 
-use base::sync::IgnorePoison as _;
 use super::state::{LinkOrder, LinkState, PeerOrder, PeerState};
 use crate::{
     error::{Error, Result},
     plain::{NESTED, NLM_F_ACK, NLM_F_DUMP, NLMSG_ERROR, PlainSocket, attribute, attributes, error_of, nested},
 };
 use api::wireguard::PublicKey;
+use base::sync::IgnorePoison as _;
 use ipnet::IpNet;
 use rtnetlink::sys::protocols::NETLINK_GENERIC;
 use std::{

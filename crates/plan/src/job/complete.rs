@@ -3,8 +3,8 @@
 //! That is so for jobs whose restart policy is `on-failure`. The plan remembers it, so that nothing
 //! is done twice when a server is lost or emptied afterwards. The instance stays for its logs and files, as long as its server does.
 
-use crate::template::is_completed;
 use super::Draft;
+use crate::template::is_completed;
 use crate::{
     look::{Look, Sight},
     template::template_of,

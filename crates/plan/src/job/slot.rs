@@ -1,8 +1,8 @@
 //! One slot: which of its instances stay, and whether it needs another.
 
-use crate::template::is_completed;
 use super::{Cause, Draft, Groups, Need};
 use crate::look::{Look, Sight};
+use crate::template::is_completed;
 use api::{
     Name,
     plan::{Placement, Wanted},

@@ -8,8 +8,8 @@ mod upgrade;
 
 pub use upgrade::{advance_upgrade, upgrade_helper};
 
-use api::name::database_volume;
 use super::{Expansion, container_of, folder::Folder, part_name};
+use api::name::database_volume;
 use api::{
     Bytes, Cpu, Error, Name, Result, Snapshot, Span,
     assignment::GivenText,

@@ -10,10 +10,7 @@ use api::{
     noun::Record,
     spec::{ContainerSpec, PodTemplate},
 };
-use std::{
-    net::Ipv4Addr,
-    sync::Arc,
-};
+use std::{net::Ipv4Addr, sync::Arc};
 
 fn container_name(name: &Name, servers: &[Name], server: &Name) -> Result<Name> {
     if servers == std::slice::from_ref(server) { Ok(name.clone()) } else { part_name(name, server) }

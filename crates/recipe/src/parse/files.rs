@@ -1,11 +1,11 @@
 //! `COPY` and `ADD`.
 
-use crate::expand::is_plain;
 use super::{
     Text,
     flags::{Flags, Takes},
     simple,
 };
+use crate::expand::is_plain;
 use crate::{
     error::Problem,
     instruction::{Adding, Copying, Files, Verb},

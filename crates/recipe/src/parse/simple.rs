@@ -1,7 +1,7 @@
 //! Instructions that are one text or a list of texts.
 
-use crate::expand::is_plain;
 use super::{Text, trigger};
+use crate::expand::is_plain;
 use crate::{error::Problem, instruction::Verb, port, signal, text::words};
 
 /// A JSON list, or words between blanks.

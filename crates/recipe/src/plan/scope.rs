@@ -1,6 +1,5 @@
 //! What all stages of a build share: names of stages, arguments before the first `FROM`, arguments that were passed.
 
-use api::suggest::nearest;
 use super::{Base, Options, StageId, names::Names};
 use crate::{
     dockerfile::Dockerfile,
@@ -12,6 +11,7 @@ use crate::{
     parse::from::SCRATCH,
     platform::Platform,
 };
+use api::suggest::nearest;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Arguments that need not be declared: they reach commands as variables, and are not part of what a step is.

@@ -1,9 +1,9 @@
 //! The HTTP client for a CA. It honours `Retry-After`, and reports rate limits and outages as what they are.
 
-use base::sync::IgnorePoison as _;
 use super::Failure;
 use crate::web;
 use api::{Error, Result, Span, Timestamp, noun::Acme};
+use base::sync::IgnorePoison as _;
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};

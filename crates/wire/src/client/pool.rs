@@ -1,6 +1,5 @@
 //! Connections to one server: a few are kept for small requests.
 
-use base::sync::IgnorePoison as _;
 use super::{
     call::{Call, Endpoint},
     outage,
@@ -8,6 +7,7 @@ use super::{
 use crate::io::{Connection, connect_tls, connect_unix, handshake};
 use api::{Error, Result};
 use axum::body::Body;
+use base::sync::IgnorePoison as _;
 use base::{env, supervise::Scope};
 use bytes::Bytes;
 use http::{Method, Response, StatusCode};

@@ -1,8 +1,8 @@
 //! The keys that one process holds, and the file that keeps them: one key a line, oldest first.
 
-use base::sync::IgnorePoison as _;
 use super::{NONCE_LEN, SealKey, damaged};
 use api::{Error, Result};
+use base::sync::IgnorePoison as _;
 use std::{
     fs::{self, File},
     io::{self, Write as _},

@@ -1,7 +1,7 @@
 //! Cuts a connection when the credentials of its request end, whatever flows on it by then: lines, an upload, an upgraded stream.
 
-use base::sync::IgnorePoison as _;
 use crate::io::Connection;
+use base::sync::IgnorePoison as _;
 use std::{
     io,
     pin::Pin,

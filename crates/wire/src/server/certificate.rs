@@ -1,11 +1,11 @@
 //! The certificate that a server shows. curl and Prometheus compare it with the host in their URL, so a manager's follows its host names.
 
-use base::sync::IgnorePoison as _;
 use crate::{
     identity::{Authority, Identity},
     tls,
 };
 use api::Result;
+use base::sync::IgnorePoison as _;
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex},

@@ -86,7 +86,7 @@ async fn a_web_request_says_in_words_why_tls_failed() {
     scope.job(async move { drop(axum::serve(listener, Router::new()).await) });
     for (at, words) in [(untrusted, "a CA that this machine does not trust"), (plain, "does not speak TLS")] {
         let url = format!("https://a.example:{}/", at.port());
-        let get = crate::web::Get { url: &url, at, headers: &Default::default(), verify: true, body: false };
+        let get = crate::web::Get { url: &url, at, verify: true };
         let why = get.send().await.map(drop).unwrap_err();
         assert!(why.contains(words), "{why}");
     }

@@ -1,6 +1,5 @@
 //! Upgrades of a database instance. The manager carries them out; this command makes the backups and shows the progress.
 
-use api::name::database_volume;
 use super::{data::Database, life, settings::taken_back, which};
 use crate::{
     command::{self, login, managed, noun},
@@ -9,6 +8,7 @@ use crate::{
     progress::{self, AWAY},
     say, terminal,
 };
+use api::name::database_volume;
 use api::{
     Error, Name, Result,
     noun::{

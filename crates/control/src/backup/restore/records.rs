@@ -1,13 +1,11 @@
 //! Restores configs and secrets. One that exists with another value is overwritten only when it was named and `replace` is set.
 
-use crate::records;
 use super::source::Source;
+use crate::records;
 use crate::{
     Control,
     backup::{Done, Job, definitions},
-    http::{
-        write::{Decision, change},
-    },
+    http::write::{Decision, change},
     world::World,
 };
 use api::{

@@ -1,12 +1,7 @@
 //! The managed services of an app: its site on a web server, and its database. They are written in the app's own commit.
 
+use crate::{Control, http::write::Decision, records::revise, world::World};
 use api::name::database_volume;
-use crate::{
-    Control,
-    http::write::Decision,
-    records::revise,
-    world::World,
-};
 use api::{
     Error, Name, Result, Snapshot,
     app::AppRecord,

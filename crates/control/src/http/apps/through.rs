@@ -1,6 +1,5 @@
 //! Seeing an app through that is being made: until all of it is healthy, or nothing of it is left. Whoever asked for it may have gone.
 
-use base::sync::IgnorePoison as _;
 use super::{Forgetting, forget};
 use crate::{
     Control,
@@ -17,6 +16,7 @@ use api::{
     key,
 };
 use axum::extract::{Path, Query, State};
+use base::sync::IgnorePoison as _;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},

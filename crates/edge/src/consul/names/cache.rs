@@ -1,7 +1,7 @@
 //! Answers of others, for as long as they say that they hold.
 
-use base::sync::IgnorePoison as _;
 use crate::dns::question::{HEADER, question_end};
+use base::sync::IgnorePoison as _;
 use hickory_proto::op::{Message, ResponseCode};
 use std::{
     collections::HashMap,

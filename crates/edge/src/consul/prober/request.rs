@@ -1,13 +1,13 @@
 //! HTTP, HTTPS and gRPC checks, with Consul's rules for redirects and status codes.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use bytes::Bytes;
 use discovery::{Request, Status};
-use healthcheck::{Stream, grpc, tls::Trust};
-use http::{StatusCode, Uri, header::LOCATION};
-use http_body_util::{BodyExt as _, Full};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use healthcheck::{
+    Stream, grpc,
+    http::{self as client, Line, Response},
+    tls::Trust,
+};
+use http::{Uri, header::LOCATION};
 
 /// Requests in one check, which limits redirects as Go's client does.
 const REQUESTS_MAX: usize = 10;
@@ -15,12 +15,6 @@ const REQUESTS_MAX: usize = 10;
 const BODY_SHOWN: usize = 200;
 /// Headers that are not sent after a redirect to another host.
 const HOST_HEADERS: [&str; 3] = ["authorization", "cookie", "host"];
-
-struct Response {
-    status: StatusCode,
-    location: Option<String>,
-    body: String,
-}
 
 /// Runs the check once. The error is the output of a critical check.
 pub async fn run(request: &Request) -> Result<(Status, String), String> {
@@ -49,7 +43,8 @@ async fn follow_redirects(mut request: Request) -> Result<Response, String> {
         let url = parse(&request.url)?;
         let response = send(&url, &request).await?;
         let follows = !request.no_redirects && matches!(response.status.as_u16(), 301..=303 | 307 | 308);
-        let Some(location) = response.location.as_deref().filter(|_| follows) else { return Ok(response) };
+        let location = response.headers.get(LOCATION).and_then(|value| value.to_str().ok());
+        let Some(location) = location.filter(|_| follows) else { return Ok(response) };
         request.url = resolve(&url, location);
         if parse(&request.url)?.host() != url.host() {
             request.headers.retain(|name, _| !HOST_HEADERS.contains(&name.to_ascii_lowercase().as_str()));
@@ -111,17 +106,13 @@ async fn open(url: &Uri, request: &Request, protocol: &str) -> Result<Box<dyn St
 }
 
 /// Builds the request. The check's own headers replace the defaults.
-fn build(url: &Uri, request: &Request) -> Result<http::Request<Full<Bytes>>, String> {
+fn build(url: &Uri, request: &Request) -> Result<client::Request, String> {
     let login = url.authority().and_then(|authority| authority.as_str().rsplit_once('@'));
     let login = login.map(|(login, _)| format!("Basic {}", STANDARD.encode(crate::consul::api::percent_decoded(login, false))));
-    let defaults = [("Host", host_header(url)), ("User-Agent", "Roost"), ("Accept", "*/*"), ("Connection", "close")];
-    let defaults = defaults.into_iter().chain(login.as_deref().map(|login| ("Authorization", login)));
-    let defaults = defaults.filter(|(name, _)| !request.headers.keys().any(|own| own.eq_ignore_ascii_case(name)));
-    let headers = defaults.chain(request.headers.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let mut defaults = vec![("Host", host_header(url)), ("User-Agent", "Roost")];
+    defaults.extend(login.as_deref().map(|login| ("Authorization", login)));
     let target = url.query().map_or_else(|| url.path().to_owned(), |query| format!("{}?{query}", url.path()));
-    let builder = http::Request::builder().method(method(request)).uri(target);
-    let builder = headers.fold(builder, |builder, (name, value)| builder.header(name, value));
-    builder.body(Full::new(Bytes::from(request.body.clone()))).map_err(|error| error.to_string())
+    client::request(Line { method: method(request), target: &target }, &defaults, &request.headers, &request.body)
 }
 
 /// Says why a request can never be sent.
@@ -131,30 +122,8 @@ pub fn validate(request: &Request) -> Result<(), String> {
 
 async fn send(url: &Uri, request: &Request) -> Result<Response, String> {
     let message = build(url, request)?;
-    let stream = TokioIo::new(open(url, request, "http/1.1").await?);
-    let handshake = http1::Builder::new().title_case_headers(true).handshake(stream).await;
-    let (mut sender, connection) = handshake.map_err(|error| error.to_string())?;
-    let exchange = async move {
-        let (head, mut body) = sender.send_request(message).await.map_err(|error| error.to_string())?.into_parts();
-        let mut shown = Vec::new();
-        while shown.len() < BODY_SHOWN
-            && let Some(Ok(frame)) = body.frame().await
-        {
-            shown.extend(frame.into_data().unwrap_or_default());
-        }
-        shown.truncate(BODY_SHOWN);
-        let location = head.headers.get(LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
-        Ok::<_, String>(Response { status: head.status, location, body: String::from_utf8_lossy(&shown).into_owned() })
-    };
-    // The connection's errors reach the exchange, so only the exchange decides when the check is over.
-    let drive = async {
-        let _ = connection.await;
-        std::future::pending().await
-    };
-    tokio::select! {
-        response = exchange => response,
-        never = drive => never,
-    }
+    let stream = open(url, request, "http/1.1").await?;
+    client::send(stream, message, BODY_SHOWN).await.map_err(|failure| failure.message)
 }
 
 #[cfg(test)]

@@ -1,0 +1,177 @@
+//! The HTTP/1.1 client of health checks: one request on one connection.
+
+use crate::Stream;
+use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
+use http_body_util::{BodyExt as _, Full};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use std::{
+    collections::BTreeMap,
+    io,
+    pin::Pin,
+    task::{Context, Poll, Waker, ready},
+};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// The number of bytes at the start of a response that a [`Failure`] keeps.
+const MAX_RECORDED_BYTES: usize = 1024;
+
+/// A request that is ready to be sent.
+pub type Request = http::Request<Full<Bytes>>;
+
+/// The response to a check.
+pub struct Response {
+    /// The status code.
+    pub status: StatusCode,
+    /// The response headers.
+    pub headers: HeaderMap,
+    /// The start of the body, up to the limit that the caller set.
+    pub body: String,
+}
+
+/// An exchange that ended without a complete response head.
+pub struct Failure {
+    /// The cause, for the output of the check.
+    pub message: String,
+    /// The first bytes that the server sent, if any.
+    pub received: Vec<u8>,
+}
+
+/// The request line.
+#[derive(Clone, Copy)]
+pub struct Line<'a> {
+    /// The HTTP method, such as `GET`.
+    pub method: &'a str,
+    /// The path and the query.
+    pub target: &'a str,
+}
+
+/// Builds a request. A header in `headers` replaces the default of the same name.
+pub fn request(
+    Line { method, target }: Line<'_>,
+    defaults: &[(&str, &str)],
+    headers: &BTreeMap<String, String>,
+    body: &str,
+) -> Result<Request, String> {
+    let defaults = defaults.iter().copied().chain([("Accept", "*/*"), ("Connection", "close")]);
+    let defaults = defaults.filter(|(name, _)| !headers.keys().any(|own| own.eq_ignore_ascii_case(name)));
+    let headers = defaults.chain(headers.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let builder = http::Request::builder().method(method).uri(escape(target));
+    let builder = headers.fold(builder, |builder, (name, value)| builder.header(name, value));
+    builder.body(Full::new(Bytes::from(body.to_owned()))).map_err(|error| error.to_string())
+}
+
+/// Percent-encodes the bytes that a request target cannot contain.
+fn escape(target: &str) -> String {
+    let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b"\"<>`".contains(&byte);
+    target.bytes().map(|byte| if is_allowed(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
+}
+
+/// Sends the request, and reads the response head and up to `max_body` bytes of the body.
+pub async fn send(stream: Box<dyn Stream>, request: Request, max_body: usize) -> Result<Response, Failure> {
+    let mut stream = Recorder { stream, has_written: false, reader: None, received: Vec::new() };
+    let response = exchange(&mut stream, request, max_body).await;
+    response.map_err(|error| Failure { message: error.to_string(), received: stream.received })
+}
+
+async fn exchange(stream: &mut Recorder, request: Request, max_body: usize) -> hyper::Result<Response> {
+    let (mut sender, connection) = http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;
+    let response = async move {
+        let (head, mut body) = sender.send_request(request).await?.into_parts();
+        let mut start = Vec::new();
+        while start.len() < max_body
+            && let Some(Ok(frame)) = body.frame().await
+        {
+            start.extend(frame.into_data().unwrap_or_default());
+        }
+        start.truncate(max_body);
+        Ok(Response { status: head.status, headers: head.headers, body: String::from_utf8_lossy(&start).into_owned() })
+    };
+    // The connection passes its errors on to the response, so the response alone decides when the check is over.
+    let drive = async {
+        let _ = connection.await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        response = response => response,
+        never = drive => never,
+    }
+}
+
+/// A stream that records the start of the response, and delays reads until the request is written.
+///
+/// A server such as `nc -l` responds as soon as it accepts, and hyper rejects a response that arrives before the request.
+struct Recorder {
+    stream: Box<dyn Stream>,
+    has_written: bool,
+    reader: Option<Waker>,
+    received: Vec<u8>,
+}
+
+impl AsyncRead for Recorder {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if !self.has_written {
+            self.reader = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        let free = MAX_RECORDED_BYTES - self.received.len();
+        self.received.extend(buffer.filled()[before..].iter().take(free));
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Recorder {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let written = ready!(Pin::new(&mut self.stream).poll_write(context, bytes));
+        self.has_written = true;
+        if let Some(reader) = self.reader.take() {
+            reader.wake();
+        }
+        Poll::Ready(written)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    /// Sends a request to a server that has already written `response`. Returns the result and the request as the server read it.
+    async fn probe(target: &str, response: &str) -> (Result<Response, Failure>, String) {
+        let (client, mut server) = tokio::io::duplex(4096);
+        server.write_all(response.as_bytes()).await.unwrap();
+        server.shutdown().await.unwrap();
+        let headers = BTreeMap::from([("accept".to_owned(), "text/plain".to_owned())]);
+        let request = request(Line { method: "GET", target }, &[("Host", "web")], &headers, "").unwrap();
+        let result = send(Box::new(client), request, 4).await;
+        let mut sent = String::new();
+        server.read_to_string(&mut sent).await.unwrap();
+        (result, sent)
+    }
+
+    #[tokio::test]
+    async fn a_response_may_arrive_before_the_request() {
+        let (result, sent) = probe("/a b?q=é", "HTTP/1.0 200 OK\n\nhealthy").await;
+        let response = result.ok().unwrap();
+        assert_eq!((response.status.as_u16(), response.body.as_str()), (200, "heal"));
+        assert_eq!(sent, "GET /a%20b?q=%C3%A9 HTTP/1.1\r\nHost: web\r\nConnection: close\r\nAccept: text/plain\r\n\r\n");
+    }
+
+    #[tokio::test]
+    async fn a_failure_keeps_what_the_server_sent() {
+        for response in ["HTTP/1.1 200 OK\r\n", "SSH-2.0-OpenSSH\r\n", ""] {
+            assert_eq!(probe("/", response).await.0.err().unwrap().received, response.as_bytes());
+        }
+    }
+}
