@@ -13,30 +13,30 @@ const USAGE: &str = "usage: cargo xtask tidy [--accept [--grow]]
 ";
 
 /// Exit code of a check that found something.
-const FOUND: u8 = 1;
+const EXIT_FINDINGS: u8 = 1;
 /// Exit code of wrong usage, and of files that cannot be read.
-const WRONG: u8 = 2;
+const EXIT_ERROR: u8 = 2;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let Some(mode) = mode(&arguments) else {
+    let Some(mode) = parse_mode(&arguments) else {
         eprint!("{USAGE}");
-        return ExitCode::from(WRONG);
+        return ExitCode::from(EXIT_ERROR);
     };
-    match tidy::run(&root(), mode) {
+    match tidy::run(&workspace_root(), mode) {
         Ok(report) => {
             print!("{report}");
-            if report.findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FOUND) }
+            if report.findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FINDINGS) }
         }
         Err(failure) => {
             eprintln!("{failure}");
-            ExitCode::from(WRONG)
+            ExitCode::from(EXIT_ERROR)
         }
     }
 }
 
-fn mode(arguments: &[&str]) -> Option<Mode> {
+fn parse_mode(arguments: &[&str]) -> Option<Mode> {
     match arguments {
         ["tidy"] => Some(Mode::Check),
         ["tidy", "--accept"] => Some(Mode::Accept),
@@ -46,7 +46,7 @@ fn mode(arguments: &[&str]) -> Option<Mode> {
 }
 
 /// The workspace: above this package when run by cargo, else here.
-fn root() -> PathBuf {
+fn workspace_root() -> PathBuf {
     env::var_os("CARGO_MANIFEST_DIR").map_or_else(|| PathBuf::from("."), |package| PathBuf::from(package).join(".."))
 }
 
@@ -56,11 +56,11 @@ mod tests {
 
     #[test]
     fn growth_needs_accept() {
-        assert_eq!(mode(&["tidy"]), Some(Mode::Check));
-        assert_eq!(mode(&["tidy", "--accept"]), Some(Mode::Accept));
-        assert_eq!(mode(&["tidy", "--grow", "--accept"]), Some(Mode::AcceptGrowth));
+        assert_eq!(parse_mode(&["tidy"]), Some(Mode::Check));
+        assert_eq!(parse_mode(&["tidy", "--accept"]), Some(Mode::Accept));
+        assert_eq!(parse_mode(&["tidy", "--grow", "--accept"]), Some(Mode::AcceptGrowth));
         for wrong in [&[][..], &["tidy", "--grow"], &["tidy", "now"], &["clean"]] {
-            assert_eq!(mode(wrong), None, "{wrong:?}");
+            assert_eq!(parse_mode(wrong), None, "{wrong:?}");
         }
     }
 }

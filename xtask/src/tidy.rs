@@ -19,7 +19,7 @@ mod stats;
 mod tests;
 
 use finding::Finding;
-use house::House;
+use house::Workspace;
 use ratchet::Ratchet;
 use stats::Stats;
 use std::{fmt, path::Path};
@@ -38,19 +38,19 @@ pub enum Mode {
 /// A file that must be read or written, and cannot be.
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: {cause}")]
-pub struct Failure {
+pub struct FileError {
     path: String,
     cause: String,
 }
 
-impl Failure {
+impl FileError {
     fn new(path: &Path, cause: impl fmt::Display) -> Self {
         Self { path: path.display().to_string(), cause: cause.to_string() }
     }
 }
 
 /// Shorthand.
-type Result<T> = std::result::Result<T, Failure>;
+type Result<T> = std::result::Result<T, FileError>;
 
 /// What was found, and how large the house is.
 pub struct Report {
@@ -70,22 +70,22 @@ impl fmt::Display for Report {
 
 /// Checks the workspace at this root.
 pub fn run(root: &Path, mode: Mode) -> Result<Report> {
-    let mut house = House::read(root)?;
-    modules::mark_tests(&mut house);
-    let sizes = sizes::measure(&house);
+    let mut workspace = Workspace::read(root)?;
+    modules::mark_tests(&mut workspace);
+    let sizes = sizes::measure(&workspace);
     let mut findings = sizes.findings;
-    findings.extend(house.unreadable.iter().cloned());
-    findings.extend(banned::check(&house));
-    findings.extend(modules::forgotten(&house));
-    findings.extend(imports::check(&house));
-    findings.extend(circles::check(&house));
-    findings.extend(documents::check(&house));
+    findings.extend(workspace.syntax_errors.iter().cloned());
+    findings.extend(banned::check(&workspace));
+    findings.extend(modules::check_undeclared(&workspace));
+    findings.extend(imports::check(&workspace));
+    findings.extend(circles::check(&workspace));
+    findings.extend(documents::check(&workspace));
     findings.extend(licences::check(root)?);
     let ratchet = Ratchet::read(root)?;
     let mut judged = match mode {
-        Mode::Check => ratchet.judge(findings),
-        Mode::Accept => ratchet.lowered(&findings).write(root)?.judge(findings),
-        Mode::AcceptGrowth => Ratchet::of(&findings).write(root)?.judge(findings),
+        Mode::Check => ratchet.filter_known(findings),
+        Mode::Accept => ratchet.lowered(&findings).write(root)?.filter_known(findings),
+        Mode::AcceptGrowth => Ratchet::from_findings(&findings).write(root)?.filter_known(findings),
     };
     judged.sort();
     Ok(Report { findings: judged, stats: sizes.stats })

@@ -11,66 +11,68 @@ pub mod worker;
 
 pub use copy::copy_directory;
 pub use pack::{Source, pack};
-pub use spot::Spot;
+pub use spot::ContainerPath;
 pub use unpack::unpack;
 
 use api::error::{Error, Reason, Result};
 use nix::{errno::Errno, fcntl::OFlag};
 use std::{os::fd::OwnedFd, path::Path, time::Duration};
-use tarball::attributes::Ids;
+use tarball::attributes::IdMap;
 
 /// Bytes sent together.
-pub const PIECE: usize = 64 * 1024;
+pub const CHUNK_SIZE: usize = 64 * 1024;
 /// A copy ends when it has made no progress for so long.
-pub const STALLED: Duration = Duration::from_secs(600);
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Users and groups a container with a map of its own has.
-const MAPPED: u32 = 65_536;
+const MAPPED_IDS: u32 = 65_536;
 /// Nobody, as everywhere in Linux.
-const NOBODY: u32 = 65_534;
+const OVERFLOW_ID: u32 = 65_534;
 
 /// A container's root file system.
 pub struct Root {
     directory: base::root::Root,
     /// Who root inside is here.
-    first: u32,
+    root_id: u32,
 }
 
 impl Root {
     /// As the host sees it.
     pub fn open(directory: &Path) -> Result<Self> {
         base::root::Root::open(directory)
-            .map(|directory| Self { directory, first: 0 })
+            .map(|directory| Self { directory, root_id: 0 })
             .map_err(|errno| Error::failed(format!("root file system of the container: {}", errno.desc())))
     }
 
     /// Root inside is this user here, and all others follow.
-    pub fn mapped(self, first: u32) -> Self {
-        Self { first, ..self }
+    pub fn with_root_id(self, root_id: u32) -> Self {
+        Self { root_id, ..self }
     }
 
     /// Who a user or group inside is here.
-    fn outside(&self, inside: u64) -> u32 {
+    fn host_id(&self, inside: u64) -> u32 {
         let inside = u32::try_from(inside).unwrap_or(0);
-        if self.first > 0 && inside >= MAPPED { self.first + NOBODY } else { self.first + inside }
+        if self.root_id > 0 && inside >= MAPPED_IDS { self.root_id + OVERFLOW_ID } else { self.root_id + inside }
     }
 
     /// Whose files are in it, when that is a matter of its own.
-    fn ids(&self) -> Option<Ids> {
-        (self.first > 0).then_some(Ids { first: self.first, count: MAPPED })
+    fn ids(&self) -> Option<IdMap> {
+        (self.root_id > 0).then_some(IdMap { first: self.root_id, count: MAPPED_IDS })
     }
 
     /// A directory in it.
-    fn directory(&self, path: &Path) -> nix::Result<OwnedFd> {
+    fn open_directory(&self, path: &Path) -> nix::Result<OwnedFd> {
         self.directory.open_in(path, OFlag::O_PATH | OFlag::O_DIRECTORY)
     }
 }
 
-fn failure(what: &Path, errno: Errno) -> Error {
+fn path_error(what: &Path, errno: Errno) -> Error {
     let path = Path::new("/").join(what);
     match errno {
-        Errno::ENOENT => Error::not_found(format!("{} does not exist in the container", path.display())).because(Reason::NoFile),
+        Errno::ENOENT => {
+            Error::not_found(format!("{} does not exist in the container", path.display())).with_reason(Reason::NoFile)
+        }
         Errno::ENOTDIR => {
-            Error::usage(format!("{} is not a directory in the container", path.display())).because(Reason::NotDirectory)
+            Error::usage(format!("{} is not a directory in the container", path.display())).with_reason(Reason::NotDirectory)
         }
         Errno::ENAMETOOLONG => Error::usage(format!("{} in the container: {}", path.display(), errno.desc())),
         other => Error::failed(format!("{} in the container: {}", path.display(), other.desc())),

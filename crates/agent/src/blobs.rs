@@ -1,7 +1,7 @@
 //! Content from other servers: their agents hand out blobs by digest. The manager says who has an image when it is needed, and they alone are
 //! asked; so nothing has to be told whenever an image arrives somewhere. While the manager cannot be asked, or knows of nobody, all are.
 
-use crate::{Options, inner::Sources};
+use crate::{Options, inner::BlobSourceFactory};
 use api::{
     assignment::Assignment,
     name::Name,
@@ -25,7 +25,7 @@ use tokio::{
 use wire::{client::Client, identity::Identity};
 
 /// Servers asked for one blob when it is not known who has it.
-const PEERS_MAX: usize = 32;
+const MAX_PEERS: usize = 32;
 /// The manager has so long to say who has an image: it need not look far.
 const HOLDERS_TIMEOUT: Duration = Duration::from_secs(2);
 /// One of them has so long to begin its answer.
@@ -34,14 +34,14 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Where missing content comes from, given the latest assignment.
-pub fn sources(options: &Options, handle: Handle) -> Sources {
+pub fn sources(options: &Options, handle: Handle) -> BlobSourceFactory {
     let (identity, address) = (options.identity.clone(), options.manager.ip());
     let port = if options.listen.port() == 0 { AGENT_PORT } else { options.listen.port() };
-    let manager = Client::tls(options.manager, &identity).map(|client| client.within(HOLDERS_TIMEOUT));
-    Arc::new(move |told| {
+    let manager = Client::tls(options.manager, &identity).map(|client| client.with_timeout(HOLDERS_TIMEOUT));
+    Arc::new(move |assignment| {
         Arc::new(Peers {
             manager: manager.clone().ok(),
-            peers: peers(told, address),
+            peers: peers(assignment, address),
             port,
             holders: Mutex::default(),
             identity: identity.clone(),
@@ -61,25 +61,25 @@ struct Peer {
 
 /// All others, in the order in which they are asked when nobody is known to have something: the manager's server first, where most images
 /// come in, then those after this one, so that not everybody asks the same one.
-fn peers(told: &Assignment, manager: IpAddr) -> Vec<Peer> {
-    let mut others: Vec<_> = told.network.peers.iter().collect();
-    others.sort_by_key(|peer| (peer.underlay != manager, peer.number < told.network.number, peer.number));
-    let closed = &told.network.mesh.outbound_only;
+fn peers(assignment: &Assignment, manager: IpAddr) -> Vec<Peer> {
+    let mut others: Vec<_> = assignment.network.peers.iter().collect();
+    others.sort_by_key(|peer| (peer.underlay != manager, peer.number < assignment.network.number, peer.number));
+    let closed = &assignment.network.mesh.outbound_only;
     let mut list: Vec<_> = others
         .into_iter()
         .map(|peer| Peer { name: Some(peer.name.clone()), ip: peer.underlay, relayed: closed.contains(&peer.name) })
         .collect();
-    if manager != told.network.underlay && !list.iter().any(|peer| peer.ip == manager) {
+    if manager != assignment.network.underlay && !list.iter().any(|peer| peer.ip == manager) {
         list.insert(0, Peer { name: None, ip: manager, relayed: false });
     }
     list
 }
 
 /// Whom to ask: the holders that are known here, in their order, and only if there are none whoever there is.
-fn asked<'a>(peers: &'a [Peer], holders: &[Name]) -> Vec<&'a Peer> {
+fn candidates<'a>(peers: &'a [Peer], holders: &[Name]) -> Vec<&'a Peer> {
     let known = |holder: &Name| peers.iter().find(|peer| peer.name.as_ref() == Some(holder));
     let holders: Vec<_> = holders.iter().filter_map(known).collect();
-    if holders.is_empty() { peers.iter().take(PEERS_MAX).collect() } else { holders }
+    if holders.is_empty() { peers.iter().take(MAX_PEERS).collect() } else { holders }
 }
 
 struct Peers {
@@ -95,9 +95,9 @@ struct Peers {
 impl BlobSource for Peers {
     fn open(&self, image: &str, digest: &str) -> driver::Result<Box<dyn Read + Send>> {
         let mut answers = Vec::new();
-        for peer in asked(&self.peers, &self.holders(image)) {
-            match self.handle.block_on(self.ask(peer, digest)) {
-                Ok(stream) => return Ok(Box::new(Blocking { stream, handle: self.handle.clone() })),
+        for peer in candidates(&self.peers, &self.holders(image)) {
+            match self.handle.block_on(self.download(peer, digest)) {
+                Ok(stream) => return Ok(Box::new(BlockingReader { stream, handle: self.handle.clone() })),
                 Err(why) => answers.push(format!("{}: {why}", peer.name.as_ref().map_or("the manager", Name::as_str))),
             }
         }
@@ -117,13 +117,13 @@ impl Peers {
         known.unwrap_or_else(|| {
             let path = format!("{AGENT_HOLDERS}/{}", segment(image));
             let asked = self.manager.as_ref().map(|manager| self.handle.block_on(manager.get::<Vec<Name>>(&path)));
-            let said: Arc<[Name]> = asked.and_then(Result::ok).unwrap_or_default().into();
-            self.holders.lock().ignore_poison().insert(image.to_owned(), Arc::clone(&said));
-            said
+            let holders: Arc<[Name]> = asked.and_then(Result::ok).unwrap_or_default().into();
+            self.holders.lock().ignore_poison().insert(image.to_owned(), Arc::clone(&holders));
+            holders
         })
     }
 
-    async fn ask(&self, peer: &Peer, digest: &str) -> Result<Pin<Box<dyn AsyncRead + Send>>, String> {
+    async fn download(&self, peer: &Peer, digest: &str) -> Result<Pin<Box<dyn AsyncRead + Send>>, String> {
         let address = SocketAddr::new(peer.ip, self.port);
         let client = match (&peer.name, &self.manager) {
             (Some(name), Some(manager)) if peer.relayed => manager.relayed_to(address, &self.identity, name),
@@ -139,12 +139,12 @@ impl Peers {
 }
 
 /// A reader for threads that may block.
-struct Blocking {
+struct BlockingReader {
     stream: Pin<Box<dyn AsyncRead + Send>>,
     handle: Handle,
 }
 
-impl Read for Blocking {
+impl Read for BlockingReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let stream = &mut self.stream;
         // The timer has to be made inside the runtime.
@@ -160,14 +160,14 @@ mod tests {
     use crate::testing;
 
     fn order(own: u16, manager: &str) -> Vec<String> {
-        let mut told = testing::assignment(1);
-        told.network.number = own;
-        told.network.underlay = format!("192.0.2.{own}").parse().unwrap();
-        told.network.peers = (1..=4).filter(|n| *n != own).map(testing::peer).collect();
-        peers(&told, manager.parse().unwrap()).iter().map(called).collect()
+        let mut assignment = testing::assignment(1);
+        assignment.network.number = own;
+        assignment.network.underlay = format!("192.0.2.{own}").parse().unwrap();
+        assignment.network.peers = (1..=4).filter(|n| *n != own).map(testing::peer).collect();
+        peers(&assignment, manager.parse().unwrap()).iter().map(label).collect()
     }
 
-    fn called(peer: &Peer) -> String {
+    fn label(peer: &Peer) -> String {
         peer.name.as_ref().map_or(peer.ip.to_string(), Name::to_string)
     }
 
@@ -180,16 +180,16 @@ mod tests {
     }
 
     #[test]
-    fn who_has_it_is_asked_and_nobody_else_wherever_they_are_in_the_list() {
-        let mut told = testing::assignment(1);
-        told.network.peers = (2..=100).map(testing::peer).collect();
-        let all = peers(&told, "192.0.2.2".parse().unwrap());
+    fn only_holders_are_tried_wherever_they_are_in_the_list() {
+        let mut assignment = testing::assignment(1);
+        assignment.network.peers = (2..=100).map(testing::peer).collect();
+        let all = peers(&assignment, "192.0.2.2".parse().unwrap());
         let ask = |holders: &[&str]| {
             let holders: Vec<_> = holders.iter().map(|name| testing::name(name)).collect();
-            asked(&all, &holders).into_iter().map(called).collect::<Vec<_>>()
+            candidates(&all, &holders).into_iter().map(label).collect::<Vec<_>>()
         };
         assert_eq!(ask(&["s90", "s3"]), ["s90", "s3"]);
         assert_eq!(ask(&["s3", "unheard-of"]), ["s3"]);
-        assert_eq!((ask(&[]).len(), ask(&["unheard-of"]).len()), (PEERS_MAX, PEERS_MAX));
+        assert_eq!((ask(&[]).len(), ask(&["unheard-of"]).len()), (MAX_PEERS, MAX_PEERS));
     }
 }

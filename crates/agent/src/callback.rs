@@ -10,7 +10,7 @@ use tokio::{net::TcpStream, sync::watch, time::timeout};
 use wire::client::Client;
 
 /// The caller has given up by then.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Answers the manager's calls.
 pub struct Callback {
@@ -47,7 +47,7 @@ impl Callback {
 }
 
 async fn answer(manager: Client, call: u64, api: SocketAddr) -> Result<()> {
-    let stream = timeout(PATIENCE, manager.upgrade(&format!("{AGENT_CALLS}/{call}"), &())).await;
+    let stream = timeout(CONNECT_TIMEOUT, manager.upgrade(&format!("{AGENT_CALLS}/{call}"), &())).await;
     let stream = stream.map_err(|_| Error::unreachable("the manager did not take the connection"))??;
     let own = TcpStream::connect(api).await.and_then(|own| own.set_nodelay(true).map(|()| own));
     stream.splice(own.map_err(|error| Error::failed(format!("cannot connect to {api}: {error}")))?).await;

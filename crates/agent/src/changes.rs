@@ -17,7 +17,7 @@ pub struct ChangedReceiver {
 
 /// A pair made before the runtimes are: the callback is theirs, the receiver is [`crate::run`]'s. Several runtimes share
 /// one receiver: see [`ChangedReceiver::callback`].
-pub fn changed() -> (PodChanged, ChangedReceiver) {
+pub fn change_channel() -> (PodChanged, ChangedReceiver) {
     let receiver = ChangedReceiver { pods: Arc::default(), signal: Signal::new() };
     (receiver.callback(), receiver)
 }
@@ -33,7 +33,7 @@ impl ChangedReceiver {
     }
 
     /// Pods that changed since the last call.
-    pub fn take(&self) -> BTreeSet<InstanceId> {
+    pub fn take_changed(&self) -> BTreeSet<InstanceId> {
         std::mem::take(&mut *self.pods.lock().ignore_poison())
     }
 
@@ -49,7 +49,7 @@ mod tests {
 
     #[tokio::test]
     async fn any_number_of_calls_from_any_callback_is_one_wake_and_a_set() {
-        let (first, receiver) = changed();
+        let (first, receiver) = change_channel();
         let second = receiver.callback();
         let mut wakes = receiver.listen();
         for _ in 0..100 {
@@ -57,8 +57,8 @@ mod tests {
             second(InstanceId(2));
         }
         wakes.changed().await.unwrap();
-        assert_eq!(receiver.take(), BTreeSet::from([InstanceId(1), InstanceId(2)]));
+        assert_eq!(receiver.take_changed(), BTreeSet::from([InstanceId(1), InstanceId(2)]));
         assert!(!wakes.has_changed().unwrap());
-        assert!(receiver.take().is_empty());
+        assert!(receiver.take_changed().is_empty());
     }
 }

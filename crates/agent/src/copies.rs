@@ -11,20 +11,20 @@ use std::{
 };
 
 /// Set when the copies that hold it are to end.
-type Flag = Arc<AtomicBool>;
+type CancelFlag = Arc<AtomicBool>;
 
 /// Those under way.
 #[derive(Default)]
-pub struct Copies(Mutex<Flag>);
+pub struct ImageCopies(Mutex<CancelFlag>);
 
-impl Copies {
+impl ImageCopies {
     /// A source that fails as soon as copies are to end.
-    pub fn source(&self, from: Arc<dyn BlobSource>) -> Yielding {
-        Yielding { from, over: Arc::clone(&self.0.lock().ignore_poison()) }
+    pub fn source(&self, from: Arc<dyn BlobSource>) -> CancellableSource {
+        CancellableSource { from, cancelled: Arc::clone(&self.0.lock().ignore_poison()) }
     }
 
     /// Ends those under way, soon; says whether there are any.
-    pub fn end(&self) -> bool {
+    pub fn cancel_all(&self) -> bool {
         let old = std::mem::take(&mut *self.0.lock().ignore_poison());
         old.store(true, Ordering::Relaxed);
         Arc::strong_count(&old) > 1
@@ -32,30 +32,30 @@ impl Copies {
 }
 
 /// A source for a copy.
-pub struct Yielding {
+pub struct CancellableSource {
     from: Arc<dyn BlobSource>,
-    over: Flag,
+    cancelled: CancelFlag,
 }
 
-impl BlobSource for Yielding {
+impl BlobSource for CancellableSource {
     fn open(&self, image: &str, digest: &str) -> Result<Box<dyn Read + Send>> {
-        if self.over.load(Ordering::Relaxed) {
-            return Err(DriverError::fatal(GIVEN_UP));
+        if self.cancelled.load(Ordering::Relaxed) {
+            return Err(DriverError::fatal(CANCELLED));
         }
-        Ok(Box::new(Reader { from: self.from.open(image, digest)?, over: Arc::clone(&self.over) }))
+        Ok(Box::new(Reader { from: self.from.open(image, digest)?, cancelled: Arc::clone(&self.cancelled) }))
     }
 }
 
-const GIVEN_UP: &str = "the copy was given up, for content is being removed";
+const CANCELLED: &str = "the copy was given up, for content is being removed";
 
 struct Reader {
     from: Box<dyn Read + Send>,
-    over: Flag,
+    cancelled: CancelFlag,
 }
 
 impl Read for Reader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if self.over.load(Ordering::Relaxed) { Err(io::Error::other(GIVEN_UP)) } else { self.from.read(into) }
+        if self.cancelled.load(Ordering::Relaxed) { Err(io::Error::other(CANCELLED)) } else { self.from.read(into) }
     }
 }
 
@@ -73,13 +73,13 @@ mod tests {
 
     #[test]
     fn copies_under_way_end_and_later_ones_do_not() {
-        let copies = Copies::default();
-        assert!(!copies.end(), "there are none");
+        let copies = ImageCopies::default();
+        assert!(!copies.cancel_all(), "there are none");
         let source = copies.source(Arc::new(Endless));
         let mut reader = source.open("sha256:aa", "sha256:aa").unwrap();
         let mut bytes = [0; 4];
         reader.read_exact(&mut bytes).unwrap();
-        assert!(copies.end());
+        assert!(copies.cancel_all());
         assert!(reader.read(&mut bytes).is_err());
         assert!(!source.open("sha256:aa", "sha256:aa").err().unwrap().retryable, "it is not tried again");
         copies.source(Arc::new(Endless)).open("sha256:aa", "sha256:aa").unwrap().read_exact(&mut bytes).unwrap();

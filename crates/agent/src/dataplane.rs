@@ -1,10 +1,10 @@
 //! The kernel's network state of this server, computed from what it was told. Pure.
 
-use crate::told::{Told, is_unprivileged_system};
+use crate::told::{Desired, is_unprivileged_system};
 use api::{
     assignment::{Assignment, NetworkAssignment, Peer},
     dataplane::{
-        BRIDGE, Bridge, Crossing, Dataplane, FurtherLink, LinkIpv6, LinkLan, Overlay, PodLink, Remote, TUNNEL, VXLAN_PORT,
+        BRIDGE, Bridge, CrossNetworkRule, Dataplane, ExtraLink, LinkIpv6, LinkLan, Overlay, PodLink, Remote, TUNNEL, VXLAN_PORT,
         tunnel_mac,
     },
     ipv6::Prefix,
@@ -18,26 +18,26 @@ use std::{
 };
 
 /// Everything of ours in the kernel but the pods' own links. Segments are sorted by number.
-pub fn dataplane(told: &Assignment) -> Dataplane {
-    let network = &told.network;
-    let mut segments: Vec<_> = told.networks.values().cloned().collect();
+pub fn dataplane(assignment: &Assignment) -> Dataplane {
+    let network = &assignment.network;
+    let mut segments: Vec<_> = assignment.networks.values().cloned().collect();
     segments.sort_by_key(|segment| segment.number);
     Dataplane {
         bridge: bridge(network),
         overlay: overlay(network),
         range: network.range,
         ipv6: network.ipv6,
-        routes: told.routes.to_vec(),
+        routes: assignment.routes.to_vec(),
         segments,
         mesh: network.mesh.clone(),
         speaker: network.speaker.clone(),
-        fences: fences(told),
+        fences: fences(assignment),
     }
 }
 
 /// Pods that accept connections only from some addresses. The kernel takes no ranges that overlap.
-fn fences(told: &Assignment) -> BTreeMap<Ipv4Addr, Vec<Ipv4Net>> {
-    let pods = told.pods.values().filter_map(|pod| Some((pod, &told.templates.get(&pod.template)?.allow)));
+fn fences(assignment: &Assignment) -> BTreeMap<Ipv4Addr, Vec<Ipv4Net>> {
+    let pods = assignment.pods.values().filter_map(|pod| Some((pod, &assignment.templates.get(&pod.template)?.allow)));
     let fenced = pods.filter(|(_, allow)| !allow.is_empty()).flat_map(|(pod, allow)| {
         let addresses = std::iter::once(pod.address).chain(pod.leases.iter().map(|lease| lease.address));
         addresses.map(move |address| (address, Ipv4Net::aggregate(allow)))
@@ -51,7 +51,7 @@ pub fn bridge(network: &NetworkAssignment) -> Bridge {
 }
 
 /// The link of one pod.
-pub fn pod_link(id: InstanceId, told: &Told<'_>, assignment: &Assignment) -> PodLink {
+pub fn pod_link(id: InstanceId, told: &Desired<'_>, assignment: &Assignment) -> PodLink {
     let network = &assignment.network;
     PodLink {
         id,
@@ -61,19 +61,19 @@ pub fn pod_link(id: InstanceId, told: &Told<'_>, assignment: &Assignment) -> Pod
         bridge: BRIDGE.to_owned(),
         network: told.template.network,
         ipv6: network.ipv6.map(|prefix| LinkIpv6 { prefix, routes: vec![Ipv6Net::default()] }),
-        further: further(told, assignment),
+        further: further_links(told, assignment),
         delegated: told.template.containers.iter().any(is_unprivileged_system),
     }
 }
 
 /// A pod's links to further networks. Without one to the cluster's own, the first of them leads out. The first with IPv6 has
 /// the IPv6 default route.
-fn further(told: &Told<'_>, assignment: &Assignment) -> Vec<FurtherLink> {
+fn further_links(told: &Desired<'_>, assignment: &Assignment) -> Vec<ExtraLink> {
     let networks = &assignment.networks;
     let has_default6 = assignment.network.ipv6.is_some() && told.template.network == NetworkMode::Cluster;
     let parts = told.pod.leases.iter().filter_map(|lease| Some((lease, networks.get(&lease.network)?)));
     let first6 = parts.clone().position(|(_, segment)| segment.ipv6.is_some() && !has_default6);
-    let to_ipv6 = |range: &Ipv4Net| Some(prefix(assignment, *range)?.subnet(*range));
+    let to_ipv6 = |range: &Ipv4Net| Some(ipv6_prefix(assignment, *range)?.subnet(*range));
     let links = parts.enumerate().map(|(at, (lease, segment))| {
         let out = at == 0 && told.template.network == NetworkMode::Attached;
         let bridge = segment.bridge();
@@ -83,12 +83,12 @@ fn further(told: &Told<'_>, assignment: &Assignment) -> Vec<FurtherLink> {
             let leased = told.pod.leases.iter().any(|lease| range.contains(&lease.address));
             leased || told.template.network == NetworkMode::Cluster && range.contains(&told.pod.address)
         };
-        let partner = |crossing: &Crossing| if crossing.from == segment.range { crossing.to } else { crossing.from };
+        let partner = |crossing: &CrossNetworkRule| if crossing.from == segment.range { crossing.to } else { crossing.from };
         let partners: BTreeSet<Ipv4Net> =
             segment.crossings.iter().filter(|one| one.allowed).map(partner).filter(|range| !is_own(range)).collect();
         let routes6 =
             (first6 == Some(at)).then(Ipv6Net::default).into_iter().chain(beyond.iter().chain(&partners).filter_map(to_ipv6));
-        FurtherLink {
+        ExtraLink {
             ipv6: segment.ipv6.map(|prefix| LinkIpv6 { prefix, routes: routes6.collect() }),
             number: lease.number,
             address: lease.address,
@@ -103,7 +103,7 @@ fn further(told: &Told<'_>, assignment: &Assignment) -> Vec<FurtherLink> {
 }
 
 /// The IPv6 subnet of the network that has this range.
-fn prefix(assignment: &Assignment, range: Ipv4Net) -> Option<Prefix> {
+fn ipv6_prefix(assignment: &Assignment, range: Ipv4Net) -> Option<Prefix> {
     if range == assignment.network.range {
         return assignment.network.ipv6;
     }
@@ -153,7 +153,7 @@ mod tests {
     use std::{collections::BTreeMap, sync::Arc};
 
     #[test]
-    fn alone_there_is_a_bridge_and_no_tunnel() {
+    fn a_single_server_has_a_bridge_and_no_tunnel() {
         let plane = dataplane(&testing::assignment(1));
         assert_eq!(plane.bridge.address, Ipv4Addr::new(10, 70, 1, 1));
         assert_eq!(plane.overlay, None);
@@ -162,9 +162,9 @@ mod tests {
 
     #[test]
     fn peers_become_remotes_in_order_of_number_with_computed_addresses() {
-        let mut told = testing::assignment(1);
-        told.network.peers = vec![testing::peer(3), testing::peer(2)];
-        let overlay = dataplane(&told).overlay.unwrap();
+        let mut assignment = testing::assignment(1);
+        assignment.network.peers = vec![testing::peer(3), testing::peer(2)];
+        let overlay = dataplane(&assignment).overlay.unwrap();
         assert_eq!(overlay.address, Ipv4Addr::new(10, 70, 1, 0));
         assert_eq!(overlay.mac, tunnel_mac(1));
         assert_eq!(overlay.port, 4789);
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn routes_are_taken_over_as_they_are() {
-        let mut told = testing::assignment(1);
+        let mut assignment = testing::assignment(1);
         let route = Route {
             port: 8080,
             protocol: Protocol::Tcp,
@@ -185,15 +185,18 @@ mod tests {
             spread: Default::default(),
             targets: vec!["10.70.1.2:80".parse().unwrap()],
         };
-        told.routes = Arc::new(vec![route.clone()]);
-        assert_eq!(dataplane(&told).routes, [route]);
+        assignment.routes = Arc::new(vec![route.clone()]);
+        assert_eq!(dataplane(&assignment).routes, [route]);
     }
 
     #[test]
-    fn a_pods_link_leads_to_the_bridge() {
+    fn a_pod_link_is_attached_to_the_bridge() {
         let (pod, template) = (testing::pod("web/1", 9), testing::template());
-        let link =
-            pod_link(InstanceId(7), &Told { pod: &pod, template: &template, given: &BTreeMap::new() }, &testing::assignment(1));
+        let link = pod_link(
+            InstanceId(7),
+            &Desired { pod: &pod, template: &template, file_sources: &BTreeMap::new() },
+            &testing::assignment(1),
+        );
         assert_eq!((link.prefix, link.gateway, link.bridge.as_str()), (24, Ipv4Addr::new(10, 70, 1, 1), "roost0"));
     }
 }

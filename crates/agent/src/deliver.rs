@@ -3,15 +3,15 @@
 
 use crate::{
     exec,
-    given::{Versions, mounts, place, to_tell, versions},
-    inner::Inner,
-    told::Told,
+    given::{FileVersions, containers_to_notify, host_path, mounts, versions},
+    inner::AgentContext,
+    told::Desired,
 };
 use api::{
     Name,
-    assignment::GivenText,
+    assignment::ProjectedText,
     name::InstanceId,
-    spec::{ContainerTemplate, GivenFile, OnChange, Source},
+    spec::{ContainerTemplate, OnChange, ProjectedFile, Source},
     stream::ExecRequest,
 };
 use base::supervise::Scope;
@@ -33,88 +33,98 @@ use std::{
 use wire::seal::Keys;
 
 /// Below the run directory.
-pub const DIRECTORY: &str = "given";
+pub const PROJECTED_DIR: &str = "given";
 /// Below the state directory: what secrets are opened with.
-pub const KEY: &str = "secrets.key";
+pub const SECRETS_KEY_FILE: &str = "secrets.key";
 /// Memory that all files together may take.
-const SIZE: &str = "mode=700,size=256m";
+const TMPFS_OPTIONS: &str = "mode=700,size=256m";
 /// How long the command after a change may take.
-const TELLING: Duration = Duration::from_secs(30);
+const ON_CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A file to be written.
-struct Writing {
-    place: PathBuf,
-    file: GivenFile,
-    text: GivenText,
+struct PendingFile {
+    host_path: PathBuf,
+    file: ProjectedFile,
+    text: ProjectedText,
 }
 
 /// The files of a pod, to be written, and what is then known of it.
 pub struct Delivery {
-    files: Vec<Writing>,
-    folders: Vec<PathBuf>,
-    tell: Vec<Telling>,
-    versions: Versions,
+    files: Vec<PendingFile>,
+    directories: Vec<PathBuf>,
+    notifications: Vec<Notification>,
+    versions: FileVersions,
 }
 
 /// A container that is to be told.
-struct Telling {
+struct Notification {
     container: Name,
-    what: OnChange,
+    action: OnChange,
 }
 
 impl Delivery {
     /// What is to be delivered to a pod that has these versions; None: it does not run yet.
-    pub fn of(told: Told<'_>, had: Option<&Versions>, directory: &Path) -> Self {
-        let versions = versions(told.template, told.given);
-        let one =
-            |container: &ContainerTemplate| Telling { container: container.name.clone(), what: container.on_change.clone() };
-        let tell = had.into_iter().flat_map(|had| to_tell(told.template, had, &versions)).map(one).collect();
+    pub fn new(told: Desired<'_>, current: Option<&FileVersions>, directory: &Path) -> Self {
+        let versions = versions(told.template, told.file_sources);
+        let one = |container: &ContainerTemplate| Notification {
+            container: container.name.clone(),
+            action: container.on_change.clone(),
+        };
+        let notifications =
+            current.into_iter().flat_map(|had| containers_to_notify(told.template, had, &versions)).map(one).collect();
         let text = |source: &Source| match source {
-            Source::Text(text) => Some(GivenText::Plain(text.as_str().into())),
-            other => told.given.get(&other.key()?).map(|given| given.text.clone()),
+            Source::Text(text) => Some(ProjectedText::Plain(text.as_str().into())),
+            other => told.file_sources.get(&other.key()?).map(|given| given.text.clone()),
         };
         let all = told.template.containers.iter().flat_map(|container| container.files.iter().map(move |file| (container, file)));
         let files = all.filter_map(|(container, file)| {
-            Some(Writing { place: place(container, directory, &file.path), file: file.clone(), text: text(&file.from)? })
+            Some(PendingFile {
+                host_path: host_path(container, directory, &file.path),
+                file: file.clone(),
+                text: text(&file.from)?,
+            })
         });
         let own = told
             .template
             .containers
             .iter()
             .flat_map(|container| mounts(container, directory).into_iter().take(container.folders.len()));
-        Self { files: files.collect(), folders: own.map(|mount| mount.source).collect(), tell, versions }
+        Self { files: files.collect(), directories: own.map(|mount| mount.source).collect(), notifications, versions }
     }
 
     /// Writes the files, and removes those of folders that are none any more. On a thread that may block.
     pub fn write(&self, keys: &Keys) -> Result<(), DriverError> {
         let failed = |error: io::Error| DriverError::retryable(format!("files cannot be given: {error}"));
-        for folder in &self.folders {
+        for folder in &self.directories {
             DirBuilder::new().recursive(true).mode(0o755).create(folder).map_err(failed)?;
             for entry in fs::read_dir(folder).map_err(failed)?.flatten().map(|entry| entry.path()) {
-                if self.files.iter().all(|writing| writing.place != entry) {
+                if self.files.iter().all(|writing| writing.host_path != entry) {
                     fs::remove_file(&entry).map_err(failed)?;
                 }
             }
         }
-        for Writing { place, file, text } in &self.files {
+        for PendingFile { host_path, file, text } in &self.files {
             let path = &file.path;
             let text = match text {
-                GivenText::Plain(text) => text.as_bytes().to_vec(),
-                GivenText::Sealed(text) => opened(keys, text).map_err(|why| DriverError::retryable(format!("{path}: {why}")))?,
+                ProjectedText::Plain(text) => text.as_bytes().to_vec(),
+                ProjectedText::Sealed(text) => {
+                    decrypt(keys, text).map_err(|why| DriverError::retryable(format!("{path}: {why}")))?
+                }
             };
-            write(place, file, &text).map_err(|error| DriverError::retryable(format!("{path} cannot be given: {error}")))?;
+            write_in_place(host_path, file, &text)
+                .map_err(|error| DriverError::retryable(format!("{path} cannot be given: {error}")))?;
         }
         Ok(())
     }
 }
 
-fn opened(keys: &Keys, text: &str) -> Result<Vec<u8>, String> {
+fn decrypt(keys: &Keys, text: &str) -> Result<Vec<u8>, String> {
     let value = keys.open(text).map_err(|error| error.message)?;
     base64::engine::general_purpose::STANDARD.decode(value).map_err(|_| "the secret is no Base64".to_owned())
 }
 
 /// Whoever has it open or mounted reads the new text. At no moment the file is empty, or longer than both.
-fn write(place: &Path, file: &GivenFile, text: &[u8]) -> io::Result<()> {
+fn write_in_place(place: &Path, file: &ProjectedFile, text: &[u8]) -> io::Result<()> {
     if let Some(parent) = place.parent() {
         DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
     }
@@ -130,38 +140,38 @@ fn write(place: &Path, file: &GivenFile, text: &[u8]) -> io::Result<()> {
 }
 
 /// Gives a running pod its new files, and tells its programs.
-pub async fn deliver(inner: &Arc<Inner>, id: InstanceId, delivery: Delivery) -> Result<Versions, DriverError> {
-    let own = Arc::clone(inner);
+pub async fn deliver(ctx: &Arc<AgentContext>, id: InstanceId, delivery: Delivery) -> Result<FileVersions, DriverError> {
+    let own = Arc::clone(ctx);
     let delivery = Scope::blocking(move || delivery.write(&own.secrets).map(|()| delivery));
-    let Delivery { tell, versions, .. } = delivery.await.map_err(DriverError::retryable)??;
-    for Telling { container, what } in tell {
-        tell_one(inner, id, &container, &what).await.map_err(|why| {
+    let Delivery { notifications, versions, .. } = delivery.await.map_err(DriverError::retryable)??;
+    for Notification { container, action } in notifications {
+        notify_container(ctx, id, &container, &action).await.map_err(|why| {
             DriverError::retryable(format!("container {container} has new files, and could not be told: {why}"))
         })?;
     }
     Ok(versions)
 }
 
-async fn tell_one(inner: &Arc<Inner>, id: InstanceId, container: &Name, what: &OnChange) -> Result<(), String> {
+async fn notify_container(ctx: &Arc<AgentContext>, id: InstanceId, container: &Name, what: &OnChange) -> Result<(), String> {
     match what {
         // A restart is a step of its own.
         OnChange::Nothing | OnChange::Restart => Ok(()),
         OnChange::Signal(signal) => {
             let number = base::signals::number(signal).ok_or_else(|| format!("{signal:?} is not a signal"))?;
-            let (runtime, name) = (exec::runtime(inner, id).map_err(|error| error.message)?, container.clone());
+            let (runtime, name) = (exec::runtime(ctx, id).map_err(|error| error.message)?, container.clone());
             Scope::blocking(move || runtime.signal(id, Some(&name), number)).await?.map_err(|error| error.message)
         }
         OnChange::Exec(command) => {
-            let request = ExecRequest::of(container.clone(), command.clone());
-            exec::run_to_end(inner, id, request, TELLING).await
+            let request = ExecRequest::new(container.clone(), command.clone());
+            exec::run_to_end(ctx, id, request, ON_CHANGE_TIMEOUT).await
         }
     }
 }
 
 /// Makes the directory of these files below the run directory, in memory only: secrets are never on a disk, whatever the run directory is on.
 /// To be called before an agent runs.
-pub fn keep_in_memory(run_dir: &Path) -> io::Result<()> {
-    let directory = &run_dir.join(DIRECTORY);
+pub fn mount_projected_tmpfs(run_dir: &Path) -> io::Result<()> {
+    let directory = &run_dir.join(PROJECTED_DIR);
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let above = directory.parent().unwrap_or(directory);
     if fs::metadata(directory)?.dev() != fs::metadata(above)?.dev() {
@@ -169,7 +179,7 @@ pub fn keep_in_memory(run_dir: &Path) -> io::Result<()> {
         return Ok(());
     }
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    mount(Some("tmpfs"), directory, Some("tmpfs"), flags, Some(SIZE)).map_err(io::Error::from)
+    mount(Some("tmpfs"), directory, Some("tmpfs"), flags, Some(TMPFS_OPTIONS)).map_err(io::Error::from)
 }
 
 /// Removes the files of a pod. Nothing there is fine.
@@ -182,7 +192,7 @@ pub fn remove(directory: &Path, id: InstanceId) {
 }
 
 /// Removes the files of pods that are not known any more.
-pub fn clear(directory: &Path, known: &BTreeSet<InstanceId>) {
+pub fn remove_unknown(directory: &Path, known: &BTreeSet<InstanceId>) {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<InstanceId>().ok());
     ids.filter(|id| !known.contains(id)).for_each(|id| remove(directory, id));
@@ -194,23 +204,23 @@ mod tests {
     use std::io::Read as _;
 
     #[test]
-    fn a_file_changes_in_place_for_who_has_it_open() {
+    fn an_open_file_changes_in_place() {
         let folder = tempfile::tempdir().unwrap();
         let one = folder.path().join(InstanceId(1).to_string());
         let place = one.join("main/0");
         let own = |file: &Path| fs::metadata(file).map(|file| (file.uid(), file.gid())).unwrap();
         let (uid, gid) = own(folder.path());
-        let file = GivenFile { path: "/a".to_owned(), from: Source::Text(String::new()), mode: 0o440, uid, gid };
-        write(&place, &file, b"a long text").unwrap();
+        let file = ProjectedFile { path: "/a".to_owned(), from: Source::Text(String::new()), mode: 0o440, uid, gid };
+        write_in_place(&place, &file, b"a long text").unwrap();
         let mut open = File::open(&place).unwrap();
-        write(&place, &file, b"short").unwrap();
+        write_in_place(&place, &file, b"short").unwrap();
         let mut text = String::new();
         open.read_to_string(&mut text).unwrap();
         assert_eq!((text.as_str(), fs::metadata(&place).unwrap().permissions().mode() & 0o777), ("short", 0o440));
         let known = BTreeSet::from([InstanceId(1)]);
-        clear(folder.path(), &known);
+        remove_unknown(folder.path(), &known);
         assert!(place.exists());
-        clear(folder.path(), &BTreeSet::new());
+        remove_unknown(folder.path(), &BTreeSet::new());
         assert!(!place.exists() && !one.exists());
     }
 }

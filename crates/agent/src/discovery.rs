@@ -19,11 +19,11 @@ pub async fn serve(manager: Client, path: PathBuf, scope: Scope) -> Result<(), S
         made.map_err(|error| format!("cannot make {}: {error}", folder.display()))?;
     }
     let router =
-        Router::new().route(DISCOVERY, get(pass).post(submit)).layer(DefaultBodyLimit::max(REQUEST_BODY)).with_state(manager);
+        Router::new().route(DISCOVERY, get(forward).post(submit)).layer(DefaultBodyLimit::max(REQUEST_BODY)).with_state(manager);
     wire::server::serve_unix(router, &path, scope).await.map_err(|error| error.message)
 }
 
-async fn pass(State(manager): State<Client>, request: Request) -> Result<axum::response::Response, ApiError> {
+async fn forward(State(manager): State<Client>, request: Request) -> Result<axum::response::Response, ApiError> {
     manager.forward(request).await.map_err(ApiError::from)
 }
 

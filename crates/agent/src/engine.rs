@@ -3,9 +3,9 @@
 use crate::{
     changes::ChangedReceiver,
     checks, deliver, disk,
-    inner::{Inner, Setup},
+    inner::{AgentContext, EngineConfig},
     keyring,
-    ledger::{self, Ledger, LedgerError, Record, Refused},
+    ledger::{self, AssignmentRejected, Ledger, LedgerError, PodRecord},
     observe, outage, plane,
     pod::Pod,
     report, usage, volumes, worker,
@@ -19,7 +19,7 @@ use wire::seal::Keys;
 
 /// A running engine. Cheap to clone.
 #[derive(Clone)]
-pub struct Engine(pub(crate) Arc<Inner>);
+pub struct Engine(pub(crate) Arc<AgentContext>);
 
 /// Why there is no engine.
 #[derive(Debug, thiserror::Error)]
@@ -33,12 +33,12 @@ pub enum StartError {
 }
 
 /// Uploads are looked through so often.
-const UPLOADS_PERIOD: Duration = Duration::from_secs(600);
+const UPLOAD_EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Has uploads forgotten that came to nothing, for ever.
-async fn uploads(content: Arc<dyn Content>) -> Result<(), String> {
+async fn expire_uploads(content: Arc<dyn Content>) -> Result<(), String> {
     loop {
-        tokio::time::sleep(UPLOADS_PERIOD).await;
+        tokio::time::sleep(UPLOAD_EXPIRY_INTERVAL).await;
         let content = Arc::clone(&content);
         Scope::blocking(move || content.expire()).await?;
     }
@@ -46,57 +46,57 @@ async fn uploads(content: Arc<dyn Content>) -> Result<(), String> {
 
 impl Engine {
     /// Observes the server, then lives by what the ledger says. What runs is adopted, never restarted.
-    pub async fn start(setup: Setup, changed: ChangedReceiver) -> Result<Self, StartError> {
+    pub async fn start(setup: EngineConfig, changed: ChangedReceiver) -> Result<Self, StartError> {
         let ledger = Ledger::open(setup.state_dir.join("ledger"))?;
-        let (told, records) = (ledger.assignment()?.map(Arc::new), ledger.records()?);
-        let folder = setup.state_dir.join(volumes::DIRECTORY);
-        let cleared = Scope::blocking(move || volumes::clear(&folder)).await.map_err(StartError::Other)?;
+        let (assignment, records) = (ledger.assignment()?.map(Arc::new), ledger.records()?);
+        let folder = setup.state_dir.join(volumes::VOLUMES_DIR);
+        let cleared = Scope::blocking(move || volumes::remove_incomplete(&folder)).await.map_err(StartError::Other)?;
         if let Err(error) = cleared {
             tracing::warn!(%error, "what was left of unfinished volumes stays");
         }
-        let key_file = setup.state_dir.join(deliver::KEY);
+        let key_file = setup.state_dir.join(deliver::SECRETS_KEY_FILE);
         let secrets = Keys::load(&key_file).unwrap_or_else(|_| Keys::empty(&key_file));
-        let engine = Self(Arc::new(Inner::new(setup, ledger, secrets, worker::begin)));
-        engine.remember(told, records);
-        observe::first(&engine.0).await.map_err(StartError::Other)?;
+        let engine = Self(Arc::new(AgentContext::new(setup, ledger, secrets, worker::spawn)));
+        engine.restore_state(assignment, records);
+        observe::observe_at_startup(&engine.0).await.map_err(StartError::Other)?;
         crate::backup::recover(&engine.0);
-        deliver::clear(&engine.0.given, &engine.0.lock().pods.keys().copied().collect());
-        engine.ready();
-        engine.begin(changed);
+        deliver::remove_unknown(&engine.0.projected_dir, &engine.0.lock().pods.keys().copied().collect());
+        engine.start_workers();
+        engine.start_components(changed);
         Ok(engine)
     }
 
     /// Takes an assignment: refuses it, or writes it down and begins to make it true. One that a full disk does not take is lived by all
     /// the same, and written down later.
-    pub async fn assign(&self, told: Assignment) -> Result<(), Refused> {
-        let told = Arc::new(told);
-        let held = self.0.lock().told.clone();
-        let verdict = ledger::admit(&self.0.server, held.as_ref(), &told);
-        self.0.problem("assignment", verdict.as_ref().err().map(ToString::to_string));
+    pub async fn assign(&self, assignment: Assignment) -> Result<(), AssignmentRejected> {
+        let assignment = Arc::new(assignment);
+        let held = self.0.lock().assignment.clone();
+        let verdict = ledger::admit(&self.0.server, held.as_ref(), &assignment);
+        self.0.set_problem("assignment", verdict.as_ref().err().map(ToString::to_string));
         if !verdict? {
             return Ok(());
         }
-        self.0.write_assignment(&told).await;
-        keyring::retire(&self.0, &told).await;
-        self.live_by(told);
+        self.0.write_assignment(&assignment).await;
+        keyring::retire(&self.0, &assignment).await;
+        self.apply(assignment);
         Ok(())
     }
 
     /// This server belongs to no cluster any more: everything is stopped and removed, and the assignment forgotten.
-    pub async fn forget(&self) -> Result<(), String> {
+    pub async fn clear_assignment(&self) -> Result<(), String> {
         let ledger = self.0.ledger.clone();
-        Scope::blocking(move || ledger.forget_assignment()).await?.map_err(|e| e.to_string())?;
-        let empty = self.0.lock().told.as_ref().map(|told| Assignment {
+        Scope::blocking(move || ledger.remove_assignment()).await?.map_err(|e| e.to_string())?;
+        let empty = self.0.lock().assignment.as_ref().map(|assignment| Assignment {
             generation: 0,
             pods: Default::default(),
             shared: Default::default(),
             volumes: Default::default(),
             routes: Arc::default(),
             names: Arc::default(),
-            ..Assignment::clone(told)
+            ..Assignment::clone(assignment)
         });
         if let Some(empty) = empty {
-            self.live_by(Arc::new(empty));
+            self.apply(Arc::new(empty));
         }
         Ok(())
     }
@@ -119,63 +119,66 @@ impl Engine {
 
     /// Generation of the assignment it lives by; 0 for none.
     pub fn generation(&self) -> u64 {
-        self.0.lock().told.as_ref().map_or(0, |told| told.generation)
+        self.0.lock().assignment.as_ref().map_or(0, |assignment| assignment.generation)
     }
 
-    fn remember(&self, told: Option<Arc<Assignment>>, records: BTreeMap<InstanceId, Record>) {
+    fn restore_state(&self, assignment: Option<Arc<Assignment>>, records: BTreeMap<InstanceId, PodRecord>) {
         let withheld = outage::load(&self.0);
         let mut state = self.0.lock();
         state.withheld = withheld;
-        state.pods = records.into_iter().map(|(id, record)| (id, Pod::saved(record))).collect();
-        state.told = told;
-        state.expect();
+        state.pods = records.into_iter().map(|(id, record)| (id, Pod::from_saved(record))).collect();
+        state.assignment = assignment;
+        state.track_assigned_pods();
     }
 
     /// The server has been observed: names are handed on and workers begin.
-    fn ready(&self) {
-        self.0.lock().line_up(base::env::timer());
+    fn start_workers(&self) {
+        self.0.lock().compute_boot_order(base::env::timer());
         outage::publish_names(&self.0);
-        self.0.kick_all();
+        self.0.wake_all_workers();
     }
 
     /// Starts what works for as long as the agent runs.
-    fn begin(&self, changed: ChangedReceiver) {
-        let (scope, inner) = (&self.0.scope, || Arc::clone(&self.0));
-        scope.component("observer", observe::run(inner(), changed));
-        scope.component("dataplane", plane::run(inner()));
-        scope.component("usage", usage::run(inner()));
-        scope.component("samples", usage::sample(inner()));
-        scope.component("uploads", uploads(Arc::clone(&self.0.drivers.content)));
-        scope.component("disk", disk::run(inner()));
-        scope.component("volumes", volumes::keeper::run(inner()));
-        scope.component("checks", checks::run(inner()));
+    fn start_components(&self, changed: ChangedReceiver) {
+        let (scope, ctx) = (&self.0.scope, || Arc::clone(&self.0));
+        scope.component("observer", observe::run(ctx(), changed));
+        scope.component("dataplane", plane::run(ctx()));
+        scope.component("usage", usage::run(ctx()));
+        scope.component("samples", usage::sample(ctx()));
+        scope.component("uploads", expire_uploads(Arc::clone(&self.0.drivers.content)));
+        scope.component("disk", disk::run(ctx()));
+        scope.component("volumes", volumes::keeper::run(ctx()));
+        scope.component("checks", checks::run(ctx()));
         if let Some(driver) = self.0.drivers.shared.clone() {
-            scope.component("shares and pools", crate::shared::run(inner(), driver));
+            scope.component("shares and pools", crate::shared::run(ctx(), driver));
         }
     }
 
-    fn live_by(&self, told: Arc<Assignment>) {
+    fn apply(&self, assignment: Arc<Assignment>) {
         let mut state = self.0.lock();
-        let same = state.told.as_ref().is_some_and(|old| old.names == told.names && old.network == told.network);
-        let versions = |told: &Assignment| told.given.iter().map(|(key, given)| (key.clone(), given.version)).collect::<Vec<_>>();
-        if state.told.as_ref().is_some_and(|old| versions(old) != versions(&told)) {
+        let same =
+            state.assignment.as_ref().is_some_and(|old| old.names == assignment.names && old.network == assignment.network);
+        let versions = |assignment: &Assignment| {
+            assignment.given.iter().map(|(key, given)| (key.clone(), given.version)).collect::<Vec<_>>()
+        };
+        if state.assignment.as_ref().is_some_and(|old| versions(old) != versions(&assignment)) {
             // A program that could not be told of the texts before is given the new ones now.
-            state.pods.values_mut().for_each(Pod::try_again_now);
+            state.pods.values_mut().for_each(Pod::retry_now);
         }
-        if state.told.as_ref().is_none_or(|old| old.volumes != told.volumes) {
+        if state.assignment.as_ref().is_none_or(|old| old.volumes != assignment.volumes) {
             self.0.storage.wake();
         }
-        if state.told.as_ref().is_none_or(|old| old.shared != told.shared) {
+        if state.assignment.as_ref().is_none_or(|old| old.shared != assignment.shared) {
             self.0.shared.wake();
         }
-        state.told = Some(told);
-        state.expect();
+        state.assignment = Some(assignment);
+        state.track_assigned_pods();
         drop(state);
         if !same {
             outage::publish_names(&self.0);
         }
         self.0.network.wake();
-        self.0.kick_all();
+        self.0.wake_all_workers();
         self.0.dirty.wake();
     }
 }

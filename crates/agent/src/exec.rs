@@ -1,13 +1,13 @@
 //! Commands in containers: the ends of their streams without threads, and their end when nobody waits for them any more.
 
-use crate::{inner::Inner, told::is_job};
+use crate::{inner::AgentContext, told::is_job};
 use api::{
     error::{Error, Result},
     name::InstanceId,
     stream::ExecRequest,
 };
 use base::supervise::Scope;
-use driver::runtime::{ALONE, ExecHandle, LET_GO, LOOKED_AFTER_NO_MORE, Runtime};
+use driver::runtime::{DETACH, EXEC_MONITOR_GONE, ExecHandle, KILL_LEFTOVERS, Runtime};
 use nix::{
     fcntl::{FcntlArg, OFlag, fcntl},
     pty::Winsize,
@@ -25,11 +25,11 @@ use tokio::{io::unix::AsyncFd, net::UnixStream};
 nix::ioctl_write_ptr_bad!(set_window_size, nix::libc::TIOCSWINSZ, Winsize);
 
 /// Bytes read from a stream at a time.
-pub const CHUNK: usize = 16 * 1024;
+pub const CHUNK_SIZE: usize = 16 * 1024;
 /// A command waits so long for a pod that is frozen for a snapshot, a copy or a backup.
-const HELD_MAX: Duration = Duration::from_secs(20);
+const THAW_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time between two looks whether it still is.
-const HELD_LOOK: Duration = Duration::from_millis(10);
+const THAW_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The host's end of a pipe or terminal.
 pub struct Pipe(AsyncFd<File>);
@@ -87,34 +87,34 @@ impl Pipe {
 }
 
 /// Leads to who looks after a command. When it is dropped before the command has ended, all of it is ended.
-pub struct Control(UnixStream);
+pub struct ExecControl(UnixStream);
 
-impl Control {
+impl ExecControl {
     /// Sends the command a signal.
     pub fn signal(&self, signal: u8) {
-        if signal != ALONE && signal != LET_GO {
-            self.tell(signal);
+        if signal != KILL_LEFTOVERS && signal != DETACH {
+            self.send_byte(signal);
         }
     }
 
     /// What the command leaves running ends with it, and what is cut off is given no time.
-    pub fn alone(&self) {
-        self.tell(ALONE);
+    pub fn kill_leftovers(&self) {
+        self.send_byte(KILL_LEFTOVERS);
     }
 
     /// It runs on when this is dropped.
-    pub fn let_go(&self) {
-        self.tell(LET_GO);
+    pub fn detach(&self) {
+        self.send_byte(DETACH);
     }
 
-    fn tell(&self, byte: u8) {
+    fn send_byte(&self, byte: u8) {
         // Not by way of the runtime, which at first does not know that there is room. There always is: it is read at once.
         let _ = nix::unistd::write(&self.0, &[byte]);
     }
 
     /// Until the command has ended: its exit code.
-    pub async fn ended(&self) -> Result<i32> {
-        let gone = || Error::failed(LOOKED_AFTER_NO_MORE);
+    pub async fn wait(&self) -> Result<i32> {
+        let gone = || Error::failed(EXEC_MONITOR_GONE);
         let (mut code, mut here) = ([0; 4], 0);
         while here < code.len() {
             self.0.readable().await.map_err(|_| gone())?;
@@ -129,7 +129,7 @@ impl Control {
 }
 
 /// A command that runs.
-pub struct Running {
+pub struct RunningCommand {
     /// Standard input, or the terminal.
     pub stdin: Option<Pipe>,
     /// Standard output.
@@ -137,37 +137,37 @@ pub struct Running {
     /// Standard error.
     pub stderr: Option<Pipe>,
     /// Holds it.
-    pub control: Control,
+    pub control: ExecControl,
 }
 
-impl Running {
+impl RunningCommand {
     /// Without its client: what it says is read by nobody, and its terminal stays, since a program whose terminal has gone ends.
-    pub async fn go_on(self) {
-        self.control.let_go();
+    pub async fn run_detached(self) {
+        self.control.detach();
         let drain = |pipe: Option<Pipe>| async move {
             if let Some(pipe) = pipe {
                 pipe.drain().await;
             }
         };
-        let _ = tokio::join!(self.control.ended(), drain(self.stdin), drain(self.stdout), drain(self.stderr));
+        let _ = tokio::join!(self.control.wait(), drain(self.stdin), drain(self.stdout), drain(self.stderr));
     }
 }
 
 /// Starts a command in a container that runs.
-pub async fn start(inner: &Arc<Inner>, id: InstanceId, request: ExecRequest) -> Result<Running> {
-    let runtime = runtime(inner, id)?;
+pub async fn start(ctx: &Arc<AgentContext>, id: InstanceId, request: ExecRequest) -> Result<RunningCommand> {
+    let runtime = runtime(ctx, id)?;
     if request.command.is_empty() {
         return Err(Error::usage("there is no command to run: give at least a program"));
     }
     let (request, began) = (Arc::new(request), base::env::timer());
-    let is_held = || inner.lock().pods.get(&id).is_some_and(|pod| pod.held == Some(true)) && began.elapsed() < HELD_MAX;
+    let is_held = || ctx.lock().pods.get(&id).is_some_and(|pod| pod.held == Some(true)) && began.elapsed() < THAW_TIMEOUT;
     loop {
         while is_held() {
-            tokio::time::sleep(HELD_LOOK).await;
+            tokio::time::sleep(THAW_POLL_INTERVAL).await;
         }
         let (runtime, request) = (Arc::clone(&runtime), Arc::clone(&request));
         match Scope::blocking(move || runtime.exec(id, &request)).await.map_err(Error::failed)? {
-            Ok(handle) => return running(handle).map_err(|error| Error::failed(format!("streams of the command: {error}"))),
+            Ok(handle) => return from_handle(handle).map_err(|error| Error::failed(format!("streams of the command: {error}"))),
             Err(_) if is_held() => {}
             Err(error) => return Err(Error::failed(error.message)),
         }
@@ -175,49 +175,49 @@ pub async fn start(inner: &Arc<Inner>, id: InstanceId, request: ExecRequest) -> 
 }
 
 /// What runs a pod that is up, or the sentence that says that it is not.
-pub fn runtime(inner: &Inner, id: InstanceId) -> Result<Arc<dyn Runtime>> {
-    let display = match inner.lock().pods.get(&id) {
+pub fn runtime(ctx: &AgentContext, id: InstanceId) -> Result<Arc<dyn Runtime>> {
+    let display = match ctx.lock().pods.get(&id) {
         Some(pod) if pod.is_up() => None,
         Some(pod) => Some(pod.record.display.clone()),
-        None => return Err(absent(id)),
+        None => return Err(instance_not_found(id)),
     };
     match display {
-        Some(name) if is_job(&name) => Err(down(&name).hint(format!("see: roost why {name}"))),
-        Some(name) => Err(down(&name).hint(format!("start it: roost start {name}"))),
-        None => inner.runtime_of(id).ok_or_else(|| absent(id)),
+        Some(name) if is_job(&name) => Err(not_running(&name).hint(format!("see: roost why {name}"))),
+        Some(name) => Err(not_running(&name).hint(format!("start it: roost start {name}"))),
+        None => ctx.runtime_of(id).ok_or_else(|| instance_not_found(id)),
     }
 }
 
-fn down(name: &str) -> Error {
+fn not_running(name: &str) -> Error {
     Error::conflict(format!("container {name} does not run"))
 }
 
 /// The sentence about an instance that is not here.
-pub fn absent(id: InstanceId) -> Error {
+pub fn instance_not_found(id: InstanceId) -> Error {
     Error::not_found(format!("instance {id} is not on this server"))
 }
 
-fn running(handle: ExecHandle) -> io::Result<Running> {
+fn from_handle(handle: ExecHandle) -> io::Result<RunningCommand> {
     let pipe = |file: Option<File>| file.map(Pipe::new).transpose();
     handle.control.set_nonblocking(true)?;
-    Ok(Running {
+    Ok(RunningCommand {
         stdin: pipe(handle.stdin)?,
         stdout: pipe(handle.stdout)?,
         stderr: pipe(handle.stderr)?,
-        control: Control(UnixStream::from_std(handle.control)?),
+        control: ExecControl(UnixStream::from_std(handle.control)?),
     })
 }
 
 /// Runs a command for its exit code: what a check does. Its output is thrown away; nothing of it is left when it has ended, or after `most`.
 pub async fn run_to_end(
-    inner: &Arc<Inner>,
+    ctx: &Arc<AgentContext>,
     id: InstanceId,
     request: ExecRequest,
-    most: Duration,
+    limit: Duration,
 ) -> std::result::Result<(), String> {
     let name = request.command.first().cloned().unwrap_or_default();
-    let Running { stdin, stdout, stderr, control } = start(inner, id, request).await.map_err(|error| error.message)?;
-    control.alone();
+    let RunningCommand { stdin, stdout, stderr, control } = start(ctx, id, request).await.map_err(|error| error.message)?;
+    control.kill_leftovers();
     drop(stdin);
     let drain = async {
         let each = |pipe: Option<Pipe>| async move {
@@ -229,11 +229,11 @@ pub async fn run_to_end(
         std::future::pending::<Infallible>().await
     };
     let result = tokio::select! {
-        result = tokio::time::timeout(most, control.ended()) => result,
+        result = tokio::time::timeout(limit, control.wait()) => result,
         never = drain => match never {},
     };
     match result {
-        Err(_) => Err(format!("command {name} did not end within {} ms", most.as_millis())),
+        Err(_) => Err(format!("command {name} did not end within {} ms", limit.as_millis())),
         Ok(Err(error)) => Err(error.message),
         Ok(Ok(0)) => Ok(()),
         Ok(Ok(code)) => Err(format!("command {name} exited with code {code}")),
@@ -260,28 +260,28 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn control_tells_signals_and_hears_the_end_or_that_nobody_looks_after_it() {
+    async fn control_sends_signals_and_receives_the_exit_code_or_a_lost_monitor() {
         let pair = || {
             let (ours, theirs) = std::os::unix::net::UnixStream::pair().unwrap();
             ours.set_nonblocking(true).unwrap();
-            (Control(UnixStream::from_std(ours).unwrap()), theirs)
+            (ExecControl(UnixStream::from_std(ours).unwrap()), theirs)
         };
-        let (control, mut keeper) = pair();
+        let (control, mut monitor) = pair();
         control.signal(15);
-        control.signal(ALONE);
-        control.signal(LET_GO);
+        control.signal(KILL_LEFTOVERS);
+        control.signal(DETACH);
         control.signal(9);
-        let mut told = [0; 2];
-        keeper.read_exact(&mut told).unwrap();
-        assert_eq!(told, [15, 9]);
-        keeper.write_all(&[0, 0]).unwrap();
+        let mut received = [0; 2];
+        monitor.read_exact(&mut received).unwrap();
+        assert_eq!(received, [15, 9]);
+        monitor.write_all(&[0, 0]).unwrap();
         let rest = async {
             tokio::task::yield_now().await;
-            keeper.write_all(&[1, 44]).unwrap();
+            monitor.write_all(&[1, 44]).unwrap();
         };
-        assert_eq!(tokio::join!(control.ended(), rest).0.unwrap(), 300);
+        assert_eq!(tokio::join!(control.wait(), rest).0.unwrap(), 300);
         let (control, keeper) = pair();
         drop(keeper);
-        assert!(control.ended().await.unwrap_err().message.contains("looked after"));
+        assert!(control.wait().await.unwrap_err().message.contains("looked after"));
     }
 }

@@ -3,7 +3,7 @@
 //! Each is a file on the server that only memory holds, mounted at its place in the container. See [`crate::deliver`].
 
 use api::{
-    assignment::Given,
+    assignment::ProjectedContent,
     path::segment,
     spec::{ContainerTemplate, OnChange, PodTemplate},
 };
@@ -14,58 +14,59 @@ use std::{
 };
 
 /// What a pod has been given: versions by source, as in [`api::assignment::Assignment::given`].
-pub type Versions = BTreeMap<String, u64>;
+pub type FileVersions = BTreeMap<String, u64>;
 
 /// The version of a file that may have been written, or whose program may not have been told.
 const UNKNOWN: u64 = u64::MAX;
 
-fn keys(container: &ContainerTemplate) -> impl Iterator<Item = String> {
+fn source_keys(container: &ContainerTemplate) -> impl Iterator<Item = String> {
     container.files.iter().filter_map(|file| file.from.key())
 }
 
 /// What a pod is to be given now.
-pub fn versions(template: &PodTemplate, given: &BTreeMap<String, Given>) -> Versions {
-    let all = template.containers.iter().flat_map(keys);
+pub fn versions(template: &PodTemplate, given: &BTreeMap<String, ProjectedContent>) -> FileVersions {
+    let all = template.containers.iter().flat_map(source_keys);
     all.filter_map(|key| given.get(&key).map(|given| (key, given.version))).collect()
 }
 
 /// The versions to record during a delivery from `had` to `has`. Each file that changes is [`UNKNOWN`].
-pub fn under_way(had: &Versions, has: &Versions) -> Versions {
+pub fn in_progress_versions(had: &FileVersions, has: &FileVersions) -> FileVersions {
     let version = |key: &String| had.get(key).filter(|old| has.get(key) == Some(old)).copied().unwrap_or(UNKNOWN);
     had.keys().chain(has.keys()).map(|key| (key.clone(), version(key))).collect()
 }
 
 /// Those of a pod's versions whose change restarts it.
-pub fn restarting(template: &PodTemplate, had: &Versions) -> Versions {
-    let all = template.containers.iter().filter(|container| container.on_change == OnChange::Restart).flat_map(keys);
+pub fn restart_versions(template: &PodTemplate, had: &FileVersions) -> FileVersions {
+    let all = template.containers.iter().filter(|container| container.on_change == OnChange::Restart).flat_map(source_keys);
     all.filter_map(|key| had.get(&key).map(|version| (key, *version))).collect()
 }
 
 /// Containers that have to be told when the pod has these versions and is to have those.
-pub fn to_tell<'a>(template: &'a PodTemplate, had: &Versions, has: &Versions) -> Vec<&'a ContainerTemplate> {
-    let changed = |container: &&ContainerTemplate| keys(container).any(|key| had.get(&key) != has.get(&key));
+pub fn containers_to_notify<'a>(template: &'a PodTemplate, had: &FileVersions, has: &FileVersions) -> Vec<&'a ContainerTemplate> {
+    let changed = |container: &&ContainerTemplate| source_keys(container).any(|key| had.get(&key) != has.get(&key));
     template.containers.iter().filter(changed).collect()
 }
 
 /// What of a container's files is mounted where: each file by itself, but those of a folder together.
 pub fn mounts(container: &ContainerTemplate, directory: &Path) -> Vec<MountRun> {
     let own = directory.join(container.name.as_str());
-    let alone = container.files.iter().map(|file| file.path.as_str()).filter(|path| folder(container, path).is_none());
+    let alone =
+        container.files.iter().map(|file| file.path.as_str()).filter(|path| split_projected_dir(container, path).is_none());
     let mount =
         |path: &str| MountRun { subpath: None, source: own.join(segment(path)), target: path.to_owned(), read_only: true };
     container.folders.iter().map(String::as_str).chain(alone).map(mount).collect()
 }
 
 /// Where a file is on the server.
-pub fn place(container: &ContainerTemplate, directory: &Path, path: &str) -> PathBuf {
+pub fn host_path(container: &ContainerTemplate, directory: &Path, path: &str) -> PathBuf {
     let own = directory.join(container.name.as_str());
-    match folder(container, path) {
+    match split_projected_dir(container, path) {
         Some((folder, name)) => own.join(segment(folder)).join(name),
         None => own.join(segment(path)),
     }
 }
 
-fn folder<'p>(container: &ContainerTemplate, path: &'p str) -> Option<(&'p str, &'p str)> {
+fn split_projected_dir<'p>(container: &ContainerTemplate, path: &'p str) -> Option<(&'p str, &'p str)> {
     path.rsplit_once('/').filter(|(above, _)| container.folders.iter().any(|folder| folder == above))
 }
 
@@ -74,16 +75,16 @@ mod tests {
     use super::*;
     use crate::testing;
     use api::{
-        assignment::GivenText,
-        spec::{GivenFile, OnChange, Source},
+        assignment::ProjectedText,
+        spec::{OnChange, ProjectedFile, Source},
     };
 
-    fn file(path: &str, from: Source) -> GivenFile {
-        GivenFile { path: path.to_owned(), from, mode: 0o444, uid: 0, gid: 0 }
+    fn file(path: &str, from: Source) -> ProjectedFile {
+        ProjectedFile { path: path.to_owned(), from, mode: 0o444, uid: 0, gid: 0 }
     }
 
     #[test]
-    fn who_is_told_is_who_has_a_file_that_changed() {
+    fn only_containers_with_a_changed_file_are_notified() {
         let (web, db) = (Source::Config(testing::name("web")), Source::Secret(testing::name("db")));
         let mut template = testing::template();
         let other =
@@ -91,20 +92,20 @@ mod tests {
         template.containers[0].files = vec![file("/a", Source::Text("a".to_owned())), file("/web", web)];
         template.containers.push(other);
         let given = |web: u64, db: u64| {
-            let one = |key: &str, version| (key.to_owned(), Given { version, text: GivenText::Plain("".into()) });
+            let one = |key: &str, version| (key.to_owned(), ProjectedContent { version, text: ProjectedText::Plain("".into()) });
             BTreeMap::from([one("config/web", web), one("secret/db", db), one("config/other", 9)])
         };
         let had = versions(&template, &given(1, 1));
-        assert_eq!(had, Versions::from([("config/web".to_owned(), 1), ("secret/db".to_owned(), 1)]));
-        let told = |web, db| -> Vec<String> {
+        assert_eq!(had, FileVersions::from([("config/web".to_owned(), 1), ("secret/db".to_owned(), 1)]));
+        let notified = |web, db| -> Vec<String> {
             let has = versions(&template, &given(web, db));
-            to_tell(&template, &had, &has).into_iter().map(|container| container.name.to_string()).collect()
+            containers_to_notify(&template, &had, &has).into_iter().map(|container| container.name.to_string()).collect()
         };
-        assert_eq!((told(1, 1), told(2, 1), told(1, 2)), (vec![], vec!["main".to_owned()], vec!["other".to_owned()]));
+        assert_eq!((notified(1, 1), notified(2, 1), notified(1, 2)), (vec![], vec!["main".to_owned()], vec!["other".to_owned()]));
     }
 
     #[test]
-    fn files_of_a_folder_come_and_go_together() {
+    fn files_in_a_projected_directory_share_one_mount() {
         let text = |path: &str| file(path, Source::Text(String::new()));
         let mut container = testing::container("main");
         (container.files, container.folders) =
@@ -116,7 +117,7 @@ mod tests {
             mounted,
             [at("%2Fetc%2Fsites", "/etc/sites"), at("%2Fetc%2Fa", "/etc/a"), at("%2Fetc%2Fsites%2Fc%2Fd", "/etc/sites/c/d")]
         );
-        assert_eq!(place(&container, top, "/etc/sites/b"), top.join("main/%2Fetc%2Fsites/b"));
-        assert_eq!(place(&container, top, "/etc/a"), top.join("main/%2Fetc%2Fa"));
+        assert_eq!(host_path(&container, top, "/etc/sites/b"), top.join("main/%2Fetc%2Fsites/b"));
+        assert_eq!(host_path(&container, top, "/etc/a"), top.join("main/%2Fetc%2Fa"));
     }
 }

@@ -5,7 +5,7 @@ use api::{
     report::Health,
     spec::{ContainerTemplate, HealthCheck, PodTemplate},
 };
-use driver::runtime::{PodStatus, Turn};
+use driver::runtime::{PodStatus, StartState};
 use std::time::Duration;
 
 /// What a check is for.
@@ -37,26 +37,26 @@ pub struct Tracker {
     /// The container's last lines of output, while tries fail.
     pub lines: Vec<String>,
     failures: u32,
-    ever: bool,
+    ever_passed: bool,
     /// Tries began so long after the start.
-    opened: Duration,
+    start_offset: Duration,
 }
 
 impl Tracker {
     /// Before the first try; `healthy`: a former agent saw it pass.
     pub fn new(container: Name, role: Role, check: HealthCheck, healthy: bool) -> Self {
         let state = if healthy { Health::Healthy } else { Health::Starting };
-        let opened = Duration::ZERO;
-        Self { container, role, check, state, error: None, lines: Vec::new(), failures: 0, ever: healthy, opened }
+        let start_offset = Duration::ZERO;
+        Self { container, role, check, state, error: None, lines: Vec::new(), failures: 0, ever_passed: healthy, start_offset }
     }
 
     /// Nothing is left to find out: it has started.
-    pub fn is_through(&self) -> bool {
+    pub fn is_finished(&self) -> bool {
         self.role == Role::Startup && self.state == Health::Healthy
     }
 
     /// Why the last try failed, and whose it was.
-    pub fn complaint(&self) -> Option<String> {
+    pub fn failure_message(&self) -> Option<String> {
         let error = self.error.as_ref()?;
         Some(match self.role {
             Role::Health => error.clone(),
@@ -74,12 +74,14 @@ impl Tracker {
         let before = self.state;
         match result {
             Ok(()) => {
-                (self.ever, self.failures, self.state, self.error) = (true, 0, Health::Healthy, None);
+                (self.ever_passed, self.failures, self.state, self.error) = (true, 0, Health::Healthy, None);
             }
             Err(why) => {
                 self.failures = self.failures.saturating_add(1);
                 self.error = Some(why);
-                if self.failures >= self.check.retries && (self.ever || since_start >= self.opened + self.patience()) {
+                if self.failures >= self.check.retries
+                    && (self.ever_passed || since_start >= self.start_offset + self.startup_allowance())
+                {
                     self.state = Health::Unhealthy;
                 }
             }
@@ -88,18 +90,18 @@ impl Tracker {
     }
 
     /// Time until the next try, so long after the start. However rare the first ones shall be, one comes when the time to start is over.
-    pub fn pause(&self, since_start: Duration) -> Duration {
+    pub fn next_delay(&self, since_start: Duration) -> Duration {
         // Nobody waits for a first sign of life.
-        if self.ever || self.role == Role::Liveness {
+        if self.ever_passed || self.role == Role::Liveness {
             self.check.interval.duration()
         } else {
             let first = self.check.start_interval.unwrap_or(HealthCheck::STARTING_INTERVAL.min(self.check.interval)).duration();
-            let opens = self.opened + self.check.start_period.duration();
+            let opens = self.start_offset + self.check.start_period.duration();
             first.min(opens.saturating_sub(since_start) + self.check.interval.duration())
         }
     }
 
-    const fn patience(&self) -> Duration {
+    const fn startup_allowance(&self) -> Duration {
         let tries = self.check.interval.0.saturating_mul(self.check.retries as u64);
         Duration::from_millis(self.check.start_period.0.saturating_add(tries))
     }
@@ -122,12 +124,12 @@ pub fn trackers(template: &PodTemplate, healthy: bool) -> Vec<Tracker> {
 }
 
 /// The verdict on a pod that runs: the worst of its checks; healthy without any. Of one that is only not ready, nothing else is wrong.
-pub fn verdict(trackers: &[Tracker]) -> Health {
+pub fn pod_health(trackers: &[Tracker]) -> Health {
     let any = |role, state| trackers.iter().any(|tracker| tracker.role == role && tracker.state == state);
     match () {
         () if any(Role::Health, Health::Unhealthy) => Health::Unhealthy,
         () if any(Role::Health, Health::Starting) => Health::Starting,
-        () if trackers.iter().any(|tracker| tracker.role == Role::Startup && !tracker.is_through()) => Health::Starting,
+        () if trackers.iter().any(|tracker| tracker.role == Role::Startup && !tracker.is_finished()) => Health::Starting,
         () if any(Role::Readiness, Health::Starting) => Health::Starting,
         () if any(Role::Readiness, Health::Unhealthy) => Health::Unready,
         () => Health::Healthy,
@@ -141,36 +143,36 @@ pub fn is_healthy(trackers: &[Tracker], container: &Name) -> bool {
 }
 
 /// Whether a pod has shown that it works: by checks that pass, all of them, and not by having none.
-pub fn proven(trackers: &[Tracker]) -> bool {
+pub fn all_passing(trackers: &[Tracker]) -> bool {
     !trackers.is_empty() && trackers.iter().all(|tracker| tracker.state == Health::Healthy)
 }
 
 /// Why only a new start helps a pod, if that is so.
-pub fn ailment(trackers: &[Tracker]) -> Option<String> {
-    let mortal = |tracker: &&Tracker| matches!(tracker.role, Role::Startup | Role::Liveness);
-    trackers.iter().filter(mortal).find(|tracker| tracker.state == Health::Unhealthy).and_then(Tracker::complaint)
+pub fn restart_reason(trackers: &[Tracker]) -> Option<String> {
+    let causes_restart = |tracker: &&Tracker| matches!(tracker.role, Role::Startup | Role::Liveness);
+    trackers.iter().filter(causes_restart).find(|tracker| tracker.state == Health::Unhealthy).and_then(Tracker::failure_message)
 }
 
 /// Whether a check is not tried yet, since its container has not started.
-pub fn waits(trackers: &[Tracker], one: &Tracker) -> bool {
-    let starts = |other: &Tracker| other.role == Role::Startup && other.container == one.container && !other.is_through();
+pub fn awaits_startup(trackers: &[Tracker], one: &Tracker) -> bool {
+    let starts = |other: &Tracker| other.role == Role::Startup && other.container == one.container && !other.is_finished();
     one.role != Role::Startup && trackers.iter().any(starts)
 }
 
 /// This check has another verdict. If it says that its container has started, the time of the others begins.
-pub fn open(trackers: &mut [Tracker], index: usize, age: Duration) {
-    let Some(started) = trackers.get(index).filter(|tracker| tracker.is_through()).map(|tracker| tracker.container.clone())
+pub fn activate_after_startup(trackers: &mut [Tracker], index: usize, age: Duration) {
+    let Some(started) = trackers.get(index).filter(|tracker| tracker.is_finished()).map(|tracker| tracker.container.clone())
     else {
         return;
     };
-    trackers.iter_mut().filter(|tracker| tracker.container == started).for_each(|tracker| tracker.opened = age);
+    trackers.iter_mut().filter(|tracker| tracker.container == started).for_each(|tracker| tracker.start_offset = age);
 }
 
 /// The time of each container's checks begins when it has begun.
-pub fn follow(trackers: &mut [Tracker], status: &PodStatus) {
+pub fn update_start_offsets(trackers: &mut [Tracker], status: &PodStatus) {
     for tracker in trackers {
-        if let (Some(Turn::Begun(at)), Some(started)) = (status.turns.get(&tracker.container), status.started) {
-            tracker.opened = tracker.opened.max(at.since(started).duration());
+        if let (Some(StartState::Begun(at)), Some(started)) = (status.turns.get(&tracker.container), status.started) {
+            tracker.start_offset = tracker.start_offset.max(at.since(started).duration());
         }
     }
 }
@@ -195,34 +197,34 @@ mod tests {
     }
 
     #[test]
-    fn while_never_healthy_tries_come_fast_and_patience_is_the_start_period_and_the_retries() {
+    fn before_the_first_success_probes_are_frequent_until_the_startup_allowance_ends() {
         let mut tracker = tracker(false);
-        assert_eq!(tracker.pause(Duration::ZERO), Duration::from_millis(50));
+        assert_eq!(tracker.next_delay(Duration::ZERO), Duration::from_millis(50));
         for _ in 0..10 {
             assert!(!tracker.record(failed(), Duration::from_secs(16)));
         }
         assert_eq!(tracker.state, Health::Starting);
         assert!(tracker.record(failed(), Duration::from_secs(17)));
         assert_eq!(tracker.state, Health::Unhealthy);
-        assert_eq!(tracker.pause(Duration::from_secs(17)), Duration::from_millis(50));
+        assert_eq!(tracker.next_delay(Duration::from_secs(17)), Duration::from_millis(50));
         assert!(tracker.record(Ok(()), Duration::from_secs(18)));
         assert_eq!((tracker.state, tracker.error.clone()), (Health::Healthy, None));
-        assert_eq!(tracker.pause(Duration::from_secs(18)), Duration::from_secs(5));
+        assert_eq!(tracker.next_delay(Duration::from_secs(18)), Duration::from_secs(5));
     }
 
     #[test]
-    fn however_rare_the_first_tries_are_one_comes_when_the_time_to_start_is_over() {
+    fn a_long_start_interval_is_cut_short_after_the_start_period() {
         let mut tracker = tracker(false);
         tracker.check.start_interval = Some(Span::seconds(30));
         for (age, pause) in [(0, 7), (1, 6), (2, 5), (60, 5)] {
-            assert_eq!(tracker.pause(Duration::from_secs(age)), Duration::from_secs(pause), "after {age} s");
+            assert_eq!(tracker.next_delay(Duration::from_secs(age)), Duration::from_secs(pause), "after {age} s");
         }
         tracker.check.start_interval = Some(Span::seconds(1));
-        assert_eq!(tracker.pause(Duration::ZERO), Duration::from_secs(1));
+        assert_eq!(tracker.next_delay(Duration::ZERO), Duration::from_secs(1));
     }
 
     #[test]
-    fn once_healthy_so_many_failures_in_a_row_count() {
+    fn once_healthy_only_consecutive_failures_count() {
         let mut tracker = tracker(true);
         let results = [failed(), failed(), Ok(()), failed(), failed(), failed()];
         let changes: Vec<_> = results.into_iter().map(|result| tracker.record(result, Duration::from_secs(60))).collect();
@@ -239,13 +241,13 @@ mod tests {
             (vec![Health::Starting, Health::Unhealthy], Health::Unhealthy),
         ];
         for (states, want) in table {
-            assert_eq!(verdict(&states.into_iter().map(with).collect::<Vec<_>>()), want);
+            assert_eq!(pod_health(&states.into_iter().map(with).collect::<Vec<_>>()), want);
         }
     }
 
     #[test]
-    fn who_began_later_has_as_much_time_to_become_healthy() {
-        let (started, begun) = (Timestamp(1_000), Turn::Begun(Timestamp(61_000)));
+    fn a_container_that_starts_later_has_as_long_to_become_healthy() {
+        let (started, begun) = (Timestamp(1_000), StartState::Begun(Timestamp(61_000)));
         let status = PodStatus {
             id: api::InstanceId(1),
             state: PodState::Running,
@@ -256,7 +258,7 @@ mod tests {
             message: None,
         };
         let mut all = [tracker(false)];
-        follow(&mut all, &status);
+        update_start_offsets(&mut all, &status);
         for (age, state) in [(61, Health::Starting), (62, Health::Starting), (76, Health::Starting), (77, Health::Unhealthy)] {
             all[0].record(failed(), Duration::from_secs(age));
             assert_eq!(all[0].state, state, "after {age} s");
@@ -278,18 +280,18 @@ mod tests {
         let after = |text: &str, result: Result<(), String>| {
             let mut all = probes(text);
             assert!(all[0].record(result, late));
-            (verdict(&all), ailment(&all).is_some())
+            (pod_health(&all), restart_reason(&all).is_some())
         };
-        assert_eq!(verdict(&probes("readiness")), Health::Starting);
+        assert_eq!(pod_health(&probes("readiness")), Health::Starting);
         assert_eq!(after("readiness", Ok(())), (Health::Healthy, false));
         assert_eq!(after("readiness", failed()), (Health::Unready, false));
-        assert_eq!(verdict(&probes("liveness")), Health::Healthy, "it says nothing of that");
+        assert_eq!(pod_health(&probes("liveness")), Health::Healthy, "it says nothing of that");
         assert_eq!(after("liveness", failed()), (Health::Healthy, true));
-        assert_eq!(verdict(&probes("startup")), Health::Starting);
+        assert_eq!(pod_health(&probes("startup")), Health::Starting);
         assert_eq!(after("startup", failed()), (Health::Starting, true));
         assert_eq!(after("startup", Ok(())), (Health::Healthy, false));
         assert_eq!(
-            ailment(&{
+            restart_reason(&{
                 let mut all = probes("liveness");
                 all[0].record(failed(), late);
                 all
@@ -303,14 +305,14 @@ mod tests {
         let mut all = probes("startup liveness readiness");
         let roles: Vec<Role> = all.iter().map(|tracker| tracker.role).collect();
         assert_eq!(roles, [Role::Startup, Role::Readiness, Role::Liveness]);
-        assert_eq!(all.iter().map(|one| waits(&all, one)).collect::<Vec<_>>(), [false, true, true]);
+        assert_eq!(all.iter().map(|one| awaits_startup(&all, one)).collect::<Vec<_>>(), [false, true, true]);
         let started = Duration::from_secs(100);
-        assert!(all[0].record(Ok(()), started) && all[0].is_through());
-        open(&mut all, 0, started);
-        assert!(!all.iter().any(|one| waits(&all, one)));
+        assert!(all[0].record(Ok(()), started) && all[0].is_finished());
+        activate_after_startup(&mut all, 0, started);
+        assert!(!all.iter().any(|one| awaits_startup(&all, one)));
         // One interval and one retry: five seconds of patience.
         assert!(!all[2].record(failed(), started + Duration::from_secs(4)));
         assert!(all[2].record(failed(), started + Duration::from_secs(5)));
-        assert!(!proven(&all) && ailment(&all).is_some());
+        assert!(!all_passing(&all) && restart_reason(&all).is_some());
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! *Invariant:* an older generation, and different content under the same one, is refused.
 
-use crate::given::Versions;
+use crate::given::FileVersions;
 use api::{
     assignment::Assignment,
     name::{InstanceId, Name},
@@ -27,7 +27,7 @@ use std::{
 pub const VERSION: u32 = 1;
 
 /// Extension of a file that is being written.
-const FRESH: &str = "new";
+const TEMP_EXTENSION: &str = "new";
 
 /// Why the ledger cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +52,7 @@ pub enum LedgerError {
 
 /// Why an assignment is not taken.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum AssignmentRejected {
     /// It is older than the one this server lives by.
     #[error("assignment of generation {offered} refused: this server already has generation {held}")]
     Older {
@@ -66,7 +66,7 @@ pub enum Refused {
     Different(u64),
     /// Meant for somebody else.
     #[error("assignment for server {offered} refused: this is server {own}")]
-    Stranger {
+    WrongServer {
         /// Whom it is for.
         offered: Name,
         /// Who this is.
@@ -79,7 +79,7 @@ pub enum Refused {
 
 /// What is remembered of a pod, beside what the drivers can see.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
+pub struct PodRecord {
     /// What people call it.
     pub display: String,
     /// Which runtime has it.
@@ -106,7 +106,7 @@ pub struct Record {
     pub failed: Option<Failure>,
     /// Versions of the files it was given; None when nobody knows, and then what is told counts as given.
     #[serde(default)]
-    pub given: Option<Versions>,
+    pub given: Option<FileVersions>,
     /// Limits it is held to, of each container; None when nobody knows, and then what is told counts as held.
     #[serde(default)]
     pub limits: Option<Vec<Limits>>,
@@ -118,7 +118,7 @@ pub struct Record {
     pub leases: BTreeSet<String>,
 }
 
-impl Record {
+impl PodRecord {
     /// How often it was started again by itself since somebody asked for it.
     pub const fn restarts(&self) -> u32 {
         self.starts.saturating_sub(self.asked_at).saturating_sub(1)
@@ -175,18 +175,18 @@ impl Ledger {
     /// Opens the ledger, making its directories.
     pub fn open(directory: impl Into<PathBuf>) -> Result<Self, LedgerError> {
         let ledger = Self { directory: directory.into() };
-        let pods = ledger.pods();
+        let pods = ledger.pods_dir();
         let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&pods);
         made.map_err(|source| LedgerError::Io { path: pods, source })?;
-        ledger.clear();
+        ledger.remove_temp_files();
         Ok(ledger)
     }
 
     /// Removes what an agent was writing when it died. What cannot be removed is in nobody's way.
-    fn clear(&self) {
-        let entries = [self.directory.clone(), self.pods()].into_iter().filter_map(|directory| fs::read_dir(directory).ok());
+    fn remove_temp_files(&self) {
+        let entries = [self.directory.clone(), self.pods_dir()].into_iter().filter_map(|directory| fs::read_dir(directory).ok());
         for path in entries.flatten().flatten().map(|entry| entry.path()) {
-            if path.extension().is_some_and(|extension| extension == FRESH) {
+            if path.extension().is_some_and(|extension| extension == TEMP_EXTENSION) {
                 let _ = fs::remove_file(path);
             }
         }
@@ -213,9 +213,9 @@ impl Ledger {
     }
 
     /// Everything remembered of pods.
-    pub fn records(&self) -> Result<BTreeMap<InstanceId, Record>, LedgerError> {
+    pub fn records(&self) -> Result<BTreeMap<InstanceId, PodRecord>, LedgerError> {
         let mut records = BTreeMap::new();
-        let directory = self.pods();
+        let directory = self.pods_dir();
         for entry in fs::read_dir(&directory).map_err(|source| LedgerError::Io { path: directory.clone(), source })?.flatten() {
             let name = entry.file_name();
             let id = name.to_str().and_then(|name| name.strip_suffix(".json")).and_then(|id| id.parse().ok());
@@ -229,22 +229,22 @@ impl Ledger {
     }
 
     /// Writes the assignment down.
-    pub fn write_assignment(&self, told: &Assignment) -> Result<(), LedgerError> {
-        store(&self.assignment_path(), told)
+    pub fn write_assignment(&self, assignment: &Assignment) -> Result<(), LedgerError> {
+        store(&self.assignment_path(), assignment)
     }
 
     /// Remembers a pod.
-    pub fn write_record(&self, id: InstanceId, record: &Record) -> Result<(), LedgerError> {
+    pub fn write_record(&self, id: InstanceId, record: &PodRecord) -> Result<(), LedgerError> {
         store(&self.record_path(id), record)
     }
 
     /// Forgets a pod.
-    pub fn forget(&self, id: InstanceId) -> Result<(), LedgerError> {
+    pub fn remove_record(&self, id: InstanceId) -> Result<(), LedgerError> {
         remove(self.record_path(id))
     }
 
     /// Forgets the assignment: this server is no longer told anything.
-    pub fn forget_assignment(&self) -> Result<(), LedgerError> {
+    pub fn remove_assignment(&self) -> Result<(), LedgerError> {
         remove(self.assignment_path())
     }
 
@@ -252,31 +252,31 @@ impl Ledger {
         self.directory.join("assignment.json")
     }
 
-    fn pods(&self) -> PathBuf {
+    fn pods_dir(&self) -> PathBuf {
         self.directory.join("pods")
     }
 
     fn record_path(&self, id: InstanceId) -> PathBuf {
-        self.pods().join(format!("{id}.json"))
+        self.pods_dir().join(format!("{id}.json"))
     }
 }
 
 /// May `offered` take the place of what is held? `Ok(false)`: it is the same. Pure.
-pub fn admit(own: &Name, held: Option<&Arc<Assignment>>, offered: &Assignment) -> Result<bool, Refused> {
+pub fn admit(own: &Name, held: Option<&Arc<Assignment>>, offered: &Assignment) -> Result<bool, AssignmentRejected> {
     if offered.server != *own {
-        return Err(Refused::Stranger { offered: offered.server.clone(), own: own.clone() });
+        return Err(AssignmentRejected::WrongServer { offered: offered.server.clone(), own: own.clone() });
     }
     if let Some((_, pod)) = offered.pods.iter().find(|(_, pod)| !offered.templates.contains_key(&pod.template)) {
-        return Err(Refused::NoTemplate(pod.display.clone(), pod.template.clone()));
+        return Err(AssignmentRejected::NoTemplate(pod.display.clone(), pod.template.clone()));
     }
     match held {
         None => Ok(true),
         Some(held) if offered.generation > held.generation => Ok(true),
         Some(held) if offered.generation < held.generation => {
-            Err(Refused::Older { offered: offered.generation, held: held.generation })
+            Err(AssignmentRejected::Older { offered: offered.generation, held: held.generation })
         }
         Some(held) if **held == *offered => Ok(false),
-        Some(_) => Err(Refused::Different(offered.generation)),
+        Some(_) => Err(AssignmentRejected::Different(offered.generation)),
     }
 }
 
@@ -306,17 +306,17 @@ fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, LedgerError> {
 fn store<T: Serialize>(path: &Path, content: T) -> Result<(), LedgerError> {
     let failed = |source: io::Error| LedgerError::Io { path: path.to_owned(), source };
     let bytes = serde_json::to_vec(&Versioned { version: VERSION, content }).map_err(|error| failed(error.into()))?;
-    let fresh = path.with_extension(FRESH);
+    let fresh = path.with_extension(TEMP_EXTENSION);
     let open = || File::options().write(true).create(true).truncate(true).mode(0o600).open(&fresh);
     let written = open().and_then(|mut file| file.write_all(&bytes)).and_then(|()| fs::rename(&fresh, path));
     written.or_else(|error| {
         let _ = fs::remove_file(&fresh);
-        in_place(path, &bytes).map_err(|_| failed(error))
+        write_in_place(path, &bytes).map_err(|_| failed(error))
     })
 }
 
 /// Writes to the blocks that a file has already.
-fn in_place(path: &Path, bytes: &[u8]) -> io::Result<()> {
+fn write_in_place(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::options().write(true).open(path)?;
     let written = file.write_all(bytes).and_then(|()| file.set_len(bytes.len() as u64));
     written.inspect_err(|_| drop(fs::remove_file(path)))
@@ -342,17 +342,17 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let ledger = Ledger::open(directory.path()).unwrap();
         assert_eq!(ledger.assignment().unwrap(), None);
-        let mut told = testing::assignment(4);
-        told.pods.insert(InstanceId(0x2a), testing::pod("c1", 5));
-        ledger.write_assignment(&told).unwrap();
-        let record = Record { starts: 2, ..Record::new("c1".to_owned(), ContainerKind::App) };
+        let mut assignment = testing::assignment(4);
+        assignment.pods.insert(InstanceId(0x2a), testing::pod("c1", 5));
+        ledger.write_assignment(&assignment).unwrap();
+        let record = PodRecord { starts: 2, ..PodRecord::new("c1".to_owned(), ContainerKind::App) };
         ledger.write_record(InstanceId(0x2a), &record).unwrap();
         let next = Ledger::open(directory.path()).unwrap();
-        assert_eq!(next.assignment().unwrap(), Some(told));
+        assert_eq!(next.assignment().unwrap(), Some(assignment));
         assert_eq!(next.records().unwrap(), BTreeMap::from([(InstanceId(0x2a), record)]));
-        next.forget(InstanceId(0x2a)).unwrap();
-        next.forget(InstanceId(0x2a)).unwrap();
-        next.forget_assignment().unwrap();
+        next.remove_record(InstanceId(0x2a)).unwrap();
+        next.remove_record(InstanceId(0x2a)).unwrap();
+        next.remove_assignment().unwrap();
         assert!(next.records().unwrap().is_empty() && next.assignment().unwrap().is_none());
     }
 
@@ -368,22 +368,22 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_beside_is_written_in_place_and_left_overs_go() {
+    fn writes_fall_back_to_in_place_and_temp_files_are_removed() {
         let directory = tempfile::tempdir().unwrap();
         let ledger = Ledger::open(directory.path()).unwrap();
         ledger.write_assignment(&testing::assignment(4)).unwrap();
         // A directory in the way stands for a disk without room for another file.
-        let beside = ledger.assignment_path().with_extension(FRESH);
+        let beside = ledger.assignment_path().with_extension(TEMP_EXTENSION);
         fs::create_dir(&beside).unwrap();
         ledger.write_assignment(&testing::assignment(5)).unwrap();
         assert_eq!(ledger.assignment().unwrap(), Some(testing::assignment(5)));
-        assert!(ledger.write_record(InstanceId(1), &Record::new("c1".to_owned(), ContainerKind::App)).is_ok());
+        assert!(ledger.write_record(InstanceId(1), &PodRecord::new("c1".to_owned(), ContainerKind::App)).is_ok());
         fs::remove_dir(&beside).unwrap();
         fs::write(&beside, "half").unwrap();
-        fs::write(ledger.pods().join("01.new"), "half").unwrap();
+        fs::write(ledger.pods_dir().join("01.new"), "half").unwrap();
         Ledger::open(directory.path()).unwrap();
         let left = |directory: &Path| fs::read_dir(directory).unwrap().count();
-        assert_eq!((left(directory.path()), left(&ledger.pods())), (2, 1));
+        assert_eq!((left(directory.path()), left(&ledger.pods_dir())), (2, 1));
     }
 
     #[test]
@@ -395,10 +395,10 @@ mod tests {
         assert_eq!(admit(&own, None, &held), Ok(true));
         assert_eq!(admit(&own, Some(&held), &testing::assignment(6)), Ok(true));
         assert_eq!(admit(&own, Some(&held), &testing::assignment(5)), Ok(false));
-        assert_eq!(admit(&own, Some(&held), &different), Err(Refused::Different(5)));
-        assert_eq!(admit(&own, Some(&held), &testing::assignment(4)), Err(Refused::Older { offered: 4, held: 5 }));
-        assert!(matches!(admit(&testing::name("s2"), None, &held), Err(Refused::Stranger { .. })));
+        assert_eq!(admit(&own, Some(&held), &different), Err(AssignmentRejected::Different(5)));
+        assert_eq!(admit(&own, Some(&held), &testing::assignment(4)), Err(AssignmentRejected::Older { offered: 4, held: 5 }));
+        assert!(matches!(admit(&testing::name("s2"), None, &held), Err(AssignmentRejected::WrongServer { .. })));
         different.templates.clear();
-        assert!(matches!(admit(&own, None, &different), Err(Refused::NoTemplate(..))));
+        assert!(matches!(admit(&own, None, &different), Err(AssignmentRejected::NoTemplate(..))));
     }
 }

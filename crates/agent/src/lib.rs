@@ -62,17 +62,17 @@ mod withheld;
 mod worker;
 
 pub use archive::worker as cp_worker;
-pub use changes::{ChangedReceiver, changed};
-pub use deliver::keep_in_memory;
-pub use disk::make_room;
-pub use moved::{Follow, is_own};
-pub use renew::Renewed;
+pub use changes::{ChangedReceiver, change_channel};
+pub use deliver::mount_projected_tmpfs;
+pub use disk::release_reserve_if_full;
+pub use moved::{OnManagerMoved, is_local_address};
+pub use renew::OnRenewed;
 
 use api::{assignment::Assignment, name::Name, server::ServerFacts};
 use base::supervise::Scope;
 use driver::{Builder, Content, Images, LinkKeys, Network, Ports, Reach, Runtime, runtime::Inspect};
 use engine::Engine;
-use inner::Setup;
+use inner::EngineConfig;
 use std::{
     net::{IpAddr, SocketAddr},
     path::PathBuf,
@@ -91,11 +91,11 @@ pub struct Options {
     /// The address that was chosen for the server. None: it is none of its own, since a router stands before it, and never changes.
     pub address: Option<IpAddr>,
     /// Called when the manager has moved.
-    pub follow: Follow,
+    pub follow: OnManagerMoved,
     /// The server's certificate and key.
     pub identity: Identity,
     /// Called when there is another certificate.
-    pub renewed: Renewed,
+    pub renewed: OnRenewed,
     /// Holds ledger and volumes.
     pub state_dir: PathBuf,
     /// Made at the start if it is not there; sockets are in it.
@@ -166,22 +166,22 @@ pub enum AgentError {
 pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, scope: Scope) -> Result<(), AgentError> {
     let run_dir = options.run_dir.clone();
     std::fs::create_dir_all(&run_dir).map_err(|source| AgentError::Directory { path: run_dir, source })?;
-    let given = options.run_dir.join(deliver::DIRECTORY);
+    let projected_dir = options.run_dir.join(deliver::PROJECTED_DIR);
     let listener = wire::server::bind(options.listen).await?;
-    let setup = Setup {
+    let setup = EngineConfig {
         server: options.server.clone(),
         state_dir: options.state_dir.clone(),
-        given,
+        projected_dir,
         parallel: options.parallel,
         drivers,
         sources: blobs::sources(&options, tokio::runtime::Handle::current()),
         scope: scope.clone(),
     };
     let engine = Engine::start(setup, changed).await?;
-    let manager = Arc::new(moved::Manager::new(options.manager, Arc::clone(&options.follow)));
+    let manager = Arc::new(moved::ManagerLocation::new(options.manager, Arc::clone(&options.follow)));
     let router = serve::router(&engine).layer(axum::Extension(Arc::clone(&manager)));
     let router = router.layer(axum::Extension(serve::metrics::Expiry(options.identity.expires()?)));
-    let grantors = volumes::leases::Grantors {
+    let grantors = volumes::leases::LeaseClient {
         manager: Client::tls(options.manager, &options.identity)?,
         identity: options.identity.clone(),
     };
@@ -189,8 +189,8 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
     let router = router.layer(axum::Extension(grantors));
     let serve = wire::server::serve_tls_on(router, listener, options.identity.clone(), scope.clone());
     scope.component("agent's API", async move { serve.await.map_err(|error| error.message) });
-    tunnel(&options, &scope);
-    let contact = prepare_for_outages(&options, &engine, &scope);
+    start_tunnel(&options, &scope);
+    let contact = start_outage_components(&options, &engine, &scope);
     if let Some(path) = options.discovery_socket.clone() {
         let client = Client::tls(options.manager, &options.identity)?;
         scope.component("endpoints' socket", discovery::serve(client, path, scope.clone()));
@@ -205,7 +205,7 @@ pub async fn run(options: Options, drivers: Drivers, changed: ChangedReceiver, s
 }
 
 /// Starts what works without a manager: the checks of backends, and the socket for commands on this server's containers.
-fn prepare_for_outages(options: &Options, engine: &Engine, scope: &Scope) -> Arc<outage::Contact> {
+fn start_outage_components(options: &Options, engine: &Engine, scope: &Scope) -> Arc<outage::Contact> {
     let contact = Arc::new(outage::Contact::new());
     scope.component("outage", outage::run(Arc::clone(&engine.0), Arc::clone(&contact), options.identity.clone()));
     let router = serve::local::router(engine, Arc::clone(&contact), options.manager);
@@ -217,7 +217,7 @@ fn prepare_for_outages(options: &Options, engine: &Engine, scope: &Scope) -> Arc
     contact
 }
 
-fn tunnel(options: &Options, scope: &Scope) {
+fn start_tunnel(options: &Options, scope: &Scope) {
     let Some(path) = options.tunnel_socket.clone() else { return };
     let (manager, identity, own) = (options.manager, options.identity.clone(), scope.clone());
     scope.component("root's socket", async move {

@@ -15,19 +15,19 @@ use std::{
 };
 
 /// Lines handed out at a time.
-const BATCH: usize = 256;
+const BATCH_LINES: usize = 256;
 /// Longest line that is read; the rest of a longer one is dropped.
-const LINE_MAX: u64 = 1024 * 1024;
+const MAX_LINE_BYTES: u64 = 1024 * 1024;
 /// Bytes looked at together when counting lines from the end.
-const CHUNK: u64 = 64 * 1024;
+const CHUNK_SIZE: u64 = 64 * 1024;
 
 /// No more files are kept.
-const FILES: usize = Logging::FILES_MAX as usize;
+const MAX_FILES: usize = Logging::FILES_MAX as usize;
 /// How often the files are listed again when one of them is put aside meanwhile.
-const LISTINGS: usize = 8;
+const LIST_ATTEMPTS: usize = 8;
 
 /// A file of a log, open: whatever becomes of its name, it can be read, and no other file gets its number.
-struct Kept {
+struct LogFile {
     file: File,
     inode: u64,
 }
@@ -40,15 +40,15 @@ pub struct Reader {
     file: Option<BufReader<File>>,
     inode: u64,
     /// The file after that one, once it is there.
-    next: Option<Kept>,
+    next: Option<LogFile>,
     /// How far into the file it is.
     offset: u64,
     partial: Vec<u8>,
     /// Lines of which only parts have come, of standard output and of standard error.
-    open: [Option<LogLine>; 2],
+    pending: [Option<LogLine>; 2],
     end: Option<LogPosition>,
     /// The file that the end is in is there no more, and so nothing that was before it.
-    past: bool,
+    end_deleted: bool,
 }
 
 impl Reader {
@@ -63,9 +63,9 @@ impl Reader {
             next: None,
             offset: 0,
             partial: Vec::new(),
-            open: [None, None],
+            pending: [None, None],
             end: None,
-            past: false,
+            end_deleted: false,
         };
         let files = reader.files()?;
         let first = match query.tail {
@@ -73,7 +73,7 @@ impl Reader {
             None => files.into_iter().next_back().map(|oldest| (oldest, 0)),
         };
         if let Some((kept, offset)) = first {
-            reader.enter(kept, offset)?;
+            reader.switch_to(kept, offset)?;
         }
         Ok(reader)
     }
@@ -81,26 +81,26 @@ impl Reader {
     /// The same, with nothing of what was written later than this.
     pub fn until(mut self, end: LogPosition) -> Self {
         self.end = Some(end);
-        self.past = self.is_past();
+        self.end_deleted = self.is_end_deleted();
         self
     }
 
-    fn is_past(&self) -> bool {
-        self.end.is_some_and(|end| (0..FILES).all(|age| self.inode_of(age) != Some(end.inode)))
+    fn is_end_deleted(&self) -> bool {
+        self.end.is_some_and(|end| (0..MAX_FILES).all(|age| self.inode_of(age) != Some(end.inode)))
     }
 
     fn is_at_end(&self) -> bool {
-        self.past || self.end.is_some_and(|end| end.inode == self.inode && self.offset >= end.offset)
+        self.end_deleted || self.end.is_some_and(|end| end.inode == self.inode && self.offset >= end.offset)
     }
 
     /// The next lines, at most a few hundred; none: that is all for now.
     pub fn lines(&mut self) -> io::Result<Vec<LogLine>> {
         let mut lines = Vec::new();
-        while lines.len() < BATCH && !self.is_at_end() {
+        while lines.len() < BATCH_LINES && !self.is_at_end() {
             if self.file.is_none()
                 && let Some(oldest) = self.files()?.pop()
             {
-                self.enter(oldest, 0)?;
+                self.switch_to(oldest, 0)?;
             }
             let Some(file) = &mut self.file else { break };
             if read_line(file, &mut self.partial, &mut self.offset)? {
@@ -108,7 +108,7 @@ impl Reader {
                 self.partial.clear();
                 let line = line.and_then(|line| self.join(line));
                 lines.extend(line.filter(|line| line.at >= self.since));
-            } else if !self.turn()? {
+            } else if !self.advance_file()? {
                 break;
             }
         }
@@ -118,7 +118,7 @@ impl Reader {
     /// Puts a line together of its parts; none while there are more to come. Its time is that of its end: who begins to follow then sees it,
     /// and so does who asks for what came since.
     fn join(&mut self, part: LogLine) -> Option<LogLine> {
-        let open = &mut self.open[usize::from(part.stderr)];
+        let open = &mut self.pending[usize::from(part.stderr)];
         if !part.partial && open.is_none() {
             return Some(part);
         }
@@ -126,7 +126,7 @@ impl Reader {
             Some(before) => LogLine { message: before.message + &part.message, ..part },
             None => part,
         };
-        if line.partial && line.message.len() < usize::try_from(LINE_MAX).unwrap_or(usize::MAX) {
+        if line.partial && line.message.len() < usize::try_from(MAX_LINE_BYTES).unwrap_or(usize::MAX) {
             *open = Some(line);
             return None;
         }
@@ -137,22 +137,22 @@ impl Reader {
     }
 
     /// Bytes of lines that are not finished.
-    pub fn waiting(&self) -> usize {
-        self.open.iter().flatten().map(|line| line.message.len()).sum()
+    pub fn pending_bytes(&self) -> usize {
+        self.pending.iter().flatten().map(|line| line.message.len()).sum()
     }
 
     /// What there is of lines that are not finished; what comes of them later is the rest.
-    pub fn unfinished(&mut self) -> Vec<LogLine> {
+    pub fn flush_pending(&mut self) -> Vec<LogLine> {
         let since = self.since;
-        self.open.iter_mut().filter_map(Option::take).filter(|line| line.at >= since).collect()
+        self.pending.iter_mut().filter_map(Option::take).filter(|line| line.at >= since).collect()
     }
 
     /// At the end of a file: whether there is more to read. What was written to it just before it was put aside may have come after that
     /// end was seen, so it is read once more when the next file is there, and only then left.
-    fn turn(&mut self) -> io::Result<bool> {
+    fn advance_file(&mut self) -> io::Result<bool> {
         if let Some(next) = self.next.take() {
             self.partial.clear();
-            self.enter(next, 0)?;
+            self.switch_to(next, 0)?;
             return Ok(true);
         }
         if self.inode_of(0) != Some(self.inode) {
@@ -179,17 +179,17 @@ impl Reader {
 
     /// The files that there are, newest first. Opened in this order, since a file only ever gets older: one that is put aside meanwhile is
     /// met twice, and none is passed over.
-    fn files(&self) -> io::Result<Vec<Kept>> {
-        let mut files: Vec<Kept> = Vec::new();
-        for _ in 0..LISTINGS {
+    fn files(&self) -> io::Result<Vec<LogFile>> {
+        let mut files: Vec<LogFile> = Vec::new();
+        for _ in 0..LIST_ATTEMPTS {
             let newest = self.inode_of(0);
             files.clear();
-            for age in 0..FILES {
+            for age in 0..MAX_FILES {
                 match File::open(self.path(age)) {
                     Ok(file) => {
                         let inode = file.metadata()?.ino();
                         if files.iter().all(|known| known.inode != inode) {
-                            files.push(Kept { file, inode });
+                            files.push(LogFile { file, inode });
                         }
                     }
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -203,16 +203,16 @@ impl Reader {
         Ok(files)
     }
 
-    fn enter(&mut self, Kept { mut file, inode }: Kept, offset: u64) -> io::Result<()> {
+    fn switch_to(&mut self, LogFile { mut file, inode }: LogFile, offset: u64) -> io::Result<()> {
         file.seek(SeekFrom::Start(offset))?;
         (self.file, self.inode, self.offset) = (Some(BufReader::new(file)), inode, offset);
-        self.past = self.is_past();
+        self.end_deleted = self.is_end_deleted();
         Ok(())
     }
 }
 
 /// Which file, and where in it, the last so many lines begin; the files are given newest first.
-fn tail_start(files: Vec<Kept>, mut lines: usize) -> io::Result<Option<(Kept, u64)>> {
+fn tail_start(files: Vec<LogFile>, mut lines: usize) -> io::Result<Option<(LogFile, u64)>> {
     let mut oldest = None;
     for kept in files {
         match line_from_end(&kept.file, lines)? {
@@ -225,11 +225,11 @@ fn tail_start(files: Vec<Kept>, mut lines: usize) -> io::Result<Option<(Kept, u6
 }
 
 /// The last lines of a container's log; none when they cannot be read.
-pub fn last(directory: &Path, container: &Name, count: usize) -> Vec<LogLine> {
+pub fn tail(directory: &Path, container: &Name, count: usize) -> Vec<LogLine> {
     let query = LogQuery { tail: Some(count), ..LogQuery::default() };
     let read = |mut reader: Reader| {
         let lines = reader.lines()?;
-        Ok(lines.into_iter().chain(reader.unfinished()).collect())
+        Ok(lines.into_iter().chain(reader.flush_pending()).collect())
     };
     Reader::open(directory, container, &query).and_then(read).unwrap_or_default()
 }
@@ -243,7 +243,7 @@ fn read_line(file: &mut BufReader<File>, line: &mut Vec<u8>, count: &mut u64) ->
         }
         let end = buffer.iter().position(|byte| *byte == b'\n');
         let taken = end.unwrap_or(buffer.len());
-        let room = usize::try_from(LINE_MAX).unwrap_or(usize::MAX).saturating_sub(line.len());
+        let room = usize::try_from(MAX_LINE_BYTES).unwrap_or(usize::MAX).saturating_sub(line.len());
         line.extend_from_slice(&buffer[..taken.min(room)]);
         let read = end.map_or(taken, |end| end + 1);
         file.consume(read);
@@ -255,23 +255,23 @@ fn read_line(file: &mut BufReader<File>, line: &mut Vec<u8>, count: &mut u64) ->
 }
 
 /// How a stored part of a line ends that is not its last ([`LogLine::partial`]).
-const GOES_ON: &[u8] = b",\"p\":true}";
+const PARTIAL_SUFFIX: &[u8] = b",\"p\":true}";
 
 /// Where the last so many lines begin, or how many there are if they are fewer. One that is not finished is one.
 fn line_from_end(file: &File, lines: usize) -> io::Result<Result<u64, usize>> {
     let length = file.metadata()?.len();
     let (mut end, mut seen) = (length, 0);
     // In front of each piece, enough to see whether a line goes on at its beginning.
-    let before = GOES_ON.len() as u64;
-    let mut buffer = vec![0; usize::try_from((CHUNK + before).min(length)).unwrap_or(0)];
+    let before = PARTIAL_SUFFIX.len() as u64;
+    let mut buffer = vec![0; usize::try_from((CHUNK_SIZE + before).min(length)).unwrap_or(0)];
     while end > 0 {
-        let start = end.saturating_sub(CHUNK);
+        let start = end.saturating_sub(CHUNK_SIZE);
         let from = start.saturating_sub(before);
         let chunk = &mut buffer[..usize::try_from(end - from).unwrap_or(0)];
         read_at(file, chunk, from)?;
         let first = usize::try_from(start - from).unwrap_or(0);
         for (index, _) in chunk.iter().enumerate().skip(first).rev().filter(|(_, byte)| **byte == b'\n') {
-            let goes_on = chunk[..index].ends_with(GOES_ON);
+            let goes_on = chunk[..index].ends_with(PARTIAL_SUFFIX);
             let is_last = from + index as u64 + 1 == length;
             if goes_on && !is_last {
                 continue;
@@ -400,7 +400,7 @@ mod tests {
 
     /// However the files are put aside while somebody reads, each line comes once.
     #[test]
-    fn nothing_is_lost_or_doubled_while_files_are_put_aside() {
+    fn no_line_is_lost_or_duplicated_during_rotation() {
         const ROUNDS: u64 = 3000;
         const LINES: u64 = 7;
         let log = Log::new();
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_where_it_is_told_however_the_files_are_rotated() {
+    fn stops_at_the_end_position_however_the_files_are_rotated() {
         let log = Log::new();
         log.write("main.log.1", 0..300);
         log.write("main.log", 300..600);
@@ -436,7 +436,7 @@ mod tests {
         log.write("main.log", 600..610);
         assert_eq!(numbers(&mut log.open(None, 0).until(end)), (0..600).collect::<Vec<_>>());
         let mut reader = log.open(None, 0).until(end);
-        assert_eq!(reader.lines().unwrap().len(), BATCH);
+        assert_eq!(reader.lines().unwrap().len(), BATCH_LINES);
         log.rotate();
         log.write("main.log", 610..620);
         assert_eq!(numbers(&mut reader).last(), Some(&599));
@@ -467,7 +467,10 @@ mod tests {
         let texts = |lines: Vec<LogLine>| lines.into_iter().map(|line| line.message).collect::<Vec<_>>();
         let mut reader = log.open(None, 0);
         assert_eq!(texts(reader.lines().unwrap()), ["first", "bad", "long", "last"]);
-        assert_eq!((reader.waiting(), texts(reader.unfinished()), reader.waiting()), (6, vec!["Sure? ".to_owned()], 0));
+        assert_eq!(
+            (reader.pending_bytes(), texts(reader.flush_pending()), reader.pending_bytes()),
+            (6, vec!["Sure? ".to_owned()], 0)
+        );
         write("main.log", &[(9, false, "y", false)]);
         assert_eq!(texts(reader.lines().unwrap()), ["y"]);
         assert_eq!(texts(log.open(None, 6).lines().unwrap()), ["long", "last", "Sure? y"], "its time is that of its end");
@@ -475,7 +478,7 @@ mod tests {
             assert_eq!(texts(log.open(Some(tail), 0).lines().unwrap()), wanted, "tail {tail}");
         }
         write("main.log", &[(10, false, "again? ", true)]);
-        assert_eq!(texts(last(log.0.path(), &testing::name("main"), 2)), ["Sure? y", "again? "]);
+        assert_eq!(texts(tail(log.0.path(), &testing::name("main"), 2)), ["Sure? y", "again? "]);
     }
 
     #[test]
@@ -485,7 +488,7 @@ mod tests {
         fs::OpenOptions::new().append(true).open(log.path("main.log")).unwrap().write_all(b"junk\n").unwrap();
         log.write("main.log", 3..4);
         assert_eq!(numbers(&mut log.open(None, 0)), [0, 1, 2, 3]);
-        assert_eq!(last(log.0.path(), &testing::name("main"), 1)[0].message, "3");
-        assert!(last(log.0.path(), &testing::name("other"), 1).is_empty());
+        assert_eq!(tail(log.0.path(), &testing::name("main"), 1)[0].message, "3");
+        assert!(tail(log.0.path(), &testing::name("other"), 1).is_empty());
     }
 }

@@ -10,9 +10,9 @@ pub use contact::Contact;
 pub use probe::{STATUS_PATH, StatusRequest};
 
 use crate::{
-    inner::Inner,
+    inner::AgentContext,
     state::State,
-    told::Told,
+    told::Desired,
     withheld::{Status, Withheld},
 };
 use api::{
@@ -26,65 +26,65 @@ use tokio::time::sleep;
 use wire::identity::Identity;
 
 /// Silence of the manager after which this server checks its backends itself. One lost acknowledgement stays below it.
-const SILENCE: Duration = Duration::from_millis(1250);
+const SILENCE_THRESHOLD: Duration = Duration::from_millis(1250);
 /// Time between two decisions during an outage.
 const DECISION_PERIOD: Duration = Duration::from_millis(250);
 /// How long withheld backends stay out after the manager is back, unless they recover. A manager that has just started needs up to
 /// seven seconds to find that a server is lost.
-const HANDOVER: Duration = Duration::from_secs(15);
+const HANDOVER_PERIOD: Duration = Duration::from_secs(15);
 
 /// Runs until shutdown.
-pub async fn run(inner: Arc<Inner>, contact: Arc<Contact>, identity: Identity) -> Result<(), String> {
+pub async fn run(ctx: Arc<AgentContext>, contact: Arc<Contact>, identity: Identity) -> Result<(), String> {
     loop {
         // An agent that restarts during an outage goes on with the saved set at once.
-        if inner.lock().withheld.is_empty() {
-            contact.wait_for_silence(SILENCE).await;
+        if ctx.lock().withheld.is_empty() {
+            contact.wait_for_silence(SILENCE_THRESHOLD).await;
         }
-        let told = inner.lock().told.clone();
-        let Some(told) = told else {
-            sleep(SILENCE).await;
+        let assignment = ctx.lock().assignment.clone();
+        let Some(assignment) = assignment else {
+            sleep(SILENCE_THRESHOLD).await;
             continue;
         };
-        inner.lock().peers.clear();
+        ctx.lock().peers.clear();
         tokio::select! {
-            () = probe::run(&inner, &told, &identity) => {}
-            () = decide(&inner, &contact, told.generation) => {}
+            () = probe::run(&ctx, &assignment, &identity) => {}
+            () = decide(&ctx, &contact, assignment.generation) => {}
         }
     }
 }
 
 /// Applies the answers of the other servers until the manager has taken over, or until the probes need a newer assignment.
-async fn decide(inner: &Arc<Inner>, contact: &Contact, generation: u64) {
+async fn decide(ctx: &Arc<AgentContext>, contact: &Contact, generation: u64) {
     let mut last_silent = base::env::timer();
     loop {
         sleep(DECISION_PERIOD).await;
-        let (now, is_silent) = (base::env::timer(), contact.silence() >= SILENCE);
+        let (now, is_silent) = (base::env::timer(), contact.silence() >= SILENCE_THRESHOLD);
         if is_silent {
             last_silent = now;
         }
         let (next, is_outdated) = {
-            let state = inner.lock();
-            let (Some(told), Some(own)) = (&state.told, own_status(&state)) else { return };
-            let mut next = state.withheld.next(told, &own, &state.peers, base::env::timer());
+            let state = ctx.lock();
+            let (Some(assignment), Some(own)) = (&state.assignment, own_status(&state)) else { return };
+            let mut next = state.withheld.next(assignment, &own, &state.peers, base::env::timer());
             if !is_silent {
                 next.limit_to(&state.withheld);
             }
-            (if now < last_silent + HANDOVER { next } else { Withheld::default() }, told.generation != generation)
+            (if now < last_silent + HANDOVER_PERIOD { next } else { Withheld::default() }, assignment.generation != generation)
         };
         let is_over = if is_silent { is_outdated } else { next.is_empty() };
-        apply(inner, next).await;
+        apply(ctx, next).await;
         if is_over {
             return;
         }
     }
 }
 
-async fn apply(inner: &Arc<Inner>, next: Withheld) {
-    if std::mem::replace(&mut inner.lock().withheld, next.clone()) == next {
+async fn apply(ctx: &Arc<AgentContext>, next: Withheld) {
+    if std::mem::replace(&mut ctx.lock().withheld, next.clone()) == next {
         return;
     }
-    publish_names(inner);
-    inner.network.wake();
+    publish_names(ctx);
+    ctx.network.wake();
     if next.is_empty() {
         tracing::info!("all backends of the assignment are in use again");
     } else {
@@ -92,7 +92,7 @@ async fn apply(inner: &Arc<Inner>, next: Withheld) {
             [&next.stopped, &next.unreachable].map(|keys| keys.iter().map(|key| key.0).collect::<BTreeSet<_>>());
         tracing::warn!(?stopped, ?unreachable, isolated = next.isolated, "backends are taken out without the manager");
     }
-    let path = file(inner);
+    let path = withheld_file(ctx);
     if let Ok(Err(error)) = Scope::blocking(move || save(&path, &next)).await {
         tracing::warn!(%error, "cannot save the withheld backends, so the next agent has to find them again");
     }
@@ -100,15 +100,15 @@ async fn apply(inner: &Arc<Inner>, next: Withheld) {
 
 /// Gives the DNS server the assignment's names without the withheld backends. The lock is held so that an older table cannot overtake
 /// a newer one; the driver only puts the table into a channel.
-pub fn publish_names(inner: &Inner) {
-    let state = inner.lock();
-    let Some(told) = &state.told else { return };
+pub fn publish_names(ctx: &AgentContext) {
+    let state = ctx.lock();
+    let Some(assignment) = &state.assignment else { return };
     if state.withheld.is_empty() {
-        (inner.drivers.names)(told);
+        (ctx.drivers.names)(assignment);
     } else {
-        (inner.drivers.names)(&Assignment {
-            names: Arc::new(state.withheld.filter_names(&told.names)),
-            ..Assignment::clone(told)
+        (ctx.drivers.names)(&Assignment {
+            names: Arc::new(state.withheld.filter_names(&assignment.names)),
+            ..Assignment::clone(assignment)
         });
     }
 }
@@ -116,8 +116,8 @@ pub fn publish_names(inner: &Inner) {
 /// Which instances serve on this server. None before the first assignment.
 pub fn own_status(state: &State) -> Option<Status> {
     let (now, mut status, mut serving_names) = (base::env::timer(), Status::default(), BTreeSet::new());
-    for id in state.told.as_ref()?.pods.keys() {
-        let (Some(told), Some(pod)) = (state.told(*id), state.pods.get(id)) else { continue };
+    for id in state.assignment.as_ref()?.pods.keys() {
+        let (Some(told), Some(pod)) = (state.desired(*id), state.pods.get(id)) else { continue };
         let serves = pod.health() == Health::Healthy && state.phase(*id, pod, now) == Phase::Running;
         if serves {
             status.serving.extend(told.pod.leases.iter().map(|lease| lease.address).chain([told.pod.address]));
@@ -132,7 +132,7 @@ pub fn own_status(state: &State) -> Option<Status> {
 }
 
 /// The names under which the manager's table lists an instance.
-fn dns_names(told: &Told<'_>) -> Vec<String> {
+fn dns_names(told: &Desired<'_>) -> Vec<String> {
     let own = match told.pod.display.split_once('/') {
         Some((job, slot)) => vec![job.to_owned(), format!("tasks.{job}"), format!("{job}-{slot}.{job}")],
         None => vec![told.pod.display.clone()],
@@ -141,13 +141,13 @@ fn dns_names(told: &Told<'_>) -> Vec<String> {
 }
 
 /// The set is saved in the run directory: it outlives the agent, and not a reboot.
-fn file(inner: &Inner) -> PathBuf {
-    inner.given.with_file_name("withheld.json")
+fn withheld_file(ctx: &AgentContext) -> PathBuf {
+    ctx.projected_dir.with_file_name("withheld.json")
 }
 
 /// The set that the previous agent saved. A missing or damaged file means that nothing is withheld.
-pub fn load(inner: &Inner) -> Withheld {
-    fs::read(file(inner)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+pub fn load(ctx: &AgentContext) -> Withheld {
+    fs::read(withheld_file(ctx)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
 }
 
 fn save(path: &std::path::Path, withheld: &Withheld) -> io::Result<()> {

@@ -1,8 +1,8 @@
 //! Keeps the kernel's network as the assignment says: at once when that changes, and verified now and then.
 
-use crate::{dataplane, inner::Inner};
+use crate::{dataplane, inner::AgentContext};
 use api::{
-    dataplane::{Dataplane, OWN_PORTS},
+    dataplane::{Dataplane, RESERVED_PORTS},
     mesh::{OwnKeys, Rotation},
     report::HeldPort,
     spec::{FIRST_EPHEMERAL_PORT, Protocol},
@@ -16,58 +16,60 @@ use tokio::time::Instant;
 
 /// The network is made true again this often: a firewall that is restarted removes all rules, and a network service all links that it does not
 /// know. Where nothing was changed that is a few questions to the kernel.
-const LOOK: Duration = Duration::from_secs(2);
+const REAPPLY_INTERVAL: Duration = Duration::from_secs(2);
 /// What else there is on the server is looked at this often: firewalls that are in the way, ports of programs.
-const VERIFY: Duration = Duration::from_secs(60);
+const HOST_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Looks for ever.
-pub async fn run(inner: Arc<Inner>) -> Result<(), String> {
-    reconcile::run(&inner.network, LOOK, || look(Arc::clone(&inner))).await
+pub async fn run(ctx: Arc<AgentContext>) -> Result<(), String> {
+    reconcile::run(&ctx.network, REAPPLY_INTERVAL, || reconcile_once(Arc::clone(&ctx))).await
 }
 
-async fn look(inner: Arc<Inner>) -> Outcome {
-    let Some((generation, wanted)) = wanted(&inner) else { return Outcome::Settled };
+async fn reconcile_once(ctx: Arc<AgentContext>) -> Outcome {
+    let Some((generation, wanted)) = pending_dataplane(&ctx) else { return Outcome::Done };
     let done = match wanted {
-        Some(wanted) => ensure(&inner, wanted).await,
+        Some(wanted) => ensure(&ctx, wanted).await,
         None => Ok(()),
     };
     match done {
         Ok(()) => {
-            let before = std::mem::replace(&mut inner.lock().current, generation);
+            let before = std::mem::replace(&mut ctx.lock().applied_generation, generation);
             if before != generation {
-                inner.dirty.wake();
+                ctx.dirty.wake();
             }
-            Outcome::Settled
+            Outcome::Done
         }
         Err(why) => {
             tracing::warn!(why, "network");
-            inner.problem("network", Some(format!("network: {why}")));
+            ctx.set_problem("network", Some(format!("network: {why}")));
             Outcome::Failed
         }
     }
 }
 
 /// The generation this server is told of, and what has to be made for it: nothing when it is what was made lately.
-fn wanted(inner: &Inner) -> Option<(u64, Option<Dataplane>)> {
-    let state = inner.lock();
-    let told = state.told.as_ref()?;
-    let mut wanted = dataplane::dataplane(told);
+fn pending_dataplane(ctx: &AgentContext) -> Option<(u64, Option<Dataplane>)> {
+    let state = ctx.lock();
+    let assignment = state.assignment.as_ref()?;
+    let mut wanted = dataplane::dataplane(assignment);
     state.withheld.filter_routes(&mut wanted.routes);
-    let fresh = |(made, at): &(Dataplane, Instant)| *made == wanted && base::env::timer().saturating_duration_since(*at) < LOOK;
-    Some((told.generation, (!state.applied.as_ref().is_some_and(fresh)).then_some(wanted)))
+    let fresh = |(made, at): &(Dataplane, Instant)| {
+        *made == wanted && base::env::timer().saturating_duration_since(*at) < REAPPLY_INTERVAL
+    };
+    Some((assignment.generation, (!state.applied.as_ref().is_some_and(fresh)).then_some(wanted)))
 }
 
-async fn ensure(inner: &Arc<Inner>, wanted: Dataplane) -> Result<(), String> {
+async fn ensure(ctx: &Arc<AgentContext>, wanted: Dataplane) -> Result<(), String> {
     let now = base::env::timer();
-    let (network, ports) = (Arc::clone(&inner.drivers.network), Arc::clone(&inner.drivers.ports));
-    let verify = inner.lock().verified.is_none_or(|at| now.saturating_duration_since(at) >= VERIFY);
-    let keys = rotate(inner, wanted.mesh.rotation).await;
+    let (network, ports) = (Arc::clone(&ctx.drivers.network), Arc::clone(&ctx.drivers.ports));
+    let verify = ctx.lock().verified.is_none_or(|at| now.saturating_duration_since(at) >= HOST_SCAN_INTERVAL);
+    let keys = rotate(ctx, wanted.mesh.rotation).await;
     let (made, taken, result) = Scope::blocking(move || {
         let (ranges, singles): (Vec<_>, Vec<_>) = wanted.routes.iter().partition(|route| route.count > 1);
-        let mut taken = ports.keep(&singles.iter().map(|route| (route.port, route.protocol)).collect());
-        let mut open = without(&wanted, &taken);
+        let mut taken = ports.reserve(&singles.iter().map(|route| (route.port, route.protocol)).collect());
+        let mut open = without_taken_ports(&wanted, &taken);
         if !ranges.is_empty() {
-            taken.extend(spare_server_ports(&mut open, &ports.held()));
+            taken.extend(exclude_server_ports(&mut open, &ports.held()));
         }
         let result = network.ensure(&open);
         let seen = if verify { Some((network.problems(), ports.held())) } else { None };
@@ -75,43 +77,43 @@ async fn ensure(inner: &Arc<Inner>, wanted: Dataplane) -> Result<(), String> {
     })
     .await?;
     let seen = result.map_err(|error| error.message)?;
-    let is_news = verify || inner.lock().applied.as_ref().is_none_or(|(before, _)| *before != made);
-    inner.lock().applied = Some((made, now));
-    if std::mem::replace(&mut inner.lock().keys, keys) != keys {
-        inner.dirty.wake();
+    let is_news = verify || ctx.lock().applied.as_ref().is_none_or(|(before, _)| *before != made);
+    ctx.lock().applied = Some((made, now));
+    if std::mem::replace(&mut ctx.lock().keys, keys) != keys {
+        ctx.dirty.wake();
     }
-    inner.problem("network", None);
-    inner.problem("ports", complaint(&taken));
+    ctx.set_problem("network", None);
+    ctx.set_problem("ports", port_conflict_message(&taken));
     if let Some((problems, held)) = seen {
-        inner.problem("firewall", Some(problems.join("; ")).filter(|text| !text.is_empty()));
-        let mut state = inner.lock();
+        ctx.set_problem("firewall", Some(problems.join("; ")).filter(|text| !text.is_empty()));
+        let mut state = ctx.lock();
         // Ephemeral UDP ports mostly belong to clients that wait for an answer, so reports leave them out.
         state.ports =
             held.into_iter().filter(|held| held.protocol == Protocol::Tcp || held.port < FIRST_EPHEMERAL_PORT).collect();
         state.verified = Some(now);
         drop(state);
-        inner.dirty.wake();
+        ctx.dirty.wake();
     }
     if is_news {
-        inner.kick_all();
+        ctx.wake_all_workers();
     }
     Ok(())
 }
 
 /// Does this server's part of a key rotation. When that fails the old key stays in use, and the next look tries again.
-async fn rotate(inner: &Inner, rotation: Option<Rotation>) -> Option<OwnKeys> {
-    let keys = Arc::clone(&inner.drivers.keys);
+async fn rotate(ctx: &AgentContext, rotation: Option<Rotation>) -> Option<OwnKeys> {
+    let keys = Arc::clone(&ctx.drivers.keys);
     let done = match rotation {
         Some(rotation) => Scope::blocking(move || keys.rotate(&rotation)).await.ok(),
         None => None,
     };
     let done = done.transpose();
-    inner.problem("keys", done.as_ref().err().map(|error| format!("key rotation: {}", error.message)));
+    ctx.set_problem("keys", done.as_ref().err().map(|error| format!("key rotation: {}", error.message)));
     done.ok().flatten()
 }
 
 /// The network without the published ports that programs of the server have: those were there first.
-fn without(wanted: &Dataplane, taken: &[HeldPort]) -> Dataplane {
+fn without_taken_ports(wanted: &Dataplane, taken: &[HeldPort]) -> Dataplane {
     let mut open = wanted.clone();
     open.routes.retain(|route| route.count > 1 || !taken.iter().any(|held| route.ports().contains(held.port, held.protocol)));
     open
@@ -119,11 +121,11 @@ fn without(wanted: &Dataplane, taken: &[HeldPort]) -> Dataplane {
 
 /// Leaves Roost's own ports and those of the server's programs out of the published ranges. No sockets reserve a range, so a program can
 /// take one of its ports at any time. Returns the ports to report, which excludes ephemeral UDP ports.
-fn spare_server_ports(dataplane: &mut Dataplane, held: &[HeldPort]) -> Vec<HeldPort> {
+fn exclude_server_ports(dataplane: &mut Dataplane, held: &[HeldPort]) -> Vec<HeldPort> {
     let mut lost = Vec::new();
     for route in dataplane.routes.iter_mut().filter(|route| route.count > 1 && route.vip.is_none()) {
         let range = route.ports();
-        let own = OWN_PORTS.iter().map(|(port, protocol, _)| (*port, *protocol));
+        let own = RESERVED_PORTS.iter().map(|(port, protocol, _)| (*port, *protocol));
         let used = own.chain(held.iter().map(|held| (held.port, held.protocol)));
         route.except = used.filter(|(port, protocol)| range.contains(*port, *protocol)).map(|(port, _)| port).collect();
         route.except.sort_unstable();
@@ -133,9 +135,10 @@ fn spare_server_ports(dataplane: &mut Dataplane, held: &[HeldPort]) -> Vec<HeldP
     lost
 }
 
-fn complaint(taken: &[HeldPort]) -> Option<String> {
-    let one =
-        |held: &HeldPort| format!("port {} is not published here, for {} has it", held.protocol.port(held.port), held.program);
+fn port_conflict_message(taken: &[HeldPort]) -> Option<String> {
+    let one = |held: &HeldPort| {
+        format!("port {} is not published here, for {} has it", held.protocol.format_port(held.port), held.program)
+    };
     (!taken.is_empty()).then(|| taken.iter().map(one).collect::<Vec<_>>().join("; "))
 }
 
@@ -146,8 +149,8 @@ mod tests {
     use api::assignment::Route;
 
     #[test]
-    fn a_port_that_a_program_has_leads_to_nobody_else() {
-        let mut told = testing::assignment(1);
+    fn a_port_that_a_program_uses_is_not_published() {
+        let mut assignment = testing::assignment(1);
         let route = |port, protocol| Route {
             port,
             protocol,
@@ -158,19 +161,19 @@ mod tests {
             spread: Default::default(),
             targets: vec!["10.70.1.2:80".parse().unwrap()],
         };
-        told.routes = Arc::new(vec![route(22, Protocol::Tcp), route(22, Protocol::Udp), route(80, Protocol::Tcp)]);
-        let wanted = dataplane::dataplane(&told);
+        assignment.routes = Arc::new(vec![route(22, Protocol::Tcp), route(22, Protocol::Udp), route(80, Protocol::Tcp)]);
+        let wanted = dataplane::dataplane(&assignment);
         let held = |port, protocol| HeldPort { port, protocol, program: "sshd".to_owned() };
         let taken = [held(22, Protocol::Tcp), held(53, Protocol::Udp)];
-        assert_eq!(without(&wanted, &taken).routes, [route(22, Protocol::Udp), route(80, Protocol::Tcp)]);
-        assert_eq!(without(&wanted, &[]), wanted);
-        assert_eq!(complaint(&taken[..1]).as_deref(), Some("port 22 is not published here, for sshd has it"));
-        assert_eq!(complaint(&[]), None);
+        assert_eq!(without_taken_ports(&wanted, &taken).routes, [route(22, Protocol::Udp), route(80, Protocol::Tcp)]);
+        assert_eq!(without_taken_ports(&wanted, &[]), wanted);
+        assert_eq!(port_conflict_message(&taken[..1]).as_deref(), Some("port 22 is not published here, for sshd has it"));
+        assert_eq!(port_conflict_message(&[]), None);
 
-        told.routes = Arc::new(vec![Route { count: 45_536, ..route(20_000, Protocol::Udp) }]);
+        assignment.routes = Arc::new(vec![Route { count: 45_536, ..route(20_000, Protocol::Udp) }]);
         let taken = [held(20_000, Protocol::Udp), held(20_001, Protocol::Tcp), held(41_641, Protocol::Udp)];
-        let mut open = without(&dataplane::dataplane(&told), &taken);
-        assert_eq!(spare_server_ports(&mut open, &taken), taken[..1]);
+        let mut open = without_taken_ports(&dataplane::dataplane(&assignment), &taken);
+        assert_eq!(exclude_server_ports(&mut open, &taken), taken[..1]);
         assert_eq!(open.routes[0].except, [20_000, 41_641, 51_820]);
     }
 }

@@ -2,17 +2,17 @@
 
 use crate::{
     health::{self, Tracker},
-    ledger::{Failure, Record},
-    steps::{Drain, Link, Step},
+    ledger::{Failure, PodRecord},
+    steps::{DrainProgress, LinkState, Step},
 };
 use api::{
-    dataplane::FurtherLink,
+    dataplane::ExtraLink,
     name::Name,
     report::Health,
-    spec::{After, Condition},
+    spec::{Condition, StartDependency},
 };
 use base::backoff::Backoff;
-use driver::runtime::{PodState, PodStatus, Turn};
+use driver::runtime::{PodState, PodStatus, StartState};
 use std::{
     mem::{Discriminant, discriminant},
     path::PathBuf,
@@ -25,18 +25,18 @@ use tokio::{
 };
 
 /// A program that ran this long was not in trouble: its next pause is short again.
-const STEADY: Duration = Duration::from_secs(10);
+const STABLE_RUN_TIME: Duration = Duration::from_secs(10);
 /// First and longest pause before a program that ended is started again.
-const RESTART: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
+const RESTART_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
 /// First and longest pause before a step that failed is tried again.
-const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
 /// One pod.
 pub struct Pod {
     /// Remembered on disk.
-    pub record: Record,
+    pub record: PodRecord,
     /// As the runtime last said.
-    pub seen: Option<PodStatus>,
+    pub status: Option<PodStatus>,
     /// A namespace or link is here.
     pub linked: bool,
     /// Its namespace, once made or verified.
@@ -44,15 +44,15 @@ pub struct Pod {
     /// The address that its links were made with.
     pub address: Option<std::net::Ipv4Addr>,
     /// Its links to further networks, as they were made.
-    pub further: Vec<FurtherLink>,
+    pub further: Vec<ExtraLink>,
     /// Its checks in the current run.
     pub checks: Vec<Tracker>,
     /// Why the last step failed.
     pub message: Option<String>,
     /// The last lines of a program that ended badly.
-    pub last_words: Vec<String>,
+    pub exit_lines: Vec<String>,
     /// A worker looks after it.
-    pub busy: bool,
+    pub has_worker: bool,
     /// Wakes that worker.
     pub wake: Arc<Notify>,
     /// Its worker is changing what the runtime has of it.
@@ -62,14 +62,14 @@ pub struct Pod {
     /// Somebody reads its files: nothing is done to it meanwhile. Whether it is held still for that.
     pub held: Option<bool>,
     /// Heavy work about it has begun.
-    pub turn: bool,
+    pub work_started: bool,
     /// Counts its runs under this agent.
     pub run: u64,
     /// Processes of it that were killed for want of memory.
-    pub starved: u64,
+    pub oom_kills: u64,
     /// This main process has a mount of a share or pool that has since been replaced.
-    pub stale: Option<u32>,
-    saved: Option<Record>,
+    pub stale_mount_pid: Option<u32>,
+    saved: Option<PodRecord>,
     /// The disk did not take its record.
     unwritten: bool,
     /// Starts lost in a row.
@@ -77,7 +77,7 @@ pub struct Pod {
     began: Option<Instant>,
     passed: bool,
     /// Why a probe has it started again.
-    ailment: Option<String>,
+    restart_reason: Option<String>,
     restart: Backoff,
     restart_at: Option<Instant>,
     retry: Option<Retry>,
@@ -90,9 +90,9 @@ pub struct Pod {
 #[derive(Default)]
 struct Attempt {
     /// The count of restarts that had been asked for.
-    asked: Option<u32>,
+    requested_restarts: Option<u32>,
     /// The step's inputs have changed since it began.
-    is_overtaken: bool,
+    is_outdated: bool,
 }
 
 struct Retry {
@@ -105,39 +105,39 @@ struct Retry {
 #[derive(Clone, Copy)]
 struct DrainWatch {
     began: Instant,
-    quiet: Option<Instant>,
-    looked: Instant,
+    idle_since: Option<Instant>,
+    last_count: Instant,
 }
 
 impl Pod {
     /// A pod nothing is known of but its record.
-    pub fn new(record: Record) -> Self {
+    pub fn new(record: PodRecord) -> Self {
         Self {
             record,
-            seen: None,
+            status: None,
             linked: false,
             netns: None,
             address: None,
             further: Vec::new(),
             checks: Vec::new(),
             message: None,
-            last_words: Vec::new(),
-            busy: false,
+            exit_lines: Vec::new(),
+            has_worker: false,
             wake: Arc::default(),
             acting: false,
             epoch: 0,
             held: None,
-            turn: false,
+            work_started: false,
             run: 0,
-            starved: 0,
-            stale: None,
+            oom_kills: 0,
+            stale_mount_pid: None,
             saved: None,
             unwritten: false,
             failures: 0,
             began: None,
             passed: false,
-            ailment: None,
-            restart: Backoff::new(RESTART.0, RESTART.1),
+            restart_reason: None,
+            restart: Backoff::new(RESTART_BACKOFF.0, RESTART_BACKOFF.1),
             restart_at: None,
             retry: None,
             attempt: Attempt::default(),
@@ -147,35 +147,35 @@ impl Pod {
     }
 
     /// Follows how its program ended: None while it has not, -1 when nobody knows. Outlives the pod.
-    pub fn exit(&self) -> watch::Receiver<Option<i32>> {
+    pub fn subscribe_exit(&self) -> watch::Receiver<Option<i32>> {
         self.exit.subscribe()
     }
 
     /// A pod whose record is on disk.
-    pub fn saved(record: Record) -> Self {
+    pub fn from_saved(record: PodRecord) -> Self {
         Self { saved: Some(record.clone()), ..Self::new(record) }
     }
 
     /// Its record has to be written.
-    pub fn unsaved(&self) -> bool {
+    pub fn needs_save(&self) -> bool {
         self.saved.as_ref() != Some(&self.record)
     }
 
     /// This record has been written; or not, and then it is owed.
-    pub fn mark_saved(&mut self, record: Record, written: bool) {
+    pub fn mark_saved(&mut self, record: PodRecord, written: bool) {
         (self.saved, self.unwritten) = (Some(record), !written);
     }
 
     /// A step begins, when `asked` restarts have been asked for.
-    pub const fn attempting(&mut self, asked: Option<u32>) {
-        self.attempt = Attempt { asked, is_overtaken: false };
+    pub const fn start_attempt(&mut self, requested_restarts: Option<u32>) {
+        self.attempt = Attempt { requested_restarts, is_outdated: false };
     }
 
     /// Has a failed step tried again without a pause. This also holds for a step that is under way and fails later.
-    pub fn try_again_now(&mut self) {
-        self.attempt.is_overtaken = true;
+    pub fn retry_now(&mut self) {
+        self.attempt.is_outdated = true;
         if let Some(retry) = &mut self.retry {
-            (retry.at, retry.backoff) = (None, Backoff::new(RETRY.0, RETRY.1));
+            (retry.at, retry.backoff) = (None, Backoff::new(RETRY_BACKOFF.0, RETRY_BACKOFF.1));
         }
     }
 
@@ -187,43 +187,43 @@ impl Pod {
     }
 
     /// Its checks passed when a former agent looked last.
-    pub fn remembered_healthy(&self) -> bool {
+    pub fn was_healthy_before_adoption(&self) -> bool {
         self.run == 0 && self.saved.as_ref().is_some_and(|record| record.healthy)
     }
 
     /// It is about to be started, and this is on its way to the disk.
-    pub fn starting(&mut self, record: &Record) {
+    pub fn on_starting(&mut self, record: &PodRecord) {
         self.record = record.clone();
         self.saved = Some(record.clone());
     }
 
     /// It has been started.
-    pub fn started(&mut self, checks: Vec<Tracker>, status: PodStatus, now: Instant) {
+    pub fn on_started(&mut self, checks: Vec<Tracker>, status: PodStatus, now: Instant) {
         self.record.starting = false;
         self.record.starts = self.record.starts.saturating_add(1);
-        self.starved = 0;
-        self.seen = Some(status.clone());
-        self.begin(checks, now, Duration::ZERO);
-        self.saw(Some(status), now);
+        self.oom_kills = 0;
+        self.status = Some(status.clone());
+        self.start_run(checks, now, Duration::ZERO);
+        self.update_status(Some(status), now);
     }
 
     /// A probe has it stopped, to be started again, and this is on its way to the disk.
-    pub fn reviving(&mut self, record: &Record) {
-        self.starting(record);
-        self.ailment = health::ailment(&self.checks);
+    pub fn on_restarting(&mut self, record: &PodRecord) {
+        self.on_starting(record);
+        self.restart_reason = health::restart_reason(&self.checks);
     }
 
     /// It is held still, or goes on.
-    pub fn froze(&mut self, frozen: bool) {
-        if let Some(status) = &mut self.seen {
+    pub fn set_frozen(&mut self, frozen: bool) {
+        if let Some(status) = &mut self.status {
             status.state = if frozen { PodState::Frozen } else { PodState::Running };
         }
     }
 
     /// It cannot be started, whatever happens: only a restart that is asked for after the step began is another try.
-    pub fn give_up(&mut self, failure: Failure) {
+    pub fn fail_permanently(&mut self, failure: Failure) {
         let (record, code) = (&mut self.record, failure.exit_code.unwrap_or(-1));
-        (record.asked, record.halted, record.starting) = (self.attempt.asked, false, false);
+        (record.asked, record.halted, record.starting) = (self.attempt.requested_restarts, false, false);
         self.message = None;
         record.failed = Some(failure);
         self.exit.send_replace(Some(code));
@@ -231,13 +231,13 @@ impl Pod {
 
     /// Its programs are there, moving or held still.
     pub fn is_up(&self) -> bool {
-        self.seen.as_ref().is_some_and(|status| status.state != PodState::Stopped)
+        self.status.as_ref().is_some_and(|status| status.state != PodState::Stopped)
     }
 
     /// Whether its checks pass. While some of its containers wait for others, it is starting, unless it fails already.
     pub fn health(&self) -> Health {
-        let complete = self.seen.as_ref().is_some_and(PodStatus::is_complete);
-        match health::verdict(&self.checks) {
+        let complete = self.status.as_ref().is_some_and(PodStatus::all_started);
+        match health::pod_health(&self.checks) {
             _ if !self.is_up() => Health::Starting,
             Health::Healthy | Health::Unready if !complete => Health::Starting,
             verdict => verdict,
@@ -245,23 +245,23 @@ impl Pod {
     }
 
     /// Who waits for whom in it, as long as somebody does.
-    pub fn waiting(&self) -> impl Iterator<Item = (&Name, &After)> {
-        let turns = self.seen.iter().flat_map(|status| &status.turns);
-        turns.filter_map(|(name, turn)| if let Turn::After(after) = turn { Some((name, after)) } else { None })
+    pub fn waiting_containers(&self) -> impl Iterator<Item = (&Name, &StartDependency)> {
+        let turns = self.status.iter().flat_map(|status| &status.turns);
+        turns.filter_map(|(name, turn)| if let StartState::After(after) = turn { Some((name, after)) } else { None })
     }
 
     /// A container that is healthy, which others wait for. One without checks is so as soon as it has begun.
-    pub fn awaited(&self) -> Option<Name> {
-        let status = self.seen.as_ref()?;
-        let awaited = self.waiting().map(|(_, after)| after).filter(|after| after.is == Condition::Healthy);
-        let mut begun = awaited.map(|after| &after.name).filter(|name| status.has_begun(name));
+    pub fn healthy_dependency(&self) -> Option<Name> {
+        let status = self.status.as_ref()?;
+        let awaited = self.waiting_containers().map(|(_, after)| after).filter(|after| after.is == Condition::Healthy);
+        let mut begun = awaited.map(|after| &after.name).filter(|name| status.has_started(name));
         begun.find(|name| health::is_healthy(&self.checks, name)).cloned()
     }
 
     /// The checks of containers that began after the first count from then on.
-    fn follow(&mut self) {
-        if let Some(status) = &self.seen {
-            health::follow(&mut self.checks, status);
+    fn refresh_health(&mut self) {
+        if let Some(status) = &self.status {
+            health::update_start_offsets(&mut self.checks, status);
         }
         self.record.healthy = self.health() == Health::Healthy;
     }
@@ -272,65 +272,65 @@ impl Pod {
     }
 
     /// A run began so long ago.
-    pub fn begin(&mut self, checks: Vec<Tracker>, now: Instant, age: Duration) {
+    pub fn start_run(&mut self, checks: Vec<Tracker>, now: Instant, age: Duration) {
         self.run += 1;
         self.exit.send_replace(None);
         self.began = Some(now.checked_sub(age).unwrap_or(now));
-        self.passed = health::proven(&checks);
+        self.passed = health::all_passing(&checks);
         self.checks = checks;
-        self.follow();
+        self.refresh_health();
         self.message = None;
         self.drain = None;
     }
 
     /// The run was ended by us: not a failure of its program.
-    pub const fn end_on_purpose(&mut self) {
+    pub const fn mark_stopped_deliberately(&mut self) {
         self.began = None;
     }
 
     /// Takes what the runtime says. When a run ended by itself, decides how long to wait before the next.
-    pub fn saw(&mut self, status: Option<PodStatus>, now: Instant) {
-        self.seen = status;
+    pub fn update_status(&mut self, status: Option<PodStatus>, now: Instant) {
+        self.status = status;
         if self.is_up() {
-            self.follow();
+            self.refresh_health();
             return;
         }
-        if let Some(status) = &self.seen {
+        if let Some(status) = &self.status {
             self.exit.send_replace(Some(status.exit_code.unwrap_or(-1)));
         }
         self.record.healthy = false;
         if let Some(began) = self.began.take() {
-            self.ended(now.saturating_duration_since(began), now);
+            self.on_exit(now.saturating_duration_since(began), now);
         }
     }
 
-    fn ended(&mut self, lasted: Duration, now: Instant) {
+    fn on_exit(&mut self, lasted: Duration, now: Instant) {
         // What a probe has ended was in trouble, however long it ran.
-        let steady = lasted >= STEADY && self.ailment.is_none();
+        let steady = lasted >= STABLE_RUN_TIME && self.restart_reason.is_none();
         if steady {
             self.restart.reset();
         }
         self.failures = if steady || self.passed { 0 } else { self.failures.saturating_add(1) };
-        self.restart_at = Some(now + self.restart.pause());
-        self.message = self.ailment.take();
+        self.restart_at = Some(now + self.restart.next_delay());
+        self.message = self.restart_reason.take();
     }
 
     /// A check's verdict changed.
-    pub fn checked(&mut self) {
+    pub fn on_health_change(&mut self) {
         self.record.healthy = self.health() == Health::Healthy;
-        if self.is_up() && health::proven(&self.checks) {
+        if self.is_up() && health::all_passing(&self.checks) {
             (self.passed, self.failures) = (true, 0);
         }
     }
 
     /// A step failed: when to try it again.
-    pub fn postpone(&mut self, step: &Step, why: String, now: Instant) {
+    pub fn on_step_failed(&mut self, step: &Step, why: String, now: Instant) {
         let kind = discriminant(step);
         let mut backoff = match self.retry.take() {
             Some(retry) if retry.step == kind => retry.backoff,
-            _ => Backoff::new(RETRY.0, RETRY.1),
+            _ => Backoff::new(RETRY_BACKOFF.0, RETRY_BACKOFF.1),
         };
-        let at = (!self.attempt.is_overtaken).then(|| now + backoff.pause());
+        let at = (!self.attempt.is_outdated).then(|| now + backoff.next_delay());
         self.retry = Some(Retry { step: kind, at, backoff });
         self.message = Some(why);
         if *step == Step::Run {
@@ -339,21 +339,21 @@ impl Pod {
     }
 
     /// A step worked.
-    pub fn worked(&mut self, step: &Step) {
+    pub fn on_step_succeeded(&mut self, step: &Step) {
         if self.has_failed(step) {
             (self.retry, self.message) = (None, None);
         }
     }
 
     /// Connections were counted; `None`: they could not be.
-    pub fn looked(&mut self, connections: Option<u32>, now: Instant) {
-        let before = self.drain.unwrap_or(DrainWatch { began: now, quiet: None, looked: now });
-        let quiet = (connections == Some(0)).then(|| before.quiet.unwrap_or(now));
-        self.drain = Some(DrainWatch { quiet, looked: now, ..before });
+    pub fn record_connections(&mut self, connections: Option<u32>, now: Instant) {
+        let before = self.drain.unwrap_or(DrainWatch { began: now, idle_since: None, last_count: now });
+        let idle_since = (connections == Some(0)).then(|| before.idle_since.unwrap_or(now));
+        self.drain = Some(DrainWatch { idle_since, last_count: now, ..before });
     }
 
     /// Its record, which the disk did not take, is to be written again. False: there is none.
-    pub fn owe_again(&mut self) -> bool {
+    pub fn requeue_failed_write(&mut self) -> bool {
         let owed = std::mem::take(&mut self.unwritten);
         if owed {
             self.saved = None;
@@ -362,7 +362,7 @@ impl Pod {
     }
 
     /// Left of the pause before its program is started again.
-    pub fn pause(&self, now: Instant) -> Option<Duration> {
+    pub fn restart_delay(&self, now: Instant) -> Option<Duration> {
         self.restart_at.filter(|at| *at > now).map(|at| at - now)
     }
 
@@ -383,21 +383,21 @@ impl Pod {
     }
 
     /// How far its namespace and link are.
-    pub fn link(&self) -> Link {
+    pub fn link(&self) -> LinkState {
         match (&self.netns, self.linked) {
-            (Some(_), _) => Link::Ready,
-            (None, true) => Link::Found,
-            (None, false) => Link::Absent,
+            (Some(_), _) => LinkState::Ready,
+            (None, true) => LinkState::Unverified,
+            (None, false) => LinkState::Absent,
         }
     }
 
     /// How its drain goes, once begun.
-    pub fn draining(&self, now: Instant) -> Option<Drain> {
+    pub fn drain_progress(&self, now: Instant) -> Option<DrainProgress> {
         let since = |at: Instant| now.saturating_duration_since(at);
-        self.drain.map(|watch| Drain {
+        self.drain.map(|watch| DrainProgress {
             elapsed: since(watch.began),
-            quiet: watch.quiet.map_or(Duration::ZERO, since),
-            looked: since(watch.looked),
+            quiet: watch.idle_since.map_or(Duration::ZERO, since),
+            since_count: since(watch.last_count),
         })
     }
 }

@@ -3,7 +3,7 @@
 use crate::{
     exec,
     health::{self, Tracker},
-    inner::Inner,
+    inner::AgentContext,
     surroundings,
 };
 use api::{
@@ -27,7 +27,7 @@ use tokio::{net::TcpStream, time::timeout};
 /// The number of bytes of a response body that are searched for the expected text.
 const MAX_BODY_BYTES: usize = 64 * 1024;
 /// Output is looked at this often while tries fail: most containers fail their first ones, and nobody wants to know.
-const LINES_PERIOD: Duration = Duration::from_secs(1);
+const LOG_CAPTURE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One check of one run of a pod.
 #[derive(Clone, Copy)]
@@ -38,7 +38,7 @@ struct Check {
 }
 
 /// What a try needs to know.
-struct Round {
+struct NextAttempt {
     /// What to try; None while the pod is held still.
     target: Option<Target>,
     /// Time until the next.
@@ -56,24 +56,24 @@ pub struct Target {
 }
 
 /// Starts the checks of a run that has just begun, or was adopted.
-pub fn start(inner: &Arc<Inner>, id: InstanceId, run: u64, count: usize) {
+pub fn start(ctx: &Arc<AgentContext>, id: InstanceId, run: u64, count: usize) {
     for index in 0..count {
-        inner.scope.vital("check", watch(Arc::clone(inner), Check { id, run, index }));
+        ctx.scope.critical_job("check", run_check(Arc::clone(ctx), Check { id, run, index }));
     }
 }
 
 /// Tries it for as long as its run lasts.
-async fn watch(inner: Arc<Inner>, check: Check) {
+async fn run_check(ctx: Arc<AgentContext>, check: Check) {
     let mut failing = None;
-    while let Some(round) = check.round(&inner) {
+    while let Some(round) = check.next_attempt(&ctx) {
         if let Some(target) = round.target {
-            let result = attempt(&inner, check.id, &target).await;
+            let result = attempt(&ctx, check.id, &target).await;
             let now = base::env::timer();
             let since = if result.is_ok() { None } else { Some(*failing.get_or_insert(now)) };
             let lines = match since {
-                Some(since) if now.saturating_duration_since(since) >= LINES_PERIOD => {
+                Some(since) if now.saturating_duration_since(since) >= LOG_CAPTURE_INTERVAL => {
                     failing = Some(now);
-                    Some(last_lines(&inner, check.id, target.container).await)
+                    Some(last_lines(&ctx, check.id, target.container).await)
                 }
                 Some(_) => None,
                 None => {
@@ -81,43 +81,44 @@ async fn watch(inner: Arc<Inner>, check: Check) {
                     Some(Vec::new())
                 }
             };
-            check.tried(&inner, result, lines);
+            check.record_result(&ctx, result, lines);
         }
-        let pause = check.round(&inner).map_or(round.pause, |next| next.pause);
+        let pause = check.next_attempt(&ctx).map_or(round.pause, |next| next.pause);
         tokio::time::sleep(pause).await;
     }
 }
 
-async fn last_lines(inner: &Arc<Inner>, id: InstanceId, container: Name) -> Vec<String> {
-    let inner = Arc::clone(inner);
-    Scope::blocking(move || inner.last_lines(id, &container)).await.unwrap_or_default()
+async fn last_lines(ctx: &Arc<AgentContext>, id: InstanceId, container: Name) -> Vec<String> {
+    let ctx = Arc::clone(ctx);
+    Scope::blocking(move || ctx.last_lines(id, &container)).await.unwrap_or_default()
 }
 
 impl Check {
     /// What shall be tried next; None once that run is over.
-    fn round(self, inner: &Inner) -> Option<Round> {
-        let state = inner.lock();
+    fn next_attempt(self, ctx: &AgentContext) -> Option<NextAttempt> {
+        let state = ctx.lock();
         let pod = state.pods.get(&self.id).filter(|pod| pod.run == self.run && pod.is_up())?;
         let tracker = pod.checks.get(self.index)?;
-        if tracker.is_through() {
+        if tracker.is_finished() {
             return None;
         }
-        let moving = pod.seen.as_ref().is_some_and(|status| status.state == PodState::Running);
+        let moving = pod.status.as_ref().is_some_and(|status| status.state == PodState::Running);
         let target = |tracker: &Tracker| {
-            let (told, network) = (state.told(self.id)?, &state.told.as_ref()?.network);
+            let (told, network) = (state.desired(self.id)?, &state.assignment.as_ref()?.network);
             let address = surroundings::address(told.template, told.pod.address, network);
             Some(Target { address, container: tracker.container.clone(), check: tracker.check.clone() })
         };
-        let begun = pod.seen.as_ref().is_some_and(|status| status.has_begun(&tracker.container));
-        let tried = moving && begun && !health::waits(&pod.checks, tracker);
-        let pause = if begun { tracker.pause(pod.age(base::env::timer())) } else { HealthCheck::STARTING_INTERVAL.duration() };
-        Some(Round { target: tried.then(|| target(tracker)).flatten(), pause })
+        let begun = pod.status.as_ref().is_some_and(|status| status.has_started(&tracker.container));
+        let tried = moving && begun && !health::awaits_startup(&pod.checks, tracker);
+        let pause =
+            if begun { tracker.next_delay(pod.age(base::env::timer())) } else { HealthCheck::STARTING_INTERVAL.duration() };
+        Some(NextAttempt { target: tried.then(|| target(tracker)).flatten(), pause })
     }
 
     /// Notes why a try failed, if it did, and the last lines of output when they were looked at.
-    fn tried(self, inner: &Arc<Inner>, result: Result<(), String>, lines: Option<Vec<String>>) {
+    fn record_result(self, ctx: &Arc<AgentContext>, result: Result<(), String>, lines: Option<Vec<String>>) {
         let now = base::env::timer();
-        let mut state = inner.lock();
+        let mut state = ctx.lock();
         let Some(pod) = state.pods.get_mut(&self.id).filter(|pod| pod.run == self.run && pod.is_up()) else { return };
         let age = pod.age(now);
         let Some(tracker) = pod.checks.get_mut(self.index) else { return };
@@ -129,47 +130,47 @@ impl Check {
             tracker.lines = lines;
         }
         if verdict {
-            health::open(&mut pod.checks, self.index, age);
-            pod.checked();
+            health::activate_after_startup(&mut pod.checks, self.index, age);
+            pod.on_health_change();
         }
         drop(state);
         if news {
-            inner.dirty.wake();
+            ctx.dirty.wake();
             // Its record may have to be written.
-            inner.kick(self.id);
+            ctx.wake_worker(self.id);
         }
     }
 }
 
 /// Tries it once.
-pub async fn attempt(inner: &Arc<Inner>, id: InstanceId, target: &Target) -> Result<(), String> {
-    let _permit = inner.probes.acquire().await;
+pub async fn attempt(ctx: &Arc<AgentContext>, id: InstanceId, target: &Target) -> Result<(), String> {
+    let _permit = ctx.probes.acquire().await;
     let most = target.check.timeout.duration();
     match &target.check.probe {
-        Probe::Tcp(port) => limited(most, tcp(target.address, *port)).await,
+        Probe::Tcp(port) => with_timeout(most, tcp(target.address, *port)).await,
         Probe::Http { port, path, host, options } => {
             let host = host.clone().unwrap_or_else(|| target.address.to_string());
             if **options == HttpOptions::default() {
-                return limited(most, http(target.address, *port, path, &host)).await;
+                return with_timeout(most, http(target.address, *port, path, &host)).await;
             }
             let url = format!("{}://{host}:{port}{path}", if options.tls { "https" } else { "http" });
             let attempt = http_with_options(SocketAddrV4::new(target.address, *port), path, &host, options);
-            limited(most, attempt).await.map_err(|why| format!("{url}: {why}"))
+            with_timeout(most, attempt).await.map_err(|why| format!("{url}: {why}"))
         }
         Probe::Grpc { port, service, tls } => {
             let (address, port) = (target.address, *port);
-            limited(most, grpc(address, port, service, *tls)).await.map_err(|why| format!("grpc {address}:{port}: {why}"))
+            with_timeout(most, grpc(address, port, service, *tls)).await.map_err(|why| format!("grpc {address}:{port}: {why}"))
         }
         Probe::Off => Ok(()),
         Probe::Command(argv) => {
-            let request = ExecRequest::of(target.container.clone(), argv.clone());
-            exec::run_to_end(inner, id, request, most).await
+            let request = ExecRequest::new(target.container.clone(), argv.clone());
+            exec::run_to_end(ctx, id, request, most).await
         }
     }
 }
 
-async fn limited(most: Duration, attempt: impl Future<Output = Result<(), String>>) -> Result<(), String> {
-    timeout(most, attempt).await.unwrap_or_else(|_| Err(format!("no answer within {} ms", most.as_millis())))
+async fn with_timeout(limit: Duration, attempt: impl Future<Output = Result<(), String>>) -> Result<(), String> {
+    timeout(limit, attempt).await.unwrap_or_else(|_| Err(format!("no answer within {} ms", limit.as_millis())))
 }
 
 async fn connect(address: Ipv4Addr, port: u16) -> Result<TcpStream, String> {
@@ -180,10 +181,10 @@ async fn connect(address: Ipv4Addr, port: u16) -> Result<TcpStream, String> {
 async fn grpc(address: Ipv4Addr, port: u16, service: &str, tls: bool) -> Result<(), String> {
     let stream = connect(address, port).await?;
     if !tls {
-        return healthcheck::grpc::ask(stream, &format!("http://{address}:{port}"), service).await;
+        return healthcheck::grpc::check(stream, &format!("http://{address}:{port}"), service).await;
     }
     let stream = healthcheck::tls::connect(stream, &address.to_string(), Trust::Any, "h2").await?;
-    healthcheck::grpc::ask(stream, &format!("https://{address}:{port}"), service).await
+    healthcheck::grpc::check(stream, &format!("https://{address}:{port}"), service).await
 }
 
 async fn tcp(address: Ipv4Addr, port: u16) -> Result<(), String> {
@@ -206,7 +207,7 @@ async fn http_with_options(address: SocketAddrV4, path: &str, host: &str, option
         if options.tls { healthcheck::tls::connect(stream, host, Trust::Any, "http/1.1").await? } else { Box::new(stream) };
     let max_body = if options.body.is_some() { MAX_BODY_BYTES } else { 0 };
     let response = client::send(stream, request, max_body).await.map_err(|failure| failure.message)?;
-    options.objection(response.status.as_u16(), &response.body).map_or(Ok(()), Err)
+    options.failure_reason(response.status.as_u16(), &response.body).map_or(Ok(()), Err)
 }
 
 /// An HTTP check without options. The status line alone decides, so it also passes when the rest of the response is malformed.
@@ -215,7 +216,7 @@ async fn http(address: Ipv4Addr, port: u16, path: &str, host: &str) -> Result<()
     let result = match client::send(Box::new(stream), http_request(path, host, &HttpOptions::default())?, 0).await {
         Ok(response) => check_status_code(response.status.as_u16()),
         Err(failure) if failure.received.is_empty() => Err(failure.message),
-        Err(failure) => status(&failure.received),
+        Err(failure) => check_status_line(&failure.received),
     };
     result.map_err(|why| format!("http {address}:{port}{path}: {why}"))
 }
@@ -225,7 +226,7 @@ fn check_status_code(code: u16) -> Result<(), String> {
 }
 
 /// Healthy on 200 to 399, as [`Probe::Http`] says.
-fn status(answer: &[u8]) -> Result<(), String> {
+fn check_status_line(answer: &[u8]) -> Result<(), String> {
     let line = String::from_utf8_lossy(answer.split(|byte| *byte == b'\n').next().unwrap_or_default()).trim().to_owned();
     let code = line.strip_prefix("HTTP/1.").and_then(|rest| rest.split(' ').nth(1)).and_then(|code| code.parse::<u16>().ok());
     match code {
@@ -251,12 +252,12 @@ mod tests {
             (b"", false),
         ];
         for (answer, want) in table {
-            assert_eq!(status(answer).is_ok(), want, "{:?}", String::from_utf8_lossy(answer));
+            assert_eq!(check_status_line(answer).is_ok(), want, "{:?}", String::from_utf8_lossy(answer));
         }
     }
 
     #[tokio::test]
-    async fn a_tcp_and_an_http_probe_against_a_listener_and_against_nobody() {
+    async fn tcp_and_http_probes_against_an_open_and_a_closed_port() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let serve = async {

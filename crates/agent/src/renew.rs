@@ -4,32 +4,32 @@ use crate::Options;
 use api::{Result, Span, Timestamp, path::AGENT_RENEW};
 use http::Method;
 use std::{sync::Arc, time::Duration};
-use wire::{authority::request_for, client::Client, identity::Identity};
+use wire::{authority::signing_request_for, client::Client, identity::Identity};
 
 /// The next certificate is asked for when the present one has less time left than this: a third of a year, so that a server may be switched
 /// off for a season, and a manager be away for weeks.
-const LEFT: Span = Span::seconds(120 * 24 * 3600);
+const RENEW_BEFORE_EXPIRY: Span = Span::seconds(120 * 24 * 3600);
 /// Looked at this often.
-const PERIOD: Duration = Duration::from_secs(6 * 3600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 /// Pause after a manager did not answer or did not want to.
-const AGAIN: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// The manager has so long to answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Keeps another identity, which the next process begins with.
-pub type Renewed = Arc<dyn Fn(&Identity) -> Result<()> + Send + Sync>;
+pub type OnRenewed = Arc<dyn Fn(&Identity) -> Result<()> + Send + Sync>;
 
 /// Looks for ever, or until there is another certificate: then this process has to begin anew.
 pub async fn run(options: Options) -> std::result::Result<(), String> {
     loop {
         let now = Timestamp(base::env::now_millis());
         let pause = match is_due(&options.identity, now) {
-            Ok(false) => PERIOD,
+            Ok(false) => CHECK_INTERVAL,
             Ok(true) => match renew(&options).await {
                 Ok(()) => return Err("this server has a new certificate, and begins anew with it".to_owned()),
                 Err(error) => {
                     tracing::warn!(%error, "this server's certificate ends soon, and there is no new one yet");
-                    AGAIN
+                    RETRY_INTERVAL
                 }
             },
             Err(error) => return Err(error.message),
@@ -39,12 +39,12 @@ pub async fn run(options: Options) -> std::result::Result<(), String> {
 }
 
 fn is_due(identity: &Identity, now: Timestamp) -> Result<bool> {
-    Ok(now.after(LEFT) >= identity.expires()?)
+    Ok(now.after(RENEW_BEFORE_EXPIRY) >= identity.expires()?)
 }
 
 async fn renew(options: &Options) -> Result<()> {
-    let client = Client::tls(options.manager, &options.identity)?.within(PATIENCE);
-    let certificate: String = client.send(Method::POST, AGENT_RENEW, &request_for(&options.identity.key)?).await?;
+    let client = Client::tls(options.manager, &options.identity)?.with_timeout(REQUEST_TIMEOUT);
+    let certificate: String = client.send(Method::POST, AGENT_RENEW, &signing_request_for(&options.identity.key)?).await?;
     (options.renewed)(&Identity { certificate, ..options.identity.clone() })
 }
 

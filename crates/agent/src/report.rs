@@ -14,22 +14,22 @@ use api::{
 };
 use tokio::time::Instant;
 
-const WAITS_FOR_TURN: &str = "has its old files, and restarts with the new ones when the other instances answer";
+const AWAITS_ROLLING_RESTART: &str = "has its old files, and restarts with the new ones when the other instances answer";
 
 /// Everything the control plane is told.
 pub fn report(server: &Name, state: &State, now: Instant) -> Report {
     let present = state.pods.iter().filter(|(id, _)| !state.is_gone(**id, now));
     Report {
         server: server.clone(),
-        generation: state.told.as_ref().map_or(0, |told| told.generation),
+        generation: state.assignment.as_ref().map_or(0, |assignment| assignment.generation),
         // Whoever waits for a change waits for the files and links of containers too.
         applied: if state.is_delivering(now)
             || state.is_joining(now)
-            || state.told.as_ref().is_some_and(|told| state.gate.lags(told))
+            || state.assignment.as_ref().is_some_and(|assignment| state.gate.has_pending_changes(assignment))
         {
             0
         } else {
-            state.current
+            state.applied_generation
         },
         instances: present.map(|(id, pod)| (*id, instance(state, *id, pod, now))).collect(),
         images: state.images.keys().cloned().collect(),
@@ -54,11 +54,11 @@ fn keys(state: &State) -> KeyReport {
 
 fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceReport {
     let phase = state.phase(id, pod, now);
-    let status = pod.seen.as_ref();
+    let status = pod.status.as_ref();
     let failure = pod.record.failed.as_ref().filter(|_| phase == Phase::Failed);
-    let barred = || state.bar(id, now).filter(|_| phase == Phase::Pending).map(|(_, why)| why);
-    let had = state.told(id).zip(pod.record.given.as_ref());
-    let turn = || state.told(id).filter(|told| told.pod.keeps_files).map(|_| WAITS_FOR_TURN.to_owned());
+    let barred = || state.volume_block(id, now).filter(|_| phase == Phase::Pending).map(|(_, why)| why);
+    let had = state.desired(id).zip(pod.record.given.as_ref());
+    let rolling_restart = || state.desired(id).filter(|told| told.pod.keeps_files).map(|_| AWAITS_ROLLING_RESTART.to_owned());
     InstanceReport {
         phase,
         health: pod.health(),
@@ -66,34 +66,34 @@ fn instance(state: &State, id: InstanceId, pod: &Pod, now: Instant) -> InstanceR
             .map(|failure| failure.message.clone())
             .or_else(barred)
             .or_else(|| message(pod))
-            .or_else(|| spent(state, id, pod, phase))
-            .or_else(turn),
-        last_lines: failure.map(|failure| failure.last_lines.clone()).unwrap_or_else(|| lines(pod)),
+            .or_else(|| restart_limit_message(state, id, pod, phase))
+            .or_else(rolling_restart),
+        last_lines: failure.map(|failure| failure.last_lines.clone()).unwrap_or_else(|| last_lines(pod)),
         pid: status.and_then(|status| status.pid),
         started: status.and_then(|status| status.started),
         exit_code: failure.and_then(|failure| failure.exit_code).or_else(|| status.and_then(|status| status.exit_code)),
         restarts: pod.record.starts.saturating_sub(1),
         asked: pod.record.asked,
-        starved: if pod.is_up() { pod.starved } else { 0 },
+        starved: if pod.is_up() { pod.oom_kills } else { 0 },
         limits: pod.record.limits.clone().filter(|_| pod.is_up()).unwrap_or_default(),
-        checks: state.offered.of(id),
-        started_with: had.map(|(told, had)| given::restarting(told.template, had)).unwrap_or_default(),
+        checks: state.service_checks.reports(id),
+        started_with: had.map(|(told, had)| given::restart_versions(told.template, had)).unwrap_or_default(),
         undelivered: pod.is_up() && pod.has_failed(&Step::Deliver),
     }
 }
 
 /// Why what failed is not started again, if that is because it has been often enough.
-fn spent(state: &State, id: InstanceId, pod: &Pod, phase: Phase) -> Option<String> {
-    let failed = phase == Phase::Exited && pod.seen.as_ref()?.exit_code? != 0 && !pod.record.halted;
-    let spent = failed && steps::is_spent(state.told(id)?.template, &pod.record);
+fn restart_limit_message(state: &State, id: InstanceId, pod: &Pod, phase: Phase) -> Option<String> {
+    let failed = phase == Phase::Exited && pod.status.as_ref()?.exit_code? != 0 && !pod.record.halted;
+    let spent = failed && steps::is_restart_limit_reached(state.desired(id)?.template, &pod.record);
     spent.then(|| format!("started again {} times, and no more", pod.record.restarts()))
 }
 
 /// What went wrong last, as long as it matters: a step, a check, or the end of the program. Before a check, who waits for whom.
 fn message(pod: &Pod) -> Option<String> {
-    let waiting = || pod.waiting().map(|(name, after)| after.reason(&format!("container {name}"))).next();
-    let check = || pod.checks.iter().find(|c| c.state != Health::Healthy && c.error.is_some()).and_then(Tracker::complaint);
-    let end = || pod.seen.as_ref().and_then(|status| status.message.clone());
+    let waiting = || pod.waiting_containers().map(|(name, after)| after.reason(&format!("container {name}"))).next();
+    let check = || pod.checks.iter().find(|c| c.state != Health::Healthy && c.error.is_some()).and_then(Tracker::failure_message);
+    let end = || pod.status.as_ref().and_then(|status| status.message.clone());
     pod.message.clone().or_else(|| if pod.is_up() { join(waiting(), check()) } else { end() })
 }
 
@@ -105,9 +105,9 @@ fn join(first: Option<String>, then: Option<String>) -> Option<String> {
 }
 
 /// The last lines of a container that has ended badly, or whose checks fail.
-fn lines(pod: &Pod) -> Vec<String> {
+fn last_lines(pod: &Pod) -> Vec<String> {
     if !pod.is_up() {
-        return pod.last_words.clone();
+        return pod.exit_lines.clone();
     }
     let failing = pod.checks.iter().find(|check| check.state != Health::Healthy);
     failing.map(|check| check.lines.clone()).unwrap_or_default()
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
     use crate::{
         health::Role,
-        ledger::{Failure, Record},
+        ledger::{Failure, PodRecord},
         testing,
     };
     use api::{
@@ -129,10 +129,10 @@ mod tests {
     use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
     fn state(wanted: Wanted, run: Option<PodState>) -> State {
-        let mut told = testing::assignment(9);
-        told.pods.insert(InstanceId(7), api::assignment::PodAssignment { wanted, ..testing::pod("web/3", 5) });
-        let mut pod = Pod::new(Record { starts: 3, ..Record::new("web/3".to_owned(), ContainerKind::App) });
-        pod.seen = run.map(|state| PodStatus {
+        let mut assignment = testing::assignment(9);
+        assignment.pods.insert(InstanceId(7), api::assignment::PodAssignment { wanted, ..testing::pod("web/3", 5) });
+        let mut pod = Pod::new(PodRecord { starts: 3, ..PodRecord::new("web/3".to_owned(), ContainerKind::App) });
+        pod.status = run.map(|state| PodStatus {
             id: InstanceId(7),
             state,
             turns: BTreeMap::new(),
@@ -141,62 +141,62 @@ mod tests {
             exit_code: (state == PodState::Stopped).then_some(137),
             message: (state == PodState::Stopped).then(|| "killed for want of memory".to_owned()),
         });
-        let mut state = State { told: Some(Arc::new(told)), ..State::default() };
+        let mut state = State { assignment: Some(Arc::new(assignment)), ..State::default() };
         state.pods.insert(InstanceId(7), pod);
         state
     }
 
-    fn one(state: &State) -> Option<InstanceReport> {
+    fn instance_report(state: &State) -> Option<InstanceReport> {
         report(&testing::name("s1"), state, base::env::timer()).instances.remove(&InstanceId(7))
     }
 
     #[tokio::test]
     async fn a_running_pod_without_checks_is_healthy_and_counts_starts_after_the_first() {
-        let one = one(&state(Wanted::Run, Some(PodState::Running))).unwrap();
+        let one = instance_report(&state(Wanted::Run, Some(PodState::Running))).unwrap();
         assert_eq!((one.phase, one.health, one.pid, one.restarts), (Phase::Running, Health::Healthy, Some(41), 2));
-        assert!(one.serves());
+        assert!(one.is_ready());
     }
 
     #[tokio::test]
     async fn an_ended_pod_says_how_it_ended() {
-        let one = one(&state(Wanted::Run, Some(PodState::Stopped))).unwrap();
+        let one = instance_report(&state(Wanted::Run, Some(PodState::Stopped))).unwrap();
         assert_eq!((one.phase, one.exit_code), (Phase::Exited, Some(137)));
         assert_eq!(one.message.as_deref(), Some("killed for want of memory"));
     }
 
     #[tokio::test]
-    async fn one_that_fails_for_good_while_it_is_being_started_has_not_failed_before_that_is_over() {
+    async fn a_pod_that_fails_while_starting_is_stopping_until_the_start_returns() {
         let mut state = state(Wanted::Run, Some(PodState::Stopped));
         let pod = state.pods.get_mut(&InstanceId(7)).unwrap();
         pod.acting = true;
         pod.record.failed = Some(Failure { message: "filled the disk".to_owned(), last_lines: Vec::new(), exit_code: None });
-        assert_eq!(one(&state).unwrap().phase, Phase::Stopping);
+        assert_eq!(instance_report(&state).unwrap().phase, Phase::Stopping);
         state.pods.get_mut(&InstanceId(7)).unwrap().acting = false;
-        let failed = one(&state).unwrap();
+        let failed = instance_report(&state).unwrap();
         assert_eq!((failed.phase, failed.message.as_deref()), (Phase::Failed, Some("filled the disk")));
     }
 
     #[tokio::test]
-    async fn one_whose_checks_fail_says_why_and_what_it_wrote_last() {
+    async fn a_failing_check_reports_its_error_and_the_last_log_lines() {
         let mut state = state(Wanted::Run, Some(PodState::Running));
         let mut check = Tracker::new(testing::name("main"), Role::Health, HealthCheck::new(Probe::Tcp(80)), false);
         check.record(Err("tcp 10.0.1.7:80: refused".to_owned()), Duration::ZERO);
         check.lines = vec!["cannot bind".to_owned()];
         state.pods.get_mut(&InstanceId(7)).unwrap().checks = vec![check];
-        let failing = one(&state).unwrap();
+        let failing = instance_report(&state).unwrap();
         assert_eq!(
             (failing.message.as_deref(), failing.last_lines),
             (Some("tcp 10.0.1.7:80: refused"), vec!["cannot bind".to_owned()])
         );
         state.pods.get_mut(&InstanceId(7)).unwrap().checks[0].record(Ok(()), Duration::ZERO);
-        let healthy = one(&state).unwrap();
+        let healthy = instance_report(&state).unwrap();
         assert_eq!((healthy.message, healthy.last_lines), (None, Vec::new()));
     }
 
     #[tokio::test]
-    async fn what_is_being_removed_is_said_and_what_is_gone_is_absent() {
-        assert_eq!(one(&state(Wanted::Stop, Some(PodState::Stopped))).unwrap().phase, Phase::Stopping);
-        assert_eq!(one(&state(Wanted::Stop, None)), None);
-        assert_eq!(one(&state(Wanted::Run, None)).unwrap().phase, Phase::Pending);
+    async fn a_pod_being_removed_is_reported_and_a_removed_one_is_not() {
+        assert_eq!(instance_report(&state(Wanted::Stop, Some(PodState::Stopped))).unwrap().phase, Phase::Stopping);
+        assert_eq!(instance_report(&state(Wanted::Stop, None)), None);
+        assert_eq!(instance_report(&state(Wanted::Run, None)).unwrap().phase, Phase::Pending);
     }
 }

@@ -20,13 +20,13 @@ use std::{
 /// Search path of a container whose image says none (docker's, for Unix).
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// What a system container runs when nobody says otherwise.
-const INIT: &str = "/sbin/init";
+const DEFAULT_INIT: &str = "/sbin/init";
 
 /// Images on this server by digest of their manifests.
 pub type LocalImages = BTreeMap<String, Arc<LocalImage>>;
 
 /// Where a pod is to run.
-pub struct Place<'a> {
+pub struct PodContext<'a> {
     /// Whose.
     pub id: InstanceId,
     /// What the control plane says of it.
@@ -40,13 +40,13 @@ pub struct Place<'a> {
     /// Directory below which named volumes are.
     pub volumes: &'a Path,
     /// Directory of the files that it is given.
-    pub given: &'a Path,
+    pub projected_dir: &'a Path,
     /// It has never run.
-    pub first: bool,
+    pub is_first_run: bool,
 }
 
 /// The pod, complete. An error is a sentence, and trying again does not help.
-pub fn pod_run(template: &PodTemplate, images: &LocalImages, place: &Place<'_>) -> Result<PodRun, String> {
+pub fn pod_run(template: &PodTemplate, images: &LocalImages, place: &PodContext<'_>) -> Result<PodRun, String> {
     let hostname = surroundings::hostname(template, &place.pod.hostname, place.machine);
     let containers = template.containers.iter().map(|container| container_run(container, images, place, &hostname));
     Ok(PodRun {
@@ -78,7 +78,7 @@ pub fn limits(template: &PodTemplate) -> Vec<Limits> {
 fn container_run(
     template: &ContainerTemplate,
     images: &LocalImages,
-    place: &Place<'_>,
+    place: &PodContext<'_>,
     hostname: &str,
 ) -> Result<ContainerRun, String> {
     let image = image_of(template, images)?;
@@ -93,7 +93,7 @@ fn container_run(
         workdir: workdir(template, config),
         mounts: {
             let own = template.mounts.iter().map(|mount| mount_run(mount, place.volumes));
-            own.chain(given::mounts(template, place.given)).collect()
+            own.chain(given::mounts(template, place.projected_dir)).collect()
         },
         volumes: config.volumes.iter().chain(&template.volumes).cloned().collect(),
         limits: template.limits.clone(),
@@ -103,7 +103,7 @@ fn container_run(
         terminal: template.terminal,
         size: template.foreground.and_then(|foreground| foreground.size),
         stdin: template.stdin,
-        awaited: template.foreground.is_some() && place.first,
+        awaited: template.foreground.is_some() && place.is_first_run,
         init_container: template.init_container,
         after: template.after.clone(),
         rights: template.rights.clone(),
@@ -115,9 +115,9 @@ fn container_run(
 }
 
 /// The fields of Docker's journald driver, and two for jobs and pods.
-fn journal(template: &ContainerTemplate, place: &Place<'_>) -> Vec<(String, String)> {
+fn journal(template: &ContainerTemplate, place: &PodContext<'_>) -> Vec<(String, String)> {
     let (name, id, image) = (place.pod.display.as_str(), place.id.to_string(), template.image.name.as_str());
-    let tag = template.logging.tag_of(name, &id, image);
+    let tag = template.logging.render_tag(name, &id, image);
     let fields = [
         ("CONTAINER_NAME", name),
         ("CONTAINER_ID", &id),
@@ -146,14 +146,14 @@ fn argv(template: &ContainerTemplate, config: &ImageConfig) -> Result<Vec<String
     let (entrypoint, fallback) = match template.entrypoint.as_deref() {
         Some([only]) if only.is_empty() => (&[][..], &[][..]),
         Some(own) => (own, &[][..]),
-        None if template.kind == ContainerKind::System && only_shell(config) => (&[][..], &[][..]),
+        None if template.kind == ContainerKind::System && runs_only_a_shell(config) => (&[][..], &[][..]),
         None => (config.entrypoint.as_slice(), config.command.as_slice()),
     };
     let command = template.command.as_deref().unwrap_or(fallback);
     let argv: Vec<String> = entrypoint.iter().chain(command).cloned().collect();
     match (argv.is_empty(), template.kind) {
         (false, _) => Ok(argv),
-        (true, ContainerKind::System) => Ok(vec![INIT.to_owned()]),
+        (true, ContainerKind::System) => Ok(vec![DEFAULT_INIT.to_owned()]),
         (true, ContainerKind::App) => Err(format!(
             "image {} has neither entrypoint nor command: give container {} a command",
             template.image.name, template.name
@@ -167,7 +167,7 @@ pub fn has_init(template: &ContainerTemplate, images: &LocalImages) -> bool {
     template.kind == ContainerKind::System && argv().is_ok_and(|argv| is_init(&argv))
 }
 
-fn only_shell(config: &ImageConfig) -> bool {
+fn runs_only_a_shell(config: &ImageConfig) -> bool {
     const SHELLS: [&str; 4] = ["sh", "ash", "bash", "dash"];
     match (&config.entrypoint[..], &config.command[..]) {
         ([], [only]) | ([only], []) => SHELLS.contains(&only.rsplit('/').next().unwrap_or_default()),

@@ -19,12 +19,12 @@ mod transfers;
 mod trees;
 mod volumes;
 
-use crate::{engine::Engine, exec, inner::Inner, moved::Manager, outage, withheld::Status};
+use crate::{engine::Engine, exec, inner::AgentContext, moved::ManagerLocation, outage, withheld::Status};
 use api::{
     error::Error,
     name::{InstanceId, Name},
-    path::{BLOBS, FORMER, INSTANCES, MANAGER, MANIFESTS, PORTS, REACH, STATS, UPLOADS},
-    stream::CALLER,
+    path::{BLOBS, INSTANCES, MANAGER, MANIFESTS, PORTS, PREVIOUS_LOGS, REACH, STATS, UPLOADS},
+    stream::CALLER_HEADER,
 };
 use axum::{
     Extension, Json, Router,
@@ -37,15 +37,15 @@ use http::request::Parts;
 use serde::de::DeserializeOwned;
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 use wire::{
-    identity::Who,
+    identity::Principal,
     server::{ApiError, Body},
 };
 
 /// How long an instance that nobody told us of is waited for: who saw its placement may be here before the assignment is.
-const TOLD: Duration = Duration::from_secs(2);
+const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pieces of a streamed body on their way between a thread and the connection.
-const PIECES: usize = 8;
+const BUFFERED_CHUNKS: usize = 8;
 
 /// All of it.
 pub fn router(engine: &Engine) -> Router {
@@ -62,25 +62,25 @@ pub fn router(engine: &Engine) -> Router {
         .route(&one("prepare"), post(transfers::prepare))
         .route("/v1/transfers:send", post(transfers::send))
         .route("/v1/transfers:receive", post(transfers::receive))
-        .route("/v1/transfers:keep", post(transfers::keep))
+        .route("/v1/transfers:keep", post(transfers::complete))
         .route("/v1/transfers:discard", post(transfers::discard))
         .route(api::backup::session::PATH, post(crate::backup::session))
-        .route(FORMER, get(former::find))
-        .route(&format!("{FORMER}/{{id}}/logs"), get(former::logs))
+        .route(PREVIOUS_LOGS, get(former::find))
+        .route(&format!("{PREVIOUS_LOGS}/{{id}}/logs"), get(former::logs))
         .route(STATS, get(read::stats))
         .route(api::path::SCRAPE, get(metrics::scrape))
         .route(PORTS, get(read::ports))
-        .route(api::shared::CHECK, post(shared::check))
+        .route(api::shared::CHECK_PATH, post(shared::check))
         .route(REACH, post(reach::attempt))
-        .route(MANAGER, post(manager))
+        .route(MANAGER, post(manager_moved))
         .route(outage::STATUS_PATH, post(status))
         .route(&format!("{BLOBS}/{{digest}}"), get(content::blob).delete(content::discard))
-        .route(UPLOADS, post(content::begin))
+        .route(UPLOADS, post(content::start_upload))
         .route(
             &format!("{UPLOADS}/{{upload}}"),
-            get(content::received).patch(content::append).put(content::finish).delete(content::cancel),
+            get(content::upload_status).patch(content::append).put(content::finish).delete(content::cancel),
         )
-        .route(MANIFESTS, post(content::hold))
+        .route(MANIFESTS, post(content::put_manifest))
         .merge(volumes::routes())
         .route("/v1/images:import", post(images::import))
         .route("/v1/images:load", post(images::load))
@@ -105,53 +105,61 @@ pub fn router(engine: &Engine) -> Router {
         .with_state(Arc::clone(&engine.0))
 }
 
-async fn servers_only(State(inner): Shared, who: Who, request: Request, next: Next) -> Response {
+async fn servers_only(State(ctx): AppState, who: Principal, request: Request, next: Next) -> Response {
     match &who {
-        Who::Server { name, fingerprint } if !inner.admits(fingerprint, TOLD).await => {
+        Principal::Server { name, fingerprint } if !ctx.wait_for_member(fingerprint, ASSIGNMENT_TIMEOUT).await => {
             ApiError(Error::not_allowed(format!("server {name} is not in this cluster any more"))).into_response()
         }
-        Who::Root | Who::Server { .. } => next.run(request).await,
+        Principal::Root | Principal::Server { .. } => next.run(request).await,
         other => ApiError(Error::not_allowed(format!("{other} may not speak with agents: ask the manager"))).into_response(),
     }
 }
 
 /// `POST /v1/manager`: a manager says where it is. An agent that has lost it ends, and the next one finds it there.
-async fn manager(
-    State(inner): Shared,
-    Extension(manager): Extension<Arc<Manager>>,
+async fn manager_moved(
+    State(ctx): AppState,
+    Extension(manager): Extension<Arc<ManagerLocation>>,
     Body(address): Body<SocketAddr>,
 ) -> Result<Json<()>, ApiError> {
-    if manager.called(address)? {
+    if manager.handle_announcement(address)? {
         tracing::warn!(%address, "the manager has moved: this process begins anew");
-        inner.scope.stop();
+        ctx.scope.stop();
     }
     Ok(Json(()))
 }
 
 /// `POST /v1/status`: which instances serve here. Another agent asks while it has no manager, and sends its own status if it accepts
 /// no inbound connection.
-async fn status(State(inner): Shared, who: Who, Body(request): Body<outage::StatusRequest>) -> Result<Json<Status>, ApiError> {
-    let mut state = inner.lock();
-    if let (Who::Server { name, .. }, Some(status)) = (who, request.own) {
-        state.peers.entry(name).or_default().reported(status, base::env::timer());
+async fn status(
+    State(ctx): AppState,
+    who: Principal,
+    Body(request): Body<outage::StatusRequest>,
+) -> Result<Json<Status>, ApiError> {
+    let mut state = ctx.lock();
+    if let (Principal::Server { name, .. }, Some(status)) = (who, request.own) {
+        state.peers.entry(name).or_default().record_status(status, base::env::timer());
     }
     Ok(Json(outage::own_status(&state).ok_or_else(|| Error::conflict("this server has no assignment yet"))?))
 }
 
 /// The state every handler gets.
-type Shared = State<Arc<Inner>>;
+type AppState = State<Arc<AgentContext>>;
 
 /// The instance in the path, which is on this server.
 struct Instance(InstanceId);
 
-impl FromRequestParts<Arc<Inner>> for Instance {
+impl FromRequestParts<Arc<AgentContext>> for Instance {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, inner: &Arc<Inner>) -> Result<Self, ApiError> {
-        let path = Path::<std::collections::BTreeMap<String, String>>::from_request_parts(parts, inner).await;
+    async fn from_request_parts(parts: &mut Parts, ctx: &Arc<AgentContext>) -> Result<Self, ApiError> {
+        let path = Path::<std::collections::BTreeMap<String, String>>::from_request_parts(parts, ctx).await;
         let text = path.ok().and_then(|Path(mut path)| path.remove("id")).unwrap_or_default();
         let id = text.parse().map_err(ApiError)?;
-        if inner.knows(id, TOLD).await { Ok(Self(id)) } else { Err(ApiError(exec::absent(id))) }
+        if ctx.wait_for_instance(id, ASSIGNMENT_TIMEOUT).await {
+            Ok(Self(id))
+        } else {
+            Err(ApiError(exec::instance_not_found(id)))
+        }
     }
 }
 
@@ -159,9 +167,9 @@ impl FromRequestParts<Arc<Inner>> for Instance {
 struct Caller(String);
 
 impl Caller {
-    fn of(parts: &Parts) -> Self {
-        let told = parts.headers.get(CALLER).and_then(|caller| caller.to_str().ok()).map(str::to_owned);
-        Self(told.unwrap_or_else(|| parts.extensions.get().unwrap_or(&Who::Nobody).to_string()))
+    fn from_parts(parts: &Parts) -> Self {
+        let forwarded = parts.headers.get(CALLER_HEADER).and_then(|caller| caller.to_str().ok()).map(str::to_owned);
+        Self(forwarded.unwrap_or_else(|| parts.extensions.get().unwrap_or(&Principal::Anonymous).to_string()))
     }
 }
 
@@ -169,14 +177,14 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(Self::of(parts))
+        Ok(Self::from_parts(parts))
     }
 }
 
 /// The query, refused with a sentence.
-struct Asked<T>(T);
+struct ApiQuery<T>(T);
 
-impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Asked<T> {
+impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for ApiQuery<T> {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
@@ -188,10 +196,10 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Asked<T> {
 }
 
 /// The named container of a pod, which must be one of its template; the first when none is named.
-fn container(inner: &Inner, id: InstanceId, named: Option<Name>) -> Result<Name, Error> {
-    let state = inner.lock();
+fn select_container(ctx: &AgentContext, id: InstanceId, named: Option<Name>) -> Result<Name, Error> {
+    let state = ctx.lock();
     let all: Vec<Name> =
-        state.told(id).map(|told| told.template.containers.iter().map(|c| c.name.clone()).collect()).unwrap_or_default();
+        state.desired(id).map(|told| told.template.containers.iter().map(|c| c.name.clone()).collect()).unwrap_or_default();
     match named {
         Some(name) if all.is_empty() || all.contains(&name) => Ok(name),
         Some(name) => Err(Error::not_found(format!("instance {id} has no container {name}"))),

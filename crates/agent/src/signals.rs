@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_image_has_its_own_or_the_usual_one() {
+    fn the_stop_signal_comes_from_the_image_and_defaults_to_sigterm() {
         assert_eq!(stop_signal(""), Ok(15));
         assert_eq!(stop_signal("SIGQUIT"), Ok(3));
         assert_eq!(stop_signal("SIGRTMIN+3"), Ok(37));

@@ -14,9 +14,9 @@ use std::{
 };
 
 /// Longest wait for an earlier session to notice that its connection is dead.
-const PATIENCE: Duration = Duration::from_secs(30);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time between two tries to get the lock.
-const AGAIN: Duration = Duration::from_millis(20);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The locked staging directory of one transfer.
 pub struct Staging {
@@ -36,7 +36,7 @@ impl Staging {
         loop {
             match lock.try_lock() {
                 Ok(()) => return Ok(Self { volumes: volumes.to_owned(), path, _lock: lock }),
-                Err(TryLockError::WouldBlock) if began.elapsed() < PATIENCE => tokio::time::sleep(AGAIN).await,
+                Err(TryLockError::WouldBlock) if began.elapsed() < LOCK_TIMEOUT => tokio::time::sleep(LOCK_RETRY_INTERVAL).await,
                 Err(TryLockError::WouldBlock) => return Err(Error::unreachable("an earlier session still writes these files")),
                 Err(TryLockError::Error(error)) => return Err(failed(error)),
             }

@@ -3,13 +3,13 @@
 use crate::dataplane;
 use api::{
     assignment::NetworkAssignment,
-    spec::{Naming, NetworkMode, PodTemplate},
+    spec::{DnsOptions, NetworkMode, PodTemplate},
 };
 use std::net::{IpAddr, Ipv4Addr};
 
 /// Options of resolv.conf(5) unless others are asked for: names of the cluster without their domain, and short patience, since the DNS
 /// server is on the same machine.
-const OPTIONS: [&str; 3] = ["ndots:1", "timeout:2", "attempts:3"];
+const DEFAULT_OPTIONS: [&str; 3] = ["ndots:1", "timeout:2", "attempts:3"];
 
 /// The address at which a pod is reached from its own server: its own, or the server's where it has none.
 pub fn address(template: &PodTemplate, own: Ipv4Addr, network: &NetworkAssignment) -> Ipv4Addr {
@@ -40,7 +40,7 @@ pub fn hosts(template: &PodTemplate, network: &NetworkAssignment) -> Vec<(String
 }
 
 /// As in resolv.conf(5): our DNS server and domain, or those asked for.
-pub fn resolv_conf(naming: &Naming, network: &NetworkAssignment) -> String {
+pub fn resolv_conf(naming: &DnsOptions, network: &NetworkAssignment) -> String {
     let own = [IpAddr::V4(dataplane::gateway(network.subnet))];
     let servers = if naming.servers.is_empty() { &own[..] } else { &naming.servers };
     let mut lines: Vec<String> = servers.iter().map(|server| format!("nameserver {server}\n")).collect();
@@ -51,7 +51,7 @@ pub fn resolv_conf(naming: &Naming, network: &NetworkAssignment) -> String {
         search => lines.push(format!("search {}\n", search.join(" "))),
     }
     let key = |option: &str| option.split(':').next().unwrap_or_default().to_owned();
-    let ours = OPTIONS.into_iter().filter(|ours| !naming.options.iter().any(|asked| key(asked) == key(ours)));
+    let ours = DEFAULT_OPTIONS.into_iter().filter(|ours| !naming.options.iter().any(|asked| key(asked) == key(ours)));
     let options: Vec<&str> = ours.chain(naming.options.iter().map(String::as_str)).collect();
     lines.push(format!("options {}\n", options.join(" ")));
     lines.concat()
@@ -67,12 +67,12 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_for_nothing_asks_our_server_and_who_asks_gets_what_was_asked_for() {
-        let naming = |servers: &[&str], search: &str, options: &str| Naming {
+    fn resolv_conf_defaults_to_the_cluster_dns_and_honours_overrides() {
+        let naming = |servers: &[&str], search: &str, options: &str| DnsOptions {
             servers: servers.iter().map(|server| server.parse().unwrap()).collect(),
             search: search.split_whitespace().map(str::to_owned).collect(),
             options: options.split_whitespace().map(str::to_owned).collect(),
-            ..Naming::default()
+            ..DnsOptions::default()
         };
         let text = |naming| resolv_conf(&naming, &network()).replace('\n', "; ");
         assert_eq!(text(naming(&[], "", "")), "nameserver 10.70.1.1; search internal; options ndots:1 timeout:2 attempts:3; ");

@@ -1,7 +1,7 @@
 //! What the control plane says of one pod. Pure.
 
 use api::{
-    assignment::{Given, PodAssignment},
+    assignment::{PodAssignment, ProjectedContent},
     quantity::Span,
     spec::{ContainerKind, ContainerTemplate, PodTemplate, Restart},
 };
@@ -9,16 +9,16 @@ use std::collections::BTreeMap;
 
 /// What the control plane says of a pod.
 #[derive(Clone, Copy)]
-pub struct Told<'a> {
+pub struct Desired<'a> {
     /// Its line in the assignment.
     pub pod: &'a PodAssignment,
     /// Its template.
     pub template: &'a PodTemplate,
     /// What files are made of.
-    pub given: &'a BTreeMap<String, Given>,
+    pub file_sources: &'a BTreeMap<String, ProjectedContent>,
 }
 
-impl Told<'_> {
+impl Desired<'_> {
     /// An instance of a job.
     pub fn is_job(&self) -> bool {
         is_job(&self.pod.display)

@@ -12,15 +12,15 @@ mod quiet;
 pub mod shipping;
 pub mod snapshots;
 
-pub use driver::volume::DIRECTORY;
+pub use driver::volume::VOLUMES_DIR;
 
-use crate::{inner::Inner, resolve, state::State};
+use crate::{inner::AgentContext, resolve, state::State};
 use api::{
     name::{InstanceId, Name},
     spec::{ContainerTemplate, Mount, PodTemplate},
     volume::Role,
 };
-use disk::Disk;
+use disk::VolumeStore;
 use driver::{
     DriverError,
     runtime::{Inspect, MountRun, PodRun, Runtime},
@@ -39,62 +39,63 @@ use std::{
 };
 
 /// What is not complete yet begins so. No volume's own name begins with a dot.
-const HIDDEN: &str = ".new-";
+const INCOMPLETE_PREFIX: &str = ".new-";
 
 /// The volumes that are there.
 pub fn names(volumes: &Path) -> BTreeSet<String> {
     let entries = fs::read_dir(volumes).into_iter().flatten().filter_map(Result::ok);
-    entries.filter_map(|entry| entry.file_name().into_string().ok()).filter(|name| api::validate::is_volume(name)).collect()
+    entries.filter_map(|entry| entry.file_name().into_string().ok()).filter(|name| api::validate::is_volume_name(name)).collect()
 }
 
 /// Reports the volumes that are there now.
-pub fn report(inner: &Inner) {
-    let names = names(&inner.volumes);
-    inner.lock().usage.volumes = names;
-    inner.dirty.wake();
-    inner.storage.wake();
+pub fn report(ctx: &AgentContext) {
+    let names = names(&ctx.volumes);
+    ctx.lock().usage.volumes = names;
+    ctx.dirty.wake();
+    ctx.storage.wake();
 }
 
 /// Makes sure that this server still knows its assignment after a power cut.
-fn flush_assignment(inner: &Inner) -> io::Result<()> {
-    if inner.lock().unwritten {
+fn flush_assignment(ctx: &AgentContext) -> io::Result<()> {
+    if ctx.lock().unwritten {
         return Err(io::Error::other("the server cannot write its assignment to its disk"));
     }
-    inner.ledger.flush().map_err(io::Error::other)
+    ctx.ledger.flush().map_err(io::Error::other)
 }
 
 /// The directory of a volume's snapshots.
-pub fn snapshots_of(inner: &Inner, name: &str) -> PathBuf {
-    disk::plain(inner, name).trees().join(disk::SNAPSHOTS)
+pub fn snapshots_dir(ctx: &AgentContext, name: &str) -> PathBuf {
+    disk::default_location(ctx, name).trees().join(disk::SNAPSHOTS)
 }
 
 /// Takes over such a directory that has arrived with a container.
-pub fn adopt_snapshots(inner: &Inner, name: &str, arrived: &Path) -> api::Result<()> {
+pub fn adopt_snapshots(ctx: &AgentContext, name: &str, arrived: &Path) -> api::Result<()> {
     if !arrived.exists() {
         return Ok(());
     }
-    let adopted =
-        Disk::find(inner, name).and_then(|disk| disk.provide()).and_then(|()| fs::rename(arrived, snapshots_of(inner, name)));
-    inner.storage.wake();
-    adopted.map_err(disk::failed(inner, name))
+    let adopted = VolumeStore::find(ctx, name)
+        .and_then(|disk| disk.provision())
+        .and_then(|()| fs::rename(arrived, snapshots_dir(ctx, name)));
+    ctx.storage.wake();
+    adopted.map_err(disk::volume_error(ctx, name))
 }
 
 /// Gets the volumes of a pod ready. One that has a record is never created here.
-pub fn make(inner: &Inner, run: &PodRun) -> Result<(), DriverError> {
-    let templates = inner.lock().told(run.id).map(|told| told.template.containers.clone()).unwrap_or_default();
+pub fn prepare_all(ctx: &AgentContext, run: &PodRun) -> Result<(), DriverError> {
+    let templates = ctx.lock().desired(run.id).map(|told| told.template.containers.clone()).unwrap_or_default();
     for (container, template) in run.containers.iter().zip(&templates) {
-        let own = anonymous::mounts(&inner.lock(), run.id, template);
-        if anonymous::create(inner, run.id, container, &own)? {
-            report(inner);
+        let own = anonymous::mounts(&ctx.lock(), run.id, template);
+        if anonymous::create(ctx, run.id, container, &own)? {
+            report(ctx);
         }
-        copies::refresh(inner, run.id, template)?;
+        copies::refresh(ctx, run.id, template)?;
         for mount in template.mounts.iter().filter(|mount| !mount.source.starts_with('/')) {
             let copies = !mount.no_copy && mount.subpath.is_none();
             let fill =
-                |new: &Path| if copies { inner.drivers.builder.copy_out(&container.layers, &mount.target, new) } else { Ok(()) };
-            get_ready(inner, &mount.source, fill).map_err(|error| {
-                inner.storage.wake();
-                DriverError::retryable(disk::failed(inner, &mount.source)(error).message)
+                |new: &Path| if copies { ctx.drivers.builder.copy_out(&container.layers, &mount.target, new) } else { Ok(()) };
+            prepare_volume(ctx, &mount.source, fill).map_err(|error| {
+                ctx.storage.wake();
+                DriverError::retryable(disk::volume_error(ctx, &mount.source)(error).message)
             })?;
         }
     }
@@ -102,9 +103,9 @@ pub fn make(inner: &Inner, run: &PodRun) -> Result<(), DriverError> {
 }
 
 /// The mounts that a container has besides those in its template: its anonymous volumes, and copies of others'.
-pub fn implied_mounts(inner: &Inner, state: &State, id: InstanceId, container: &ContainerTemplate) -> Vec<MountRun> {
-    let own = anonymous::mounts(state, id, container).into_iter().map(|mount| resolve::mount_run(&mount, &inner.volumes));
-    own.chain(copies::mounts(inner, id, container)).collect()
+pub fn implied_mounts(ctx: &AgentContext, state: &State, id: InstanceId, container: &ContainerTemplate) -> Vec<MountRun> {
+    let own = anonymous::mounts(state, id, container).into_iter().map(|mount| resolve::mount_run(&mount, &ctx.volumes));
+    own.chain(copies::mounts(ctx, id, container)).collect()
 }
 
 /// The names of all volumes that a pod mounts.
@@ -114,51 +115,52 @@ pub fn mounted_by(state: &State, id: InstanceId, template: &PodTemplate) -> BTre
 }
 
 /// Removes a stopped pod, such as `db/2`. An error leaves the pod in place, so its data is never removed before it is saved.
-pub fn remove_pod(inner: &Inner, runtime: &dyn Runtime, id: InstanceId, name: &str) -> Result<(), DriverError> {
-    runtime.last_run(id).map_or(Ok(()), |run| anonymous::save(inner, name, &run))?;
-    copies::remove(inner, id)?;
+pub fn remove_pod(ctx: &AgentContext, runtime: &dyn Runtime, id: InstanceId, name: &str) -> Result<(), DriverError> {
+    runtime.last_run(id).map_or(Ok(()), |run| anonymous::save(ctx, name, &run))?;
+    copies::remove(ctx, id)?;
     runtime.remove(id)
 }
 
 /// Makes the data of a shared volume appear at its path, unless its share or pool is down. Returns whether the volume is shared.
-pub fn attach_shared(inner: &Inner, name: &str) -> api::Result<bool> {
-    let state = inner.lock();
-    let found = state.told.iter().flat_map(|told| &told.shared).find(|(_, source)| source.volumes.contains(name));
+pub fn attach_shared(ctx: &AgentContext, name: &str) -> api::Result<bool> {
+    let state = ctx.lock();
+    let found =
+        state.assignment.iter().flat_map(|assignment| &assignment.shared).find(|(_, source)| source.volumes.contains(name));
     let Some((source, told)) = found else { return Ok(false) };
     let storage = api::volume::Storage { driver: told.source.driver(), source: Some(source.clone()), ..Default::default() };
-    if let Some(why) = state.gate.outage(source) {
+    if let Some(why) = state.gate.unavailable_reason(source) {
         return Err(api::Error::not_placed(format!("volume {name} {why}")));
     }
     drop(state);
-    Disk::new(inner, name, storage)
-        .and_then(|disk| disk.driver.attach(&disk.site))
+    VolumeStore::new(ctx, name, storage)
+        .and_then(|disk| disk.driver.attach(&disk.location))
         .map(|()| true)
-        .map_err(disk::failed(inner, name))
+        .map_err(disk::volume_error(ctx, name))
 }
 
-fn get_ready(inner: &Inner, name: &str, fill: impl FnOnce(&Path) -> Result<(), DriverError>) -> io::Result<()> {
-    let (told, site) = (inner.lock().volume(name).cloned(), disk::plain(inner, name));
+fn prepare_volume(ctx: &AgentContext, name: &str, fill: impl FnOnce(&Path) -> Result<(), DriverError>) -> io::Result<()> {
+    let (told, site) = (ctx.lock().volume(name).cloned(), disk::default_location(ctx, name));
     match told {
         Some(told) if told.role == Role::Shared => {
-            Disk::new(inner, name, told.storage).and_then(|disk| disk.driver.attach(&disk.site))
+            VolumeStore::new(ctx, name, told.storage).and_then(|disk| disk.driver.attach(&disk.location))
         }
-        _ if told.is_some() || site.home().join(disk::STORAGE).exists() && site.path().symlink_metadata().is_ok() => {
-            life::mount(inner, name, |new| fill(new).map_err(io::Error::other))
+        _ if told.is_some() || site.store_dir().join(disk::STORAGE_NOTE).exists() && site.path().symlink_metadata().is_ok() => {
+            life::prepare_mount(ctx, name, |new| fill(new).map_err(io::Error::other))
         }
         _ if site.path().exists() => Ok(()),
-        _ => make_one(&site.path(), fill).map_err(io::Error::other),
+        _ => create_volume(&site.path(), fill).map_err(io::Error::other),
     }
 }
 
 /// Directories of the server that a pod mounts, each with its container, and that are made when they are missing.
-pub fn directories(template: &PodTemplate) -> Vec<(Name, Mount)> {
+pub fn creatable_bind_mounts(template: &PodTemplate) -> Vec<(Name, Mount)> {
     let mounts = template.containers.iter().flat_map(|container| container.mounts.iter().map(|mount| (&container.name, mount)));
     let asked = mounts.filter(|(_, mount)| mount.create && mount.source.starts_with('/'));
     asked.map(|(container, mount)| (container.clone(), mount.clone())).collect()
 }
 
 /// Makes those that are missing. Where the container has a file, the server had one as well: a directory would only be in its way.
-pub fn make_directories(all: &[(Name, Mount)], run: &PodRun, inspect: &dyn Inspect) -> Result<(), DriverError> {
+pub fn create_bind_sources(all: &[(Name, Mount)], run: &PodRun, inspect: &dyn Inspect) -> Result<(), DriverError> {
     for (container, mount) in all.iter().filter(|(_, mount)| !Path::new(&mount.source).exists()) {
         let own = inspect.writable_layer(run.id, Some(container)).ok().flatten().map(|upper| upper.path);
         let image = run.containers.iter().filter(|one| one.name == *container).flat_map(|one| one.layers.iter().rev());
@@ -172,20 +174,20 @@ pub fn make_directories(all: &[(Name, Mount)], run: &PodRun, inspect: &dyn Inspe
 }
 
 /// Whether the uppermost of these layers that has something at a place has a file there.
-fn is_file<'a>(mut layers: impl Iterator<Item = &'a PathBuf>, place: &str) -> bool {
-    let look = |layer: &PathBuf| base::root::Root::open(layer).ok()?.open_in(&base::root::relative(place), OFlag::O_PATH).ok();
+fn is_file<'a>(mut layers: impl Iterator<Item = &'a PathBuf>, path: &str) -> bool {
+    let look = |layer: &PathBuf| base::root::Root::open(layer).ok()?.open_in(&base::root::relative(path), OFlag::O_PATH).ok();
     layers.find_map(look).is_some_and(|there| File::from(there).metadata().is_ok_and(|there| there.is_file()))
 }
 
 /// Removes what was cut off in the middle.
-pub fn clear(volumes: &Path) -> io::Result<()> {
+pub fn remove_incomplete(volumes: &Path) -> io::Result<()> {
     let entries = match fs::read_dir(volumes) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
     for entry in entries {
         let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(HIDDEN) {
+        if entry.file_name().to_string_lossy().starts_with(INCOMPLETE_PREFIX) {
             fs::remove_dir_all(entry.path())?;
         }
     }
@@ -194,8 +196,8 @@ pub fn clear(volumes: &Path) -> io::Result<()> {
 
 /// A volume gets its name when it is complete, and on the disk for good: what is missing in it is never put there later. Of two who
 /// make it at once, one does.
-fn make_one(volume: &Path, fill: impl FnOnce(&Path) -> Result<(), DriverError>) -> Result<(), DriverError> {
-    let new = hidden(volume);
+fn create_volume(volume: &Path, fill: impl FnOnce(&Path) -> Result<(), DriverError>) -> Result<(), DriverError> {
+    let new = incomplete_path(volume);
     let made = (|| {
         fs::DirBuilder::new().recursive(true).mode(0o755).create(&new).map_err(retryable)?;
         fill(&new)?;
@@ -215,8 +217,8 @@ fn make_one(volume: &Path, fill: impl FnOnce(&Path) -> Result<(), DriverError>) 
     made.map(drop)
 }
 
-fn hidden(volume: &Path) -> PathBuf {
-    let mut name = OsString::from(HIDDEN);
+fn incomplete_path(volume: &Path) -> PathBuf {
+    let mut name = OsString::from(INCOMPLETE_PREFIX);
     name.push(base::env::seed().to_string());
     volume.with_file_name(name)
 }
@@ -237,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_is_there_when_it_is_complete_and_once() {
+    fn a_volume_appears_only_when_complete_and_is_created_once() {
         let folder = tempfile::tempdir().unwrap();
         let volumes = folder.path().join("volumes");
         let volume = volumes.join("data");
@@ -247,16 +249,16 @@ mod tests {
                 fs::write(new.join("file"), text).map_err(retryable)
             }
         };
-        make_one(&volume, |new| {
+        create_volume(&volume, |new| {
             assert!(!volume.exists(), "it is filled first");
             fill("early")(new).unwrap();
             Err(DriverError::retryable("no space left"))
         })
         .unwrap_err();
         assert!(names(&volumes).is_empty(), "nothing half done");
-        make_one(&volume, |new| {
+        create_volume(&volume, |new| {
             // Somebody else is quicker.
-            make_one(&volume, fill("first")).unwrap();
+            create_volume(&volume, fill("first")).unwrap();
             fill("second")(new)
         })
         .unwrap();
@@ -266,12 +268,12 @@ mod tests {
     }
 
     #[test]
-    fn what_was_cut_off_is_removed_and_volumes_stay() {
+    fn incomplete_volumes_are_removed_and_complete_ones_stay() {
         let folder = tempfile::tempdir().unwrap();
-        clear(&folder.path().join("none")).unwrap();
-        fs::create_dir_all(hidden(&folder.path().join("data")).join("half")).unwrap();
+        remove_incomplete(&folder.path().join("none")).unwrap();
+        fs::create_dir_all(incomplete_path(&folder.path().join("data")).join("half")).unwrap();
         fs::create_dir(folder.path().join("data")).unwrap();
-        clear(folder.path()).unwrap();
+        remove_incomplete(folder.path()).unwrap();
         assert_eq!(names(folder.path()), ["data"]);
     }
 }

@@ -15,7 +15,7 @@ use std::{
 use tokio::time::Instant;
 
 /// How long an answer of another server counts as current. It is a little longer than the period of the status requests.
-pub const FRESH: Duration = Duration::from_millis(1250);
+pub const STATUS_TTL: Duration = Duration::from_millis(1250);
 /// Unanswered probes in a row after which a server is unreachable. One lost packet removes nothing.
 const MISSES_MAX: u8 = 2;
 /// Answered probes in a row after which a server is back without a word from its agent. An agent that runs reports sooner, so
@@ -49,13 +49,13 @@ pub struct PeerRecord {
 
 impl PeerRecord {
     /// Records a status from its agent.
-    pub fn reported(&mut self, status: Status, now: Instant) {
-        self.probed(true, now);
+    pub fn record_status(&mut self, status: Status, now: Instant) {
+        self.record_probe(true, now);
         (self.status, self.answers) = (Some((status, now)), 0);
     }
 
     /// Records the outcome of a probe of its container network.
-    pub fn probed(&mut self, answered: bool, now: Instant) {
+    pub fn record_probe(&mut self, answered: bool, now: Instant) {
         if answered {
             (self.answered, self.answers, self.misses) = (Some(now), self.answers.saturating_add(1), 0);
             self.answering_since.get_or_insert(now);
@@ -67,17 +67,17 @@ impl PeerRecord {
 
     /// When its last status stops being current.
     pub fn status_expiry(&self) -> Option<Instant> {
-        self.status.as_ref().map(|(_, at)| *at + FRESH)
+        self.status.as_ref().map(|(_, at)| *at + STATUS_TTL)
     }
 
     /// Whether it answers now, and has done so for at least this long.
     fn has_answered_for(&self, length: Duration, now: Instant) -> bool {
-        self.answered.is_some_and(|at| now < at + FRESH) && self.answering_since.is_some_and(|since| since + length <= now)
+        self.answered.is_some_and(|at| now < at + STATUS_TTL) && self.answering_since.is_some_and(|since| since + length <= now)
     }
 
     fn evidence(&self, now: Instant) -> Evidence<'_> {
         match &self.status {
-            Some((status, at)) if now < *at + FRESH => Evidence::Status(status),
+            Some((status, at)) if now < *at + STATUS_TTL => Evidence::Status(status),
             _ if self.misses >= MISSES_MAX => Evidence::Silent,
             _ if self.answers >= ANSWERS_MIN => Evidence::MachineOnly,
             _ => Evidence::Undecided,
@@ -98,7 +98,7 @@ enum Evidence<'a> {
 pub type BackendKey = (Ipv4Addr, Option<String>);
 
 /// A backend of an assignment.
-pub struct Located<'a> {
+pub struct BackendLocation<'a> {
     /// The server that has it.
     pub server: &'a Name,
     /// The address is known to be an instance's, so that server's [`Status`] lists it while it serves.
@@ -106,10 +106,10 @@ pub struct Located<'a> {
 }
 
 /// Every backend in an assignment's routes and names whose server is known.
-pub fn locate(told: &Assignment) -> BTreeMap<BackendKey, Located<'_>> {
-    let (network, table) = (&told.network, &told.names);
+pub fn locate(assignment: &Assignment) -> BTreeMap<BackendKey, BackendLocation<'_>> {
+    let (network, table) = (&assignment.network, &assignment.names);
     let peers = network.peers.iter().map(|peer| (&peer.name, peer.underlay, peer.subnet));
-    let servers: Vec<_> = peers.chain([(&told.server, network.underlay, network.subnet)]).collect();
+    let servers: Vec<_> = peers.chain([(&assignment.server, network.underlay, network.subnet)]).collect();
     let subnets: BTreeMap<_, _> = servers.iter().map(|(name, _, subnet)| (subnet.network(), (*name, *subnet))).collect();
     let by_subnet = |address: Ipv4Addr| {
         let (_, (name, subnet)) = subnets.range(..=address).next_back()?;
@@ -124,16 +124,16 @@ pub fn locate(told: &Assignment) -> BTreeMap<BackendKey, Located<'_>> {
     let by_instance = |address: Ipv4Addr| table.lease_servers.get(&address).or_else(|| by_subnet(address));
 
     let mut located = BTreeMap::new();
-    let routed = told.routes.iter().flat_map(|route| &route.targets).map(|target| *target.address.ip());
+    let routed = assignment.routes.iter().flat_map(|route| &route.targets).map(|target| *target.address.ip());
     for address in routed.chain(table.hosts.values().chain(table.domains.values()).flatten().copied()) {
         let server = by_instance(address).or_else(|| by_machine(address));
-        located.extend(server.map(|server| ((address, None), Located { server, is_instance: false })));
+        located.extend(server.map(|server| ((address, None), BackendLocation { server, is_instance: false })));
     }
     for (name, address) in table.names.iter().flat_map(|(name, all)| all.iter().map(move |address| (name, *address))) {
         if let Some(server) = by_instance(address) {
-            located.insert((address, None), Located { server, is_instance: true });
+            located.insert((address, None), BackendLocation { server, is_instance: true });
         } else if let Some(server) = by_machine(address) {
-            located.insert((address, Some(name.clone())), Located { server, is_instance: false });
+            located.insert((address, Some(name.clone())), BackendLocation { server, is_instance: false });
         }
     }
     located
@@ -153,11 +153,11 @@ pub struct Withheld {
 
 impl Withheld {
     /// The set that follows this one, given this server's own status and the answers of the others.
-    pub fn next(&self, told: &Assignment, own: &Status, peers: &BTreeMap<Name, PeerRecord>, now: Instant) -> Self {
+    pub fn next(&self, assignment: &Assignment, own: &Status, peers: &BTreeMap<Name, PeerRecord>, now: Instant) -> Self {
         let mut next = Self::default();
-        for (key, Located { server, is_instance }) in locate(told) {
+        for (key, BackendLocation { server, is_instance }) in locate(assignment) {
             let of_peer = peers.get(server).map_or(Evidence::Undecided, |record| record.evidence(now));
-            let (stopped, unreachable) = match if *server == told.server { Evidence::Status(own) } else { of_peer } {
+            let (stopped, unreachable) = match if *server == assignment.server { Evidence::Status(own) } else { of_peer } {
                 Evidence::Status(status) => {
                     let is_stopped_name = key.1.as_ref().is_some_and(|name| status.stopped_host_names.contains(name));
                     (is_stopped_name || is_instance && !status.serving.contains(&key.0), false)

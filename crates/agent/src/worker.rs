@@ -1,10 +1,10 @@
 //! Workers: each looks after one pod, a step at a time, until there is nothing to do.
 
 use crate::{
-    action::{Action, Done},
+    action::{Action, ActionResult},
     given, health,
-    inner::Inner,
-    ledger::{Failure, Record},
+    inner::AgentContext,
+    ledger::{Failure, PodRecord},
     pod::Pod,
     probe,
     state::State,
@@ -24,7 +24,7 @@ enum Next {
     End,
     Wait(Duration, Arc<Notify>),
     Queue(Pool),
-    Save(Record),
+    Save(PodRecord),
     Forget,
     Act(Step, Action),
     Impossible(Step, DriverError),
@@ -34,20 +34,20 @@ enum Next {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pool {
     Pulls,
-    Heavy,
+    PodWork,
     Stops,
 }
 
 /// Has one pod looked after.
-pub fn begin(inner: Arc<Inner>, id: InstanceId) {
-    inner.scope.clone().vital("worker", look_after(inner, id));
+pub fn spawn(ctx: Arc<AgentContext>, id: InstanceId) {
+    ctx.scope.clone().critical_job("worker", reconcile_pod(ctx, id));
 }
 
 /// Looks after one pod until there is nothing to do.
-async fn look_after(inner: Arc<Inner>, id: InstanceId) {
+async fn reconcile_pod(ctx: Arc<AgentContext>, id: InstanceId) {
     let mut permit: Option<(Pool, SemaphorePermit<'_>)> = None;
     loop {
-        let next = decide(&inner, id, permit.as_ref().map(|(pool, _)| *pool));
+        let next = decide(&ctx, id, permit.as_ref().map(|(pool, _)| *pool));
         if !matches!(next, Next::Act(..)) {
             permit = None;
         }
@@ -59,28 +59,28 @@ async fn look_after(inner: Arc<Inner>, id: InstanceId) {
                     () = tokio::time::sleep(pause) => {}
                 }
             }
-            Next::Queue(pool) => match inner.pool(pool).acquire().await {
+            Next::Queue(pool) => match ctx.pool(pool).acquire().await {
                 Ok(own) => permit = Some((pool, own)),
                 Err(_) => return,
             },
-            Next::Save(record) => save(&inner, id, record).await,
+            Next::Save(record) => save(&ctx, id, record).await,
             Next::Forget => {
-                forget(&inner, id).await;
+                remove_record(&ctx, id).await;
             }
             Next::Act(step, action) => {
-                let result = action.perform(&inner, id).await;
-                settle(&inner, id, &step, result);
+                let result = action.perform(&ctx, id).await;
+                finish_step(&ctx, id, &step, result);
             }
-            Next::Impossible(step, error) => settle(&inner, id, &step, Err(error)),
+            Next::Impossible(step, error) => finish_step(&ctx, id, &step, Err(error)),
         }
     }
 }
 
-impl Inner {
+impl AgentContext {
     const fn pool(&self, pool: Pool) -> &Semaphore {
         match pool {
             Pool::Pulls => &self.pulls,
-            Pool::Heavy => &self.heavy,
+            Pool::PodWork => &self.pod_work,
             Pool::Stops => &self.stops,
         }
     }
@@ -89,63 +89,66 @@ impl Inner {
 const fn pool_of(step: &Step) -> Option<Pool> {
     match step {
         Step::Pull(_) => Some(Pool::Pulls),
-        Step::Link | Step::Run | Step::Remove | Step::Unlink => Some(Pool::Heavy),
-        Step::Stop(_) | Step::Revive(_) => Some(Pool::Stops),
+        Step::Link | Step::Run | Step::Remove | Step::Unlink => Some(Pool::PodWork),
+        Step::Stop(_) | Step::StopForRestart(_) => Some(Pool::Stops),
         _ => None,
     }
 }
 
-fn decide(inner: &Arc<Inner>, id: InstanceId, held: Option<Pool>) -> Next {
+fn decide(ctx: &Arc<AgentContext>, id: InstanceId, held: Option<Pool>) -> Next {
     let now = base::env::timer();
-    let mut state = inner.lock();
-    let step = state.step(id, now);
-    let idle = matches!(step, Step::Rest | Step::AwaitNetwork | Step::Wait(_));
-    let changes = state.doubt(id, &step);
+    let mut state = ctx.lock();
+    let step = state.next_step(id, now);
+    let idle = matches!(step, Step::Idle | Step::AwaitNetwork | Step::Wait(_));
+    let changes = state.invalidate_record(id, &step);
     let Some(pod) = state.pods.get_mut(&id) else { return Next::End };
-    if (idle || changes) && pod.unsaved() {
+    if (idle || changes) && pod.needs_save() {
         return Next::Save(pod.record.clone());
     }
     match (step, held) {
-        (Step::Rest | Step::AwaitNetwork, _) => {
-            (pod.busy, pod.turn) = (false, false);
-            inner.dirty.wake();
+        (Step::Idle | Step::AwaitNetwork, _) => {
+            (pod.has_worker, pod.work_started) = (false, false);
+            ctx.dirty.wake();
             Next::End
         }
         (Step::Wait(pause), _) => Next::Wait(pause, Arc::clone(&pod.wake)),
         (Step::Forget, _) => Next::Forget,
         (step, held) if pool_of(&step).is_some() && pool_of(&step) != held => pool_of(&step).map_or(Next::End, Next::Queue),
         (step, _) => {
-            let next = prepare(inner, &mut state, id, step);
-            inner.dirty.wake();
+            let next = prepare(ctx, &mut state, id, step);
+            ctx.dirty.wake();
             next
         }
     }
 }
 
 /// Everything the step needs, taken under the lock.
-fn prepare(inner: &Arc<Inner>, state: &mut State, id: InstanceId, step: Step) -> Next {
-    let action = Action::of(inner, state, id, &step);
-    let is_barred = state.bar(id, base::env::timer()).is_some();
-    let asked = state.told(id).map(|told| told.pod.restarts);
+fn prepare(ctx: &Arc<AgentContext>, state: &mut State, id: InstanceId, step: Step) -> Next {
+    let action = Action::from_step(ctx, state, id, &step);
+    let is_barred = state.volume_block(id, base::env::timer()).is_some();
+    let asked = state.desired(id).map(|told| told.pod.restarts);
     let Some(pod) = state.pods.get_mut(&id) else { return Next::End };
-    pod.attempting(asked);
-    pod.turn |= matches!(step, Step::Pull(_) | Step::Link | Step::Run);
-    pod.acting = matches!(step, Step::Run | Step::Stop(_) | Step::Revive(_) | Step::Freeze(_) | Step::Proceed(_) | Step::Remove);
+    pod.start_attempt(asked);
+    pod.work_started |= matches!(step, Step::Pull(_) | Step::Link | Step::Run);
+    pod.acting = matches!(
+        step,
+        Step::Run | Step::Stop(_) | Step::StopForRestart(_) | Step::Freeze(_) | Step::MarkHealthy(_) | Step::Remove
+    );
     match action {
         Ok(Action::Run(run, runtime, record, files)) => {
-            pod.starting(&record);
+            pod.on_starting(&record);
             Next::Act(step, Action::Run(run, runtime, record, files))
         }
-        Ok(Action::Revive(runtime, grace, record)) => {
-            pod.reviving(&record);
+        Ok(Action::StopForRestart(runtime, grace, record)) => {
+            pod.on_restarting(&record);
             if is_barred {
-                pod.end_on_purpose();
+                pod.mark_stopped_deliberately();
             }
-            Next::Act(step, Action::Revive(runtime, grace, record))
+            Next::Act(step, Action::StopForRestart(runtime, grace, record))
         }
         Ok(action) => {
             if matches!(step, Step::Stop(_)) {
-                pod.end_on_purpose();
+                pod.mark_stopped_deliberately();
             }
             Next::Act(step, action)
         }
@@ -153,37 +156,37 @@ fn prepare(inner: &Arc<Inner>, state: &mut State, id: InstanceId, step: Step) ->
     }
 }
 
-async fn save(inner: &Arc<Inner>, id: InstanceId, record: Record) {
-    let (ledger, written) = (inner.ledger.clone(), record.clone());
+async fn save(ctx: &Arc<AgentContext>, id: InstanceId, record: PodRecord) {
+    let (ledger, written) = (ctx.ledger.clone(), record.clone());
     let result = Scope::blocking(move || ledger.write_record(id, &written)).await;
     let failed = result.and_then(|done| done.map_err(|e| e.to_string())).err();
     let written = failed.is_none();
-    inner.problem("record", failed);
+    ctx.set_problem("record", failed);
     // Also after a failure: the worker does not wait for a disk. Who looks at the disk has it written later.
-    if let Some(pod) = inner.lock().pods.get_mut(&id) {
+    if let Some(pod) = ctx.lock().pods.get_mut(&id) {
         pod.mark_saved(record, written);
     }
 }
 
-async fn forget(inner: &Arc<Inner>, id: InstanceId) {
-    let ledger = inner.ledger.clone();
-    let result = Scope::blocking(move || ledger.forget(id)).await;
-    inner.problem("ledger", result.and_then(|done| done.map_err(|e| e.to_string())).err());
-    let mut state = inner.lock();
+async fn remove_record(ctx: &Arc<AgentContext>, id: InstanceId) {
+    let ledger = ctx.ledger.clone();
+    let result = Scope::blocking(move || ledger.remove_record(id)).await;
+    ctx.set_problem("ledger", result.and_then(|done| done.map_err(|e| e.to_string())).err());
+    let mut state = ctx.lock();
     if state.is_gone(id, base::env::timer()) {
         state.pods.remove(&id);
         drop(state);
-        inner.dirty.wake();
+        ctx.dirty.wake();
     }
 }
 
-fn settle(inner: &Arc<Inner>, id: InstanceId, step: &Step, result: Result<Done, DriverError>) {
+fn finish_step(ctx: &Arc<AgentContext>, id: InstanceId, step: &Step, result: Result<ActionResult, DriverError>) {
     let now = base::env::timer();
-    let mut state = inner.lock();
+    let mut state = ctx.lock();
     let begun = match result {
-        Ok(done) => state.worked(id, step, done, now),
+        Ok(done) => state.on_step_succeeded(id, step, done, now),
         Err(error) => {
-            state.failed(id, step, error, now);
+            state.on_step_failed(id, step, error, now);
             None
         }
     };
@@ -191,9 +194,9 @@ fn settle(inner: &Arc<Inner>, id: InstanceId, step: &Step, result: Result<Done, 
         (pod.acting, pod.epoch) = (false, pod.epoch.wrapping_add(1));
     }
     drop(state);
-    inner.dirty.wake();
+    ctx.dirty.wake();
     if let Some((run, checks)) = begun {
-        probe::start(inner, id, run, checks);
+        probe::start(ctx, id, run, checks);
     }
 }
 
@@ -201,67 +204,68 @@ fn settle(inner: &Arc<Inner>, id: InstanceId, step: &Step, result: Result<Done, 
 impl State {
     /// Forgets what the step is about to change in a running pod; false if it changes nothing there. The step may fail halfway. If the
     /// change is then taken back, a record of the old state would say that nothing is to be done.
-    fn doubt(&mut self, id: InstanceId, step: &Step) -> bool {
-        let has = self.told(id).filter(|_| *step == Step::Deliver).map(|told| given::versions(told.template, told.given));
+    fn invalidate_record(&mut self, id: InstanceId, step: &Step) -> bool {
+        let has =
+            self.desired(id).filter(|_| *step == Step::Deliver).map(|told| given::versions(told.template, told.file_sources));
         let Some(Pod { record, .. }) = self.pods.get_mut(&id) else { return false };
         match (step, has) {
-            (_, Some(has)) => record.given = record.given.as_ref().map(|had| given::under_way(had, &has)),
-            (Step::Limit, _) => record.limits = Some(Vec::new()),
+            (_, Some(has)) => record.given = record.given.as_ref().map(|had| given::in_progress_versions(had, &has)),
+            (Step::SetLimits, _) => record.limits = Some(Vec::new()),
             _ => return false,
         }
         true
     }
 
     /// The step worked. When a run began: its number, and how many checks begin.
-    fn worked(&mut self, id: InstanceId, step: &Step, done: Done, now: Instant) -> Option<(u64, usize)> {
+    fn on_step_succeeded(&mut self, id: InstanceId, step: &Step, done: ActionResult, now: Instant) -> Option<(u64, usize)> {
         let mut checks = Vec::new();
-        if let Some(told) = self.told(id).filter(|_| *step == Step::Run) {
+        if let Some(told) = self.desired(id).filter(|_| *step == Step::Run) {
             checks = health::trackers(told.template, false);
             let volumes: Vec<String> = told.template.volumes().map(str::to_owned).collect();
             self.usage.volumes.extend(volumes);
         }
-        if let Done::Pulled(images) = done {
+        if let ActionResult::Pulled(images) = done {
             self.images.extend(images.into_iter().map(|image| (image.digest.clone(), Arc::new(image))));
-            self.pods.get_mut(&id)?.worked(step);
+            self.pods.get_mut(&id)?.on_step_succeeded(step);
             return None;
         }
         let pod = self.pods.get_mut(&id)?;
-        pod.worked(step);
+        pod.on_step_succeeded(step);
         match done {
-            Done::Pulled(_) => {}
-            Done::Linked(netns, address, further) => {
+            ActionResult::Pulled(_) => {}
+            ActionResult::Linked(netns, address, further) => {
                 (pod.netns, pod.linked, pod.address, pod.further) = (Some(netns), true, Some(address), further)
             }
-            Done::Status(status) if *step == Step::Run => {
+            ActionResult::Status(status) if *step == Step::Run => {
                 let count = checks.len();
-                pod.started(checks, status, now);
+                pod.on_started(checks, status, now);
                 return Some((pod.run, count));
             }
-            Done::Status(status) => pod.saw(Some(status), now),
-            Done::Frozen(frozen) => pod.froze(frozen),
-            Done::Limited(limits) => pod.record.limits = Some(limits),
-            Done::Given(versions) => pod.record.given = Some(versions),
-            Done::Connections(count) => pod.looked(count, now),
-            Done::Noted => (pod.record.halted, pod.record.failed) = (true, None),
-            Done::Failed(failure) => pod.record.failed = Some(failure),
-            Done::Removed => {
-                pod.saw(None, now);
+            ActionResult::Status(status) => pod.update_status(Some(status), now),
+            ActionResult::Frozen(frozen) => pod.set_frozen(frozen),
+            ActionResult::Limited(limits) => pod.record.limits = Some(limits),
+            ActionResult::Delivered(versions) => pod.record.given = Some(versions),
+            ActionResult::Connections(count) => pod.record_connections(count, now),
+            ActionResult::RecordOnly => (pod.record.halted, pod.record.failed) = (true, None),
+            ActionResult::Failed(failure) => pod.record.failed = Some(failure),
+            ActionResult::Removed => {
+                pod.update_status(None, now);
                 (pod.record.asked, pod.record.starting) = (None, false);
             }
-            Done::Unlinked => (pod.netns, pod.linked) = (None, false),
+            ActionResult::Unlinked => (pod.netns, pod.linked) = (None, false),
         }
         None
     }
 
     /// The step failed: again later, or, when a start cannot work whatever happens, never.
-    fn failed(&mut self, id: InstanceId, step: &Step, error: DriverError, now: Instant) {
+    fn on_step_failed(&mut self, id: InstanceId, step: &Step, error: DriverError, now: Instant) {
         tracing::warn!(%id, ?step, %error, "step failed");
         let Some(pod) = self.pods.get_mut(&id) else { return };
         let start = matches!(step, Step::Pull(_) | Step::Link | Step::Run) && !pod.is_up();
         if start && !error.retryable {
-            pod.give_up(Failure { message: error.message, last_lines: Vec::new(), exit_code: error.exit_code });
+            pod.fail_permanently(Failure { message: error.message, last_lines: Vec::new(), exit_code: error.exit_code });
         } else {
-            pod.postpone(step, error.message, now);
+            pod.on_step_failed(step, error.message, now);
         }
     }
 }

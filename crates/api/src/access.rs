@@ -13,7 +13,7 @@ use std::{
 pub const TOKEN_PREFIX: &str = "roost_";
 const SCHEME: &str = "roost://";
 /// Hex digits of a SHA-256 hash.
-const FINGERPRINT: usize = 64;
+const FINGERPRINT_LEN: usize = 64;
 /// Longest host name (RFC 1035, section 2.3.4).
 const HOST_MAX: usize = 253;
 
@@ -94,7 +94,7 @@ impl fmt::Display for ApiAddress {
     }
 }
 
-macro_rules! as_text {
+macro_rules! impl_string_conversions {
     ($($kind:ty),*) => {$(
         impl TryFrom<String> for $kind {
             type Error = Error;
@@ -110,7 +110,7 @@ macro_rules! as_text {
         }
     )*};
 }
-as_text!(Role, ApiAddress);
+impl_string_conversions!(Role, ApiAddress);
 
 /// What an API token is for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -163,12 +163,12 @@ impl Link {
         format!("{SCHEME}{}@{}/{}", self.token, self.address_list(), self.authority)
     }
 
-    fn read(text: &str) -> Option<Self> {
+    fn parse_body(text: &str) -> Option<Self> {
         let (token, rest) = text.split_once('@')?;
         let (addresses, authority) = rest.split_once('/')?;
         let addresses = addresses.split(',').map(|address| address.parse().ok()).collect::<Option<_>>()?;
         let is_token = token.strip_prefix(TOKEN_PREFIX)?.bytes().all(|b| b.is_ascii_alphanumeric());
-        let is_fingerprint = authority.len() == FINGERPRINT && authority.bytes().all(|b| b.is_ascii_hexdigit());
+        let is_fingerprint = authority.len() == FINGERPRINT_LEN && authority.bytes().all(|b| b.is_ascii_hexdigit());
         (is_token && is_fingerprint).then(|| Self { token: token.to_owned(), addresses, authority: authority.to_lowercase() })
     }
 }
@@ -182,7 +182,7 @@ impl FromStr for Link {
             Error::usage(format!("that is not a link: one begins with {SCHEME}"))
                 .hint("make one on a server: roost token create --role admin --link")
         })?;
-        Self::read(rest).ok_or_else(|| Error::usage("the link is damaged: copy the whole line"))
+        Self::parse_body(rest).ok_or_else(|| Error::usage("the link is damaged: copy the whole line"))
     }
 }
 
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_survives_line_breaks_and_a_cut_one_is_refused_without_its_token() {
+    fn a_link_survives_line_breaks_and_errors_do_not_leak_its_token() {
         let line = format!("roost://roost_abc@a.example:443,[::1]:7443/{}", "0f".repeat(32));
         for at in 0..line.len() {
             let (head, tail) = line.split_at(at);

@@ -2,7 +2,7 @@
 
 mod get;
 
-pub use get::{AppImageRequest, GetProgress, GetRequest, Got, Origin};
+pub use get::{AppImageRequest, GetProgress, GetRequest, InstalledApp, Origin};
 
 use crate::{
     name::Name,
@@ -32,7 +32,7 @@ pub struct AppRecord {
     pub got: Timestamp,
     /// It is being made. The manager sees it through, whoever asked for it: to the end, or until nothing of it is left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub making: Option<Making>,
+    pub making: Option<PendingInstall>,
     /// Deprecated. A client that creates the containers itself tells other clients that it is busy until this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub making_until: Option<Timestamp>,
@@ -40,7 +40,8 @@ pub struct AppRecord {
 
 /// What is being made of an app.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Making {
+#[schemars(rename = "Making")]
+pub struct PendingInstall {
     /// Its new containers, each after those that it waits for.
     pub containers: Vec<Name>,
     /// Nothing of the app was there before.

@@ -11,7 +11,7 @@ use crate::{
     noun::NetworkType,
     plan::{Lease, Wanted},
     quantity::Span,
-    segment::{Segment, Speaker},
+    segment::{BgpSpeaker, Segment},
     spec::{HealthCheck, PodTemplate, Power, Protocol, Spread},
     volume::AssignedVolume,
     wireguard::PublicKey,
@@ -48,7 +48,7 @@ pub struct Assignment {
     pub volumes: BTreeMap<String, AssignedVolume>,
     /// What files of the pods are made of: `config/nginx`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub given: BTreeMap<String, Given>,
+    pub given: BTreeMap<String, ProjectedContent>,
     /// Ids of the keys that secrets are encrypted with. The agent fetches those it lacks and deletes all others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keyring: Vec<String>,
@@ -63,17 +63,19 @@ pub struct Assignment {
 
 /// The text of files, in one version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Given {
+#[schemars(rename = "Given")]
+pub struct ProjectedContent {
     /// Another text has another number.
     pub version: u64,
     /// The text.
-    pub text: GivenText,
+    pub text: ProjectedText,
 }
 
 /// The text of files. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum GivenText {
+#[schemars(rename = "GivenText")]
+pub enum ProjectedText {
     /// As it is.
     Plain(Arc<str>),
     /// Encrypted. What comes out is in Base64.
@@ -143,7 +145,7 @@ pub struct NetworkAssignment {
     pub mesh: Mesh,
     /// The BGP sessions of the first network, when it has the type `bgp`.
     #[serde(default)]
-    pub speaker: Option<Speaker>,
+    pub speaker: Option<BgpSpeaker>,
 }
 
 /// Another server.

@@ -8,7 +8,7 @@ pub mod session;
 mod stats;
 
 pub use location::Location;
-pub use point::{Point, Saved, Series};
+pub use point::{Point, ResticSnapshot, Series};
 pub use retention::{Hold, Loss, Period};
 pub use stats::VolumeStats;
 
@@ -20,7 +20,7 @@ use std::{fmt, str::FromStr};
 /// The status of every backup, in the manager's API.
 pub const STATUS: &str = "/v1/backups:status";
 /// [`Status`] by name, in the store.
-pub const KEYS: &str = "backup/";
+pub const KEY_PREFIX: &str = "backup/";
 /// The label of a proof's throw-away container. Its value is the backup's name.
 pub const PROOF_LABEL: &str = "roost.backup.proof";
 
@@ -66,7 +66,7 @@ impl Subject {
 
     /// Refuses a name that no volume can have.
     pub fn check(&self) -> Result<()> {
-        let wrong = self.volume().filter(|name| !crate::validate::is_volume(name));
+        let wrong = self.volume().filter(|name| !crate::validate::is_volume_name(name));
         wrong.map_or(Ok(()), |name| Err(Error::usage(format!("{name:?} is not a volume's name: use letters, digits and ._-"))))
     }
 }

@@ -4,7 +4,7 @@
 use crate::{
     error::{Error, Result},
     registry::RegistrySettings,
-    spec::{ContainerKind, Host, HostEntry, Limits, Naming, NetworkMode, Rights, Tuning},
+    spec::{ContainerKind, DnsOptions, HostEntry, HostSharing, Limits, NetworkMode, Privileges, Tuning},
     view::Login,
 };
 use schemars::JsonSchema;
@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
 /// Name of the first member.
-pub const MEMBER: &str = "build.json";
+pub const REQUEST_MEMBER: &str = "build.json";
 /// Members of the context begin so.
 pub const CONTEXT: &str = "context/";
 /// Most bytes of the first member: a file, secrets, and a line for each image of the cluster.
-pub const MEMBER_MAX: u64 = 32 << 20;
+pub const MAX_REQUEST_MEMBER_BYTES: u64 = 32 << 20;
 /// What archives are made of (POSIX pax, ustar interchange format).
 pub const BLOCK: usize = 512;
 
@@ -48,8 +48,8 @@ pub struct BuildRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<ContainerKind>,
     /// How its commands are run.
-    #[serde(default, skip_serializing_if = "Commands::is_default")]
-    pub commands: Commands,
+    #[serde(default, skip_serializing_if = "BuildRunOptions::is_default")]
+    pub commands: BuildRunOptions,
     /// Logins at registries that the build's images come from.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub logins: BTreeMap<String, Login>,
@@ -64,11 +64,12 @@ pub struct BuildRequest {
 /// What holds of every command of a build. None of it is part of the image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct Commands {
+#[schemars(rename = "Commands")]
+pub struct BuildRunOptions {
     /// What each may use.
     pub limits: Limits,
     /// What each may do beyond its own walls.
-    pub rights: Rights,
+    pub rights: Privileges,
     /// How the kernel treats its programs.
     pub tuning: Tuning,
     /// Further lines of `/etc/hosts`.
@@ -77,18 +78,18 @@ pub struct Commands {
     pub network: NetworkMode,
 }
 
-impl Commands {
+impl BuildRunOptions {
     fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
     /// What is wrong with it, a sentence each.
-    pub fn complaints(&self) -> Vec<String> {
-        let names = Naming { hosts: self.hosts.clone(), ..Naming::default() };
-        let own = [self.limits.complaints(), self.rights.complaints(), names.complaints()];
+    pub fn validate(&self) -> Vec<String> {
+        let names = DnsOptions { hosts: self.hosts.clone(), ..DnsOptions::default() };
+        let own = [self.limits.validate(), self.rights.validate(), names.validate()];
         own.into_iter()
             .flatten()
-            .chain(self.tuning.complaints(Host { network: self.network == NetworkMode::Host, ipc: false }))
+            .chain(self.tuning.validate(HostSharing { network: self.network == NetworkMode::Host, ipc: false }))
             .collect()
     }
 }
@@ -110,11 +111,11 @@ pub const fn padding(size: u64) -> u64 {
 }
 
 /// The first member, whole: header, content (a [`BuildRequest`] as JSON), padding.
-pub fn member(content: &[u8]) -> Result<Vec<u8>> {
+pub fn encode_request_member(content: &[u8]) -> Result<Vec<u8>> {
     let size = content.len() as u64;
-    if size > MEMBER_MAX {
+    if size > MAX_REQUEST_MEMBER_BYTES {
         return Err(Error::usage(format!(
-            "the build's file, arguments and secrets have {size} bytes, and may have {MEMBER_MAX}"
+            "the build's file, arguments and secrets have {size} bytes, and may have {MAX_REQUEST_MEMBER_BYTES}"
         )));
     }
     let mut bytes = header(size).to_vec();
@@ -136,7 +137,7 @@ mod field {
 fn header(size: u64) -> [u8; BLOCK] {
     let mut block = [0u8; BLOCK];
     let mut put = |at: usize, bytes: &[u8]| block[at..at + bytes.len()].copy_from_slice(bytes);
-    put(0, MEMBER.as_bytes());
+    put(0, REQUEST_MEMBER.as_bytes());
     put(field::MODE, b"0000600");
     put(field::MODE + 8, b"0000000");
     put(field::MODE + 16, b"0000000");
@@ -154,13 +155,13 @@ fn header(size: u64) -> [u8; BLOCK] {
 pub fn member_size(header: &[u8; BLOCK]) -> Result<u64> {
     let wrong = |why: &str| Error::usage(format!("what was sent is no build: {why}"));
     let name = header.split(|byte| *byte == 0).next().unwrap_or_default();
-    if name != MEMBER.as_bytes() {
-        return Err(wrong(&format!("its first member is not {MEMBER}")));
+    if name != REQUEST_MEMBER.as_bytes() {
+        return Err(wrong(&format!("its first member is not {REQUEST_MEMBER}")));
     }
     let digits = std::str::from_utf8(&header[field::SIZE..field::SIZE + 11]).unwrap_or_default();
     let size = u64::from_str_radix(digits.trim_matches(['\0', ' ']), 8).map_err(|_| wrong("its first member has no size"))?;
-    if size > MEMBER_MAX {
-        return Err(wrong(&format!("its first member has {size} bytes, and may have {MEMBER_MAX}")));
+    if size > MAX_REQUEST_MEMBER_BYTES {
+        return Err(wrong(&format!("its first member has {size} bytes, and may have {MAX_REQUEST_MEMBER_BYTES}")));
     }
     Ok(size)
 }
@@ -177,7 +178,7 @@ mod tests {
             secrets: [("key".to_owned(), Secret("c2VjcmV0".to_owned()))].into(),
             ..BuildRequest::default()
         };
-        let bytes = member(&serde_json::to_vec(&request).unwrap()).unwrap();
+        let bytes = encode_request_member(&serde_json::to_vec(&request).unwrap()).unwrap();
         assert_eq!(bytes.len() % BLOCK, 0);
         let size = member_size(bytes[..BLOCK].try_into().unwrap()).unwrap();
         let end = BLOCK + usize::try_from(size).unwrap();
@@ -188,10 +189,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_build_is_refused() {
+    fn an_invalid_first_member_is_rejected() {
         let mut block = [0u8; BLOCK];
         assert_eq!(member_size(&block).unwrap_err().message, "what was sent is no build: its first member is not build.json");
-        block[..10].copy_from_slice(MEMBER.as_bytes());
+        block[..10].copy_from_slice(REQUEST_MEMBER.as_bytes());
         assert_eq!(member_size(&block).unwrap_err().message, "what was sent is no build: its first member has no size");
     }
 }

@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The folder in which the container of a managed service has its configuration.
-pub const FOLDER: &str = "/etc/roost";
+pub const SERVICE_CONFIG_DIR: &str = "/etc/roost";
 /// The script there that starts the program, checks and applies configurations, and reports.
 pub const SCRIPT: &str = "control";
 
 /// The command line that runs that script.
-pub fn control(words: &[&str]) -> Vec<String> {
-    std::iter::once(format!("{FOLDER}/{SCRIPT}")).chain(words.iter().map(|word| (*word).to_owned())).collect()
+pub fn control_command(args: &[&str]) -> Vec<String> {
+    std::iter::once(format!("{SERVICE_CONFIG_DIR}/{SCRIPT}")).chain(args.iter().map(|word| (*word).to_owned())).collect()
 }
 
 /// What `control status` prints, as JSON.
@@ -112,14 +112,14 @@ impl Link {
 
     /// The same link, broken if there is a reason.
     #[must_use]
-    pub fn unless(self, fault: Option<String>) -> Self {
+    pub fn with_fault(self, fault: Option<String>) -> Self {
         Self { fault, ..self }
     }
 }
 
 impl Chain {
     /// Its links of one kind.
-    pub fn of(&self, part: Part) -> impl Iterator<Item = &Link> {
+    pub fn links_of_kind(&self, part: Part) -> impl Iterator<Item = &Link> {
         self.links.iter().filter(move |link| link.part == part)
     }
 }

@@ -1,7 +1,9 @@
 //! The kernel's network state as a value: computed purely from an assignment, made true by the `net` driver.
 
-pub use crate::segment::{Beyond, Bridge, Crossing, Keeper, SEGMENT_PREFIX, SEGMENT_TUNNEL_PREFIX, Segment, Speaker};
-pub use crate::wireguard::{CARRIED, carried_address};
+pub use crate::segment::{
+    BgpSpeaker, Bridge, CrossNetworkRule, EncryptedPeer, SEGMENT_PREFIX, SEGMENT_TUNNEL_PREFIX, Segment, Uplink,
+};
+pub use crate::wireguard::{TUNNEL_RANGE, tunnel_address};
 
 use crate::{
     assignment::Route,
@@ -38,7 +40,7 @@ pub struct Dataplane {
     pub mesh: Mesh,
     /// The BGP sessions of the first network, when it has the type `bgp`.
     #[serde(default)]
-    pub speaker: Option<Speaker>,
+    pub speaker: Option<BgpSpeaker>,
     /// Pods that accept TCP connections only from some addresses, each with those.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub fences: std::collections::BTreeMap<Ipv4Addr, Vec<ipnet::Ipv4Net>>,
@@ -80,12 +82,12 @@ pub struct Overlay {
 impl Overlay {
     /// Where the tunnel's packets come from.
     pub fn source(&self) -> IpAddr {
-        if self.kind == NetworkType::Wireguard { carried_address(self.number).into() } else { self.local }
+        if self.kind == NetworkType::Wireguard { tunnel_address(self.number).into() } else { self.local }
     }
 
     /// Where those for another server go.
-    pub fn end(&self, remote: &Remote) -> IpAddr {
-        if self.kind == NetworkType::Wireguard { carried_address(remote.number).into() } else { remote.underlay }
+    pub fn destination(&self, remote: &Remote) -> IpAddr {
+        if self.kind == NetworkType::Wireguard { tunnel_address(remote.number).into() } else { remote.underlay }
     }
 }
 
@@ -128,7 +130,7 @@ pub struct PodLink {
     pub network: NetworkMode,
     /// Its links to further networks.
     #[serde(default)]
-    pub further: Vec<FurtherLink>,
+    pub further: Vec<ExtraLink>,
     /// Root of the pod's unprivileged system container administers the namespace. A namespace that exists already is not changed.
     #[serde(default)]
     pub delegated: bool,
@@ -136,7 +138,7 @@ pub struct PodLink {
 
 /// A pod's link to a further network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FurtherLink {
+pub struct ExtraLink {
     /// Its name inside is `eth` and this number.
     pub number: u8,
     /// Its address.
@@ -189,7 +191,7 @@ pub const VXLAN_PORT: u16 = 4789;
 /// TCP port of BGP (RFC 4271).
 pub const BGP_PORT: u16 = 179;
 /// Ports of the servers that are Roost's own, and what each is for. Leading one to a pod would cut the cluster in pieces.
-pub const OWN_PORTS: [(u16, Protocol, &str); 7] = [
+pub const RESERVED_PORTS: [(u16, Protocol, &str); 7] = [
     (MANAGER_PORT, Protocol::Tcp, "the cluster's API"),
     (MANAGER_PORT, Protocol::Udp, "the servers' heartbeats"),
     (AGENT_PORT, Protocol::Tcp, "the agents' API"),
@@ -200,8 +202,8 @@ pub const OWN_PORTS: [(u16, Protocol, &str); 7] = [
 ];
 
 /// What a port of Roost's own is for; None for all others.
-pub fn own_port(port: u16, protocol: Protocol) -> Option<&'static str> {
-    OWN_PORTS.iter().find(|own| (own.0, own.1) == (port, protocol)).map(|own| own.2)
+pub fn reserved_port_purpose(port: u16, protocol: Protocol) -> Option<&'static str> {
+    RESERVED_PORTS.iter().find(|own| (own.0, own.1) == (port, protocol)).map(|own| own.2)
 }
 
 /// The bridge's interface name.
@@ -209,4 +211,4 @@ pub const BRIDGE: &str = "roost0";
 /// The tunnel's interface name.
 pub const TUNNEL: &str = "roost-vx";
 /// Interface name of the link that carries a server's encrypted networks to the others.
-pub const ENCRYPTED: &str = "roost-wg";
+pub const WIREGUARD_INTERFACE: &str = "roost-wg";

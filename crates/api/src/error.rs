@@ -8,16 +8,16 @@ use std::fmt;
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// Most characters of a sentence; longer ones, which quote long words, lose their middle.
-const SENTENCE_MAX: usize = 600;
+const MAX_MESSAGE_CHARS: usize = 600;
 
 /// A sentence that quotes somebody else's text: [`printable`], and without its middle if it is too long.
-pub fn sentence(text: impl Into<String>) -> String {
+pub fn sanitise_message(text: impl Into<String>) -> String {
     let sentence = printable(text);
     let length = sentence.chars().count();
-    if length <= SENTENCE_MAX {
+    if length <= MAX_MESSAGE_CHARS {
         return sentence;
     }
-    let half = SENTENCE_MAX / 2;
+    let half = MAX_MESSAGE_CHARS / 2;
     let (head, tail) = (sentence.chars().take(half), sentence.chars().skip(length - half));
     head.chain(['…']).chain(tail).collect()
 }
@@ -174,7 +174,7 @@ impl Error {
     }
     /// Names the reason for programs.
     #[must_use]
-    pub fn because(self, reason: Reason) -> Self {
+    pub fn with_reason(self, reason: Reason) -> Self {
         Self { reason: Some(reason), ..self }
     }
     /// Walks a source chain once, so that each cause becomes one detail line.
@@ -202,16 +202,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_sentence_keeps_its_ends() {
-        let whole = format!("begin{}end", "é".repeat(SENTENCE_MAX - 8));
-        assert_eq!(sentence(whole.clone()), whole);
-        let cut = sentence(format!("begin{}end", "\0".repeat(4 << 20)));
-        assert!(cut.starts_with("begin") && cut.ends_with("end") && cut.chars().count() == SENTENCE_MAX + 1, "{cut}");
+    fn a_long_message_keeps_its_start_and_end() {
+        let whole = format!("begin{}end", "é".repeat(MAX_MESSAGE_CHARS - 8));
+        assert_eq!(sanitise_message(whole.clone()), whole);
+        let cut = sanitise_message(format!("begin{}end", "\0".repeat(4 << 20)));
+        assert!(cut.starts_with("begin") && cut.ends_with("end") && cut.chars().count() == MAX_MESSAGE_CHARS + 1, "{cut}");
     }
 
     #[test]
-    fn nothing_that_is_shown_moves_the_cursor() {
-        assert_eq!(sentence("a\nb"), "a\\nb");
+    fn control_characters_are_escaped() {
+        assert_eq!(sanitise_message("a\nb"), "a\\nb");
         assert_eq!(printable("größe: 1 – ♥"), "größe: 1 – ♥");
         assert_eq!(printable("a\nb\tc\r\u{1b}[2Jd\u{9b}e\0"), "a\\nb\\tc\\r\\u{1b}[2Jd\\u{9b}e\\u{0}");
     }

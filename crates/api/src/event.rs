@@ -12,7 +12,7 @@ pub struct Event {
     /// When.
     pub at: Timestamp,
     /// To what kind of thing.
-    pub noun: Noun,
+    pub noun: ObjectKind,
     /// To which one: `s2`, `web`, `web/3`.
     pub name: String,
     /// What, in words: `lost: no sign for 1.8 s`.
@@ -22,7 +22,8 @@ pub struct Event {
 /// Kinds of things events are about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Noun {
+#[schemars(rename = "Noun")]
+pub enum ObjectKind {
     /// The cluster.
     Cluster,
     /// A server.
@@ -40,7 +41,7 @@ pub enum Noun {
     Other(Kind),
 }
 
-impl Noun {
+impl ObjectKind {
     /// All of them.
     pub fn all() -> impl Iterator<Item = Self> {
         [Self::Cluster, Self::Server, Self::Job, Self::Container, Self::Image, Self::Volume]
@@ -49,7 +50,7 @@ impl Noun {
     }
 
     /// As people read and type it.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
             Self::Server => "server",
@@ -57,7 +58,7 @@ impl Noun {
             Self::Container => "container",
             Self::Image => "image",
             Self::Volume => "volume",
-            Self::Other(kind) => kind.word(),
+            Self::Other(kind) => kind.as_str(),
         }
     }
 }

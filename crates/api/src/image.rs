@@ -5,7 +5,7 @@ mod platform;
 pub use platform::Platform;
 
 use crate::{
-    error::{Error, Result, sentence},
+    error::{Error, Result, sanitise_message},
     quantity::{Bytes, Timestamp},
     spec::{ContainerKind, HealthCheck},
 };
@@ -129,25 +129,25 @@ pub const ORIGIN_LABELS: [&str; 4] = [COMMIT_LABEL, SNAPSHOT_LABEL, VOLUMES_LABE
 
 impl ImageRecord {
     /// The container it was made of, if it was.
-    pub fn made_of(&self) -> Option<&str> {
+    pub fn source_container(&self) -> Option<&str> {
         self.config.labels.get(COMMIT_LABEL).map(String::as_str)
     }
 
     /// Its name as a snapshot, if it is one. A container that was put back to one lives on the same content under another name.
     pub fn snapshot(&self) -> Option<&str> {
-        self.config.labels.get(SNAPSHOT_LABEL).filter(|_| self.name.starts_with(SNAPSHOTS)).map(String::as_str)
+        self.config.labels.get(SNAPSHOT_LABEL).filter(|_| self.name.starts_with(SNAPSHOT_IMAGE_PREFIX)).map(String::as_str)
     }
 
     /// Made for a snapshot, a clone or a job, and named by us: lists leave it out unless all is asked for.
-    pub fn is_ours(&self) -> bool {
-        self.snapshot().is_some() || self.name.starts_with(COMMITS) && self.made_of().is_some()
+    pub fn is_internal(&self) -> bool {
+        self.snapshot().is_some() || self.name.starts_with(COMMIT_IMAGE_PREFIX) && self.source_container().is_some()
     }
 }
 
 /// Names of snapshots begin so: `snapshot/c1:before`.
-pub const SNAPSHOTS: &str = "snapshot/";
+pub const SNAPSHOT_IMAGE_PREFIX: &str = "snapshot/";
 /// Names of images made for clones and jobs begin so: `commit/c1:0123456789ab`.
-pub const COMMITS: &str = "commit/";
+pub const COMMIT_IMAGE_PREFIX: &str = "commit/";
 
 /// What a new image says otherwise than the image it is made of.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -189,13 +189,13 @@ pub struct HistoryEntry {
 }
 
 /// Most characters of an image's name, tag and digest included.
-const LONGEST: usize = 255;
+const MAX_NAME_LEN: usize = 255;
 
 /// Normalises a reference a person typed: adds `:latest` when it has neither tag nor digest. Refuses what cannot be one.
 pub fn normalise(text: &str) -> Result<String> {
-    let bad = |why: &str| Err(Error::usage(sentence(format!("{text:?} is not an image name: {why}"))));
-    if text.is_empty() || text.len() > LONGEST {
-        return bad(&format!("use 1 to {LONGEST} characters"));
+    let bad = |why: &str| Err(Error::usage(sanitise_message(format!("{text:?} is not an image name: {why}"))));
+    if text.is_empty() || text.len() > MAX_NAME_LEN {
+        return bad(&format!("use 1 to {MAX_NAME_LEN} characters"));
     }
     if let Some(c) = text.chars().find(|c| !(c.is_ascii_alphanumeric() || "._-/:@".contains(*c))) {
         return bad(&format!("{c:?} cannot be part of one"));
@@ -217,7 +217,7 @@ pub fn normalise(text: &str) -> Result<String> {
         return Ok(text.to_owned());
     }
     match format!("{text}:latest") {
-        name if name.len() > LONGEST => bad(&format!("with :latest after it, it has more than {LONGEST} characters")),
+        name if name.len() > MAX_NAME_LEN => bad(&format!("with :latest after it, it has more than {MAX_NAME_LEN} characters")),
         name => Ok(name),
     }
 }
@@ -230,7 +230,7 @@ fn is_digest(text: &str) -> bool {
 }
 
 /// Why nothing can be pruned at the moment.
-pub const ON_THEIR_WAY: &str = "images are on their way: try again when they are here";
+pub const TRANSFERS_IN_PROGRESS: &str = "images are on their way: try again when they are here";
 
 /// Progress of a long image operation: one line of NDJSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_normalised_is_taken_as_it_is() {
+    fn normalising_is_idempotent() {
         for length in [1, 247, 248, 249, 254, 255, 256] {
             let text = "a".repeat(length);
             match normalise(&text) {

@@ -11,13 +11,13 @@ use std::{
 };
 
 /// The longest prefix that leaves room for an IPv4 address.
-const LONGEST: u8 = 96;
+const MAX_PREFIX_LEN: u8 = 96;
 /// IPv6 needs this MTU on every link (RFC 8200, section 5).
-pub const LEAST_MTU: u32 = 1280;
+pub const MIN_IPV6_MTU: u32 = 1280;
 /// Servers are each other's next hops at these addresses: Linux has no IPv6 routes with an IPv4 next hop.
-pub const TRANSIT: Prefix = Prefix(Ipv6Net::new_assert(Ipv6Addr::new(0xfd52, 0x6f6f, 0x7374, 0, 0, 0, 0, 0), LONGEST));
+pub const TRANSIT: Prefix = Prefix(Ipv6Net::new_assert(Ipv6Addr::new(0xfd52, 0x6f6f, 0x7374, 0, 0, 0, 0, 0), MAX_PREFIX_LEN));
 /// Link-local addresses that Roost assigns. An interface needs one to solicit neighbours for packets that it forwards.
-pub const LINK_LOCAL: Prefix = Prefix(Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0x5253, 0, 0), LONGEST));
+pub const LINK_LOCAL: Prefix = Prefix(Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0x5253, 0, 0), MAX_PREFIX_LEN));
 
 /// The IPv6 subnet of a network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -39,7 +39,7 @@ impl Prefix {
 
     /// The IPv6 subnet that goes with an IPv4 subnet. Host bits are kept.
     pub fn subnet(self, subnet: Ipv4Net) -> Ipv6Net {
-        Ipv6Net::new_assert(self.address(subnet.addr()), LONGEST + subnet.prefix_len())
+        Ipv6Net::new_assert(self.address(subnet.addr()), MAX_PREFIX_LEN + subnet.prefix_len())
     }
 
     /// The IPv4 address that an IPv6 address was made from, if it was.
@@ -54,12 +54,12 @@ impl Prefix {
     }
 
     /// Why a network cannot have it.
-    pub fn complaint(self) -> Option<String> {
+    pub fn validate(self) -> Option<String> {
         let is_global = self.0.addr().segments()[0] >> 13 == 1;
         if self.0.trunc() != self.0 {
             Some(format!("{self} is an address and no subnet: did you mean {}?", self.0.trunc()))
-        } else if self.0.prefix_len() > LONGEST {
-            Some(format!("IPv6 subnet {self} is too small: use a prefix of {LONGEST} or less, usually 64"))
+        } else if self.0.prefix_len() > MAX_PREFIX_LEN {
+            Some(format!("IPv6 subnet {self} is too small: use a prefix of {MAX_PREFIX_LEN} or less, usually 64"))
         } else if !(is_global || self.0.addr().is_unique_local()) {
             Some(format!("IPv6 subnet {self} cannot be routed: use a part of fd00::/8 or 2000::/3"))
         } else {
@@ -93,12 +93,12 @@ mod tests {
     }
 
     #[test]
-    fn only_routable_subnets_with_room_are_taken() {
+    fn only_routable_subnets_of_sufficient_size_are_accepted() {
         for good in ["fd00:9::/64", "2001:db8::/48", "fd00::/96"] {
-            assert_eq!(prefix(good).complaint(), None);
+            assert_eq!(prefix(good).validate(), None);
         }
         for bad in ["fd00::1/64", "fd00::/112", "fe80::/64", "ff02::/64", "::/0", "fd00::/8"] {
-            assert!(prefix(bad).complaint().is_some(), "{bad}");
+            assert!(prefix(bad).validate().is_some(), "{bad}");
         }
     }
 }

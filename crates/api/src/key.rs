@@ -41,7 +41,7 @@ pub const TRANSFERS: &str = "transfer/open/";
 /// [`crate::transfer::TransferView`] by id: the last transfers that have ended.
 pub const ENDED_TRANSFERS: &str = "transfer/ended/";
 /// [`crate::noun::Record`] by kind and name: `noun/config/nginx`.
-pub const NOUNS: &str = "noun/";
+pub const RESOURCES: &str = "noun/";
 /// [`crate::noun::https::Issued`] by host name.
 pub const ISSUED: &str = "acme/issued/";
 /// How far the events have been sent to each webhook, by name.
@@ -66,11 +66,11 @@ pub const DISCOVERY: &str = "discovery/";
 pub const AUTHORITY: &str = "authority";
 
 /// The key of a named thing below a prefix.
-pub fn of(prefix: &str, name: &Name) -> String {
+pub fn for_name(prefix: &str, name: &Name) -> String {
     format!("{prefix}{name}")
 }
 
 /// The key of a noun.
-pub fn noun(kind: Kind, name: &Name) -> String {
-    format!("{NOUNS}{}/{name}", kind.word())
+pub fn for_resource(kind: Kind, name: &Name) -> String {
+    format!("{RESOURCES}{}/{name}", kind.as_str())
 }

@@ -46,7 +46,7 @@ pub mod wireguard;
 pub use error::{Error, Kind, Reason, Result};
 pub use name::{InstanceId, Name, Target};
 pub use quantity::{Bytes, Cpu, Span, Timestamp};
-pub use snapshot::Snapshot;
+pub use snapshot::ClusterState;
 
 /// Version of every stored and transmitted format in this crate. A store written by a newer version is refused.
 pub const FORMAT_VERSION: u32 = 1;

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_as_typed() {
+    fn targets_parse_and_print() {
         let shown = |text: &str| text.parse::<Target>().map(|target| target.to_string());
         for text in ["c1", "s2:c1", "web/3", "s2:web/3"] {
             assert_eq!(shown(text).unwrap(), text);
@@ -225,7 +225,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_parses_is_shown_as_typed(text in "[a-z0-9:/-]{1,20}") {
+        fn a_valid_target_prints_as_typed(text in "[a-z0-9:/-]{1,20}") {
             if let Ok(target) = text.parse::<Target>()
                 && !text.contains("/0") {
                 prop_assert_eq!(target.to_string(), text);

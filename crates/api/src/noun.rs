@@ -29,7 +29,7 @@ pub use backup::Backup;
 pub use config::Config;
 pub use db::Db;
 pub use db_client::DbClient;
-pub use endpoint::{Endpoint, PROGRAM};
+pub use endpoint::{Endpoint, ROOST_IMAGE};
 pub use https::{Acme, Tls};
 pub use kind::Kind;
 pub use lb::Lb;
@@ -55,7 +55,7 @@ use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 /// The list of nouns: calls a macro with the word for each, which is also what its module is called, its spec in this module, the word for
 /// several, and what it is.
 #[macro_export]
-macro_rules! nouns {
+macro_rules! resources {
     ($then:ident) => {
         $then! {
             backup: Backup, "backups", "data saved on a schedule, and proven by restoring it";
@@ -79,9 +79,9 @@ macro_rules! nouns {
 pub type Seal<'a> = &'a dyn Fn(&[u8]) -> String;
 
 /// What every noun says of itself. Functions of the value alone: what others have to do with it is decided in `plan`.
-pub trait Noun: Clone {
+pub trait Resource: Clone {
     /// Everything that is wrong with it, a sentence each.
-    fn complaints(&self) -> Vec<String> {
+    fn validate(&self) -> Vec<String> {
         Vec::new()
     }
 
@@ -99,7 +99,7 @@ pub trait Noun: Clone {
 
     /// As people may see it: without its secrets.
     #[must_use]
-    fn shown(&self) -> Self {
+    fn redacted(&self) -> Self {
         let mut shown = self.clone();
         shown.secrets().into_iter().for_each(|(_, secret)| *secret = Secret::default());
         shown
@@ -107,7 +107,7 @@ pub trait Noun: Clone {
 
     /// In the place of an earlier version: secrets that are left out here stay as they were.
     #[must_use]
-    fn after(mut self, before: &Self) -> Self {
+    fn inherit_secrets(mut self, before: &Self) -> Self {
         let mut before = before.clone();
         let known: BTreeMap<_, _> = before.secrets().into_iter().collect();
         for (key, secret) in self.secrets().into_iter().filter(|(_, secret)| secret.sealed.is_none()) {
@@ -149,8 +149,8 @@ macro_rules! define {
             }
 
             /// Everything that is wrong with it, a sentence each.
-            pub fn complaints(&self) -> Vec<String> {
-                match self { $(Self::$noun(spec) => spec.complaints()),* }
+            pub fn validate(&self) -> Vec<String> {
+                match self { $(Self::$noun(spec) => spec.validate()),* }
             }
 
             /// As it is stored: what is secret in it encrypted.
@@ -161,15 +161,15 @@ macro_rules! define {
 
             /// As people may see it: without what is secret.
             #[must_use]
-            pub fn shown(&self) -> Self {
-                match self { $(Self::$noun(spec) => Self::$noun(spec.shown())),* }
+            pub fn redacted(&self) -> Self {
+                match self { $(Self::$noun(spec) => Self::$noun(spec.redacted())),* }
             }
 
             /// In the place of another of its kind: what is secret in that, and left out here, stays.
             #[must_use]
-            pub fn after(self, before: &Self) -> Self {
+            pub fn inherit_secrets(self, before: &Self) -> Self {
                 match (self, before) {
-                    $((Self::$noun(spec), Self::$noun(before)) => Self::$noun(spec.after(before)),)*
+                    $((Self::$noun(spec), Self::$noun(before)) => Self::$noun(spec.inherit_secrets(before)),)*
                     (spec, _) => spec,
                 }
             }
@@ -202,11 +202,11 @@ macro_rules! define {
         })*
     };
 }
-nouns!(define);
+resources!(define);
 
 impl Spec {
     /// The host names that it serves.
-    pub fn fronts(&self) -> Vec<https::Front<'_>> {
+    pub fn fronts(&self) -> Vec<https::Frontend<'_>> {
         match self {
             Self::Lb(lb) => vec![lb.front()],
             Self::Webserver(webserver) => webserver.sites.iter().map(|(host, site)| site.front(host)).collect(),
@@ -215,7 +215,7 @@ impl Spec {
     }
 
     /// The floating IP that it is, or has.
-    pub const fn floating(&self) -> Option<&Vip> {
+    pub const fn floating_ip(&self) -> Option<&Vip> {
         match self {
             Self::Vip(vip) => Some(vip),
             Self::Lb(lb) => lb.vip.as_ref(),
@@ -248,14 +248,14 @@ pub struct Record {
 impl Record {
     /// This version without the earlier ones.
     #[must_use]
-    pub fn alone(&self) -> Self {
+    pub fn without_history(&self) -> Self {
         Self { name: self.name.clone(), spec: self.spec.clone(), history: Vec::new(), ..*self }
     }
 
     /// As people may see it.
     #[must_use]
-    pub fn shown(&self) -> Self {
-        Self { spec: self.spec.shown(), ..self.alone() }
+    pub fn redacted(&self) -> Self {
+        Self { spec: self.spec.redacted(), ..self.without_history() }
     }
 
     /// Every encrypted value in it, those of earlier versions too.
@@ -280,7 +280,7 @@ pub struct RecordView {
     pub used_by: Vec<Name>,
     /// Containers that it comes to.
     #[serde(default)]
-    pub runs: Vec<Runs>,
+    pub runs: Vec<ResourceContainer>,
     /// Of a config or secret: the instances that could not be given its text or told of it, each with the reason.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub undelivered: std::collections::BTreeMap<String, String>,
@@ -291,7 +291,8 @@ pub struct RecordView {
 
 /// A container that a noun comes to, in short.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Runs {
+#[schemars(rename = "Runs")]
+pub struct ResourceContainer {
     /// Its name.
     pub name: Name,
     /// Where it is.
@@ -316,7 +317,7 @@ pub struct Records(OrdMap<Kind, OrdMap<Name, Arc<Record>>>);
 
 impl Records {
     /// Those of one kind, by name.
-    pub fn of(&self, kind: Kind) -> impl Iterator<Item = &Arc<Record>> {
+    pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Arc<Record>> {
         self.0.get(&kind).into_iter().flat_map(OrdMap::values)
     }
 
@@ -363,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_one_flat_object_that_says_its_kind() {
+    fn a_record_serialises_as_a_flat_object_with_its_kind() {
         let record = record(Config { text: "a\n".into() });
         let json = serde_json::to_value(&record).unwrap();
         assert_eq!((&json["kind"], &json["spec"]["text"], &json["name"]), (&"config".into(), &"a\n".into(), &"nginx".into()));
@@ -378,9 +379,9 @@ mod tests {
         records.insert(Arc::new(record(Config { text: "".into() })));
         let name = Name::parse("test", "nginx").unwrap();
         assert!(records.get(Kind::Config, &name).is_some() && records.get(Kind::Secret, &name).is_none());
-        assert_eq!((records.of(Kind::Config).count(), records.of(Kind::Secret).count()), (1, 0));
+        assert_eq!((records.of_kind(Kind::Config).count(), records.of_kind(Kind::Secret).count()), (1, 0));
         records.remove(Kind::Config, &name);
         records.remove(Kind::Secret, &name);
-        assert_eq!(records.of(Kind::Config).count(), 0);
+        assert_eq!(records.of_kind(Kind::Config).count(), 0);
     }
 }

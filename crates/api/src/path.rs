@@ -95,7 +95,7 @@ pub const REGISTRY_PORT: u16 = 7445;
 /// Port of an endpoint's HTTP API, as Consul's.
 pub const CONSUL_PORT: u16 = 8500;
 /// Directory with the socket by which a server's endpoints reach the manager.
-pub const DISCOVERY_FOLDER: &str = "/run/roost/discovery";
+pub const DISCOVERY_DIR: &str = "/run/roost/discovery";
 /// That socket.
 pub const DISCOVERY_SOCKET: &str = "api.sock";
 /// Directory of sockets and of everything that ends with a reboot.
@@ -160,7 +160,7 @@ pub const CHAINS: &str = "/v1/chains";
 /// Certificates of sites and load balancers.
 pub const CERTIFICATES: &str = "/v1/certificates";
 /// Waits until what is known now has arrived everywhere.
-pub const SETTLED: &str = "/v1/settled";
+pub const APPLIED: &str = "/v1/settled";
 /// Who has an image, for an agent that needs it.
 pub const AGENT_HOLDERS: &str = "/v1/agent/holders";
 /// What an agent opens secrets with.
@@ -182,7 +182,7 @@ pub const MANAGER: &str = "/v1/manager";
 /// Instances, on an agent.
 pub const INSTANCES: &str = "/v1/instances";
 /// Logs of instances that are gone, on an agent.
-pub const FORMER: &str = "/v1/former";
+pub const PREVIOUS_LOGS: &str = "/v1/former";
 /// Content by digest, on an agent.
 pub const BLOBS: &str = "/v1/blobs";
 /// Blobs on their way in, on an agent.
@@ -197,7 +197,7 @@ pub const METRICS: &str = "/metrics";
 pub const SCRAPE: &str = "/v1/metrics";
 
 /// Where the nouns of a kind are.
-pub fn nouns(kind: Kind) -> String {
+pub fn resources(kind: Kind) -> String {
     format!("/v1/{}", kind.plural())
 }
 

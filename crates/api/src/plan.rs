@@ -41,7 +41,7 @@ impl Placement {
     }
 
     /// The address of its own that leads to it first. None: it has none yet.
-    pub fn own_address(&self, mode: NetworkMode) -> Option<Ipv4Addr> {
+    pub fn primary_address(&self, mode: NetworkMode) -> Option<Ipv4Addr> {
         match mode {
             NetworkMode::Attached => self.leases.first().map(|lease| lease.address),
             NetworkMode::Cluster | NetworkMode::None | NetworkMode::Host => Some(self.address),
@@ -78,7 +78,7 @@ impl<'a> Owner<'a> {
     }
 
     /// What people call its instance: a container by its name, an instance of a job by the job's name and its slot, `web/3`.
-    pub fn instance(self, placement: &Placement) -> String {
+    pub fn instance_name(self, placement: &Placement) -> String {
         match self {
             Self::Container(name) => name.to_string(),
             Self::Job(name) => format!("{name}/{}", placement.slot),
@@ -231,6 +231,6 @@ pub struct ContainerPlan {
 }
 
 /// Pause before a failed slot is tried again: 0.25 s doubling to 30 s, so a broken image does not keep a cluster busy.
-pub fn retry_pause(failures: u32) -> Span {
+pub fn retry_delay(failures: u32) -> Span {
     Span(250u64.saturating_mul(1 << failures.saturating_sub(1).min(7)).min(30_000))
 }

@@ -44,13 +44,13 @@ impl FromStr for Bytes {
             Some(_) => (trimmed, 1),
             None => return Err(bad()),
         };
-        let scaled = decimal(digits, unit).ok_or_else(bad)?;
+        let scaled = scale_decimal(digits, unit).ok_or_else(bad)?;
         Ok(Self(scaled))
     }
 }
 
 /// `digits` (with at most one point) times `unit`, exactly, or nothing when malformed or too large for 64 bits.
-fn decimal(digits: &str, unit: u64) -> Option<u64> {
+fn scale_decimal(digits: &str, unit: u64) -> Option<u64> {
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, "0"));
     let plain = |s: &str| !s.is_empty() && s.len() <= 15 && s.bytes().all(|b| b.is_ascii_digit());
     if !plain(whole) || !plain(fraction) {
@@ -82,7 +82,7 @@ impl FromStr for Cpu {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
         // Docker's own examples have `--cpus .5`.
-        let cores = || if text.starts_with('.') { decimal(&format!("0{text}"), 1000) } else { decimal(text, 1000) };
+        let cores = || if text.starts_with('.') { scale_decimal(&format!("0{text}"), 1000) } else { scale_decimal(text, 1000) };
         let value = text.strip_suffix('m').map_or_else(cores, |milli| milli.parse().ok());
         value
             .and_then(|v| u32::try_from(v).ok())
@@ -121,14 +121,14 @@ impl Span {
 impl FromStr for Span {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
-        parts(text).map(Self).ok_or_else(|| {
+        parse_duration_ms(text).map(Self).ok_or_else(|| {
             Error::usage(format!("{text:?} is not a duration: write seconds, or a number and ms, s, m, h or d, as in 20s"))
         })
     }
 }
 
 /// The sum of `1m30s`, in milliseconds. A number alone is seconds, and stands alone.
-fn parts(text: &str) -> Option<u64> {
+fn parse_duration_ms(text: &str) -> Option<u64> {
     let (mut rest, mut sum) = (text, 0_u64);
     loop {
         let (digits, behind) = rest.split_at(rest.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(rest.len()));
@@ -142,7 +142,7 @@ fn parts(text: &str) -> Option<u64> {
             "d" => 86_400_000,
             _ => return None,
         };
-        sum = sum.checked_add(decimal(digits, factor)?)?;
+        sum = sum.checked_add(scale_decimal(digits, factor)?)?;
         if next.is_empty() {
             return Some(sum);
         }
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_as_typed() {
+    fn sizes_are_parsed() {
         assert_eq!(bytes("512M"), Some(512 << 20));
         assert_eq!(bytes("2g"), Some(2 << 30));
         assert_eq!(bytes("1.5G"), Some(3 << 29));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn spans_and_cores_as_typed() {
+    fn durations_and_cores_are_parsed() {
         let span = |text: &str| text.parse::<Span>().ok().map(|span| span.0);
         assert_eq!(span("20"), Some(20_000));
         assert_eq!(span("500ms"), Some(500));
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn shown_as_people_write_them() {
+    fn quantities_are_printed_with_units() {
         assert_eq!(Bytes(512 << 20).to_string(), "512M");
         assert_eq!(Bytes(1_600_000).to_string(), "1.5M");
         assert_eq!(Bytes(7).to_string(), "7B");

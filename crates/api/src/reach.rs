@@ -10,18 +10,18 @@ pub const ATTEMPTS_MAX: usize = 4_096;
 
 /// Something that is tried on a server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Attempt {
+pub struct ConnectivityProbe {
     /// From this instance; from the server itself when absent.
     #[serde(default)]
     pub from: Option<InstanceId>,
     /// What.
-    pub what: Trial,
+    pub what: ProbeKind,
 }
 
 /// What is tried.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Trial {
+pub enum ProbeKind {
     /// An address answers a packet: a short one, or one as long as the way takes.
     Ping {
         /// Which.
@@ -56,7 +56,8 @@ pub enum Outcome {
 
 /// The way between two servers or containers, as it was found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct WayView {
+#[schemars(rename = "WayView")]
+pub struct PathCheckView {
     /// Where it begins.
     pub from: String,
     /// Where it ends.
@@ -94,7 +95,7 @@ pub enum Hop {
 
 impl Hop {
     /// As people read it.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Agent => "agent",
             Self::Route => "route",
@@ -109,7 +110,8 @@ impl Hop {
 
 /// Two ends that are asked about; all pairs of servers when neither is named.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Ends {
+#[schemars(rename = "Ends")]
+pub struct PathCheckQuery {
     /// A server, a container, a job, or an instance such as `web/1`.
     #[serde(default)]
     pub from: Option<Target>,

@@ -4,7 +4,7 @@ pub mod asked;
 pub mod outside;
 
 use crate::{
-    error::sentence,
+    error::sanitise_message,
     image::ImageConfig,
     quantity::{Bytes, Timestamp},
 };
@@ -76,33 +76,33 @@ impl Code {
 
 /// A "no" of the registry: one code, one sentence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refusal {
+pub struct OciError {
     /// Which.
     pub code: Code,
     /// One sentence.
     pub message: String,
 }
 
-impl Refusal {
+impl OciError {
     /// With this code and sentence, which may quote what a client sent.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
-        Self { code, message: sentence(message) }
+        Self { code, message: sanitise_message(message) }
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for OciError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for OciError {}
 
 /// The body of an answer that is a "no".
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refusals {
+pub struct OciErrorBody {
     /// One, with us.
-    pub errors: Vec<Refusal>,
+    pub errors: Vec<OciError>,
 }
 
 /// A manifest or index that a content store keeps as it came.
@@ -127,13 +127,13 @@ pub struct HeldManifest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub manifests: Vec<String>,
     /// What servers run of it.
-    pub runs: Runs,
+    pub runs: Runnable,
 }
 
 /// Whether servers can run something.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Runs {
+pub enum Runnable {
     /// This image.
     Image {
         /// Of its manifest; another one than asked for when that was an index.
@@ -167,13 +167,13 @@ pub struct RegistrySettings {
     pub anonymous_pull: bool,
     /// How registries elsewhere are reached, by their names in names of images; those that are not here as everybody reaches them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub outside: BTreeMap<String, outside::Outside>,
+    pub outside: BTreeMap<String, outside::ExternalRegistry>,
 }
 
 impl RegistrySettings {
     /// How the registry of this image is reached.
-    pub fn way_to(&self, image: &str) -> outside::Outside {
-        self.outside.get(outside::of_image(image)).cloned().unwrap_or_default()
+    pub fn for_image(&self, image: &str) -> outside::ExternalRegistry {
+        self.outside.get(outside::registry_of_image(image)).cloned().unwrap_or_default()
     }
 }
 
@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_tags_as_the_specification_has_them() {
+    fn names_and_tags_follow_the_specification() {
         for good in ["web", "a", "team/web", "a.b/c_d/e__f/g---h", "debian/bookworm", "0/1"] {
             assert!(is_repository(good), "{good}");
         }
@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn codes_are_spelled_as_in_the_specification() {
-        let refusals = Refusals { errors: vec![Refusal::new(Code::BlobUploadUnknown, "no such upload")] };
+        let refusals = OciErrorBody { errors: vec![OciError::new(Code::BlobUploadUnknown, "no such upload")] };
         let text = serde_json::to_string(&refusals).unwrap();
         assert_eq!(text, r#"{"errors":[{"code":"BLOB_UPLOAD_UNKNOWN","message":"no such upload"}]}"#);
         assert_eq!(serde_json::to_string(&Code::Toomanyrequests).unwrap(), r#""TOOMANYREQUESTS""#);

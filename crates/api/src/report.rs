@@ -136,7 +136,7 @@ pub enum CheckState {
 
 impl CheckState {
     /// `passing`, `warning`, `critical`.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Passing => "passing",
             Self::Warning => "warning",
@@ -165,7 +165,7 @@ impl InstanceReport {
     }
 
     /// May names and routes lead here?
-    pub fn serves(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         self.phase == Phase::Running && self.health == Health::Healthy
     }
 }

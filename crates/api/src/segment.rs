@@ -34,15 +34,16 @@ pub struct Segment {
     #[serde(default)]
     pub mtu: Option<u32>,
     /// How other servers' containers are reached.
-    pub beyond: Beyond,
+    pub beyond: Uplink,
     /// Who connects to whom from this network to another, or from there to here.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub crossings: Vec<Crossing>,
+    pub crossings: Vec<CrossNetworkRule>,
 }
 
 /// Whether containers of one network may connect to those of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-pub struct Crossing {
+#[schemars(rename = "Crossing")]
+pub struct CrossNetworkRule {
     /// They may; or what another one allows is refused.
     pub allowed: bool,
     /// Addresses of who connects.
@@ -57,7 +58,8 @@ pub struct Crossing {
 /// How containers of a network on other servers are reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Beyond {
+#[schemars(rename = "Beyond")]
+pub enum Uplink {
     /// Not at all.
     Nowhere,
     /// By a physical LAN. Such a segment has no bridge.
@@ -72,14 +74,15 @@ pub enum Beyond {
     /// By routes to the server of each slice.
     Routes(BTreeMap<ipnet::Ipv4Net, IpAddr>),
     /// By routes to the server of each slice, which the servers tell each other.
-    Announced(Speaker),
+    Announced(BgpSpeaker),
     /// By an encrypted link to the server of each slice.
-    Encrypted(BTreeMap<ipnet::Ipv4Net, Keeper>),
+    Encrypted(BTreeMap<ipnet::Ipv4Net, EncryptedPeer>),
 }
 
 /// A server at the other end of an encrypted link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Keeper {
+#[schemars(rename = "Keeper")]
+pub struct EncryptedPeer {
     /// Its underlay address.
     pub address: IpAddr,
     /// Who it is: only its own private key fits.
@@ -89,7 +92,8 @@ pub struct Keeper {
 
 /// With whom a server speaks of its routes (BGP).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Speaker {
+#[schemars(rename = "Speaker")]
+pub struct BgpSpeaker {
     /// Own underlay address, by which others know it.
     pub address: Ipv4Addr,
     /// The autonomous system that it and the other servers are in.
@@ -109,7 +113,7 @@ impl Segment {
 
     /// The physical LAN that it is on.
     pub const fn lan(&self) -> Option<&Lan> {
-        if let Beyond::Lan(lan) = &self.beyond { Some(lan) } else { None }
+        if let Uplink::Lan(lan) = &self.beyond { Some(lan) } else { None }
     }
 
     /// Interface name of its tunnel.

@@ -63,7 +63,7 @@ impl ServerSpec {
     }
 
     /// Since when it has its WireGuard key.
-    pub fn keyed(&self) -> Timestamp {
+    pub fn key_created_at(&self) -> Timestamp {
         self.mesh.rotated.unwrap_or(self.joined)
     }
 

@@ -13,9 +13,9 @@ use std::{
 };
 
 /// The directory below the run directory where sources are mounted, each under its name.
-pub const MOUNTS: &str = "mounts";
+pub const MOUNTS_DIR: &str = "mounts";
 /// On an agent: takes a [`Check`].
-pub const CHECK: &str = "/v1/shared:check";
+pub const CHECK_PATH: &str = "/v1/shared:check";
 
 /// A share or a pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -30,7 +30,7 @@ pub enum Source {
 
 /// One directory of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place<'a> {
+pub struct SourceDirectory<'a> {
     pub server: &'a Name,
     pub path: &'a str,
     pub port: u16,
@@ -38,7 +38,7 @@ pub struct Place<'a> {
 
 impl Source {
     /// The source that a noun is, if it is one.
-    pub fn of(spec: &Spec) -> Option<Self> {
+    pub fn from_spec(spec: &Spec) -> Option<Self> {
         match spec {
             Spec::Share(share) => Some(Self::Share(share.clone())),
             Spec::Pool(pool) => Some(Self::Pool(pool.clone())),
@@ -55,12 +55,14 @@ impl Source {
     }
 
     /// Its directories.
-    pub fn places(&self) -> Vec<Place<'_>> {
+    pub fn directories(&self) -> Vec<SourceDirectory<'_>> {
         match self {
-            Self::Share(share) => vec![Place { server: &share.server, path: &share.path, port: share.port() }],
-            Self::Pool(pool) => {
-                pool.parts.iter().map(|part| Place { server: &part.server, path: &part.path, port: part.port }).collect()
-            }
+            Self::Share(share) => vec![SourceDirectory { server: &share.server, path: &share.path, port: share.port() }],
+            Self::Pool(pool) => pool
+                .parts
+                .iter()
+                .map(|part| SourceDirectory { server: &part.server, path: &part.path, port: part.port })
+                .collect(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     app::AppRecord,
-    assignment::{Given, Route},
+    assignment::{ProjectedContent, Route},
     image::ImageRecord,
     keyring::Keyring,
     name::{InstanceId, Name},
@@ -18,11 +18,11 @@ use imbl::{OrdMap, OrdSet};
 use std::{collections::BTreeSet, net::SocketAddrV4, sync::Arc};
 
 /// So many departed instances are remembered: more than are made before the oldest of them are not asked about any more.
-pub const DEPARTED_MAX: usize = 4_096;
+pub const MAX_DEPARTED: usize = 4_096;
 
 /// The cluster as the control plane knows it, at one revision of the store, with the latest reports beside it.
 #[derive(Clone, Debug, Default)]
-pub struct Snapshot {
+pub struct ClusterState {
     /// Revision of the store that specs and plans are from.
     pub revision: u64,
     /// The next free instance id.
@@ -54,7 +54,7 @@ pub struct Snapshot {
     /// Containers and jobs that records come to: they are in `containers` and `jobs` as well, stored nowhere, and change with whose they are.
     pub owners: OrdMap<Name, (Kind, Name)>,
     /// Texts that records come to, for [`crate::spec::Source::Rendered`].
-    pub rendered: OrdMap<String, Given>,
+    pub rendered: OrdMap<String, ProjectedContent>,
     /// Ports that records come to, which the kernel forwards without a container.
     pub forwards: OrdMap<Name, Forward>,
     /// Certificates that were ordered from a CA, by host name.
@@ -91,7 +91,7 @@ impl Forward {
     }
 }
 
-impl Snapshot {
+impl ClusterState {
     /// Whether a server is there.
     pub fn liveness(&self, server: &Name) -> Liveness {
         self.liveness.get(server).copied().unwrap_or(Liveness::Unknown)
@@ -108,31 +108,31 @@ impl Snapshot {
     }
 
     /// Does this instance answer, on a server that is there?
-    pub fn serves(&self, placement: &Placement) -> bool {
-        self.liveness(&placement.server) != Liveness::Lost && self.report_of(placement).is_some_and(InstanceReport::serves)
+    pub fn is_ready(&self, placement: &Placement) -> bool {
+        self.liveness(&placement.server) != Liveness::Lost && self.report_of(placement).is_some_and(InstanceReport::is_ready)
     }
 
     /// Does a server run something that is not planned for it, as far as it has said?
-    pub fn runs_strays(&self, server: &Name) -> bool {
+    pub fn has_stray_instances(&self, server: &Name) -> bool {
         let Some(report) = self.reports.get(server) else { return true };
         let planned: BTreeSet<_> = self.placements().filter(|(_, p)| p.server == *server).map(|(_, p)| p.id).collect();
         report.instances.keys().any(|id| !planned.contains(id))
     }
 
     /// Takes in what a server says. Gives back what it said before.
-    pub fn take_report(&mut self, report: Arc<Report>) -> Option<Arc<Report>> {
+    pub fn record_report(&mut self, report: Arc<Report>) -> Option<Arc<Report>> {
         let server = report.server.clone();
-        let former = self.reports.insert(server.clone(), Arc::clone(&report));
-        if let Some(former) = &former {
+        let previous = self.reports.insert(server.clone(), Arc::clone(&report));
+        if let Some(former) = &previous {
             self.departed.extend(former.instances.keys().filter(|id| !report.instances.contains_key(id)).copied());
         }
-        while self.departed.len() > DEPARTED_MAX {
+        while self.departed.len() > MAX_DEPARTED {
             self.departed.remove_min();
         }
-        if self.strays.contains(&server) && !self.runs_strays(&server) {
+        if self.strays.contains(&server) && !self.has_stray_instances(&server) {
             self.strays.remove(&server);
         }
-        former
+        previous
     }
 
     /// Every placement of the plan, jobs first.

@@ -18,24 +18,24 @@ mod template;
 mod tuning;
 mod vip;
 
-pub use check::{HealthCheck, HttpOptions, Pace, Probe, Probes};
-pub use disks::{Disk, Disks};
+pub use check::{CheckTiming, HealthCheck, HttpOptions, Probe, Probes};
+pub use disks::{DeviceIoLimits, DiskIoLimits};
 pub use follow::Follow;
-pub use given::{GivenFile, OnChange, Source, complaints as file_complaints};
+pub use given::{OnChange, ProjectedFile, Source, validate as validate_files};
 pub use logging::Logging;
-pub use offers::{Offer, Offering, Offers};
-pub use order::{After, Condition};
-pub use ports::{FIRST_EPHEMERAL_PORT, PortRange, normalize_ports, port_complaints};
+pub use offers::{Offer, OfferChange, Offers};
+pub use order::{Condition, StartDependency};
+pub use ports::{FIRST_EPHEMERAL_PORT, PortRange, normalize_ports, validate_ports};
 pub(crate) use ports::{is_one_port, one_port};
 pub use resources::{DEFAULT_PIDS, Limits, Swap};
-pub use rights::{ALL_CAPABILITIES, CAPABILITIES, Device, DeviceRule, Rights, capabilities, is_described};
-pub use surroundings::{Attachment, HostEntry, Naming, NetworkMode, Shared};
+pub use rights::{ALL_CAPABILITIES, CAPABILITIES, Device, DeviceRule, Privileges, capability_mask, is_cdi_name};
+pub use surroundings::{Attachment, DnsOptions, HostEntry, HostNamespaces, NetworkMode};
 pub use tags::{invalid_tags, oversized_tags};
 pub use template::{
     ContainerTemplate, CopiedVolume, Foreground, ImageRef, Mount, PodTemplate, Restart, default_drain, default_grace,
     default_healthy,
 };
-pub use tuning::{Host, Tuning, ULIMITS, Ulimit, UlimitArg};
+pub use tuning::{HostSharing, Tuning, ULIMITS, Ulimit, UlimitArg};
 pub use vip::{Spread, Vip, VipPort};
 
 use crate::{
@@ -49,7 +49,7 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
 /// Nothing was said: left out of what is stored, so that older templates keep their digests.
-fn unsaid<T: Default + PartialEq>(value: &T) -> bool {
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -77,14 +77,14 @@ pub enum Protocol {
 
 impl Protocol {
     /// `tcp` or `udp`.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Tcp => "tcp",
             Self::Udp => "udp",
         }
     }
     /// A port as people write it: `80`, `53/udp`.
-    pub fn port(self, port: u16) -> String {
+    pub fn format_port(self, port: u16) -> String {
         match self {
             Self::Tcp => port.to_string(),
             Self::Udp => format!("{port}/udp"),
@@ -111,7 +111,7 @@ pub struct PublishedPort {
 
 impl PublishedPort {
     /// The address it is published on, as docker writes it.
-    pub fn listens(&self) -> Ipv4Addr {
+    pub fn listen_address(&self) -> Ipv4Addr {
         self.address.unwrap_or(Ipv4Addr::UNSPECIFIED)
     }
 }
@@ -136,7 +136,7 @@ pub struct ContainerSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
     /// What it offers to others.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub offers: Offers,
     /// Wanted state.
     pub power: Power,
@@ -190,12 +190,12 @@ pub struct JobSpec {
     pub follow: Option<Follow>,
     /// Slots whose earlier volumes were given up, and when: they may begin with empty ones on another server.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub emptied: Vec<Emptied>,
+    pub emptied: Vec<EmptiedSlot>,
     /// One address for all instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vip: Option<Vip>,
     /// What each instance offers to others.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub offers: Offers,
     /// When it was made.
     pub created: Timestamp,
@@ -212,7 +212,8 @@ impl JobSpec {
 
 /// Volumes of a slot that were given up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Emptied {
+#[schemars(rename = "Emptied")]
+pub struct EmptiedSlot {
     /// From 1.
     pub slot: u32,
     /// What was there before does not count any more.
@@ -287,18 +288,19 @@ pub struct UpdateRules {
 
 impl UpdateRules {
     /// Shortest monitor time when nothing is said: most of what breaks after a good start breaks within it.
-    pub const MONITOR: Span = Span::seconds(10);
+    pub const DEFAULT_MONITOR_TIME: Span = Span::seconds(10);
 
     /// How many of so many instances are replaced at a time.
-    pub fn at_a_time(&self, count: u32) -> u32 {
+    pub fn batch_size(&self, count: u32) -> u32 {
         self.parallel.unwrap_or(count / 4).max(1)
     }
 
     /// How long new instances of a template are watched: as asked for, else [`Self::MONITOR`], or as long as its slowest check needs to
     /// find out that it fails.
-    pub fn monitor_of(&self, template: &PodTemplate) -> Span {
-        let slowest = template.containers.iter().flat_map(ContainerTemplate::checks).map(HealthCheck::verdict_time).max();
-        self.monitor.unwrap_or_else(|| Self::MONITOR.max(slowest.unwrap_or_default()))
+    pub fn monitor_time(&self, template: &PodTemplate) -> Span {
+        let slowest =
+            template.containers.iter().flat_map(ContainerTemplate::checks).map(HealthCheck::failure_detection_time).max();
+        self.monitor.unwrap_or_else(|| Self::DEFAULT_MONITOR_TIME.max(slowest.unwrap_or_default()))
     }
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Value of the HTTP `Upgrade` header.
 pub const PROTOCOL: &str = "roost-stream/1";
 /// HTTP header in which a manager tells an agent whose request it passes on.
-pub const CALLER: &str = "roost-caller";
+pub const CALLER_HEADER: &str = "roost-caller";
 /// Longest payload of one frame.
 pub const FRAME_MAX: usize = 64 * 1024;
 
@@ -38,7 +38,7 @@ pub enum FrameKind {
     /// Server to client, of `attach`, first: what one is connected to. One byte, [`OPENED_TERMINAL`] and [`OPENED_INPUT`].
     Opened = 8,
     /// Client to server, of `exec`: the command runs on when the client has gone.
-    LetGo = 9,
+    Detach = 9,
 }
 
 /// In [`FrameKind::Opened`]: the program has a terminal.
@@ -59,7 +59,7 @@ impl FrameKind {
             6 => Self::Signal,
             7 => Self::Missed,
             8 => Self::Opened,
-            9 => Self::LetGo,
+            9 => Self::Detach,
             _ => return None,
         })
     }
@@ -98,7 +98,7 @@ pub struct ExecRequest {
 
 impl ExecRequest {
     /// This command, as the container's own program would run it.
-    pub const fn of(container: crate::Name, command: Vec<String>) -> Self {
+    pub const fn new(container: crate::Name, command: Vec<String>) -> Self {
         Self {
             container: Some(container),
             command,

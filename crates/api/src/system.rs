@@ -33,7 +33,7 @@ pub struct SystemRules {
 const KEYS_MAX: usize = 256;
 
 /// Keys that Roost sets itself, by their beginnings, and what to do instead or why not at all.
-const OURS: [(&str, &str); 30] = [
+const RESERVED_KEYS: [(&str, &str); 30] = [
     ("lxc.rootfs.", "its files are the image's and its own layer"),
     ("lxc.net", "its network is the cluster's: see --ip and --publish"),
     ("lxc.namespace.", "its network namespace is made by Roost"),
@@ -76,17 +76,17 @@ impl SystemRules {
     }
 
     /// What is wrong with them, a sentence each.
-    pub fn complaints(&self, kind: ContainerKind) -> Vec<String> {
+    pub fn validate(&self, kind: ContainerKind) -> Vec<String> {
         if kind == ContainerKind::App && !self.is_default() {
             return vec!["privileged, nesting, autostart and lxc keys are for system containers: add --type system".to_owned()];
         }
         let many = (self.lxc.len() > KEYS_MAX).then(|| format!("{} lxc keys are too many: at most {KEYS_MAX}", self.lxc.len()));
-        many.into_iter().chain(self.lxc.iter().filter_map(|(key, value)| refusal(key, value))).collect()
+        many.into_iter().chain(self.lxc.iter().filter_map(|(key, value)| validate_key(key, value))).collect()
     }
 }
 
 /// Why a raw key cannot be set.
-fn refusal(key: &str, value: &str) -> Option<String> {
+fn validate_key(key: &str, value: &str) -> Option<String> {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '_');
     if !key.starts_with("lxc.") || key.ends_with('.') || !key.chars().all(plain) {
         return Some(format!("{key:?} is not a key of LXC: write it as lxc.cap.drop=sys_time"));
@@ -96,7 +96,7 @@ fn refusal(key: &str, value: &str) -> Option<String> {
     }
     // A key by itself stands for all below it.
     let own = |ours: &&(&str, &str)| key.starts_with(ours.0) || ours.0.strip_suffix('.') == Some(key);
-    if let Some((_, why)) = OURS.iter().find(own) {
+    if let Some((_, why)) = RESERVED_KEYS.iter().find(own) {
         return Some(format!("{key} cannot be set: {why}"));
     }
     (value.trim().is_empty() && NOT_EMPTY.iter().any(|ours| key.starts_with(ours)))
@@ -107,9 +107,9 @@ fn refusal(key: &str, value: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn with(key: &str, value: &str) -> Vec<String> {
+    fn errors_for(key: &str, value: &str) -> Vec<String> {
         let rules = SystemRules { lxc: vec![(key.to_owned(), value.to_owned())], ..SystemRules::default() };
-        rules.complaints(ContainerKind::System)
+        rules.validate(ContainerKind::System)
     }
 
     #[test]
@@ -128,7 +128,7 @@ mod tests {
             ("lxc.cgroup2.memory.max", "--memory"),
             ("lxc.signal.halt", "--stop-timeout"),
         ] {
-            let said = with(key, "x");
+            let said = errors_for(key, "x");
             assert!(said.len() == 1 && said[0].contains(words), "{key}: {said:?}");
         }
     }
@@ -138,7 +138,7 @@ mod tests {
         for (key, value) in
             [("lxc.cap.drop", "sys_time"), ("lxc.cap.drop", ""), ("lxc.prlimit.nofile", "1024"), ("lxc.sysctl.net.core.x", "1")]
         {
-            assert_eq!(with(key, value), Vec::<String>::new(), "{key}");
+            assert_eq!(errors_for(key, value), Vec::<String>::new(), "{key}");
         }
         for (key, value, words) in [
             ("cap.drop", "x", "is not a key of LXC"),
@@ -147,15 +147,15 @@ mod tests {
             ("lxc.cap.drop", "x\nlxc.net.0.type = phys", "line feed"),
             ("lxc.mount.entry", " ", "would clear"),
         ] {
-            let said = with(key, value);
+            let said = errors_for(key, value);
             assert!(said.len() == 1 && said[0].contains(words), "{key}: {said:?}");
         }
     }
 
     #[test]
-    fn an_application_container_has_none_of_it() {
+    fn an_application_container_cannot_have_system_settings() {
         let rules = SystemRules { privileged: true, ..SystemRules::default() };
-        assert!(rules.complaints(ContainerKind::App)[0].contains("--type system"));
-        assert!(SystemRules::default().complaints(ContainerKind::App).is_empty());
+        assert!(rules.validate(ContainerKind::App)[0].contains("--type system"));
+        assert!(SystemRules::default().validate(ContainerKind::App).is_empty());
     }
 }

@@ -12,7 +12,7 @@ pub const SIZE_MAX: u64 = 2 << 20;
 /// The byte order mark.
 pub const BOM: char = '\u{feff}';
 
-const MIXED: &str = "the file mixes UTF-8 and UTF-16, as after >> in Windows PowerShell";
+const MIXED_ENCODING_ERROR: &str = "the file mixes UTF-8 and UTF-16, as after >> in Windows PowerShell";
 
 /// Reads all bytes of `source`, and stops with an error as soon as there are more than [`SIZE_MAX`].
 pub fn read_bytes(source: impl Read, name: &str) -> Result<Vec<u8>> {
@@ -149,7 +149,7 @@ fn decode_utf8(bytes: &[u8]) -> Result<String, Undecodable> {
     let text = valid.split('\0').next().unwrap_or(valid);
     let cause = match &bytes[text.len()..] {
         [] => return Ok(text.to_owned()),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=0xff, 0, ..] => MIXED,
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=0xff, 0, ..] => MIXED_ENCODING_ERROR,
         [0, ..] => "the line contains a NUL byte, so the file is not text",
         _ => "the line is not valid UTF-8",
     };
@@ -161,7 +161,7 @@ fn decode_utf16(bytes: &[u8], unit: ReadUnit) -> Result<String, Undecodable> {
     let (mut text, mut offset) = (String::new(), 0);
     for decoded in char::decode_utf16(pairs.iter().copied().map(unit)) {
         let cause = match decoded {
-            _ if text.ends_with('\n') && starts_with_ascii_line(&bytes[offset..]) => MIXED,
+            _ if text.ends_with('\n') && starts_with_ascii_line(&bytes[offset..]) => MIXED_ENCODING_ERROR,
             Ok('\0') => "the line contains a NUL character, so the file is not text",
             Ok('\u{fffe}') | Err(_) => "the line is not valid UTF-16",
             Ok(character) => {

@@ -64,7 +64,7 @@ pub enum TransferState {
 
 impl TransferState {
     /// As people read it.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Copying => "copying",
             Self::Stopping => "stopping",
@@ -169,12 +169,12 @@ impl Transfer {
     }
 
     /// The files on the source.
-    pub fn sent(&self) -> InstanceFiles {
+    pub fn source_files(&self) -> InstanceFiles {
         self.files(self.placement.id, &self.source)
     }
 
     /// The files on the target.
-    pub fn received(&self) -> InstanceFiles {
+    pub fn target_files(&self) -> InstanceFiles {
         self.files(self.view.id, &self.target)
     }
 

@@ -6,8 +6,8 @@ use crate::{
     error::{Error, Result},
     name::Name,
     spec::{
-        ContainerKind, ContainerTemplate, HealthCheck, Host, JobSpec, NetworkMode, PodTemplate, Probe, Restart, Shared,
-        file_complaints, limits,
+        ContainerKind, ContainerTemplate, HealthCheck, HostNamespaces, HostSharing, JobSpec, NetworkMode, PodTemplate, Probe,
+        Restart, limits, validate_files,
     },
 };
 use std::collections::BTreeSet;
@@ -37,19 +37,19 @@ pub fn pod(template: &PodTemplate) -> Vec<String> {
         if !names.insert(&container.name) {
             out.push(format!("two containers of the pod are named {}", container.name));
         }
-        out.extend(container_complaints(container));
-        let host = Host { network: template.network == NetworkMode::Host, ipc: template.shared.ipc };
-        out.extend(container.tuning.complaints(host));
+        out.extend(validate_container(container));
+        let host = HostSharing { network: template.network == NetworkMode::Host, ipc: template.shared.ipc };
+        out.extend(container.tuning.validate(host));
     }
-    out.extend(crate::spec::port_complaints(&template.publish));
-    out.extend(template.naming.complaints());
-    out.extend(order::complaints(template));
-    out.extend(surroundings(template));
+    out.extend(crate::spec::validate_ports(&template.publish));
+    out.extend(template.naming.validate());
+    out.extend(order::validate(template));
+    out.extend(validate_namespaces(template));
     out
 }
 
 /// What a pod asks for that its network, or what it shares with its server, leaves no room for.
-fn surroundings(template: &PodTemplate) -> Vec<String> {
+fn validate_namespaces(template: &PodTemplate) -> Vec<String> {
     let (network, shared, containers) = (template.network, template.shared, &template.containers);
     let (alone, host) = (network == NetworkMode::None, network == NetworkMode::Host);
     let publishes = !template.publish.is_empty();
@@ -81,7 +81,7 @@ fn surroundings(template: &PodTemplate) -> Vec<String> {
     all.into_iter().filter(|(wrong, _)| *wrong).map(|(_, why)| why.to_owned()).collect()
 }
 
-fn container_complaints(container: &ContainerTemplate) -> Vec<String> {
+fn validate_container(container: &ContainerTemplate) -> Vec<String> {
     let mut out = Vec::new();
     let name = &container.name;
     if let Some(memory) = container.limits.memory
@@ -97,14 +97,14 @@ fn container_complaints(container: &ContainerTemplate) -> Vec<String> {
     if container.limits.pids == Some(0) {
         out.push(format!("container {name} may have 0 processes: at least 1"));
     }
-    out.extend(container.rights.complaints().into_iter().map(|why| format!("container {name}: {why}")));
+    out.extend(container.rights.validate().into_iter().map(|why| format!("container {name}: {why}")));
     if container.user_namespace && container.rights.privileged {
         out.push(format!(
             "root of container {name} cannot be both an unprivileged user and privileged: leave out one of the two"
         ));
     }
-    out.extend(container.limits.complaints().into_iter().map(|why| format!("limits of container {name}: {why}")));
-    out.extend(container.logging.complaints());
+    out.extend(container.limits.validate().into_iter().map(|why| format!("limits of container {name}: {why}")));
+    out.extend(container.logging.validate());
     if container.env.len() > limits::ENV_ENTRIES {
         out.push(format!("container {name} has {} environment entries: at most {}", container.env.len(), limits::ENV_ENTRIES));
     }
@@ -113,10 +113,12 @@ fn container_complaints(container: &ContainerTemplate) -> Vec<String> {
             out.push(format!("environment entry {key:?} of container {name} is malformed or too long"));
         }
     }
-    out.extend(mount_complaints(container));
-    let given = file_complaints(&container.files, &container.on_change);
+    out.extend(validate_mounts(container));
+    let given = validate_files(&container.files, &container.on_change);
     out.extend(given.into_iter().map(|why| format!("files of container {name}: {why}")));
-    out.extend(mounted_twice(container).map(|target| format!("{target} of container {name} is mounted twice: leave one out")));
+    out.extend(
+        duplicate_mount_target(container).map(|target| format!("{target} of container {name} is mounted twice: leave one out")),
+    );
     if let Some(dir) = &container.workdir
         && !dir.starts_with('/')
     {
@@ -128,13 +130,13 @@ fn container_complaints(container: &ContainerTemplate) -> Vec<String> {
         ));
     }
     for (kind, check) in container.health.iter().map(|check| ("health check", check)).chain(container.probes.all()) {
-        out.extend(check_complaints(check).map(|why| format!("{kind} of container {name}: {why}")));
+        out.extend(validate_check(check).map(|why| format!("{kind} of container {name}: {why}")));
     }
     out
 }
 
 /// What a whole system cannot be told, in one sentence each. Its kind is known when its image is.
-pub fn of_kind(container: &ContainerTemplate) -> Vec<String> {
+pub fn system_container(container: &ContainerTemplate) -> Vec<String> {
     let rights = &container.rights;
     let all = [
         (container.tuning.init, "a small init: it has its own"),
@@ -159,10 +161,10 @@ pub fn of_kind(container: &ContainerTemplate) -> Vec<String> {
 }
 
 /// What a pod of whole systems cannot share with its server. Their kind is known when their images are.
-pub fn of_systems(template: &PodTemplate) -> Vec<String> {
+pub fn system_pod(template: &PodTemplate) -> Vec<String> {
     let all = [
         (template.network == NetworkMode::Host, "its server's network, which it would set up anew: leave out --network host"),
-        (template.shared != Shared::default(), "namespaces of its server: leave out --pid, --ipc, --uts and --cgroupns"),
+        (template.shared != HostNamespaces::default(), "namespaces of its server: leave out --pid, --ipc, --uts and --cgroupns"),
     ];
     let systems = template.containers.iter().any(|container| container.kind == ContainerKind::System);
     all.into_iter()
@@ -171,10 +173,10 @@ pub fn of_systems(template: &PodTemplate) -> Vec<String> {
         .collect()
 }
 
-fn mount_complaints(container: &ContainerTemplate) -> Vec<String> {
+fn validate_mounts(container: &ContainerTemplate) -> Vec<String> {
     let (name, mut out) = (&container.name, Vec::new());
     for mount in &container.mounts {
-        if !mount.source.starts_with('/') && !is_volume(&mount.source) {
+        if !mount.source.starts_with('/') && !is_volume_name(&mount.source) {
             let source = &mount.source;
             out.push(format!("{source:?} of container {name} is not a volume's name: use 1 to 200 letters, digits and ._-"));
         }
@@ -192,7 +194,7 @@ fn mount_complaints(container: &ContainerTemplate) -> Vec<String> {
 }
 
 /// The first place that two mounts would have, however it is written.
-fn mounted_twice(container: &ContainerTemplate) -> Option<String> {
+fn duplicate_mount_target(container: &ContainerTemplate) -> Option<String> {
     let place =
         |target: &str| target.split('/').filter(|part| !matches!(*part, "" | ".")).map(|part| format!("/{part}")).collect();
     let mut seen = BTreeSet::new();
@@ -206,17 +208,17 @@ fn mounted_twice(container: &ContainerTemplate) -> Option<String> {
 }
 
 /// Whether a text can be a volume's name, which is that of a directory too.
-pub fn is_volume(text: &str) -> bool {
+pub fn is_volume_name(text: &str) -> bool {
     let letter = |b: u8| b.is_ascii_alphanumeric() || b"._-".contains(&b);
     (1..=200).contains(&text.len()) && text.bytes().all(letter) && !text.starts_with('.')
 }
 
 /// Complaints about host names; empty when they are fine. `domain` is the cluster's own, whose names are the containers'.
 pub fn hosts(hosts: &[String], domain: &str) -> Vec<String> {
-    hosts.iter().filter_map(|host| host_complaint(host, domain)).collect()
+    hosts.iter().filter_map(|host| validate_host(host, domain)).collect()
 }
 
-fn host_complaint(host: &str, domain: &str) -> Option<String> {
+fn validate_host(host: &str, domain: &str) -> Option<String> {
     let labels: Vec<&str> = host.split('.').collect();
     let named = labels.iter().all(|label| Name::parse("host", label).is_ok());
     let number = labels.last().is_some_and(|last| last.bytes().all(|b| b.is_ascii_digit()));
@@ -227,14 +229,14 @@ fn host_complaint(host: &str, domain: &str) -> Option<String> {
     inside.then(|| format!("{host} is in the cluster's own domain {domain}, where names are those of containers: choose another"))
 }
 
-fn check_complaints(check: &HealthCheck) -> Option<String> {
+fn validate_check(check: &HealthCheck) -> Option<String> {
     match &check.probe {
         Probe::Command(argv) if argv.is_empty() => Some("the command is empty".to_owned()),
         Probe::Tcp(0) | Probe::Http { port: 0, .. } | Probe::Grpc { port: 0, .. } => {
             Some("port 0 cannot be checked: use 1 to 65535".to_owned())
         }
         Probe::Http { path, .. } if !path.starts_with('/') => Some(format!("path {path:?} must begin with /")),
-        Probe::Http { options, .. } if options.complaint().is_some() => options.complaint(),
+        Probe::Http { options, .. } if options.validate().is_some() => options.validate(),
         Probe::Grpc { service, .. } if service.len() > SERVICE_MAX => {
             Some(format!("a service's name has at most {SERVICE_MAX} bytes"))
         }
@@ -253,7 +255,7 @@ pub fn job(spec: &JobSpec) -> Vec<String> {
     if spec.template.containers.iter().any(|container| container.restarts_max.is_some()) {
         out.push("a job replaces what fails, however often: leave out how often it may be started again".to_owned());
     }
-    out.extend(spec.offers.complaints());
+    out.extend(spec.offers.validate());
     if spec.placement.per_server == Some(0) {
         out.push("at most 0 instances per server leaves no place: use 1 or more".to_owned());
     }
@@ -264,8 +266,8 @@ pub fn job(spec: &JobSpec) -> Vec<String> {
 }
 
 /// Turns complaints into one usage error, the first as its sentence.
-pub fn check(complaints: Vec<String>) -> Result<()> {
-    let mut complaints = complaints.into_iter();
+pub fn check(errors: Vec<String>) -> Result<()> {
+    let mut complaints = errors.into_iter();
     match complaints.next() {
         None => Ok(()),
         Some(first) => Err(Error { details: complaints.collect(), ..Error::usage(first) }),
@@ -299,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_network_leaves_no_room_for_is_refused_in_one_sentence() {
+    fn settings_that_conflict_with_namespaces_are_rejected() {
         let template = |more: serde_json::Value| {
             let mut whole = serde_json::json!({"containers": [{"name": "main", "image": {"name": "a"}}]});
             whole.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -315,7 +317,7 @@ mod tests {
         let command = container(serde_json::json!({"health": {"probe": {"command": ["true"]}}}));
         let sized = container(serde_json::json!({"tuning": {"shm": 1_048_576}}));
         let mapped = container(serde_json::json!({"user_namespace": true}));
-        for (more, complaints) in [
+        for (more, errors) in [
             (serde_json::json!({"network": "none", "containers": command}), 0),
             (serde_json::json!({"network": "host", "containers": tcp}), 0),
             (serde_json::json!({"publish": publish, "naming": {"aliases": ["db"], "hostname": "x"}, "containers": tcp}), 0),
@@ -328,21 +330,21 @@ mod tests {
             (serde_json::json!({"shared": {"pid": true}, "containers": mapped}), 1),
         ] {
             let template = template(more);
-            assert_eq!(pod(&template).len(), complaints, "{template:?}: {:?}", pod(&template));
-            assert!(of_systems(&template).is_empty(), "an application");
+            assert_eq!(pod(&template).len(), errors, "{template:?}: {:?}", pod(&template));
+            assert!(system_pod(&template).is_empty(), "an application");
         }
         let system = container(serde_json::json!({"kind": "system"}));
-        for (more, complaints) in [("none", 0), ("cluster", 0), ("host", 1)] {
-            assert_eq!(of_systems(&template(serde_json::json!({"network": more, "containers": system}))).len(), complaints);
+        for (more, errors) in [("none", 0), ("cluster", 0), ("host", 1)] {
+            assert_eq!(system_pod(&template(serde_json::json!({"network": more, "containers": system}))).len(), errors);
         }
     }
 
     #[test]
-    fn a_place_is_mounted_once() {
+    fn a_path_is_mounted_only_once() {
         let twice = |targets: &[&str]| {
             let json = serde_json::json!({"name": "main", "image": {"name": "a"}, "mounts": targets.iter()
                 .map(|target| serde_json::json!({"source": "/x", "target": target})).collect::<Vec<_>>()});
-            mounted_twice(&serde_json::from_value(json).unwrap())
+            duplicate_mount_target(&serde_json::from_value(json).unwrap())
         };
         for same in [["/a", "/a"], ["/a", "/a/"], ["/a/b", "//a/./b"]] {
             assert_eq!(twice(&same).as_deref(), Some(same[0]), "{same:?}");
@@ -352,7 +354,7 @@ mod tests {
 
     #[test]
     fn volumes_are_names_of_directories() {
-        assert!(["blog", "blog-db.var.lib.mysql", "A_1"].into_iter().all(is_volume));
-        assert!(!["", "..", ".a", "a/b", "../a", "a b", &"a".repeat(201)].into_iter().any(is_volume));
+        assert!(["blog", "blog-db.var.lib.mysql", "A_1"].into_iter().all(is_volume_name));
+        assert!(!["", "..", ".a", "a/b", "../a", "a b", &"a".repeat(201)].into_iter().any(is_volume_name));
     }
 }

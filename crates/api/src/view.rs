@@ -11,8 +11,8 @@ pub use image::{
     ArchiveFormat, BootstrapRequest, CloneRequest, CommitOrder, CommitRequest, Login, LoginRequest, Pruned, PullRequest,
     PushRequest, SnapshotRequest,
 };
-pub use job::{JobMade, JobRequest, ScaleRequest, UpgradeRequest};
-pub use service::{OutsideCheck, OutsideOptions, PublishRequest, ServiceKind, ServiceView};
+pub use job::{JobCreated, JobRequest, ScaleRequest, UpgradeRequest};
+pub use service::{ExternalCheck, ExternalCheckOptions, PublishRequest, ServiceKind, ServiceView};
 pub use state::InstanceState;
 pub use whoami::Whoami;
 
@@ -69,7 +69,8 @@ pub struct JoinRequest {
 
 /// It may.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct JoinAnswer {
+#[schemars(rename = "JoinAnswer")]
+pub struct JoinResponse {
     /// The server as recorded.
     pub server: ServerSpec,
     /// Its certificate, PEM.
@@ -294,7 +295,8 @@ impl LimitsRequest {
 
 /// What a change answers: what was written, and at which revision, so that a watcher can begin there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Changed {
+#[schemars(rename = "Changed")]
+pub struct ChangeSummary {
     /// Revision of the commit; 0 for a dry run or when nothing changed.
     pub revision: u64,
     /// Nothing had to be changed.
@@ -352,14 +354,16 @@ pub struct SizeView {
 
 /// Whether names and routes have arrived everywhere.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Settled {
+#[schemars(rename = "Settled")]
+pub struct PropagationStatus {
     /// Living servers that do not have them yet. Waited for in vain, for as long as a server may be slow.
     pub behind: Vec<Name>,
 }
 
 /// Why something is as it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Why {
+#[schemars(rename = "Why")]
+pub struct Explanation {
     /// One sentence.
     pub answer: String,
     /// Facts it rests on, a line each.

@@ -36,7 +36,7 @@ impl Driver {
     pub const ALL: [Self; 5] = [Self::Dir, Self::Btrfs, Self::Nfs, Self::Gluster, Self::Moosefs];
 
     /// As people type it.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Dir => "dir",
             Self::Btrfs => "btrfs",
@@ -66,9 +66,10 @@ impl std::str::FromStr for Driver {
 
     /// Docker calls the default driver `local`.
     fn from_str(text: &str) -> Result<Self, Error> {
-        let found = Self::ALL.into_iter().find(|driver| driver.word() == text).or((text == "local").then_some(Self::Dir));
-        found
-            .ok_or_else(|| Error::usage(format!("{text:?} is not a volume driver: use {}", Self::ALL.map(Self::word).join(", "))))
+        let found = Self::ALL.into_iter().find(|driver| driver.as_str() == text).or((text == "local").then_some(Self::Dir));
+        found.ok_or_else(|| {
+            Error::usage(format!("{text:?} is not a volume driver: use {}", Self::ALL.map(Self::as_str).join(", ")))
+        })
     }
 }
 
@@ -184,11 +185,11 @@ pub struct Schedule {
 
 impl Schedule {
     /// So many snapshots are kept by default.
-    const KEPT: u64 = 7;
+    const DEFAULT_SNAPSHOT_COUNT: u64 = 7;
 
     /// With the default expiry, unless one is given.
     pub fn new(every: Span, expire: Option<Span>) -> Self {
-        Self { every, expire: expire.unwrap_or(Span(every.0.saturating_mul(Self::KEPT))) }
+        Self { every, expire: expire.unwrap_or(Span(every.0.saturating_mul(Self::DEFAULT_SNAPSHOT_COUNT))) }
     }
 }
 

@@ -20,10 +20,10 @@ pub const OVERHEAD_V4: u32 = 60;
 pub const OVERHEAD_V6: u32 = 80;
 
 /// Addresses between which tunnels go by encrypted links. They are for measuring devices (RFC 2544), so no machine beyond has one.
-pub const CARRIED: &str = "198.18.0.0/16";
+pub const TUNNEL_RANGE: &str = "198.18.0.0/16";
 
 /// That of a server.
-pub const fn carried_address(number: u16) -> Ipv4Addr {
+pub const fn tunnel_address(number: u16) -> Ipv4Addr {
     let [high, low] = number.to_be_bytes();
     Ipv4Addr::new(198, 18, high, low)
 }
@@ -58,7 +58,7 @@ pub struct WireGuardPeer {
 
 impl WireGuardLink {
     /// What cannot be, as a sentence: a peer or a subnet that is there twice.
-    pub fn complaint(&self) -> Option<String> {
+    pub fn validate(&self) -> Option<String> {
         let (mut peers, mut subnets) = (BTreeMap::new(), BTreeMap::new());
         for (number, peer) in self.peers.iter().enumerate() {
             if peers.insert(peer.public_key, number).is_some() {
@@ -124,8 +124,8 @@ mod tests {
         WireGuardPeer { public_key: PublicKey([number; 32]), endpoint: None, allowed, keep_alive: None }
     }
 
-    fn complaint(peers: Vec<WireGuardPeer>) -> Option<String> {
-        WireGuardLink { name: "wg0".into(), listen_port: PORT, addresses: vec![], mtu: 1420, peers }.complaint()
+    fn validation_error(peers: Vec<WireGuardPeer>) -> Option<String> {
+        WireGuardLink { name: "wg0".into(), listen_port: PORT, addresses: vec![], mtu: 1420, peers }.validate()
     }
 
     #[test]
@@ -139,8 +139,8 @@ mod tests {
 
     #[test]
     fn each_peer_and_each_subnet_is_there_once() {
-        assert_eq!(complaint(vec![peer(1, &["10.0.0.0/8"]), peer(2, &["10.1.0.0/16"])]), None);
-        assert!(complaint(vec![peer(1, &[]), peer(1, &[])]).unwrap().contains("twice"));
-        assert!(complaint(vec![peer(1, &["10.1.0.1/16"]), peer(2, &["10.1.0.0/16"])]).unwrap().contains("two peers"));
+        assert_eq!(validation_error(vec![peer(1, &["10.0.0.0/8"]), peer(2, &["10.1.0.0/16"])]), None);
+        assert!(validation_error(vec![peer(1, &[]), peer(1, &[])]).unwrap().contains("twice"));
+        assert!(validation_error(vec![peer(1, &["10.1.0.1/16"]), peer(2, &["10.1.0.0/16"])]).unwrap().contains("two peers"));
     }
 }

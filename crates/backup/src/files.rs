@@ -3,7 +3,7 @@
 //! A container can swap any directory of the volume for a symbolic link at any time. So every entry is reached through its open
 //! parent directory, and no link is followed. Each file appears in one step, by a rename.
 
-use crate::local::{copy, make_private};
+use crate::local::{copy, create_private_dir};
 use api::backup::session::Merged;
 use nix::{
     errno::Errno,
@@ -56,12 +56,12 @@ impl Directory {
 }
 
 /// A file or directory in a tree: its open parent directory and its name.
-pub struct Place<'a> {
+pub struct TreeEntry<'a> {
     parent: Directory,
     name: &'a OsStr,
 }
 
-impl<'a> Place<'a> {
+impl<'a> TreeEntry<'a> {
     /// Finds an entry that exists.
     pub fn find(top: &Path, path: &'a str) -> io::Result<Self> {
         let place = Self::open(top, path, None)?;
@@ -83,13 +83,13 @@ impl<'a> Place<'a> {
 
     /// Moves this fetched entry to `path` in a volume. Existing files stay unless `replace` is set.
     pub fn merge_into(&self, volume: &Path, path: &str, replace: bool) -> io::Result<Merged> {
-        let target = Place::open(volume, path, Some(&self.parent.0.metadata()?))?;
+        let target = TreeEntry::open(volume, path, Some(&self.parent.0.metadata()?))?;
         let name = format!(".roost-restore-{}", std::process::id());
         let (fetched, staged) = (self.parent.entry(&name), target.parent.entry(&name));
-        make_private(&fetched)?;
+        create_private_dir(&fetched)?;
         fs::rename(self.path(), fetched.join(ENTRY))?;
         let mut merger = Merger { replace, merged: Merged::default() };
-        let moved = stage(&fetched, &staged).and_then(|open| merger.entry(&open.entry(ENTRY), &target.path(), 0));
+        let moved = stage(&fetched, &staged).and_then(|open| merger.merge_entry(&open.entry(ENTRY), &target.path(), 0));
         let removed = fs::remove_dir_all(&staged);
         moved.and(removed)?;
         nix::unistd::syncfs(&target.parent.0)?;
@@ -113,7 +113,7 @@ struct Merger {
 
 impl Merger {
     /// A file never replaces a directory, and a directory never replaces a file.
-    fn entry(&mut self, from: &Path, to: &Path, depth: usize) -> io::Result<()> {
+    fn merge_entry(&mut self, from: &Path, to: &Path, depth: usize) -> io::Result<()> {
         let is_directory = from.symlink_metadata()?.is_dir();
         let existing = match to.symlink_metadata() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -121,7 +121,7 @@ impl Merger {
         };
         match (existing, is_directory) {
             (None, _) => rename_new(from, to).map(|()| self.merged.restored += 1),
-            (Some(true), true) => self.directory(&Directory::open(from)?, &Directory::open(to)?, depth + 1),
+            (Some(true), true) => self.merge_directory(&Directory::open(from)?, &Directory::open(to)?, depth + 1),
             (Some(false), false) if self.replace => fs::rename(from, to).map(|()| self.merged.restored += 1),
             (Some(_), _) => {
                 self.merged.kept += 1;
@@ -130,12 +130,12 @@ impl Merger {
         }
     }
 
-    fn directory(&mut self, from: &Directory, to: &Directory, depth: usize) -> io::Result<()> {
+    fn merge_directory(&mut self, from: &Directory, to: &Directory, depth: usize) -> io::Result<()> {
         if depth > DEPTH_MAX {
             return Err(io::Error::other(format!("it is more than {DEPTH_MAX} directories deep")));
         }
         let names = fs::read_dir(from.entry("."))?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
-        names.iter().try_for_each(|name| self.entry(&from.entry(name), &to.entry(name), depth))
+        names.iter().try_for_each(|name| self.merge_entry(&from.entry(name), &to.entry(name), depth))
     }
 }
 

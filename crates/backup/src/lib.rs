@@ -22,5 +22,5 @@ pub type Progress<'a> = &'a dyn Fn(String);
 
 /// Makes an error of the form "cannot {what}: {cause}".
 pub fn cannot<E: std::fmt::Display>(what: impl std::fmt::Display) -> impl Fn(E) -> api::Error {
-    move |cause| api::Error::failed(api::error::sentence(format!("cannot {what}: {cause}")))
+    move |cause| api::Error::failed(api::error::sanitise_message(format!("cannot {what}: {cause}")))
 }

@@ -4,7 +4,7 @@ use std::{fs, io, os::unix::fs::DirBuilderExt as _, path::Path};
 use treesync::LocalCopy;
 
 /// Creates a directory and its missing parents, for root only.
-pub fn make_private(directory: &Path) -> io::Result<()> {
+pub fn create_private_dir(directory: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 

@@ -3,7 +3,7 @@
 use crate::{Progress, cannot, restic::Restic};
 use api::{
     Bytes, Error, Result,
-    backup::{Location, Saved, session::Access},
+    backup::{Location, ResticSnapshot, session::Access},
 };
 use serde::Deserialize;
 use std::{fs, path::Path};
@@ -76,7 +76,7 @@ impl Repository {
     }
 
     /// Its snapshots.
-    pub fn list(&self) -> Result<Vec<Saved>> {
+    pub fn list(&self) -> Result<Vec<ResticSnapshot>> {
         if let Some(path) = self.directory().filter(|path| !path.join("config").exists()) {
             return Err(Error::not_found(format!("there is no repository in {}: is its disk mounted?", path.display())));
         }
@@ -85,7 +85,7 @@ impl Repository {
     }
 
     /// Runs a command that takes a lock, and once more if a dead process had left one. restic removes only stale locks.
-    fn locked(&self, arguments: &[&str], failure: &str, each: &mut dyn FnMut(&[u8])) -> Result<()> {
+    fn run_with_lock(&self, arguments: &[&str], failure: &str, each: &mut dyn FnMut(&[u8])) -> Result<()> {
         let Err(error) = self.restic.run(arguments, failure, each) else { return Ok(()) };
         if self.restic.output(&["list", "locks", "--no-lock", "--quiet"], failure).unwrap_or_default().is_empty() {
             return Err(error);
@@ -107,7 +107,7 @@ impl Repository {
         // Each tag is an argument of its own, because the kernel limits the length of one argument.
         let tags = tags.iter().flat_map(|tag| ["--tag", tag.as_str()]);
         let arguments: Vec<_> = ["backup", "--json", "--force", "--host", host].into_iter().chain(tags).chain(["."]).collect();
-        let saved = self.locked(&arguments, &failure, &mut each);
+        let saved = self.run_with_lock(&arguments, &failure, &mut each);
         match (saved, id) {
             // restic keeps a snapshot that lacks unreadable files. It must not pass for a restore point.
             (Err(error), Some(partial)) => self.forget(&[partial]).and(Err(error)),
@@ -117,7 +117,7 @@ impl Repository {
 
     pub(crate) fn check(&self) -> Result<()> {
         let failure = format!("the repository {} fails its check", self.access.repository);
-        self.locked(&["check", "--read-data", "--quiet"], &failure, &mut |_| {})
+        self.run_with_lock(&["check", "--read-data", "--quiet"], &failure, &mut |_| {})
     }
 
     /// A file of one line in a snapshot.
@@ -143,6 +143,6 @@ impl Repository {
 
     pub(crate) fn forget(&self, snapshots: &[String]) -> Result<()> {
         let arguments = ["forget", "--prune", "--quiet"].into_iter().chain(snapshots.iter().map(String::as_str));
-        self.locked(&arguments.collect::<Vec<_>>(), &self.failure("prune"), &mut |_| {})
+        self.run_with_lock(&arguments.collect::<Vec<_>>(), &self.failure("prune"), &mut |_| {})
     }
 }

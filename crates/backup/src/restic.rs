@@ -4,7 +4,7 @@ use crate::cannot;
 use api::{
     Error, Result,
     backup::{Location, session::Access},
-    error::sentence,
+    error::sanitise_message,
 };
 use nix::sys::{
     memfd::{MFdFlags, memfd_create},
@@ -23,9 +23,10 @@ use std::{
 };
 
 /// Lines of restic's standard error that an error shows.
-const COMPLAINTS: usize = 5;
+const MAX_STDERR_LINES: usize = 5;
 /// The variables that restic inherits. Others could name another repository or passphrase.
-const INHERITED: [&str; 7] = ["PATH", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy", "SSL_CERT_FILE", "SSH_AUTH_SOCK"];
+const INHERITED_VARIABLES: [&str; 7] =
+    ["PATH", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy", "SSL_CERT_FILE", "SSH_AUTH_SOCK"];
 /// ssh asks nobody, and notices a dead server.
 const SSH: &str = "ssh -o BatchMode=yes -o ConnectTimeout=15 -o ServerAliveInterval=15 -o ServerAliveCountMax=8";
 
@@ -44,10 +45,10 @@ impl Restic {
     pub fn new(access: &Access, scratch: &Path) -> Result<Self> {
         let mut restic =
             Self { options: Vec::new(), variables: Vec::new(), secrets: Vec::new(), scratch: scratch.to_owned(), ssh_log: None };
-        let passphrase = restic.file(&access.passphrase)?;
+        let passphrase = restic.create_memory_file(&access.passphrase)?;
         restic.options = vec![format!("--repo={}", access.repository), format!("--password-file={passphrase}")];
-        let credentials = access.credentials.as_ref().map(|text| restic.file(text)).transpose()?;
-        let hosts = access.known_hosts.as_ref().map(|text| restic.file(text)).transpose()?;
+        let credentials = access.credentials.as_ref().map(|text| restic.create_memory_file(text)).transpose()?;
+        let hosts = access.known_hosts.as_ref().map(|text| restic.create_memory_file(text)).transpose()?;
         match Location::parse(&access.repository)? {
             Location::Directory(_) => {}
             Location::S3 => restic.variables.extend(credentials.map(|file| ("AWS_SHARED_CREDENTIALS_FILE", file))),
@@ -55,7 +56,7 @@ impl Restic {
                 let key = credentials.map(|file| format!(" -o IdentitiesOnly=yes -i {file}"));
                 let hosts = hosts.map(|file| format!(" -o StrictHostKeyChecking=yes -o UserKnownHostsFile={file}"));
                 let more: String = [key, hosts, port.map(|port| format!(" -p {port}"))].into_iter().flatten().collect();
-                let log = restic.file("")?;
+                let log = restic.create_memory_file("")?;
                 // restic splits this at spaces, without a shell.
                 restic.options.push(format!("--option=sftp.command={SSH}{more} -E {log} {host} -s sftp"));
                 restic.ssh_log = Some(log);
@@ -65,7 +66,7 @@ impl Restic {
     }
 
     /// The path of a new file in memory. It leads through this process, because ssh closes the descriptors that it inherits.
-    fn file(&mut self, text: &str) -> Result<String> {
+    fn create_memory_file(&mut self, text: &str) -> Result<String> {
         let mut file = File::from(memfd_create(c"secret", MFdFlags::MFD_CLOEXEC).map_err(cannot("make a file in memory"))?);
         let written = file.set_permissions(Permissions::from_mode(0o600)).and_then(|()| writeln!(file, "{text}"));
         written.map_err(cannot("write a file in memory"))?;
@@ -77,7 +78,7 @@ impl Restic {
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("restic");
         command.args(&self.options).args(arguments).current_dir(self.scratch.join(api::backup::session::DATA)).env_clear();
-        command.envs(INHERITED.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+        command.envs(INHERITED_VARIABLES.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
         command.envs(self.variables.iter().cloned()).env("HOME", "/root").env("RESTIC_PROGRESS_FPS", "1");
         command.env("TMPDIR", &self.scratch).env("RESTIC_CACHE_DIR", self.scratch.join("cache"));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -95,9 +96,9 @@ impl Restic {
         })?;
         let (output, errors) = (child.stdout.take(), child.stderr.take());
         let details = std::thread::scope(|scope| {
-            let complaints = scope.spawn(|| complaints(errors));
+            let stderr_reader = scope.spawn(|| read_stderr(errors));
             lines(output).for_each(|line| each(&line));
-            complaints.join().unwrap_or_default()
+            stderr_reader.join().unwrap_or_default()
         });
         let status = child.wait().map_err(cannot("wait for restic"))?;
         let details = [self.take_ssh_log(), details].concat();
@@ -112,7 +113,7 @@ impl Restic {
         // If this fails, a later error shows these lines again.
         let _ = std::fs::write(log, "");
         let mut said = text.lines().map(|line| line.trim_matches(['@', ' ', '\r'])).filter(|line| !line.is_empty());
-        [said.next(), said.next_back()].into_iter().flatten().map(|line| sentence(format!("ssh: {line}"))).collect()
+        [said.next(), said.next_back()].into_iter().flatten().map(|line| sanitise_message(format!("ssh: {line}"))).collect()
     }
 
     /// Runs it, and returns its output without the ends of lines.
@@ -127,9 +128,9 @@ fn lines(pipe: Option<impl Read>) -> impl Iterator<Item = Vec<u8>> {
 }
 
 /// The first lines. The rest is read too, so that restic never waits.
-fn complaints(pipe: Option<impl Read>) -> Vec<String> {
+fn read_stderr(pipe: Option<impl Read>) -> Vec<String> {
     let mut all = lines(pipe).filter(|line| !line.is_empty());
-    let first = all.by_ref().take(COMPLAINTS).map(|line| sentence(String::from_utf8_lossy(&line).trim())).collect();
+    let first = all.by_ref().take(MAX_STDERR_LINES).map(|line| sanitise_message(String::from_utf8_lossy(&line).trim())).collect();
     all.for_each(drop);
     first
 }

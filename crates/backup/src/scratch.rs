@@ -2,19 +2,19 @@
 
 use crate::{
     Progress, cannot,
-    files::Place,
-    local::{copy, make_private},
+    files::TreeEntry,
+    local::{copy, create_private_dir},
     repository::Repository,
     stats,
 };
 use api::{
     Bytes, Error, FORMAT_VERSION, Result,
     backup::{
-        Saved, VolumeStats,
-        contents::{self, ClusterState, Contents, STATE},
+        ResticSnapshot, VolumeStats,
+        contents::{self, Contents, ManagerState, STATE},
         session::{Access, DATA, Files, Merged},
     },
-    error::sentence,
+    error::sanitise_message,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -27,9 +27,9 @@ use std::{
 use treesync::{LocalCopy, Manifest, Trees};
 
 /// The file of a snapshot that describes it.
-const INDEX: &str = "roost.json";
+const INDEX_FILE: &str = "roost.json";
 /// A restore leaves this part of the disk free, but no more than [`RESERVE_MAX`] bytes. On a fuller disk the agent stops containers.
-const RESERVE_PART: u64 = 20;
+const RESERVE_DIVISOR: u64 = 20;
 const RESERVE_MAX: u64 = 2 << 30;
 
 /// What a snapshot says about itself.
@@ -63,31 +63,31 @@ impl Scratch {
     /// Creates the directory, for root only.
     pub fn new(access: Access, directory: &Path) -> Result<Self> {
         let data = directory.join(DATA);
-        make_private(&data).map_err(cannot("create a scratch directory"))?;
+        create_private_dir(&data).map_err(cannot("create a scratch directory"))?;
         Ok(Self { repository: Repository::new(access, directory)?, data, births: BTreeMap::new() })
     }
 
     /// The path of an item.
-    pub fn at(&self, item: &str) -> Result<PathBuf> {
+    pub fn item_path(&self, item: &str) -> Result<PathBuf> {
         let is_inside = Path::new(item).components().all(|part| matches!(part, Component::Normal(_)));
         is_inside.then(|| self.data.join(item)).ok_or_else(|| Error::usage(format!("{item:?} leads out of the backup")))
     }
 
     /// A container may have no files yet. A missing volume is noticed when the copy is saved.
-    pub(crate) fn copies(&mut self, trees: &Trees) -> Result<Vec<(String, LocalCopy)>> {
+    pub(crate) fn prepare_copies(&mut self, trees: &Trees) -> Result<Vec<(String, LocalCopy)>> {
         self.births.extend(trees.iter().filter_map(|(item, from)| Some((item.clone(), stats::birth_time(from)?))));
         let present = trees.iter().filter(|(_, from)| from.try_exists().unwrap_or(true));
         present
             .map(|(item, from)| {
-                Ok((item.clone(), LocalCopy::new(from, &self.at(item)?).map_err(cannot(format!("copy {item}")))?))
+                Ok((item.clone(), LocalCopy::new(from, &self.item_path(item)?).map_err(cannot(format!("copy {item}")))?))
             })
             .collect()
     }
 
     pub(crate) fn write(&self, item: &str, value: &impl Serialize) -> Result<()> {
-        let path = self.at(item)?;
+        let path = self.item_path(item)?;
         let write = || {
-            make_private(path.parent().unwrap_or(&path))?;
+            create_private_dir(path.parent().unwrap_or(&path))?;
             File::options().write(true).create_new(true).mode(0o600).open(&path)?.write_all(&serde_json::to_vec(value)?)
         };
         write().map_err(cannot(format!("write {item}")))
@@ -99,15 +99,15 @@ impl Scratch {
         if let Some(gone) = contents.volumes.iter().find(|name| !items.contains_key(&contents::volume(name))) {
             return Err(Error::not_found(format!("volume {gone} has vanished")));
         }
-        tags.push(Saved::tag("size", items.values().map(|manifest| manifest.bytes).sum::<u64>()));
+        tags.push(ResticSnapshot::tag("size", items.values().map(|manifest| manifest.bytes).sum::<u64>()));
         let index = Index { format: FORMAT_VERSION, contents, items, snapshot: String::new() };
         let mut volumes = index.stats();
         for volume in &mut volumes {
             let item = contents::volume(&volume.name);
-            (volume.files, volume.born) = (stats::count_files(&self.at(&item)?), self.births.get(&item).copied());
+            (volume.files, volume.born) = (stats::count_files(&self.item_path(&item)?), self.births.get(&item).copied());
         }
         tags.extend(VolumeStats::tags(&volumes));
-        self.write(INDEX, &index)?;
+        self.write(INDEX_FILE, &index)?;
         self.repository.save(host, &tags, progress)
     }
 
@@ -117,7 +117,10 @@ impl Scratch {
             let kind = kind?;
             for item in fs::read_dir(kind.path())? {
                 let item = item?;
-                all.insert(format!("{}/{}", kind.file_name().display(), item.file_name().display()), Manifest::of(&item.path())?);
+                all.insert(
+                    format!("{}/{}", kind.file_name().display(), item.file_name().display()),
+                    Manifest::from_path(&item.path())?,
+                );
             }
         }
         Ok(all)
@@ -125,7 +128,8 @@ impl Scratch {
 
     /// Reads a snapshot's index.
     pub fn open(&self, snapshot: &str) -> Result<Index> {
-        let index: Index = serde_json::from_slice(&self.repository.read(snapshot, INDEX)?).map_err(cannot("read the index"))?;
+        let index: Index =
+            serde_json::from_slice(&self.repository.read(snapshot, INDEX_FILE)?).map_err(cannot("read the index"))?;
         if index.format > FORMAT_VERSION {
             return Err(Error::failed("a newer Roost made this restore point: install that version"));
         }
@@ -136,7 +140,7 @@ impl Scratch {
     pub fn fetch(&self, index: &Index, only: Option<&[String]>, progress: Progress<'_>) -> Result<()> {
         let items = || index.items.iter().filter(|(item, _)| only.is_none_or(|only| only.contains(item)));
         let size = Bytes(items().map(|(_, manifest)| manifest.bytes).sum());
-        self.check_room(size)?;
+        self.check_free_space(size)?;
         progress(format!("restoring {size}"));
         self.repository.restore(&index.snapshot, only.unwrap_or_default())?;
         progress(format!("verifying {size}"));
@@ -147,9 +151,9 @@ impl Scratch {
     pub(crate) fn merge(&self, index: &Index, files: &Files, to: &Path) -> Result<Merged> {
         let (item, Files { volume, from, .. }) = (contents::volume(&files.volume), files);
         self.repository.restore_path(&index.snapshot, &format!("{item}/{from}"))?;
-        let fetched = Place::find(&self.at(&item)?, from).map_err(|error| match error.kind() {
+        let fetched = TreeEntry::find(&self.item_path(&item)?, from).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
-                Error::not_found(sentence(format!("the restore point has no {from:?} in volume {volume}")))
+                Error::not_found(sanitise_message(format!("the restore point has no {from:?} in volume {volume}")))
             }
             _ => cannot(format!("read the restored {from:?}"))(error),
         })?;
@@ -157,28 +161,28 @@ impl Scratch {
     }
 
     fn verify(&self, item: &str, saved: &Manifest) -> Result<()> {
-        let path = self.at(item)?;
-        let found = saved.repair(&path).and_then(|()| Manifest::of(&path)).map_err(cannot(format!("verify {item}")))?;
+        let path = self.item_path(item)?;
+        let found = saved.repair(&path).and_then(|()| Manifest::from_path(&path)).map_err(cannot(format!("verify {item}")))?;
         (found.digest == saved.digest).then_some(()).ok_or_else(|| Error::failed(format!("{item} differs from what was saved")))
     }
 
-    fn check_room(&self, size: Bytes) -> Result<()> {
+    fn check_free_space(&self, size: Bytes) -> Result<()> {
         let disk = nix::sys::statvfs::statvfs(&self.data).map_err(cannot("read the free space"))?;
-        let reserve = (disk.blocks() * disk.fragment_size() / RESERVE_PART).min(RESERVE_MAX);
+        let reserve = (disk.blocks() * disk.fragment_size() / RESERVE_DIVISOR).min(RESERVE_MAX);
         let free = Bytes((disk.blocks_available() * disk.fragment_size()).saturating_sub(reserve));
         let full = || Error::failed(format!("the restored data needs {size}, and the disk has {free} to spare"));
         (size.0 <= free.0).then_some(()).ok_or_else(full)
     }
 
     /// The cluster's state, once it is fetched.
-    pub fn state(&self) -> Result<ClusterState> {
-        let text = fs::read(self.at(STATE)?).map_err(cannot("read the cluster's state"))?;
+    pub fn state(&self) -> Result<ManagerState> {
+        let text = fs::read(self.item_path(STATE)?).map_err(cannot("read the cluster's state"))?;
         serde_json::from_slice(&text).map_err(cannot("read the cluster's state"))
     }
 
     /// Moves something that was fetched to its place. A container that never ran has no files, so it may be absent.
     pub fn install(&self, item: &str, to: &Path, replace: bool) -> Result<()> {
-        let from = self.at(item)?;
+        let from = self.item_path(item)?;
         if from.exists() { install(&from, to, replace).map_err(cannot(format!("restore {item}"))) } else { Ok(()) }
     }
 }
@@ -189,7 +193,7 @@ fn install(from: &Path, to: &Path, replace: bool) -> io::Result<()> {
         return copy(from, &to.canonicalize()?);
     }
     let parent = to.parent().unwrap_or(to);
-    make_private(parent)?;
+    create_private_dir(parent)?;
     match fs::rename(from, to) {
         Err(error) if error.kind() == io::ErrorKind::CrossesDevices => copy(from, to),
         renamed => renamed.and_then(|()| Ok(nix::unistd::syncfs(File::open(parent)?)?)),

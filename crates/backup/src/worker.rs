@@ -31,7 +31,7 @@ pub fn run(directory: &Path) -> Result<()> {
     let mut worker = Scratch::new(access, directory).map(|scratch| Worker { scratch, copies: Vec::new(), index: None });
     for line in lines {
         let task = serde_json::from_str(&line).map_err(|_| out_of_order())?;
-        reply(&Reply::Done(worker.as_mut().map_err(|error| error.clone()).and_then(|worker| worker.carry_out(task))));
+        reply(&Reply::Done(worker.as_mut().map_err(|error| error.clone()).and_then(|worker| worker.run_task(task))));
     }
     Ok(())
 }
@@ -48,7 +48,7 @@ fn out_of_order() -> Error {
     Error::failed("the backup worker got an unexpected message")
 }
 
-fn answer(result: Result<impl Serialize>) -> Result<Value> {
+fn encode_result(result: Result<impl Serialize>) -> Result<Value> {
     serde_json::to_value(result?).map_err(cannot("write an answer"))
 }
 
@@ -63,31 +63,31 @@ struct Worker {
 }
 
 impl Worker {
-    fn carry_out(&mut self, task: Task) -> Result<Value> {
+    fn run_task(&mut self, task: Task) -> Result<Value> {
         let Self { scratch, copies, index } = self;
         match task {
-            Task::Create => answer(scratch.repository.create()),
-            Task::List => answer(scratch.repository.list()),
+            Task::Create => encode_result(scratch.repository.create()),
+            Task::List => encode_result(scratch.repository.list()),
             Task::Copy(trees) => {
-                *copies = scratch.copies(&trees)?;
-                answer(catch_up(copies))
+                *copies = scratch.prepare_copies(&trees)?;
+                encode_result(catch_up(copies))
             }
-            Task::CatchUp => answer(catch_up(copies)),
+            Task::CatchUp => encode_result(catch_up(copies)),
             Task::Save { host, tags, contents, state } => {
                 copies.clear();
                 state.iter().try_for_each(|state| scratch.write(STATE, state))?;
-                answer(scratch.save(&host, tags, contents, &progress))
+                encode_result(scratch.save(&host, tags, contents, &progress))
             }
-            Task::Check => answer(scratch.repository.check()),
-            Task::Open(snapshot) => answer(Ok(&index.insert(scratch.open(&snapshot)?).contents)),
-            Task::Stats(snapshot) => answer(scratch.open(&snapshot).map(|index| index.stats())),
-            Task::Merge { files, to } => answer(scratch.merge(index.as_ref().ok_or_else(out_of_order)?, &files, &to)),
-            Task::Fetch(only) => answer(
+            Task::Check => encode_result(scratch.repository.check()),
+            Task::Open(snapshot) => encode_result(Ok(&index.insert(scratch.open(&snapshot)?).contents)),
+            Task::Stats(snapshot) => encode_result(scratch.open(&snapshot).map(|index| index.stats())),
+            Task::Merge { files, to } => encode_result(scratch.merge(index.as_ref().ok_or_else(out_of_order)?, &files, &to)),
+            Task::Fetch(only) => encode_result(
                 scratch.fetch(index.as_ref().ok_or_else(out_of_order)?, only.as_deref(), &progress).map(|()| &scratch.data),
             ),
-            Task::State => answer(scratch.state()),
-            Task::Install { item, to, replace } => answer(scratch.install(&item, &to, replace)),
-            Task::Forget(snapshots) => answer(scratch.repository.forget(&snapshots)),
+            Task::State => encode_result(scratch.state()),
+            Task::Install { item, to, replace } => encode_result(scratch.install(&item, &to, replace)),
+            Task::Forget(snapshots) => encode_result(scratch.repository.forget(&snapshots)),
         }
     }
 }

@@ -6,21 +6,21 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct Backoff {
     first: Duration,
-    most: Duration,
+    max: Duration,
     tries: u32,
 }
 
 impl Backoff {
     /// Doubling from `first` to `most`.
-    pub const fn new(first: Duration, most: Duration) -> Self {
-        Self { first, most, tries: 0 }
+    pub const fn new(first: Duration, max: Duration) -> Self {
+        Self { first, max, tries: 0 }
     }
 
     /// The next pause.
-    pub fn pause(&mut self) -> Duration {
+    pub fn next_delay(&mut self) -> Duration {
         let factor = 1u32.checked_shl(self.tries.min(20)).unwrap_or(u32::MAX);
         self.tries = self.tries.saturating_add(1);
-        self.first.saturating_mul(factor).min(self.most)
+        self.first.saturating_mul(factor).min(self.max)
     }
 
     /// Tries since the last success.
@@ -39,11 +39,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn doubles_up_to_the_bound_and_begins_again() {
+    fn doubles_up_to_the_limit_and_resets() {
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_millis(500));
-        let pauses: Vec<_> = (0..5).map(|_| backoff.pause().as_millis()).collect();
+        let pauses: Vec<_> = (0..5).map(|_| backoff.next_delay().as_millis()).collect();
         assert_eq!(pauses, [100, 200, 400, 500, 500]);
         backoff.reset();
-        assert_eq!(backoff.pause().as_millis(), 100);
+        assert_eq!(backoff.next_delay().as_millis(), 100);
     }
 }

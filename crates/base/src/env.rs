@@ -47,7 +47,7 @@ pub fn timer() -> tokio::time::Instant {
 /// When something that is looked at every `period` is looked at next: a whole number of periods after a moment that the process has in
 /// common, at least half a period from now. So looks of equal or related periods wake the process once, and not one after the other: to
 /// be woken costs an idle server more than most looks do.
-pub fn next_look(period: Duration) -> tokio::time::Instant {
+pub fn next_tick(period: Duration) -> tokio::time::Instant {
     static BEGIN: OnceLock<tokio::time::Instant> = OnceLock::new();
     let now = timer();
     let since = now.saturating_duration_since(*BEGIN.get_or_init(timer));
@@ -80,17 +80,17 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn looks_of_related_periods_come_together() {
+    async fn ticks_of_related_periods_coincide() {
         let (short, long) = (Duration::from_secs(2), Duration::from_secs(10));
-        next_look(short);
+        next_tick(short);
         for millis in [1, 700, 1_300, 3_000, 9_000, 12_345] {
             tokio::time::advance(Duration::from_millis(millis)).await;
-            let (now, next) = (timer(), next_look(long));
+            let (now, next) = (timer(), next_tick(long));
             let pause = next - now;
             assert!((long / 2..=long + long / 2).contains(&pause), "{pause:?}");
             let mut looks = Vec::new();
             while timer() < next {
-                tokio::time::sleep_until(next_look(short)).await;
+                tokio::time::sleep_until(next_tick(short)).await;
                 looks.push(timer());
             }
             assert_eq!(looks.last(), Some(&next));

@@ -7,15 +7,15 @@ use std::{future::Future, time::Duration};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// Everything is as it should be, or will be without us. Look again at the next wake or period.
-    Settled,
+    Done,
     /// Look again after this time at the latest.
-    Again(Duration),
+    RequeueAfter(Duration),
     /// It failed and was logged: look again after a pause that grows.
     Failed,
 }
 
 /// Looks for ever: at once, then after each wake, and about every `period` ([`env::next_look`]).
-pub async fn run<F, Fut>(signal: &Signal, period: Duration, mut look: F) -> Result<(), String>
+pub async fn run<F, Fut>(signal: &Signal, period: Duration, mut reconcile: F) -> Result<(), String>
 where
     F: FnMut() -> Fut,
     Fut: Future<Output = Outcome>,
@@ -24,16 +24,16 @@ where
     let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5).min(period));
     loop {
         wakes.mark_unchanged();
-        let next = match look().await {
-            Outcome::Settled => {
+        let next = match reconcile().await {
+            Outcome::Done => {
                 backoff.reset();
-                env::next_look(period)
+                env::next_tick(period)
             }
-            Outcome::Again(after) => {
+            Outcome::RequeueAfter(after) => {
                 backoff.reset();
                 env::timer() + after.min(period)
             }
-            Outcome::Failed => env::timer() + backoff.pause(),
+            Outcome::Failed => env::timer() + backoff.next_delay(),
         };
         tokio::select! {
             changed = wakes.changed() => changed.map_err(|_| "signal dropped".to_owned())?,

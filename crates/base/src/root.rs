@@ -12,7 +12,7 @@ use std::{
 };
 
 /// How often a look is repeated when something was renamed meanwhile (openat2(2), EAGAIN).
-const TRIES: u32 = 8;
+const MAX_RETRIES: u32 = 8;
 
 /// A directory that is `/` to every path.
 pub struct Root(OwnedFd);
@@ -29,7 +29,7 @@ impl Root {
     }
 
     /// Where a path leads in it, when all links are followed.
-    pub fn followed(&self, path: &Path) -> nix::Result<PathBuf> {
+    pub fn resolve(&self, path: &Path) -> nix::Result<PathBuf> {
         let name =
             |file: &OwnedFd| nix::fcntl::readlink(format!("/proc/self/fd/{}", file.as_raw_fd()).as_str()).map(PathBuf::from);
         let (top, found) = (name(&self.0)?, name(&self.open_in(path, OFlag::O_PATH)?)?);
@@ -43,7 +43,7 @@ pub fn open_in(root: impl AsFd, path: &Path, flags: OFlag) -> nix::Result<OwnedF
     let how =
         OpenHow::new().flags(flags | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
     let mut result = openat2(&root, path, how);
-    for _ in 0..TRIES {
+    for _ in 0..MAX_RETRIES {
         if result.as_ref().err() != Some(&Errno::EAGAIN) {
             break;
         }
@@ -73,7 +73,7 @@ mod tests {
     use std::{fs, os::unix::fs::symlink};
 
     #[test]
-    fn links_lead_nowhere_else() {
+    fn symlinks_cannot_escape_the_root() {
         let top = tempfile::tempdir().unwrap();
         fs::write(top.path().join("secret"), "x").unwrap();
         let inside = top.path().join("root");
@@ -88,8 +88,8 @@ mod tests {
         assert_eq!(finds("etc/climbing"), Err(Errno::ENOENT));
         assert_eq!(finds("conf/hosts"), Ok(()));
         assert_eq!(finds(""), Ok(()));
-        assert_eq!(root.followed(Path::new("conf/hosts")), Ok(PathBuf::from("etc/hosts")));
-        assert_eq!(root.followed(Path::new("absolute")), Err(Errno::ENOENT));
+        assert_eq!(root.resolve(Path::new("conf/hosts")), Ok(PathBuf::from("etc/hosts")));
+        assert_eq!(root.resolve(Path::new("absolute")), Err(Errno::ENOENT));
     }
 
     #[test]

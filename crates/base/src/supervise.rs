@@ -44,7 +44,7 @@ impl Scope {
                 // First: a component that watches the stop itself may end in the same moment, which is no failure.
                 biased;
                 () = stop.cancelled() => {}
-                ended = caught(future) => scope.fail(match ended {
+                ended = catch_panic(future) => scope.fail(match ended {
                     Ok(Ok(())) => format!("{name} ended"),
                     Ok(Err(why)) | Err(why) => format!("{name}: {why}"),
                 }).await,
@@ -53,13 +53,13 @@ impl Scope {
     }
 
     /// Starts a job that may end well by itself, but whose panic ends the scope: others rely on what it has not done.
-    pub fn vital<F>(&self, name: &'static str, future: F)
+    pub fn critical_job<F>(&self, name: &'static str, future: F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
         let scope = self.clone();
         self.job(async move {
-            if let Err(why) = caught(future).await {
+            if let Err(why) = catch_panic(future).await {
                 scope.fail(format!("{name}: {why}")).await;
             }
         });
@@ -86,7 +86,7 @@ impl Scope {
     }
 
     /// Starts a job that watches [`Scope::stopping`] itself and may take `grace` longer to end well; then it is cut off.
-    pub fn graceful<F>(&self, grace: Duration, future: F)
+    pub fn graceful_job<F>(&self, grace: Duration, future: F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -128,7 +128,7 @@ impl Scope {
     }
 
     /// Waits until everything has ended; the first component that ended by itself is the error.
-    pub async fn ended(self) -> Result<(), String> {
+    pub async fn join(self) -> Result<(), String> {
         self.stop.cancelled().await;
         self.tracker.close();
         self.tracker.wait().await;
@@ -137,16 +137,16 @@ impl Scope {
 }
 
 /// A panic in a future as an error of it, once it has been said on standard error; it is not asked again.
-async fn caught<F: Future>(future: F) -> Result<F::Output, String> {
+async fn catch_panic<F: Future>(future: F) -> Result<F::Output, String> {
     let mut future = Box::pin(future);
     std::future::poll_fn(move |context| {
         let asked = catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(context)));
-        asked.map_or_else(|panic| Poll::Ready(Err(format!("panicked: {}", words(&*panic)))), |poll| poll.map(Ok))
+        asked.map_or_else(|panic| Poll::Ready(Err(format!("panicked: {}", panic_message(&*panic)))), |poll| poll.map(Ok))
     })
     .await
 }
 
-fn words(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a word")
 }
@@ -185,20 +185,20 @@ mod tests {
         let scope = Scope::new();
         scope.component("steady", std::future::pending());
         scope.component("frail", async { Err("broke".to_owned()) });
-        assert_eq!(scope.ended().await, Err("frail: broke".to_owned()));
+        assert_eq!(scope.join().await, Err("frail: broke".to_owned()));
     }
 
     #[tokio::test]
-    async fn a_panic_ends_a_component_and_what_is_vital_with_its_scope_but_no_other_job() {
+    async fn a_panic_stops_the_scope_only_in_a_component_or_critical_job() {
         let broken = |part: &'static str| async move { panic!("{part} is broken") };
         let scope = Scope::new();
         scope.job(broken("a job"));
         scope.component("loop", async move { Err(format!("{:?} is not reached", broken("it").await)) });
-        assert_eq!(scope.ended().await, Err("loop: panicked: it is broken".to_owned()));
+        assert_eq!(scope.join().await, Err("loop: panicked: it is broken".to_owned()));
         let scope = Scope::new();
-        scope.vital("fine", async {});
-        scope.vital("worker", broken("it"));
-        assert_eq!(scope.ended().await, Err("worker: panicked: it is broken".to_owned()));
+        scope.critical_job("fine", async {});
+        scope.critical_job("worker", broken("it"));
+        assert_eq!(scope.join().await, Err("worker: panicked: it is broken".to_owned()));
     }
 
     #[tokio::test]
@@ -206,6 +206,6 @@ mod tests {
         let scope = Scope::new();
         scope.component("steady", std::future::pending());
         scope.stop();
-        assert_eq!(scope.ended().await, Ok(()));
+        assert_eq!(scope.join().await, Ok(()));
     }
 }

@@ -18,7 +18,7 @@ impl<'a> Undo<'a> {
     }
 
     /// It all worked: nothing is taken back.
-    pub fn keep(mut self) {
+    pub fn commit(mut self) {
         self.steps.clear();
     }
 }
@@ -38,7 +38,7 @@ mod tests {
     use std::sync::Mutex;
 
     #[test]
-    fn runs_in_reverse_unless_kept() {
+    fn runs_in_reverse_unless_committed() {
         let seen = Mutex::new(Vec::new());
         {
             let mut undo = Undo::new();
@@ -48,7 +48,7 @@ mod tests {
         assert_eq!(*seen.lock().unwrap(), [2, 1]);
         let mut undo = Undo::new();
         undo.push("c", || seen.lock().unwrap().push(3));
-        undo.keep();
+        undo.commit();
         assert_eq!(seen.lock().unwrap().len(), 2);
     }
 }

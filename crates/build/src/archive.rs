@@ -1,10 +1,10 @@
 //! What is sent: the request, then the context, which the confined process unpacks.
 
 use crate::{
-    error::{Error, Result, about},
-    work::Work,
+    error::{Error, Result, cannot},
+    work::WorkDir,
 };
-use api::build::{BLOCK, BuildRequest, CONTEXT, MEMBER, member_size, padding};
+use api::build::{BLOCK, BuildRequest, CONTEXT, REQUEST_MEMBER, member_size, padding};
 use driver::Layers;
 use std::{
     fs,
@@ -13,7 +13,7 @@ use std::{
 };
 
 /// A build as it was asked for.
-pub struct Received {
+pub struct BuildInput {
     /// What is asked for.
     pub request: BuildRequest,
     /// The folder that files are copied from.
@@ -21,7 +21,7 @@ pub struct Received {
 }
 
 /// Receives a build into its directory.
-pub fn receive(archive: &mut (dyn Read + Send), layers: &dyn Layers, work: &Work) -> Result<Received> {
+pub fn receive(archive: &mut (dyn Read + Send), layers: &dyn Layers, work: &WorkDir) -> Result<BuildInput> {
     let cut = || Error::io("receive the build");
     let mut header = [0; BLOCK];
     archive.read_exact(&mut header).map_err(cut())?;
@@ -30,29 +30,29 @@ pub fn receive(archive: &mut (dyn Read + Send), layers: &dyn Layers, work: &Work
     archive.read_exact(&mut content).map_err(cut())?;
     content.truncate(usize::try_from(size).unwrap_or_default());
     let request = serde_json::from_slice(&content);
-    let request = request.map_err(|error| Error::Wrong(format!("what was sent is no build: {MEMBER}: {error}")))?;
-    let whole = work.directory()?;
+    let request = request.map_err(|error| Error::Invalid(format!("what was sent is no build: {REQUEST_MEMBER}: {error}")))?;
+    let whole = work.create_subdir()?;
     layers.unpack(archive, &whole, "the build context")?;
     let context = whole.join(CONTEXT.trim_end_matches('/'));
     match fs::symlink_metadata(&context) {
         Ok(meta) if meta.is_dir() => {}
-        Ok(_) => return Err(Error::Wrong(format!("what was sent is no build: its {CONTEXT} is no directory"))),
+        Ok(_) => return Err(Error::Invalid(format!("what was sent is no build: its {CONTEXT} is no directory"))),
         // An empty folder is not worth a member.
-        Err(_) => fs::create_dir(&context).map_err(Error::io(about("make", &context)))?,
+        Err(_) => fs::create_dir(&context).map_err(Error::io(cannot("make", &context)))?,
     }
-    Ok(Received { request, context })
+    Ok(BuildInput { request, context })
 }
 
 /// Unpacks a file into a directory of its own, if it is an archive.
-pub fn unpacked(file: &mut fs::File, layers: &dyn Layers, work: &Work, shown: &Path) -> Result<Option<PathBuf>> {
+pub fn unpack_if_archive(file: &mut fs::File, layers: &dyn Layers, work: &WorkDir, shown: &Path) -> Result<Option<PathBuf>> {
     use std::io::Seek as _;
     let is_archive = layers.is_archive(file);
-    file.rewind().map_err(Error::io(about("read", shown)))?;
+    file.rewind().map_err(Error::io(cannot("read", shown)))?;
     if !is_archive {
         return Ok(None);
     }
-    let directory = work.directory()?;
+    let directory = work.create_subdir()?;
     let what = shown.display().to_string();
-    layers.unpack(file, &directory, &what).map_err(|error| Error::Wrong(error.message))?;
+    layers.unpack(file, &directory, &what).map_err(|error| Error::Invalid(error.message))?;
     Ok(Some(directory))
 }

@@ -1,9 +1,9 @@
 //! Images that a build begins or copies from: by the cluster's names, else as pulled before, else from a registry.
 
 use crate::{
-    Tools,
+    Drivers,
     cache::{Cache, Entry, key},
-    config::{self, Known},
+    config::{self, BaseMetadata},
     error::{Error, Result},
 };
 use api::{
@@ -25,7 +25,7 @@ pub struct Base {
     /// Its layers.
     pub image: LocalImage,
     /// What it says.
-    pub known: Known,
+    pub metadata: BaseMetadata,
 }
 
 /// Every image of a build, by its normalised name.
@@ -33,9 +33,9 @@ pub struct Base {
 pub struct Bases(BTreeMap<String, Base>);
 
 /// What is needed to get them.
-pub struct Getting<'a> {
+pub struct ImageResolver<'a> {
     /// The store.
-    pub tools: &'a Tools,
+    pub drivers: &'a Drivers,
     /// What was pulled before.
     pub cache: &'a Cache,
     /// The cluster's names.
@@ -49,57 +49,58 @@ pub struct Getting<'a> {
 impl Bases {
     /// One that has been got.
     pub fn get(&self, name: &str) -> Result<&Base> {
-        self.0.get(name).ok_or_else(|| Error::Wrong(format!("image {name} was not fetched before the build")))
+        self.0.get(name).ok_or_else(|| Error::Invalid(format!("image {name} was not fetched before the build")))
     }
 
     /// Triggers of all of them, for planning.
     pub fn triggers(&self) -> BTreeMap<String, Vec<String>> {
-        let with = self.0.iter().filter(|(_, base)| !base.known.config.on_build.is_empty());
-        with.map(|(name, base)| (name.clone(), base.known.config.on_build.clone())).collect()
+        let with = self.0.iter().filter(|(_, base)| !base.metadata.config.on_build.is_empty());
+        with.map(|(name, base)| (name.clone(), base.metadata.config.on_build.clone())).collect()
     }
 
     /// Gets one, if it has not been got. `place` is the line that needs it, `architecture` what it is to be for.
-    pub fn obtain(&mut self, name: &str, place: &str, architecture: &str, getting: &Getting<'_>) -> Result<()> {
+    pub fn obtain(&mut self, name: &str, place: &str, architecture: &str, resolver: &ImageResolver<'_>) -> Result<()> {
         if !self.0.contains_key(name) {
             let no = |why: DriverError| Error::NoImage { place: place.to_owned(), name: name.to_owned(), why: why.message };
-            let image = getting.image(name).map_err(no)?;
-            let known = config::known(getting.tools.images.as_ref(), &image).map_err(|error| error.at(place))?;
-            self.0.insert(name.to_owned(), Base { image, known });
+            let image = resolver.resolve(name).map_err(no)?;
+            let metadata =
+                config::read_metadata(resolver.drivers.images.as_ref(), &image).map_err(|error| error.with_place(place))?;
+            self.0.insert(name.to_owned(), Base { image, metadata });
         }
-        let there = &self.get(name)?.known.architecture;
+        let there = &self.get(name)?.metadata.architecture;
         if !there.is_empty() && Platform::new(there, "") != Platform::new(architecture, "") {
-            let sentence = format!("image {name} is for linux on {there}, and linux on {architecture} is to be built");
-            return Err(Error::Step { place: place.to_owned(), sentence, usage: true });
+            let message = format!("image {name} is for linux on {there}, and linux on {architecture} is to be built");
+            return Err(Error::Step { place: place.to_owned(), message, usage: true });
         }
         Ok(())
     }
 }
 
-impl Getting<'_> {
-    fn image(&self, name: &str) -> driver::Result<LocalImage> {
+impl ImageResolver<'_> {
+    fn resolve(&self, name: &str) -> driver::Result<LocalImage> {
         let pinned = name.split_once('@').map(|(_, digest)| digest);
         if let Some(digest) = self.request.images.get(name).map(String::as_str) {
-            return self.tools.images.ensure(digest, self.source, self.progress);
+            return self.drivers.images.ensure(digest, self.source, self.progress);
         }
-        if let Some(image) = pinned.map(|digest| self.tools.images.find(digest)).transpose()?.flatten() {
+        if let Some(image) = pinned.map(|digest| self.drivers.images.find(digest)).transpose()?.flatten() {
             return Ok(image);
         }
         let noted = key(&["base", name]);
         if !self.request.no_cache
             && let Some(entry) = self.cache.get(&noted)
-            && let Some(image) = self.tools.images.find(&entry.image)?
+            && let Some(image) = self.drivers.images.find(&entry.image)?
         {
             return Ok(image);
         }
-        let (way, login) = (self.request.registries.way_to(name), self.request.logins.get(outside::of_image(name)));
+        let (way, login) = (self.request.registries.for_image(name), self.request.logins.get(outside::registry_of_image(name)));
         let request = PullRequest {
             connection: way.connection(),
             mirrors: way.mirrors,
             insecure: way.insecure,
             login: login.cloned(),
-            ..PullRequest::of(name)
+            ..PullRequest::new(name)
         };
-        let image = self.tools.images.pull(&request, self.progress)?;
+        let image = self.drivers.images.pull(&request, self.progress)?;
         let created = Timestamp(base::env::now_millis());
         self.cache.put(&noted, &Entry { image: image.digest.clone(), created });
         Ok(image)

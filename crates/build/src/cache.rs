@@ -1,7 +1,7 @@
 //! What has been built: layers by the key of all they depend on, and directories of `--mount=type=cache`.
 
 use crate::{
-    error::{Error, Result, about},
+    error::{Error, Result, cannot},
     work,
 };
 use api::Timestamp;
@@ -51,7 +51,7 @@ impl Cache {
     pub fn open(state: &Path) -> Result<Self> {
         let [steps, reads, mounts] = ["steps", "reads", "mounts"].map(|name| state.join(name));
         for directory in [&steps, &reads, &mounts] {
-            work::make(directory)?;
+            work::create_private_dir(directory)?;
         }
         Ok(Self { steps, reads, mounts, next: AtomicU64::new(0) })
     }
@@ -70,12 +70,12 @@ impl Cache {
     }
 
     /// Digest of files that were looked at before.
-    pub fn read(&self, key: &Key) -> Option<String> {
+    pub fn input_digest(&self, key: &Key) -> Option<String> {
         fs::read_to_string(self.reads.join(key)).ok()
     }
 
     /// Notes the digest of files.
-    pub fn put_read(&self, key: &Key, digest: &str) {
+    pub fn put_input_digest(&self, key: &Key, digest: &str) {
         if let Err(error) = self.write(&self.reads, key, digest.as_bytes()) {
             tracing::warn!(%error, "files of a build will be looked at again");
         }
@@ -92,27 +92,27 @@ impl Cache {
     /// Where the directories of a cache mount lie.
     pub fn mount(&self, id: &str) -> Result<PathBuf> {
         let directory = self.mounts.join(key(&[id]));
-        work::make(&directory)?;
+        work::create_private_dir(&directory)?;
         Ok(directory)
     }
 
     /// Forgets everything that no build is using. Gives the bytes that went.
     pub fn clear(&self) -> Result<u64> {
         let mut freed = 0;
-        let listed = |directory: &Path| fs::read_dir(directory).map_err(Error::io(about("list", directory)));
+        let listed = |directory: &Path| fs::read_dir(directory).map_err(Error::io(cannot("list", directory)));
         for entry in listed(&self.steps)?.chain(listed(&self.reads)?).flatten() {
             match fs::remove_file(entry.path()) {
                 // Half made a moment ago and whole now, or another was quicker.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                other => other.map_err(Error::io(about("remove", &entry.path())))?,
+                other => other.map_err(Error::io(cannot("remove", &entry.path())))?,
             }
         }
         for cache in listed(&self.mounts)?.flatten() {
             for entry in listed(&cache.path())?.flatten().filter(|entry| entry.path().is_dir()) {
                 // Somebody's while it is locked.
-                let Some(_held) = try_lock(&lock_of(&entry.path()))? else { continue };
+                let Some(_held) = try_lock(&lock_path(&entry.path()))? else { continue };
                 freed += usage(&entry.path());
-                work::clear(&entry.path())?;
+                work::unmount_and_remove(&entry.path())?;
             }
         }
         Ok(freed)
@@ -120,7 +120,7 @@ impl Cache {
 }
 
 /// The file that says whether a cache directory is in use.
-pub fn lock_of(directory: &Path) -> PathBuf {
+pub fn lock_path(directory: &Path) -> PathBuf {
     directory.with_extension("lock")
 }
 
@@ -130,16 +130,16 @@ pub fn try_lock(path: &Path) -> Result<Option<Flock<File>>> {
 }
 
 /// Takes a lock together with others, if nobody has it for themselves.
-pub fn try_share(path: &Path) -> Result<Option<Flock<File>>> {
+pub fn try_lock_shared(path: &Path) -> Result<Option<Flock<File>>> {
     lock(path, FlockArg::LockSharedNonblock)
 }
 
 fn lock(path: &Path, how: FlockArg) -> Result<Option<Flock<File>>> {
-    let file = File::options().create(true).truncate(false).write(true).open(path).map_err(Error::io(about("open", path)))?;
+    let file = File::options().create(true).truncate(false).write(true).open(path).map_err(Error::io(cannot("open", path)))?;
     match Flock::lock(file, how) {
         Ok(held) => Ok(Some(held)),
         Err((_, nix::errno::Errno::EWOULDBLOCK)) => Ok(None),
-        Err((_, error)) => Err(Error::errno(about("lock", path))(error)),
+        Err((_, error)) => Err(Error::errno(cannot("lock", path))(error)),
     }
 }
 
@@ -161,14 +161,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_tell_lists_apart() {
+    fn different_lists_have_different_keys() {
         assert_ne!(key(&["a", "bc"]), key(&["ab", "c"]));
         assert_ne!(key(&["a"]), key(&["a", ""]));
         assert_eq!(key(&["a", "b"]), key(&["a", "b"]));
     }
 
     #[test]
-    fn what_is_kept_is_found_until_it_is_cleared() {
+    fn entries_are_found_until_the_cache_is_cleared() {
         let state = tempfile::tempdir().unwrap();
         let cache = Cache::open(state.path()).unwrap();
         let (own, entry) = (key(&["a"]), Entry { image: "sha256:aa".to_owned(), created: Timestamp(7) });
@@ -177,10 +177,10 @@ mod tests {
         assert_eq!(Cache::open(state.path()).unwrap().get(&own), Some(entry));
         let (free, used) = (cache.mount("free").unwrap().join("0"), cache.mount("used").unwrap().join("0"));
         for directory in [&free, &used] {
-            work::make(directory).unwrap();
+            work::create_private_dir(directory).unwrap();
             fs::write(directory.join("file"), vec![1; 10_000]).unwrap();
         }
-        let held = try_share(&lock_of(&used)).unwrap();
+        let held = try_lock_shared(&lock_path(&used)).unwrap();
         assert!(held.is_some() && cache.clear().unwrap() >= 10_000);
         assert!(cache.get(&own).is_none() && !free.exists() && used.exists());
     }

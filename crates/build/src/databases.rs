@@ -11,7 +11,7 @@ use std::{fs::File, io::Read as _, path::Path};
 const DATABASE_MAX: u64 = 1 << 20;
 
 /// `user`, `user:group`, by name or number; a group that is missing has the user's number, or by its name the user's group.
-pub fn ids(root: &Root, text: &str) -> Result<Ids> {
+pub fn resolve_owner(root: &Root, text: &str) -> Result<Ids> {
     let read = |path: &str| {
         let mut content = Vec::new();
         let opened = root.open_in(Path::new(path), OFlag::O_RDONLY | OFlag::O_NONBLOCK);
@@ -30,8 +30,8 @@ fn resolve(text: &str, passwd: &str, group: &str) -> Result<Ids> {
     let (uid, own) = match user.parse() {
         Ok(uid) => (uid, uid),
         Err(_) => {
-            let fields = entry(passwd, user, 4).ok_or_else(|| no("user", user, "passwd"))?;
-            let number = |index: usize| fields[index].parse::<u32>().map_err(|_| no("user", user, "passwd"));
+            let fields = entry(passwd, user, 4).ok_or_else(|| not_found("user", user, "passwd"))?;
+            let number = |index: usize| fields[index].parse::<u32>().map_err(|_| not_found("user", user, "passwd"));
             (number(2)?, number(3)?)
         }
     };
@@ -40,8 +40,8 @@ fn resolve(text: &str, passwd: &str, group: &str) -> Result<Ids> {
         Some(name) => match name.parse() {
             Ok(gid) => gid,
             Err(_) => {
-                let fields = entry(group, name, 3).ok_or_else(|| no("group", name, "group"))?;
-                fields[2].parse().map_err(|_| no("group", name, "group"))?
+                let fields = entry(group, name, 3).ok_or_else(|| not_found("group", name, "group"))?;
+                fields[2].parse().map_err(|_| not_found("group", name, "group"))?
             }
         },
     };
@@ -52,8 +52,8 @@ fn entry<'a>(database: &'a str, name: &str, least: usize) -> Option<Vec<&'a str>
     database.lines().map(|line| line.split(':').collect::<Vec<_>>()).find(|fields| fields.len() >= least && fields[0] == name)
 }
 
-fn no(what: &str, name: &str, file: &str) -> Error {
-    Error::Wrong(format!("there is no {what} {name} in the stage's /etc/{file}: add it before, or write its number"))
+fn not_found(what: &str, name: &str, file: &str) -> Error {
+    Error::Invalid(format!("there is no {what} {name} in the stage's /etc/{file}: add it before, or write its number"))
 }
 
 #[cfg(test)]
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_there_is_said() {
+    fn unknown_users_and_groups_are_reported() {
         let says = |text: &str| resolve(text, PASSWD, GROUP).unwrap_err().to_string();
         assert_eq!(says("me"), "there is no user me in the stage's /etc/passwd: add it before, or write its number");
         assert_eq!(says("web:us"), "there is no group us in the stage's /etc/group: add it before, or write its number");

@@ -24,12 +24,12 @@ pub enum Error {
         why: String,
     },
     /// Something that a step names is wrong or is not there.
-    #[error("{place}: {sentence}")]
+    #[error("{place}: {message}")]
     Step {
         /// Which line of which file.
         place: String,
         /// What is wrong.
-        sentence: String,
+        message: String,
         /// It is the file's fault.
         usage: bool,
     },
@@ -61,10 +61,10 @@ pub enum Error {
     },
     /// What is wrong in a step whose place is not known yet.
     #[error("{0}")]
-    Wrong(String),
+    Invalid(String),
     /// Nobody waits for it any more, or another stage failed.
     #[error("the build was given up")]
-    GivenUp,
+    Cancelled,
 }
 
 /// Shorthand.
@@ -84,10 +84,10 @@ impl Error {
     }
 
     /// Says where, unless that is said.
-    pub fn at(self, place: &str) -> Self {
-        let step = |sentence: String, usage| Self::Step { place: place.to_owned(), sentence, usage };
+    pub fn with_place(self, place: &str) -> Self {
+        let step = |message: String, usage| Self::Step { place: place.to_owned(), message, usage };
         match self {
-            Self::Wrong(sentence) => step(sentence, true),
+            Self::Invalid(sentence) => step(sentence, true),
             Self::Driver(error) => step(error.message, false),
             Self::Io { .. } => step(self.to_string(), false),
             other => other,
@@ -96,7 +96,7 @@ impl Error {
 }
 
 /// A path for messages about files.
-pub fn about(doing: &str, path: &Path) -> String {
+pub fn cannot(doing: &str, path: &Path) -> String {
     format!("cannot {doing} {}", path.display())
 }
 
@@ -107,9 +107,9 @@ impl From<Error> for api::Error {
             Error::Recipe(error) => error.into(),
             Error::Request(error) => error,
             Error::NoImage { .. } => Self::not_found(sentence),
-            Error::Step { usage: true, .. } | Error::Wrong(_) => Self::usage(sentence),
+            Error::Step { usage: true, .. } | Error::Invalid(_) => Self::usage(sentence),
             Error::Command { last, .. } => Self { details: last, ..Self::failed(sentence) },
-            Error::Step { .. } | Error::Driver(_) | Error::Io { .. } | Error::GivenUp => Self::failed(sentence),
+            Error::Step { .. } | Error::Driver(_) | Error::Io { .. } | Error::Cancelled => Self::failed(sentence),
         }
     }
 }

@@ -1,13 +1,13 @@
 //! What `ADD` fetches from elsewhere: by HTTP, on a thread that is where commands of builds are.
 
 use crate::{
-    error::{Error, Result, about},
-    site::Site,
+    error::{Error, Result, cannot},
+    site::BuildSession,
     view,
-    work::Work,
+    work::WorkDir,
 };
 use nix::sched::{CloneFlags, setns};
-use recipe::effect::{Added, Url};
+use recipe::effect::{AddEffect, Url};
 use sha2::{Digest as _, Sha256};
 use std::{
     fs::{self, File, Permissions},
@@ -18,15 +18,15 @@ use std::{
 };
 
 /// Permissions of what is fetched.
-const MODE: u32 = 0o600;
+const DOWNLOAD_MODE: u32 = 0o600;
 /// Most bytes of one file.
-const MOST: u64 = 16 << 30;
+const MAX_DOWNLOAD_BYTES: u64 = 16 << 30;
 /// A server may take so long to be reached, and to send the next piece.
-const PATIENCE: Duration = Duration::from_secs(30);
+const HTTP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A file that has been fetched.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fetched {
+pub struct Download {
     /// Where it is, under its own name.
     pub path: PathBuf,
     /// Whether it is unpacked, if it is an archive.
@@ -36,58 +36,58 @@ pub struct Fetched {
 }
 
 /// Whether what an `ADD` is known by changes with what is fetched: not where a checksum says what it must be.
-pub fn decides(added: &Added) -> bool {
+pub fn affects_cache_key(added: &AddEffect) -> bool {
     added.urls.iter().any(|url| url.checksum.is_none())
 }
 
 /// Fetches everything, in order.
-pub fn all(site: &Site<'_>, added: &Added, work: &Work) -> Result<Vec<Fetched>> {
+pub fn download_all(session: &BuildSession<'_>, added: &AddEffect, work: &WorkDir) -> Result<Vec<Download>> {
     if let Some(repository) = added.repositories.first() {
         let url = &repository.url;
-        return Err(Error::Wrong(format!("ADD {url} is a repository, which Roost does not clone: write RUN git clone {url}")));
+        return Err(Error::Invalid(format!("ADD {url} is a repository, which Roost does not clone: write RUN git clone {url}")));
     }
-    added.urls.iter().map(|url| view::aside(|| one(site, url, work))).collect()
+    added.urls.iter().map(|url| view::with_private_cwd(|| download_one(session, url, work))).collect()
 }
 
-fn one(site: &Site<'_>, url: &Url, work: &Work) -> Result<Fetched> {
-    if let Some(network) = &site.builder.options.network {
-        let file = File::open(network).map_err(Error::io(about("open", network)))?;
+fn download_one(session: &BuildSession<'_>, url: &Url, work: &WorkDir) -> Result<Download> {
+    if let Some(network) = &session.builder.options.network {
+        let file = File::open(network).map_err(Error::io(cannot("open", network)))?;
         setns(file, CloneFlags::CLONE_NEWNET).map_err(Error::errno("enter the machine's network"))?;
     }
-    let path = work.directory()?.join(&url.name);
+    let path = work.create_subdir()?.join(&url.name);
     // The client takes the process's provider of cryptography; that there is one already is as good.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(Error::io("begin to fetch"))?;
-    let digest = runtime.block_on(download(site, url, &path))?;
+    let digest = runtime.block_on(download(session, url, &path))?;
     if let Some(wanted) = url.checksum.as_ref().filter(|wanted| **wanted != digest) {
-        return Err(Error::Wrong(format!("{} is not what its checksum says: it has {digest}, not {wanted}", url.url)));
+        return Err(Error::Invalid(format!("{} is not what its checksum says: it has {digest}, not {wanted}", url.url)));
     }
-    Ok(Fetched { path, unpack: url.unpack, digest })
+    Ok(Download { path, unpack: url.unpack, digest })
 }
 
-async fn download(site: &Site<'_>, url: &Url, path: &std::path::Path) -> Result<String> {
+async fn download(session: &BuildSession<'_>, url: &Url, path: &std::path::Path) -> Result<String> {
     let broken = |error: reqwest::Error| {
         Error::Driver(driver::DriverError::retryable(format!("{} cannot be fetched: {}", url.url, causes(&error))))
     };
-    let client = reqwest::Client::builder().connect_timeout(PATIENCE).read_timeout(PATIENCE).build().map_err(broken)?;
+    let client = reqwest::Client::builder().connect_timeout(HTTP_TIMEOUT).read_timeout(HTTP_TIMEOUT).build().map_err(broken)?;
     let mut answer = client.get(&url.url).send().await.and_then(reqwest::Response::error_for_status).map_err(broken)?;
     let modified = answer.headers().get(reqwest::header::LAST_MODIFIED).and_then(|value| value.to_str().ok());
     let modified = modified.and_then(|text| jiff::fmt::rfc2822::parse(text).ok()).map(|time| time.timestamp());
-    let failed = || Error::io(about("write", path));
+    let failed = || Error::io(cannot("write", path));
     let mut file = BufWriter::new(File::create_new(path).map_err(failed())?);
     let (mut hash, mut length) = (Sha256::new(), 0u64);
     while let Some(piece) = answer.chunk().await.map_err(broken)? {
-        site.still_wanted()?;
+        session.check_cancelled()?;
         length += piece.len() as u64;
-        if length > MOST {
-            return Err(Error::Wrong(format!("{} has more than {}", url.url, api::Bytes(MOST))));
+        if length > MAX_DOWNLOAD_BYTES {
+            return Err(Error::Invalid(format!("{} has more than {}", url.url, api::Bytes(MAX_DOWNLOAD_BYTES))));
         }
         hash.update(&piece);
         file.write_all(&piece).map_err(failed())?;
     }
     let file = file.into_inner().map_err(|error| failed()(error.into_error()))?;
-    fs::set_permissions(path, Permissions::from_mode(MODE)).map_err(failed())?;
+    fs::set_permissions(path, Permissions::from_mode(DOWNLOAD_MODE)).map_err(failed())?;
     if let Some(seconds) = modified.and_then(|time| u64::try_from(time.as_second()).ok()) {
         file.set_modified(UNIX_EPOCH + Duration::from_secs(seconds)).map_err(failed())?;
     }

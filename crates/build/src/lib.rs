@@ -36,11 +36,11 @@ mod work;
 pub use error::{Error, Result};
 pub use server_apt::AptSettings;
 
-use crate::{cache::Cache, work::Area};
+use crate::{cache::Cache, work::WorkRoot};
 use api::image::LocalImage;
 use driver::{
-    Images, Layers, Runtime, WayOut,
-    build::GivenUp,
+    BuildNetworkDriver, Images, Layers, Runtime,
+    build::IsCancelled,
     image::{BlobSource, Progress},
     runtime::Inspect,
 };
@@ -61,13 +61,13 @@ pub struct Options {
 
 /// What a builder works with.
 #[derive(Clone)]
-pub struct Tools {
+pub struct Drivers {
     /// Runs commands. Its pods are nobody else's.
     pub runtime: Arc<dyn Runtime>,
     /// Eyes on them.
     pub inspect: Arc<dyn Inspect>,
     /// Networks for them.
-    pub ways: Arc<dyn WayOut>,
+    pub networks: Arc<dyn BuildNetworkDriver>,
     /// Base images.
     pub images: Arc<dyn Images>,
     /// New ones.
@@ -79,21 +79,21 @@ pub struct Tools {
 /// Builds images on this server.
 pub struct Builder {
     options: Options,
-    tools: Tools,
-    area: Area,
+    drivers: Drivers,
+    area: WorkRoot,
     cache: Cache,
 }
 
 impl Builder {
     /// Opens the cache, and removes what a former process left unfinished: containers, networks, mounts, directories.
-    pub fn new(options: Options, tools: Tools) -> Result<Self> {
-        for pod in tools.runtime.observe()? {
-            tools.runtime.remove(pod.id)?;
+    pub fn new(options: Options, drivers: Drivers) -> Result<Self> {
+        for pod in drivers.runtime.observe()? {
+            drivers.runtime.remove(pod.id)?;
         }
-        tools.ways.close_all()?;
-        let area = Area::open(&options.state_dir)?;
+        drivers.networks.close_all()?;
+        let area = WorkRoot::open(&options.state_dir)?;
         let cache = Cache::open(&options.state_dir)?;
-        Ok(Self { options, tools, area, cache })
+        Ok(Self { options, drivers, area, cache })
     }
 }
 
@@ -103,13 +103,13 @@ impl driver::Builder for Builder {
         archive: &mut (dyn Read + Send),
         source: &dyn BlobSource,
         progress: Progress<'_>,
-        given_up: GivenUp<'_>,
+        given_up: IsCancelled<'_>,
     ) -> api::Result<LocalImage> {
-        self.carry_out(archive, source, progress, given_up).map_err(api::Error::from)
+        self.run_build(archive, source, progress, given_up).map_err(api::Error::from)
     }
 
     fn copy_out(&self, layers: &[PathBuf], path: &str, into: &Path) -> driver::Result<()> {
-        Ok(copy::out(layers, path, into, &self.area.begin()?)?)
+        Ok(copy::copy_out(layers, path, into, &self.area.create_work_dir()?)?)
     }
 
     fn prune(&self) -> driver::Result<u64> {

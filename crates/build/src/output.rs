@@ -11,11 +11,11 @@ use std::{
 /// Longest line; what is behind is on the next.
 const LINE_MAX: usize = 4096;
 /// Bytes before a frame's payload: its kind and its length.
-const HEAD: usize = 5;
+const FRAME_HEADER_BYTES: usize = 5;
 
 /// How a command ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ended {
+pub struct CommandExit {
     /// Its exit code, if it was told.
     pub code: Option<i32>,
     /// What there is to say beyond it.
@@ -29,10 +29,10 @@ pub struct Ended {
 struct Lines(Vec<u8>);
 
 impl Lines {
-    fn feed(&mut self, bytes: &[u8], tell: &dyn Fn(&str)) {
+    fn feed(&mut self, bytes: &[u8], on_line: &dyn Fn(&str)) {
         for byte in bytes {
             if *byte == b'\n' || self.0.len() >= LINE_MAX {
-                self.close(tell);
+                self.emit_line(on_line);
             }
             if *byte != b'\n' {
                 self.0.push(*byte);
@@ -40,25 +40,25 @@ impl Lines {
         }
     }
 
-    fn close(&mut self, tell: &dyn Fn(&str)) {
+    fn emit_line(&mut self, on_line: &dyn Fn(&str)) {
         let line = std::mem::take(&mut self.0);
         let text = String::from_utf8_lossy(&line);
         // What a carriage return wrote over, as progress bars do, is no longer to be seen.
-        tell(text.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default());
+        on_line(text.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default());
     }
 
-    fn finish(mut self, tell: &dyn Fn(&str)) {
+    fn finish(mut self, on_line: &dyn Fn(&str)) {
         if !self.0.is_empty() {
-            self.close(tell);
+            self.emit_line(on_line);
         }
     }
 }
 
 /// Follows a console to its end. Reads that take too long are the chance to ask whether anybody still waits.
-pub fn follow(mut console: impl Read, tell: &dyn Fn(&str), given_up: &dyn Fn() -> bool) -> Result<Ended> {
+pub fn follow(mut console: impl Read, on_line: &dyn Fn(&str), is_cancelled: &dyn Fn() -> bool) -> Result<CommandExit> {
     let (mut out, mut err, last) = (Lines::default(), Lines::default(), RefCell::new(VecDeque::new()));
-    let tell = |line: &str| {
-        tell(line);
+    let record_line = |line: &str| {
+        on_line(line);
         let mut last = last.borrow_mut();
         last.push_back(line.to_owned());
         if last.len() > LAST_LINES {
@@ -68,8 +68,8 @@ pub fn follow(mut console: impl Read, tell: &dyn Fn(&str), given_up: &dyn Fn() -
     let (mut bytes, mut buffer) = (Vec::new(), vec![0; FRAME_MAX]);
     let (mut code, mut message) = (None, None);
     loop {
-        if given_up() {
-            return Err(Error::GivenUp);
+        if is_cancelled() {
+            return Err(Error::Cancelled);
         }
         match console.read(&mut buffer) {
             Ok(0) => break,
@@ -77,10 +77,10 @@ pub fn follow(mut console: impl Read, tell: &dyn Fn(&str), given_up: &dyn Fn() -
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted) => {}
             Err(error) => return Err(Error::io("read what the command says")(error)),
         }
-        while let Some((kind, payload)) = frame(&mut bytes) {
+        while let Some((kind, payload)) = next_frame(&mut bytes) {
             match FrameKind::from_byte(kind) {
-                Some(FrameKind::Stdout) => out.feed(&payload, &tell),
-                Some(FrameKind::Stderr) => err.feed(&payload, &tell),
+                Some(FrameKind::Stdout) => out.feed(&payload, &record_line),
+                Some(FrameKind::Stderr) => err.feed(&payload, &record_line),
                 Some(FrameKind::Exit) => {
                     code = payload.get(..4).and_then(|four| four.try_into().ok()).map(i32::from_be_bytes);
                     message =
@@ -90,21 +90,21 @@ pub fn follow(mut console: impl Read, tell: &dyn Fn(&str), given_up: &dyn Fn() -
             }
         }
     }
-    out.finish(&tell);
-    err.finish(&tell);
-    Ok(Ended { code, message, last: last.into_inner().into() })
+    out.finish(&record_line);
+    err.finish(&record_line);
+    Ok(CommandExit { code, message, last: last.into_inner().into() })
 }
 
 /// The next whole frame.
-fn frame(bytes: &mut Vec<u8>) -> Option<(u8, Vec<u8>)> {
-    let length = bytes.get(1..HEAD)?.try_into().ok().map(u32::from_be_bytes)?;
-    let end = HEAD + usize::try_from(length).ok()?;
+fn next_frame(bytes: &mut Vec<u8>) -> Option<(u8, Vec<u8>)> {
+    let length = bytes.get(1..FRAME_HEADER_BYTES)?.try_into().ok().map(u32::from_be_bytes)?;
+    let end = FRAME_HEADER_BYTES + usize::try_from(length).ok()?;
     if bytes.len() < end {
         return None;
     }
     let rest = bytes.split_off(end);
     let whole = std::mem::replace(bytes, rest);
-    Some((whole[0], whole[HEAD..].to_vec()))
+    Some((whole[0], whole[FRAME_HEADER_BYTES..].to_vec()))
 }
 
 #[cfg(test)]
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_and_the_end_are_told() {
+    fn output_lines_and_the_exit_code_are_reported() {
         let bytes = [
             framed(FrameKind::Opened, &[0]),
             framed(FrameKind::Stdout, b"one\ntw"),
@@ -152,6 +152,6 @@ mod tests {
         let ended = follow(&bytes[..], &|_| {}, &|| false).unwrap();
         assert_eq!((ended.last.len(), ended.code), (LAST_LINES, None));
         assert_eq!(ended.last.last().map(String::as_str), Some("x"));
-        assert!(matches!(follow(&bytes[..], &|_| {}, &|| true), Err(Error::GivenUp)));
+        assert!(matches!(follow(&bytes[..], &|_| {}, &|| true), Err(Error::Cancelled)));
     }
 }

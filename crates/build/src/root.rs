@@ -1,6 +1,6 @@
 //! The root file system of a stage: what steps look at and change in it. No path leads out of it (`base::root`).
 
-use crate::error::{Error, Result, about};
+use crate::error::{Error, Result, cannot};
 pub use base::root::relative;
 use nix::{
     errno::Errno,
@@ -42,7 +42,7 @@ pub struct Root(base::root::Root);
 impl Root {
     /// Opens it.
     pub fn open(path: &Path) -> Result<Self> {
-        base::root::Root::open(path).map(Self).map_err(Error::errno(about("open", path)))
+        base::root::Root::open(path).map(Self).map_err(Error::errno(cannot("open", path)))
     }
 
     /// Opens something in it; links are followed, within it.
@@ -56,11 +56,11 @@ impl Root {
     }
 
     /// What a path leads to; None when nothing is there.
-    pub fn look(&self, path: &Path) -> Result<Option<FileStat>> {
+    pub fn stat(&self, path: &Path) -> Result<Option<FileStat>> {
         match self.open_in(path, OFlag::O_PATH) {
-            Ok(found) => fstat(&found).map(Some).map_err(Error::errno(about("look at", path))),
+            Ok(found) => fstat(&found).map(Some).map_err(Error::errno(cannot("look at", path))),
             Err(Errno::ENOENT | Errno::ENOTDIR) => Ok(None),
-            Err(error) => Err(Error::errno(about("look at", path))(error)),
+            Err(error) => Err(Error::errno(cannot("look at", path))(error)),
         }
     }
 
@@ -74,10 +74,10 @@ impl Root {
                 continue;
             }
             let next = so_far.join(&part);
-            match self.link(&next) {
+            match self.read_link(&next) {
                 None => so_far = next,
                 Some(_) if links == LINKS_MAX => {
-                    return Err(Error::Wrong(format!("the links of /{} go round in a circle", path.display())));
+                    return Err(Error::Invalid(format!("the links of /{} go round in a circle", path.display())));
                 }
                 Some(target) => {
                     links += 1;
@@ -97,56 +97,56 @@ impl Root {
     }
 
     /// What a link says; None for what is none. Links before the last part are the caller's to have resolved.
-    fn link(&self, path: &Path) -> Option<PathBuf> {
+    fn read_link(&self, path: &Path) -> Option<PathBuf> {
         let parent = self.open_in(path.parent()?, OFlag::O_PATH | OFlag::O_DIRECTORY).ok()?;
         readlinkat(&parent, path.file_name()?).ok().map(PathBuf::from)
     }
 
     /// The directory a path lies in, and its name there.
     pub fn parent<'a>(&self, path: &'a Path) -> Result<(OwnedFd, &'a std::ffi::OsStr)> {
-        let name = path.file_name().ok_or_else(|| Error::Wrong("the root itself cannot be replaced".to_owned()))?;
+        let name = path.file_name().ok_or_else(|| Error::Invalid("the root itself cannot be replaced".to_owned()))?;
         let parent = path.parent().unwrap_or(Path::new(""));
         let opened = self.open_in(parent, OFlag::O_PATH | OFlag::O_DIRECTORY);
-        Ok((opened.map_err(Error::errno(about("open", parent)))?, name))
+        Ok((opened.map_err(Error::errno(cannot("open", parent)))?, name))
     }
 
     /// Makes a directory and those above it, as far as they are missing. New ones get this owner.
-    pub fn make_directories(&self, path: &Path, owner: Ids) -> Result<OwnedFd> {
+    pub fn create_directories(&self, path: &Path, owner: Ids) -> Result<OwnedFd> {
         let mut so_far = PathBuf::new();
         for part in path.iter() {
             let next = so_far.join(part);
             match self.directory(&next) {
                 Ok(_) => {}
                 Err(Errno::ENOENT) => {
-                    let parent = self.directory(&so_far).map_err(Error::errno(about("open", &so_far)))?;
-                    make_directory(parent.as_fd(), part, owner).map_err(|error| match error {
-                        Errno::EEXIST => Error::Wrong(format!("/{} is a link that leads nowhere", next.display())),
-                        error => Error::errno(about("make", &next))(error),
+                    let parent = self.directory(&so_far).map_err(Error::errno(cannot("open", &so_far)))?;
+                    create_directory(parent.as_fd(), part, owner).map_err(|error| match error {
+                        Errno::EEXIST => Error::Invalid(format!("/{} is a link that leads nowhere", next.display())),
+                        error => Error::errno(cannot("make", &next))(error),
                     })?;
                 }
-                Err(Errno::ENOTDIR) => return Err(Error::Wrong(format!("/{} is not a directory", next.display()))),
-                Err(error) => return Err(Error::errno(about("open", &next))(error)),
+                Err(Errno::ENOTDIR) => return Err(Error::Invalid(format!("/{} is not a directory", next.display()))),
+                Err(error) => return Err(Error::errno(cannot("open", &next))(error)),
             }
             so_far = next;
         }
-        self.directory(path).map_err(Error::errno(about("open", path)))
+        self.directory(path).map_err(Error::errno(cannot("open", path)))
     }
 }
 
 /// Permissions of directories nobody says anything about.
-const DIRECTORY: u32 = 0o755;
+const DEFAULT_DIRECTORY_MODE: u32 = 0o755;
 
-fn make_directory(parent: BorrowedFd<'_>, name: &std::ffi::OsStr, owner: Ids) -> nix::Result<()> {
-    mkdirat(parent, name, Mode::from_bits_truncate(DIRECTORY))?;
+fn create_directory(parent: BorrowedFd<'_>, name: &std::ffi::OsStr, owner: Ids) -> nix::Result<()> {
+    mkdirat(parent, name, Mode::from_bits_truncate(DEFAULT_DIRECTORY_MODE))?;
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let made = nix::fcntl::openat(parent, name, flags, Mode::empty())?;
     fchown(&made, Some(Uid::from_raw(owner.uid)), Some(Gid::from_raw(owner.gid)))?;
     // The process's mask may have taken some away.
-    fchmod(&made, Mode::from_bits_truncate(DIRECTORY))
+    fchmod(&made, Mode::from_bits_truncate(DEFAULT_DIRECTORY_MODE))
 }
 
 /// What a name in an open directory is; links are not followed.
-pub fn look_at(directory: BorrowedFd<'_>, name: &std::ffi::OsStr) -> nix::Result<Option<FileStat>> {
+pub fn stat_at(directory: BorrowedFd<'_>, name: &std::ffi::OsStr) -> nix::Result<Option<FileStat>> {
     match fstatat(directory, name, AtFlags::AT_SYMLINK_NOFOLLOW) {
         Ok(stat) => Ok(Some(stat)),
         Err(Errno::ENOENT) => Ok(None),
@@ -159,12 +159,12 @@ mod tests {
     use super::*;
     use std::{fs, os::unix::fs::symlink};
 
-    fn own() -> Ids {
+    fn current_ids() -> Ids {
         Ids { uid: nix::unistd::geteuid().as_raw(), gid: nix::unistd::getegid().as_raw() }
     }
 
     #[test]
-    fn links_lead_nowhere_else() {
+    fn links_cannot_escape_the_root() {
         let top = tempfile::tempdir().unwrap();
         fs::write(top.path().join("secret"), "x").unwrap();
         let inside = top.path().join("root");
@@ -174,19 +174,19 @@ mod tests {
         symlink("/etc", inside.join("conf")).unwrap();
         fs::write(inside.join("etc/hosts"), "h").unwrap();
         let root = Root::open(&inside).unwrap();
-        assert!(root.look(Path::new("absolute")).unwrap().is_none());
-        assert!(root.look(Path::new("etc/climbing")).unwrap().is_none());
-        assert!(root.look(Path::new("conf/hosts")).unwrap().is_some());
-        root.make_directories(Path::new("conf/a/b"), own()).unwrap();
+        assert!(root.stat(Path::new("absolute")).unwrap().is_none());
+        assert!(root.stat(Path::new("etc/climbing")).unwrap().is_none());
+        assert!(root.stat(Path::new("conf/hosts")).unwrap().is_some());
+        root.create_directories(Path::new("conf/a/b"), current_ids()).unwrap();
         assert!(inside.join("etc/a/b").is_dir());
-        let says = |path: &str| root.make_directories(Path::new(path), own()).unwrap_err().to_string();
+        let says = |path: &str| root.create_directories(Path::new(path), current_ids()).unwrap_err().to_string();
         assert_eq!(says("etc/hosts/x"), "/etc/hosts is not a directory");
         assert_eq!(says("absolute/x"), "/absolute is a link that leads nowhere");
         assert!(!top.path().join("secret/x").exists());
     }
 
     #[test]
-    fn where_paths_lead_to() {
+    fn paths_are_resolved_inside_the_root() {
         let top = tempfile::tempdir().unwrap();
         fs::create_dir_all(top.path().join("usr/lib")).unwrap();
         for (link, to) in [("lib", "usr/lib"), ("usr/up", "../../.."), ("resolv", "/run/x/resolv"), ("a", "b"), ("b", "a")] {

@@ -1,21 +1,21 @@
 //! `RUN`: a command in a container of its own, on top of a stage's layers.
 
 use crate::{
-    error::{Error, Result, about},
-    mounts::{self, Prepared},
-    output::{self, Ended},
+    error::{Error, Result, cannot},
+    mounts::{self, RunMounts},
+    output::{self, CommandExit},
     server_apt,
-    site::Site,
+    site::BuildSession,
     stubs::Stubs,
-    work::Work,
+    work::WorkDir,
 };
 use api::{
     InstanceId, Name,
-    spec::{ContainerKind, Logging, NetworkMode, Shared},
+    spec::{ContainerKind, HostNamespaces, Logging, NetworkMode},
     system::SystemRules,
 };
 use driver::{
-    build::Way,
+    build::BuildNamespace,
     image::Upper,
     network::OWN_NAMESPACE,
     runtime::{ContainerRun, PodRun},
@@ -31,18 +31,18 @@ use std::{
 /// What the container is called, inside as well.
 const NAME: &str = "build";
 /// A read that takes longer is the chance to ask whether anybody still waits.
-const READ: Duration = Duration::from_millis(100);
+const CONSOLE_READ_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A container, and its network. They go when this is dropped.
 struct Pod<'a> {
-    site: &'a Site<'a>,
+    session: &'a BuildSession<'a>,
     id: InstanceId,
 }
 
 impl Drop for Pod<'_> {
     fn drop(&mut self) {
-        let tools = &self.site.builder.tools;
-        let gone = tools.runtime.remove(self.id).and(tools.ways.close(self.id));
+        let tools = &self.session.builder.drivers;
+        let gone = tools.runtime.remove(self.id).and(tools.networks.close(self.id));
         if let Err(error) = gone {
             tracing::warn!(%error, "a build's container stays until the agent starts again");
         }
@@ -60,22 +60,22 @@ pub struct Command<'a> {
     /// As it is written, on one line.
     pub text: &'a str,
     /// Is told each line it says.
-    pub tell: &'a dyn Fn(&str),
+    pub on_line: &'a dyn Fn(&str),
 }
 
 /// Runs a command, and hands on what it changed while that is still there.
-pub fn run<T>(site: &Site<'_>, command: &Command<'_>, then: impl FnOnce(&Upper) -> Result<T>) -> Result<T> {
-    let work = site.work.inner()?;
-    let prepared = mounts::prepare(site, command.run, &work)?;
+pub fn run<T>(session: &BuildSession<'_>, command: &Command<'_>, then: impl FnOnce(&Upper) -> Result<T>) -> Result<T> {
+    let work = session.work.create_nested()?;
+    let prepared = mounts::prepare(session, command.run, &work)?;
     let targets: Vec<String> = prepared.mounts.iter().map(|mount| mount.target.clone()).collect();
-    let none = [work.directory()?];
+    let none = [work.create_subdir()?];
     let layers = if command.layers.is_empty() { &none } else { command.layers };
     let command = Command { layers, ..*command };
-    let stubs = Stubs::of(layers, &targets, &work)?;
+    let stubs = Stubs::scan(layers, &targets, &work)?;
     let id = InstanceId(u64::from_be_bytes(base::env::random_bytes()));
-    let pod = Pod { site, id };
-    let way = way(site, command.run, id, &work)?;
-    let ended = follow(site, &pod_run(&pod, way, &command, &prepared)?, command.tell)?;
+    let pod = Pod { session, id };
+    let way = open_network(session, command.run, id, &work)?;
+    let ended = run_container(session, &pod_run(&pod, way, &command, &prepared)?, command.on_line)?;
     if ended.code != Some(0) {
         let how = match (ended.code, ended.message) {
             (_, Some(message)) => format!("failed: {message}"),
@@ -85,8 +85,8 @@ pub fn run<T>(site: &Site<'_>, command: &Command<'_>, then: impl FnOnce(&Upper) 
         let (place, command) = (command.place.to_owned(), command.text.to_owned());
         return Err(Error::Command { place, command, how, last: ended.last });
     }
-    let upper = site.builder.tools.inspect.writable_layer(id, None)?;
-    let upper = upper.ok_or_else(|| Error::Wrong("what the command changed is gone".to_owned()))?;
+    let upper = session.builder.drivers.inspect.writable_layer(id, None)?;
+    let upper = upper.ok_or_else(|| Error::Invalid("what the command changed is gone".to_owned()))?;
     stubs.clear(&upper.path)?;
     let done = then(&upper);
     drop(pod);
@@ -94,31 +94,31 @@ pub fn run<T>(site: &Site<'_>, command: &Command<'_>, then: impl FnOnce(&Upper) 
 }
 
 /// The network of a command. In a sandbox it is the machine's, since servers there have no way out.
-fn way(site: &Site<'_>, run: &Run, id: InstanceId, work: &Work) -> Result<Way> {
-    let own = || Way { path: OWN_NAMESPACE.into(), address: Ipv4Addr::LOCALHOST, server: Ipv4Addr::LOCALHOST };
-    match (run.network, &site.builder.options.network) {
-        (Network::Default, None) if server_apt::is_used(site, run) => Ok(own()),
+fn open_network(session: &BuildSession<'_>, run: &Run, id: InstanceId, work: &WorkDir) -> Result<BuildNamespace> {
+    let own = || BuildNamespace { path: OWN_NAMESPACE.into(), address: Ipv4Addr::LOCALHOST, server: Ipv4Addr::LOCALHOST };
+    match (run.network, &session.builder.options.network) {
+        (Network::Default, None) if server_apt::is_used(session, run) => Ok(own()),
         // What is written in a file is not what the person who builds it has asked for.
-        (Network::Host, _) if site.received.request.commands.network != NetworkMode::Host => {
+        (Network::Host, _) if session.input.request.commands.network != NetworkMode::Host => {
             let sentence = "--network=host would give a build the server's own network: remove it, or build with --network host";
-            Err(Error::Wrong(sentence.to_owned()))
+            Err(Error::Invalid(sentence.to_owned()))
         }
         (Network::Host, _) => Ok(own()),
         (Network::Default, Some(outer)) => {
             // By a name of ours: what starts a container lets go of the directory that a namespace lies in.
-            let path = work.directory()?.join("network");
-            std::os::unix::fs::symlink(outer, &path).map_err(Error::io(about("make", &path)))?;
-            Ok(Way { path, address: Ipv4Addr::LOCALHOST, server: Ipv4Addr::LOCALHOST })
+            let path = work.create_subdir()?.join("network");
+            std::os::unix::fs::symlink(outer, &path).map_err(Error::io(cannot("make", &path)))?;
+            Ok(BuildNamespace { path, address: Ipv4Addr::LOCALHOST, server: Ipv4Addr::LOCALHOST })
         }
-        (Network::Default, None) => Ok(site.builder.tools.ways.open(id, true)?),
-        (Network::None, _) => Ok(site.builder.tools.ways.open(id, false)?),
+        (Network::Default, None) => Ok(session.builder.drivers.networks.open(id, true)?),
+        (Network::None, _) => Ok(session.builder.drivers.networks.open(id, false)?),
     }
 }
 
-fn pod_run(pod: &Pod<'_>, way: Way, command: &Command<'_>, prepared: &Prepared) -> Result<PodRun> {
-    let Pod { site, id } = *pod;
+fn pod_run(pod: &Pod<'_>, way: BuildNamespace, command: &Command<'_>, prepared: &RunMounts) -> Result<PodRun> {
+    let Pod { session, id } = *pod;
     let Command { run, layers, .. } = *command;
-    let commands = &site.received.request.commands;
+    let commands = &session.input.request.commands;
     let container = ContainerRun {
         name: Name::parse("container", NAME)?,
         kind: ContainerKind::App,
@@ -145,12 +145,12 @@ fn pod_run(pod: &Pod<'_>, way: Way, command: &Command<'_>, prepared: &Prepared) 
         journal: Vec::new(),
         system: SystemRules::default(),
     };
-    let like_server = server_apt::is_used(site, run);
-    let resolv_conf = if run.network == Network::None { String::new() } else { resolver(site, like_server) };
+    let like_server = server_apt::is_used(session, run);
+    let resolv_conf = if run.network == Network::None { String::new() } else { resolv_conf_text(session, like_server) };
     let (hostname, address) = (NAME.to_owned(), way.address);
     let hosts = commands.hosts.iter().map(|host| (host.name.clone(), host.address.unwrap_or(IpAddr::V4(way.server))));
     let hosts = hosts.chain(if like_server { server_apt::hosts() } else { Vec::new() }).collect();
-    let shared = Shared::default();
+    let shared = HostNamespaces::default();
     Ok(PodRun {
         id,
         leases: Vec::new(),
@@ -166,11 +166,11 @@ fn pod_run(pod: &Pod<'_>, way: Way, command: &Command<'_>, prepared: &Prepared) 
 
 /// Whom commands ask for names: whom the server asks. A resolver of its own on a loopback address is not reached from
 /// another network; systemd's keeps the list of those it asks itself.
-fn resolver(site: &Site<'_>, in_server_network: bool) -> String {
+fn resolv_conf_text(session: &BuildSession<'_>, in_server_network: bool) -> String {
     const OWN: &str = "/etc/resolv.conf";
     const SYSTEMD: &str = "/run/systemd/resolve/resolv.conf";
     let own = fs::read_to_string(OWN).unwrap_or_default();
-    if in_server_network || site.builder.options.network.is_some() {
+    if in_server_network || session.builder.options.network.is_some() {
         return own;
     }
     let reachable = without_loopback(&own);
@@ -189,22 +189,22 @@ fn without_loopback(text: &str) -> String {
 }
 
 /// Starts the container and reads what it says until it has ended.
-fn follow(site: &Site<'_>, pod: &PodRun, tell: &dyn Fn(&str)) -> Result<Ended> {
-    let tools = &site.builder.tools;
-    let could_not = |message: String| Ended { code: None, message: Some(message), last: Vec::new() };
+fn run_container(session: &BuildSession<'_>, pod: &PodRun, on_line: &dyn Fn(&str)) -> Result<CommandExit> {
+    let tools = &session.builder.drivers;
+    let could_not = |message: String| CommandExit { code: None, message: Some(message), last: Vec::new() };
     if let Err(error) = tools.runtime.ensure(pod) {
         return if error.retryable { Err(error.into()) } else { Ok(could_not(error.message)) };
     }
     let console = tools.inspect.attach(pod.id, None, true)?;
-    console.stream.set_read_timeout(Some(READ)).map_err(Error::io("read what the command says"))?;
-    let ended = output::follow(&console.stream, tell, &|| site.still_wanted().is_err())?;
+    console.stream.set_read_timeout(Some(CONSOLE_READ_TIMEOUT)).map_err(Error::io("read what the command says"))?;
+    let ended = output::follow(&console.stream, on_line, &|| session.check_cancelled().is_err())?;
     if ended.code == Some(0) {
         return Ok(ended);
     }
     // What there is to say beyond the code is in the record.
     let seen = tools.runtime.observe()?.into_iter().find(|status| status.id == pod.id);
     let (code, message) = seen.map_or((None, None), |status| (status.exit_code, status.message));
-    Ok(Ended { code: ended.code.or(code), message: ended.message.or(message), ..ended })
+    Ok(CommandExit { code: ended.code.or(code), message: ended.message.or(message), ..ended })
 }
 
 #[cfg(test)]
@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resolvers_nobody_else_reaches_are_left_out() {
+    fn loopback_name_servers_are_removed() {
         let text = "# c\nnameserver 127.0.0.53\nnameserver 192.0.2.1\nnameserver ::1\noptions edns0\n";
         assert_eq!(without_loopback(text), "# c\nnameserver 192.0.2.1\noptions edns0\n");
     }

@@ -1,9 +1,9 @@
 //! Which files a source of `COPY` or `ADD` means.
 
 use crate::{
-    error::{Error, Result, about},
-    root::{Root, is_directory, look_at, relative},
-    tree::names,
+    error::{Error, Result, cannot},
+    root::{Root, is_directory, relative, stat_at},
+    tree::sorted_names,
 };
 use recipe::effect::Source;
 use std::{
@@ -20,42 +20,42 @@ pub struct Selected {
     /// Where it is, from the origin's root.
     pub path: PathBuf,
     /// With `--parents`: where it goes to below the destination, directories of it like these.
-    pub keep: Option<Kept>,
+    pub parents: Option<ParentsPath>,
 }
 
 /// Directories that are kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct ParentsPath {
     /// Below which.
-    pub below: PathBuf,
+    pub base: PathBuf,
     /// The path below it.
     pub path: PathBuf,
 }
 
 /// Everything these sources mean, in order. `whence` is for messages: `the build context`.
-pub fn select(root: &Root, sources: &[Source], whence: &str) -> Result<Vec<Selected>> {
+pub fn select(root: &Root, sources: &[Source], description: &str) -> Result<Vec<Selected>> {
     let mut all = Vec::new();
     for source in sources {
         if source.is_pattern() {
             let deepest = source.path.split('/').count();
             let depth = if source.keep_below.is_some() { usize::MAX } else { deepest };
-            all.extend(matching(root, Path::new(""), source, depth)?);
+            all.extend(find_matches(root, Path::new(""), source, depth)?);
         } else {
-            let path = relative(&plain(&source.path));
-            if root.look(&path)?.is_none() {
-                return Err(Error::Wrong(format!("there is no {} in {whence}", source.path)));
+            let path = relative(&unescape(&source.path));
+            if root.stat(&path)?.is_none() {
+                return Err(Error::Invalid(format!("there is no {} in {description}", source.path)));
             }
             all.push(selected(source, path));
         }
         if all.len() > MATCHES_MAX {
-            return Err(Error::Wrong(format!("{} means more than {MATCHES_MAX} files", source.path)));
+            return Err(Error::Invalid(format!("{} means more than {MATCHES_MAX} files", source.path)));
         }
     }
     Ok(all)
 }
 
 /// A text without the backslashes that keep it from being a pattern.
-fn plain(text: &str) -> String {
+fn unescape(text: &str) -> String {
     let mut plain = String::new();
     let mut letters = text.chars();
     while let Some(letter) = letters.next() {
@@ -65,27 +65,27 @@ fn plain(text: &str) -> String {
 }
 
 fn selected(source: &Source, path: PathBuf) -> Selected {
-    let keep = source.keep_below.as_ref().map(|below| {
-        let below = relative(below);
-        let inner = path.strip_prefix(&below).unwrap_or(&path).to_owned();
-        Kept { below, path: inner }
+    let parents = source.keep_below.as_ref().map(|below| {
+        let base = relative(below);
+        let inner = path.strip_prefix(&base).unwrap_or(&path).to_owned();
+        ParentsPath { base, path: inner }
     });
-    Selected { path, keep }
+    Selected { path, parents }
 }
 
 /// What a pattern means in a directory, and so many levels deep.
-fn matching(root: &Root, directory: &Path, source: &Source, depth: usize) -> Result<Vec<Selected>> {
+fn find_matches(root: &Root, directory: &Path, source: &Source, depth: usize) -> Result<Vec<Selected>> {
     let mut all = Vec::new();
-    let opened = root.directory(directory).map_err(Error::errno(about("open", directory)))?;
-    for name in names(opened.as_fd(), directory)? {
+    let opened = root.directory(directory).map_err(Error::errno(cannot("open", directory)))?;
+    for name in sorted_names(opened.as_fd(), directory)? {
         let path = directory.join(&name);
         if source.matches(&path.to_string_lossy()) {
             all.push(selected(source, path));
             continue;
         }
-        let stat = look_at(opened.as_fd(), &name).map_err(Error::errno(about("look at", &path)))?;
+        let stat = stat_at(opened.as_fd(), &name).map_err(Error::errno(cannot("look at", &path)))?;
         if depth > 1 && stat.is_some_and(|stat| is_directory(&stat)) {
-            all.extend(matching(root, &path, source, depth - 1)?);
+            all.extend(find_matches(root, &path, source, depth - 1)?);
         }
     }
     Ok(all)
@@ -122,6 +122,6 @@ mod tests {
         assert_eq!(found(r"a\*b", None).unwrap(), "a*b");
         assert_eq!(found("none", None).unwrap_err().to_string(), "there is no none in the build context");
         let kept = select(&root, &[source("src/deep/x.c", Some("src"))], "").unwrap();
-        assert_eq!(kept[0].keep, Some(Kept { below: "src".into(), path: "deep/x.c".into() }));
+        assert_eq!(kept[0].parents, Some(ParentsPath { base: "src".into(), path: "deep/x.c".into() }));
     }
 }

@@ -3,7 +3,7 @@
 //! The server may reach its mirror only through a proxy on its loopback address, with a login, or by a name in its `/etc/hosts`. Such
 //! a step therefore runs in the server's network, and finds the server's settings in memory. None of them becomes part of the layer.
 
-use crate::site::Site;
+use crate::site::BuildSession;
 use recipe::effect::{Mount, Run};
 use std::{
     fs,
@@ -22,13 +22,13 @@ pub const TARGET: &str = "/run/roost-apt";
 pub type AptSettings = Arc<dyn Fn(&Path, &Path) -> driver::Result<Vec<PathBuf>> + Send + Sync>;
 
 /// Whether a mount asks for the settings. The request must offer the secret too, so a Dockerfile cannot get them by itself.
-pub fn is_granted(site: &Site<'_>, mount: &Mount) -> bool {
-    matches!(mount, Mount::Secret { id, .. } if id.starts_with(SECRET_PREFIX) && site.received.request.secrets.contains_key(id))
+pub fn is_granted(session: &BuildSession<'_>, mount: &Mount) -> bool {
+    matches!(mount, Mount::Secret { id, .. } if id.starts_with(SECRET_PREFIX) && session.input.request.secrets.contains_key(id))
 }
 
 /// Whether a step gets the settings.
-pub fn is_used(site: &Site<'_>, run: &Run) -> bool {
-    run.mounts.iter().any(|mount| is_granted(site, mount))
+pub fn is_used(session: &BuildSession<'_>, run: &Run) -> bool {
+    run.mounts.iter().any(|mount| is_granted(session, mount))
 }
 
 /// The variables of such a step: the path of the settings, and the agent's proxies.

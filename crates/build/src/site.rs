@@ -2,15 +2,15 @@
 
 use crate::{
     Builder,
-    archive::Received,
+    archive::BuildInput,
     bases::Bases,
     cache::Key,
     error::{Error, Result},
-    work::Work,
+    work::WorkDir,
 };
 use api::{Timestamp, image::LocalImage};
 use base::sync::IgnorePoison as _;
-use driver::{build::GivenUp, image::Progress};
+use driver::{build::IsCancelled, image::Progress};
 use recipe::{Kind, Plan, StageId, StageState, effect::Origin};
 use serde_json::Value;
 use std::{
@@ -23,13 +23,13 @@ use std::{
 };
 
 /// What all stages of a build share.
-pub struct Site<'a> {
+pub struct BuildSession<'a> {
     /// Tools, cache, options.
     pub builder: &'a Builder,
     /// The build's directory.
-    pub work: &'a Work,
+    pub work: &'a WorkDir,
     /// What was asked for, and the context.
-    pub received: &'a Received,
+    pub input: &'a BuildInput,
     /// The file's language.
     pub kind: Kind,
     /// What is built.
@@ -39,38 +39,38 @@ pub struct Site<'a> {
     /// Where progress goes.
     pub progress: Progress<'a>,
     /// Nobody waits any more.
-    pub given_up: GivenUp<'a>,
+    pub is_cancelled: IsCancelled<'a>,
     /// A stage has failed: the others stop.
     pub failed: AtomicBool,
     /// Stages that are complete.
-    pub complete: Mutex<BTreeMap<StageId, Arc<Built>>>,
+    pub complete: Mutex<BTreeMap<StageId, Arc<BuiltStage>>>,
 }
 
 /// A stage that is complete.
 #[derive(Clone, Debug)]
-pub struct Built {
+pub struct BuiltStage {
     /// As its last step left it.
     pub state: StageState,
     /// Its layers.
-    pub chain: Chain,
+    pub chain: LayerChain,
 }
 
 /// Layers so far.
 #[derive(Clone, Debug, Default)]
-pub struct Chain {
+pub struct LayerChain {
     /// An image of them; none while there are none.
     pub image: Option<LocalImage>,
     /// Of all they depend on.
     pub key: Key,
     /// When the uppermost was made by a build.
-    pub made: Option<Timestamp>,
+    pub built_at: Option<Timestamp>,
     /// When the base was.
     pub base_created: Option<String>,
     /// Lines about how they were made.
     pub history: Vec<Value>,
 }
 
-impl Chain {
+impl LayerChain {
     /// Directories of them, lowest first.
     pub fn layers(&self) -> &[PathBuf] {
         self.image.as_ref().map_or(&[], |image| &image.layers)
@@ -78,24 +78,24 @@ impl Chain {
 
     /// When the image was made, for its configuration.
     pub fn created(&self) -> Option<String> {
-        self.made.map(|made| made.to_string()).or_else(|| self.base_created.clone())
+        self.built_at.map(|made| made.to_string()).or_else(|| self.base_created.clone())
     }
 }
 
-impl Site<'_> {
+impl BuildSession<'_> {
     /// Refuses to go on when nobody waits any more.
-    pub fn still_wanted(&self) -> Result<()> {
-        if self.failed.load(Ordering::Relaxed) || (self.given_up)() { Err(Error::GivenUp) } else { Ok(()) }
+    pub fn check_cancelled(&self) -> Result<()> {
+        if self.failed.load(Ordering::Relaxed) || (self.is_cancelled)() { Err(Error::Cancelled) } else { Ok(()) }
     }
 
     /// A stage that is complete.
-    pub fn complete(&self, id: StageId) -> Result<Arc<Built>> {
+    pub fn built_stage(&self, id: StageId) -> Result<Arc<BuiltStage>> {
         let complete = self.complete.lock().ignore_poison();
-        complete.get(&id).cloned().ok_or_else(|| Error::Wrong(format!("stage {id} is not built yet")))
+        complete.get(&id).cloned().ok_or_else(|| Error::Invalid(format!("stage {id} is not built yet")))
     }
 
     /// What a stage is called: by its name, or its number.
-    pub fn shown(&self, id: StageId) -> String {
+    pub fn stage_name(&self, id: StageId) -> String {
         self.plan.stage(id).and_then(|stage| stage.name.clone()).unwrap_or_else(|| id.to_string())
     }
 
@@ -103,7 +103,7 @@ impl Site<'_> {
     pub fn layers_of(&self, origin: &Origin) -> Result<Vec<PathBuf>> {
         Ok(match origin {
             Origin::Context | Origin::Scratch => Vec::new(),
-            Origin::Stage(id) => self.complete(*id)?.chain.layers().to_vec(),
+            Origin::Stage(id) => self.built_stage(*id)?.chain.layers().to_vec(),
             Origin::Image(name) => self.bases.get(name)?.image.layers.clone(),
         })
     }

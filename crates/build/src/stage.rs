@@ -3,12 +3,12 @@
 use crate::{
     cache::{Entry, Key, key},
     config,
-    copy::{self, Putting},
+    copy::{self, CopyRequest},
     error::{Error, Result},
-    fetch::{self, Fetched},
+    fetch::{self, Download},
     run,
-    site::{Built, Chain, Site},
-    work::Work,
+    site::{BuildSession, BuiltStage, LayerChain},
+    work::WorkDir,
 };
 use api::{
     Timestamp,
@@ -17,19 +17,19 @@ use api::{
 };
 use driver::image::Upper;
 use recipe::{
-    Base, Effect, Place, Stage, StageState,
+    Base, Effect, Location, Stage, StageState,
     effect::{Origin, Run},
     instruction::Network,
 };
 use std::path::PathBuf;
 
 /// Longest text of a step that is shown.
-const SHOWN: usize = 200;
+const MAX_STEP_TEXT_CHARS: usize = 200;
 
 /// A step, as it is told about.
 struct Step<'a> {
     number: u32,
-    of: u32,
+    total: u32,
     /// As it is written.
     text: &'a str,
     /// Before the text, in files of several stages.
@@ -37,36 +37,36 @@ struct Step<'a> {
     place: &'a str,
 }
 
-impl Site<'_> {
+impl BuildSession<'_> {
     fn place(&self, line: u32) -> String {
-        Place::Line(self.kind, line).to_string()
+        Location::Line(self.kind, line).to_string()
     }
 
-    fn tell(&self, step: &Step<'_>, cached: bool) {
+    fn report_step(&self, step: &Step<'_>, cached: bool) {
         let text = format!("{}{}", step.prefix, one_line(step.text));
-        (self.progress)(ImageProgress::Step { number: step.number, of: step.of, text, cached });
+        (self.progress)(ImageProgress::Step { number: step.number, of: step.total, text, cached });
     }
 
     /// Builds a stage. Its steps are numbered from `first`.
-    pub fn build(&self, stage: &Stage, first: u32, of: u32) -> Result<Built> {
+    pub fn build(&self, stage: &Stage, first: u32, total: u32) -> Result<BuiltStage> {
         let several = self.plan.stages.len() > 1;
-        let prefix = if several { format!("[{}] ", self.shown(stage.id)) } else { String::new() };
+        let prefix = if several { format!("[{}] ", self.stage_name(stage.id)) } else { String::new() };
         let place = self.place(stage.line);
-        let (mut state, mut chain, from) = self.begin(stage).map_err(|error| error.at(&place))?;
-        self.tell(&Step { number: first, of, text: &from, prefix: &prefix, place: &place }, true);
+        let (mut state, mut chain, from) = self.start_stage(stage).map_err(|error| error.with_place(&place))?;
+        self.report_step(&Step { number: first, total, text: &from, prefix: &prefix, place: &place }, true);
         for (instruction, number) in state.instructions().iter().zip(first + 1..) {
-            self.still_wanted()?;
+            self.check_cancelled()?;
             let place = self.place(instruction.first);
-            let effect = self.networked(state.step(instruction)?);
-            let step = Step { number, of, text: &instruction.text, prefix: &prefix, place: &place };
-            self.step(&mut chain, &effect, &step).map_err(|error| error.at(&place))?;
+            let effect = self.with_build_network(state.step(instruction)?);
+            let step = Step { number, total, text: &instruction.text, prefix: &prefix, place: &place };
+            self.run_step(&mut chain, &effect, &step).map_err(|error| error.with_place(&place))?;
         }
-        Ok(Built { state, chain })
+        Ok(BuiltStage { state, chain })
     }
 
     /// A command that names no network has that of the build, which is then a part of what the step is.
-    fn networked(&self, mut effect: Effect) -> Effect {
-        let own = match self.received.request.commands.network {
+    fn with_build_network(&self, mut effect: Effect) -> Effect {
+        let own = match self.input.request.commands.network {
             NetworkMode::Cluster | NetworkMode::Attached => Network::Default,
             NetworkMode::None => Network::None,
             NetworkMode::Host => Network::Host,
@@ -79,59 +79,59 @@ impl Site<'_> {
         effect
     }
 
-    fn begin(&self, stage: &Stage) -> Result<(StageState, Chain, String)> {
+    fn start_stage(&self, stage: &Stage) -> Result<(StageState, LayerChain, String)> {
         match &stage.base {
             Base::Scratch => {
-                let state = StageState::begin(self.plan, stage, recipe::Config::default())?;
-                Ok((state, Chain { key: key(&["scratch"]), ..Chain::default() }, "FROM scratch".to_owned()))
+                let state = StageState::from_config(self.plan, stage, recipe::Config::default())?;
+                Ok((state, LayerChain { key: key(&["scratch"]), ..LayerChain::default() }, "FROM scratch".to_owned()))
             }
             Base::Image(name) => {
                 let base = self.bases.get(name)?;
-                let state = StageState::begin(self.plan, stage, base.known.config.clone())?;
-                let chain = Chain {
+                let state = StageState::from_config(self.plan, stage, base.metadata.config.clone())?;
+                let chain = LayerChain {
                     key: key(&["image", &base.image.digest]),
                     image: Some(base.image.clone()),
-                    made: None,
-                    base_created: base.known.created.clone(),
-                    history: base.known.history.clone(),
+                    built_at: None,
+                    base_created: base.metadata.created.clone(),
+                    history: base.metadata.history.clone(),
                 };
                 Ok((state, chain, format!("FROM {name}")))
             }
             Base::Stage(id) => {
-                let built = self.complete(*id)?;
-                let state = StageState::begin_on(self.plan, stage, &built.state)?;
-                Ok((state, built.chain.clone(), format!("FROM {}", self.shown(*id))))
+                let built = self.built_stage(*id)?;
+                let state = StageState::from_stage(self.plan, stage, &built.state)?;
+                Ok((state, built.chain.clone(), format!("FROM {}", self.stage_name(*id))))
             }
         }
     }
 
-    fn step(&self, chain: &mut Chain, effect: &Effect, step: &Step<'_>) -> Result<()> {
+    fn run_step(&self, chain: &mut LayerChain, effect: &Effect, step: &Step<'_>) -> Result<()> {
         let Some(text) = effect.cache_text() else {
-            self.tell(step, false);
-            chain.history.push(config::line(step.text, chain.made, true));
+            self.report_step(step, false);
+            chain.history.push(config::history_entry(step.text, chain.built_at, true));
             return Ok(());
         };
-        let work = self.work.inner()?;
+        let work = self.work.create_nested()?;
         let mut fetched = match effect {
             // What is not known before is fetched before, to find out whether it is another.
-            Effect::Add(added) if fetch::decides(added) => fetch::all(self, added, &work)?,
+            Effect::Add(added) if fetch::affects_cache_key(added) => fetch::download_all(self, added, &work)?,
             _ => Vec::new(),
         };
         let inputs = self.inputs(effect, &text, &fetched, &work)?;
         let parts: Vec<&str> = [chain.key.as_str(), text.as_str()].into_iter().chain(inputs.iter().map(String::as_str)).collect();
         let own = key(&parts);
-        let (image, made, cached) = match self.known(&own)? {
+        let (image, made, cached) = match self.cached_step(&own)? {
             Some((image, made)) => (image, made, true),
             None => {
-                self.tell(step, false);
+                self.report_step(step, false);
                 if let Effect::Add(added) = effect
-                    && !fetch::decides(added)
+                    && !fetch::affects_cache_key(added)
                 {
-                    fetched = fetch::all(self, added, &work)?;
+                    fetched = fetch::download_all(self, added, &work)?;
                 }
                 let image = match effect {
-                    Effect::Run(run) => self.command(chain, run, step)?,
-                    _ => self.stack(chain, &self.files(chain.layers(), effect, &fetched, &work)?)?,
+                    Effect::Run(run) => self.run_command(chain, run, step)?,
+                    _ => self.stack(chain, &self.write_files(chain.layers(), effect, &fetched, &work)?)?,
                 };
                 let made = Timestamp(base::env::now_millis());
                 self.builder.cache.put(&own, &Entry { image: image.digest.clone(), created: made });
@@ -139,53 +139,53 @@ impl Site<'_> {
             }
         };
         if cached {
-            self.tell(step, true);
+            self.report_step(step, true);
         }
-        chain.history.push(config::line(step.text, Some(made), false));
-        (chain.key, chain.image, chain.made) = (own, Some(image), Some(made));
+        chain.history.push(config::history_entry(step.text, Some(made), false));
+        (chain.key, chain.image, chain.built_at) = (own, Some(image), Some(made));
         Ok(())
     }
 
     /// What a step became earlier, if it is still here.
-    fn known(&self, key: &Key) -> Result<Option<(LocalImage, Timestamp)>> {
-        if self.received.request.no_cache {
+    fn cached_step(&self, key: &Key) -> Result<Option<(LocalImage, Timestamp)>> {
+        if self.input.request.no_cache {
             return Ok(None);
         }
         let Some(entry) = self.builder.cache.get(key) else { return Ok(None) };
-        Ok(self.builder.tools.images.find(&entry.image)?.map(|image| (image, entry.created)))
+        Ok(self.builder.drivers.images.find(&entry.image)?.map(|image| (image, entry.created)))
     }
 
     /// A layer of what a command changes.
-    fn command(&self, chain: &Chain, run: &Run, step: &Step<'_>) -> Result<LocalImage> {
-        let tell = |line: &str| {
+    fn run_command(&self, chain: &LayerChain, run: &Run, step: &Step<'_>) -> Result<LocalImage> {
+        let on_line = |line: &str| {
             (self.progress)(ImageProgress::Output { number: step.number, line: line.to_owned() });
         };
         let text = one_line(step.text);
-        let command = run::Command { run, layers: chain.layers(), place: step.place, text: &text, tell: &tell };
+        let command = run::Command { run, layers: chain.layers(), place: step.place, text: &text, on_line: &on_line };
         run::run(self, &command, |upper| self.stack(chain, upper))
     }
 
     /// What a step puts on top of layers without running anything.
-    fn files(&self, layers: &[PathBuf], effect: &Effect, fetched: &[Fetched], work: &Work) -> Result<Upper> {
+    fn write_files(&self, layers: &[PathBuf], effect: &Effect, fetched: &[Download], work: &WorkDir) -> Result<Upper> {
         match effect {
             Effect::Copy(copied) => {
                 let from = self.layers_of(&copied.from)?;
                 let from = copy::origin(self, &copied.from, &from)?;
-                copy::put(self, layers, &Putting::copied(copied, from, work)?, work)
+                copy::copy_to_layer(self, layers, &CopyRequest::for_copy(copied, from, work)?, work)
             }
             Effect::Add(added) => {
                 let from = copy::origin(self, &Origin::Context, &[])?;
-                copy::put(self, layers, &Putting::added(added, from, fetched, work)?, work)
+                copy::copy_to_layer(self, layers, &CopyRequest::for_add(added, from, fetched, work)?, work)
             }
             Effect::Workdir(workdir) => copy::workdir(layers, workdir, work),
-            Effect::Run(_) | Effect::Metadata => Err(Error::Wrong("a step without files has no layer".to_owned())),
+            Effect::Run(_) | Effect::Metadata => Err(Error::Invalid("a step without files has no layer".to_owned())),
         }
     }
 
     /// One layer more.
-    fn stack(&self, chain: &Chain, upper: &Upper) -> Result<LocalImage> {
+    fn stack(&self, chain: &LayerChain, upper: &Upper) -> Result<LocalImage> {
         let below = chain.image.as_ref().map(|image| image.digest.as_str());
-        Ok(self.builder.tools.layers.stack(below, upper, self.progress)?)
+        Ok(self.builder.drivers.layers.stack(below, upper, self.progress)?)
     }
 }
 
@@ -193,7 +193,11 @@ impl Site<'_> {
 fn one_line(text: &str) -> String {
     let words = text.lines().map(|line| line.trim().trim_end_matches('\\').trim_end()).filter(|line| !line.is_empty());
     let line = words.collect::<Vec<_>>().join(" ");
-    if line.chars().count() <= SHOWN { line } else { line.chars().take(SHOWN - 1).chain(['…']).collect() }
+    if line.chars().count() <= MAX_STEP_TEXT_CHARS {
+        line
+    } else {
+        line.chars().take(MAX_STEP_TEXT_CHARS - 1).chain(['…']).collect()
+    }
 }
 
 #[cfg(test)]
@@ -203,6 +207,6 @@ mod tests {
     #[test]
     fn steps_are_shown_on_one_line() {
         assert_eq!(one_line("RUN a \\\n    && b\n"), "RUN a && b");
-        assert_eq!(one_line(&"x".repeat(1000)).chars().count(), SHOWN);
+        assert_eq!(one_line(&"x".repeat(1000)).chars().count(), MAX_STEP_TEXT_CHARS);
     }
 }

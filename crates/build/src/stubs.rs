@@ -1,10 +1,10 @@
 //! What a command's mounts leave behind in its layer: empty files and directories that were made only to be mounted on.
 
 use crate::{
-    error::{Error, Result, about},
-    root::{Root, is_directory, kind, look_at, relative},
+    error::{Error, Result, cannot},
+    root::{Root, is_directory, kind, relative, stat_at},
     view,
-    work::Work,
+    work::WorkDir,
 };
 use nix::{
     errno::Errno,
@@ -18,7 +18,7 @@ use std::{
 };
 
 /// What every container has mounted (`runtime`): its own files of `/etc`, and the kernel's file systems.
-const ALWAYS: [&str; 6] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf", "/proc", "/sys", "/dev"];
+const STANDARD_MOUNTS: [&str; 6] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf", "/proc", "/sys", "/dev"];
 
 /// What was not there before the command.
 pub struct Stubs {
@@ -28,19 +28,19 @@ pub struct Stubs {
     parents: BTreeMap<PathBuf, (u32, u32, u32)>,
 }
 
-fn facts(stat: &FileStat) -> (u32, u32, u32) {
+fn mode_and_owner(stat: &FileStat) -> (u32, u32, u32) {
     (stat.st_mode, stat.st_uid, stat.st_gid)
 }
 
 impl Stubs {
     /// Looks where these targets, and those every container has, lead to in the layers.
-    pub fn of(layers: &[PathBuf], targets: &[String], work: &Work) -> Result<Self> {
-        let (scratch, mounted) = (work.directory()?, work.directory()?);
-        view::apart(|| {
-            view::overlay(layers, None, &mounted, &scratch)?;
+    pub fn scan(layers: &[PathBuf], targets: &[String], work: &WorkDir) -> Result<Self> {
+        let (scratch, mounted) = (work.create_subdir()?, work.create_subdir()?);
+        view::with_private_mounts(|| {
+            view::mount_overlay(layers, None, &mounted, &scratch)?;
             let root = Root::open(&mounted)?;
             let mut found = Self { missing: BTreeSet::new(), parents: BTreeMap::new() };
-            for target in ALWAYS.iter().copied().chain(targets.iter().map(String::as_str)) {
+            for target in STANDARD_MOUNTS.iter().copied().chain(targets.iter().map(String::as_str)) {
                 found.add(&root, &root.resolve(&relative(target))?)?;
             }
             Ok(found)
@@ -49,10 +49,10 @@ impl Stubs {
 
     fn add(&mut self, root: &Root, target: &Path) -> Result<()> {
         for path in target.ancestors().filter(|path| !path.as_os_str().is_empty()) {
-            match root.look(path)? {
+            match root.stat(path)? {
                 None => drop(self.missing.insert(path.to_owned())),
                 Some(_) if path == target => return Ok(()),
-                Some(stat) => drop(self.parents.insert(path.to_owned(), facts(&stat))),
+                Some(stat) => drop(self.parents.insert(path.to_owned(), mode_and_owner(&stat))),
             }
         }
         Ok(())
@@ -66,26 +66,26 @@ impl Stubs {
             remove(&root, path, |stat| is_directory(stat) || kind(stat) == SFlag::S_IFREG && stat.st_size == 0)?;
         }
         for (path, before) in self.parents.iter().rev() {
-            remove(&root, path, |stat| is_directory(stat) && facts(stat) == *before)?;
+            remove(&root, path, |stat| is_directory(stat) && mode_and_owner(stat) == *before)?;
         }
         Ok(())
     }
 }
 
 /// Removes a name if it is what it should be, and a directory only if it is empty.
-fn remove(root: &Root, path: &Path, fits: impl Fn(&FileStat) -> bool) -> Result<()> {
-    if root.look(path.parent().unwrap_or(Path::new("")))?.is_none() {
+fn remove(root: &Root, path: &Path, is_stub: impl Fn(&FileStat) -> bool) -> Result<()> {
+    if root.stat(path.parent().unwrap_or(Path::new("")))?.is_none() {
         return Ok(());
     }
     let (parent, name) = root.parent(path)?;
-    let Some(stat) = look_at(parent.as_fd(), name).map_err(Error::errno(about("look at", path)))? else { return Ok(()) };
-    if !fits(&stat) {
+    let Some(stat) = stat_at(parent.as_fd(), name).map_err(Error::errno(cannot("look at", path)))? else { return Ok(()) };
+    if !is_stub(&stat) {
         return Ok(());
     }
     let how = if is_directory(&stat) { UnlinkatFlags::RemoveDir } else { UnlinkatFlags::NoRemoveDir };
     match unlinkat(&parent, name, how) {
         Ok(()) | Err(Errno::ENOTEMPTY | Errno::EEXIST) => Ok(()),
-        Err(error) => Err(Error::errno(about("remove", path))(error)),
+        Err(error) => Err(Error::errno(cannot("remove", path))(error)),
     }
 }
 
@@ -95,7 +95,7 @@ mod tests {
     use std::{fs, os::unix::fs::MetadataExt as _};
 
     #[test]
-    fn only_what_was_made_for_mounts_goes() {
+    fn only_unused_mount_points_are_removed() {
         let upper = tempfile::tempdir().unwrap();
         let at = |path: &str| upper.path().join(path);
         for directory in ["etc", "proc", "run/secrets", "run/own", "dev", "srv"] {

@@ -1,6 +1,6 @@
 //! Directories of builds: each has one, and it goes with the build, whatever is mounted in it.
 
-use crate::error::{Error, Result, about};
+use crate::error::{Error, Result, cannot};
 use nix::mount::{MntFlags, umount2};
 use std::{
     fs::{self, DirBuilder},
@@ -11,101 +11,104 @@ use std::{
 };
 
 /// Directories that are to go begin so.
-const GONE: &str = "gone-";
+const TRASH_PREFIX: &str = "gone-";
 
 /// Where builds under way lie.
-pub struct Area {
+pub struct WorkRoot {
     directory: PathBuf,
     next: AtomicU64,
 }
 
-impl Area {
+impl WorkRoot {
     /// Puts what is left of former builds out of the way at once, and removes it when there is time.
     pub fn open(state: &Path) -> Result<Self> {
-        make(state)?;
+        create_private_dir(state)?;
         let directory = state.join("work");
         unmount(&directory)?;
         // An empty one stays, for on a full disk there may be no room for another.
         if fs::read_dir(&directory).is_ok_and(|mut entries| entries.next().is_some()) {
-            let gone = state.join(format!("{GONE}{}", base::env::seed()));
-            fs::rename(&directory, &gone).map_err(Error::io(about("put aside", &directory)))?;
-            make(&directory).or_else(|_| clear(&gone).and_then(|()| make(&directory)))?;
+            let gone = state.join(format!("{TRASH_PREFIX}{}", base::env::seed()));
+            fs::rename(&directory, &gone).map_err(Error::io(cannot("put aside", &directory)))?;
+            create_private_dir(&directory)
+                .or_else(|_| unmount_and_remove(&gone).and_then(|()| create_private_dir(&directory)))?;
         } else {
-            make(&directory)?;
+            create_private_dir(&directory)?;
         }
-        let entries = fs::read_dir(state).map_err(Error::io(about("list", state)))?.flatten();
-        let gone: Vec<PathBuf> =
-            entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(GONE)).map(|entry| entry.path()).collect();
-        let remove = move || gone.iter().for_each(|path| warned(clear(path)));
+        let entries = fs::read_dir(state).map_err(Error::io(cannot("list", state)))?.flatten();
+        let gone: Vec<PathBuf> = entries
+            .filter(|entry| entry.file_name().to_string_lossy().starts_with(TRASH_PREFIX))
+            .map(|entry| entry.path())
+            .collect();
+        let remove = move || gone.iter().for_each(|path| warn_on_error(unmount_and_remove(path)));
         std::thread::Builder::new().name("builds".to_owned()).spawn(remove).map_err(Error::io("start a thread"))?;
         Ok(Self { directory, next: AtomicU64::new(0) })
     }
 
     /// A directory for a build.
-    pub fn begin(&self) -> Result<Work> {
-        Work::make(self.directory.join(self.next.fetch_add(1, Ordering::Relaxed).to_string()))
+    pub fn create_work_dir(&self) -> Result<WorkDir> {
+        WorkDir::create(self.directory.join(self.next.fetch_add(1, Ordering::Relaxed).to_string()))
     }
 }
 
 /// A directory that goes when this is dropped, with what is mounted in it.
-pub struct Work {
+pub struct WorkDir {
     directory: PathBuf,
     next: AtomicU64,
 }
 
-impl Work {
-    fn make(directory: PathBuf) -> Result<Self> {
-        make(&directory)?;
+impl WorkDir {
+    fn create(directory: PathBuf) -> Result<Self> {
+        create_private_dir(&directory)?;
         Ok(Self { directory, next: AtomicU64::new(0) })
     }
 
     /// Another of the kind in it.
-    pub fn inner(&self) -> Result<Self> {
-        Self::make(self.path())
+    pub fn create_nested(&self) -> Result<Self> {
+        Self::create(self.unique_path())
     }
 
     /// A path in it that is not in use.
-    pub fn path(&self) -> PathBuf {
+    pub fn unique_path(&self) -> PathBuf {
         self.directory.join(self.next.fetch_add(1, Ordering::Relaxed).to_string())
     }
 
     /// A new directory in it.
-    pub fn directory(&self) -> Result<PathBuf> {
-        let path = self.path();
-        make(&path)?;
+    pub fn create_subdir(&self) -> Result<PathBuf> {
+        let path = self.unique_path();
+        create_private_dir(&path)?;
         Ok(path)
     }
 }
 
-impl Drop for Work {
+impl Drop for WorkDir {
     fn drop(&mut self) {
-        warned(clear(&self.directory));
+        warn_on_error(unmount_and_remove(&self.directory));
     }
 }
 
-fn warned(cleared: Result<()>) {
+fn warn_on_error(cleared: Result<()>) {
     if let Err(error) = cleared {
         tracing::warn!(%error, "a build's directory stays until the agent starts again");
     }
 }
 
 /// Makes a directory that only root may enter.
-pub fn make(path: &Path) -> Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io(about("make", path)))
+pub fn create_private_dir(path: &Path) -> Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(Error::io(cannot("make", path)))
 }
 
 /// Removes a directory and takes off what is mounted in it.
-pub fn clear(directory: &Path) -> Result<()> {
+pub fn unmount_and_remove(directory: &Path) -> Result<()> {
     unmount(directory)?;
     match fs::remove_dir_all(directory) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::io(about("remove", directory))(error)),
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::io(cannot("remove", directory))(error)),
         _ => Ok(()),
     }
 }
 
 fn unmount(directory: &Path) -> Result<()> {
     let mut points = mounts_below(directory).into_iter();
-    points.try_for_each(|point| umount2(&point, MntFlags::MNT_DETACH).map_err(Error::errno(about("unmount", &point))))
+    points.try_for_each(|point| umount2(&point, MntFlags::MNT_DETACH).map_err(Error::errno(cannot("unmount", &point))))
 }
 
 /// Mount points in our namespace at or below a directory, the last mounted first.
@@ -124,15 +127,15 @@ mod tests {
     #[test]
     fn a_build_leaves_nothing() {
         let state = tempfile::tempdir().unwrap();
-        let area = Area::open(state.path()).unwrap();
-        let work = area.begin().unwrap();
-        let inner = work.inner().unwrap();
-        let directory = inner.directory().unwrap();
+        let area = WorkRoot::open(state.path()).unwrap();
+        let work = area.create_work_dir().unwrap();
+        let inner = work.create_nested().unwrap();
+        let directory = inner.create_subdir().unwrap();
         fs::write(directory.join("file"), "x").unwrap();
         drop((inner, work));
         assert_eq!(fs::read_dir(state.path().join("work")).unwrap().count(), 0);
         fs::create_dir_all(state.path().join("work/7/left")).unwrap();
-        Area::open(state.path()).unwrap();
+        WorkRoot::open(state.path()).unwrap();
         assert_eq!(fs::read_dir(state.path().join("work")).unwrap().count(), 0, "what a killed process left is removed");
     }
 }

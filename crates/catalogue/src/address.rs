@@ -8,7 +8,7 @@ pub struct Address {
     scheme: &'static str,
     host: String,
     /// Port and path, as typed, without a slash at the end.
-    rest: String,
+    port_and_path: String,
 }
 
 impl Address {
@@ -23,24 +23,28 @@ impl Address {
         let after = after.trim_end_matches('/');
         let end = after.find(['/', ':']).unwrap_or(after.len());
         let (host, rest) = after.split_at(end);
-        (is_host(host) && is_rest(rest)).then(|| Self { scheme, host: host.to_ascii_lowercase(), rest: rest.to_owned() })
+        (is_host(host) && is_port_and_path(rest)).then(|| Self {
+            scheme,
+            host: host.to_ascii_lowercase(),
+            port_and_path: rest.to_owned(),
+        })
     }
 
     /// Its port, if it says one.
     pub fn port(&self) -> Option<u16> {
-        let digits = self.rest.strip_prefix(':')?;
+        let digits = self.port_and_path.strip_prefix(':')?;
         digits.split('/').next()?.parse().ok()
     }
 
     /// Whether more than a slash follows its host and port.
     pub fn has_path(&self) -> bool {
-        self.rest.contains('/')
+        self.port_and_path.contains('/')
     }
 
     /// A part of it as text.
     pub fn part(&self, part: UrlPart) -> String {
         match part {
-            UrlPart::Whole => format!("{}://{}{}", self.scheme, self.host, self.rest),
+            UrlPart::Whole => format!("{}://{}{}", self.scheme, self.host, self.port_and_path),
             UrlPart::Host => self.host.clone(),
             UrlPart::Scheme => self.scheme.to_owned(),
         }
@@ -56,7 +60,7 @@ fn is_host(text: &str) -> bool {
 }
 
 /// `:8443/path`, each part of which may be missing.
-fn is_rest(text: &str) -> bool {
+fn is_port_and_path(text: &str) -> bool {
     let (port, path) = text.split_at(text.find('/').unwrap_or(text.len()));
     let port = port.is_empty() || port.strip_prefix(':').is_some_and(|digits| digits.parse::<u16>().is_ok_and(|port| port != 0));
     port && path.bytes().all(|b| b.is_ascii_alphanumeric() || b"/-._~".contains(&b))
@@ -88,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address() {
+    fn invalid_addresses_are_rejected() {
         for bad in [
             "",
             "/",

@@ -2,7 +2,7 @@
 
 use crate::{
     secret::Form,
-    text::{Reference, Text},
+    text::{Reference, Template},
 };
 use api::spec::Protocol;
 use std::{
@@ -37,7 +37,7 @@ pub struct App {
     /// Directories whose content must outlive a container.
     pub volumes: Vec<String>,
     /// Where these facts are from, in words.
-    pub known: String,
+    pub provenance: String,
     /// What a person should know before relying on it.
     pub notes: Option<String>,
     /// Replaces the image's command.
@@ -53,7 +53,7 @@ pub struct App {
     /// How its health is found out.
     pub check: Option<Check>,
     /// How it is a database for other apps, if it can be one.
-    pub serves: Option<Serves>,
+    pub provider: Option<DatabaseProvider>,
     /// How it is made from a distribution's packages.
     pub packages: Option<Packages>,
 }
@@ -100,7 +100,7 @@ pub struct Compile {
 
 /// How an app is another's database: which of its settings say what is made at its first start.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Serves {
+pub struct DatabaseProvider {
     /// What kind of database it is.
     pub engine: Engine,
     /// Where it answers.
@@ -139,13 +139,13 @@ pub struct Database {
     /// Whether it keeps its data in its volumes when it gets none: settings that refer to the database are then left out.
     pub optional: bool,
     /// What the app calls an engine, where it is another word than ours: `postgres`, `pgsql`, `mysqli`.
-    pub words: BTreeMap<Engine, String>,
+    pub engine_names: BTreeMap<Engine, String>,
 }
 
 impl Database {
     /// The app's own word for this engine.
-    pub fn word(&self, engine: Engine) -> &str {
-        self.words.get(&engine).map_or(engine.as_str(), String::as_str)
+    pub fn engine_name(&self, engine: Engine) -> &str {
+        self.engine_names.get(&engine).map_or(engine.as_str(), String::as_str)
     }
 }
 
@@ -177,7 +177,7 @@ impl Engine {
     }
 
     /// The engine of this word.
-    pub fn of(word: &str) -> Option<Self> {
+    pub fn from_name(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|engine| engine.as_str() == word)
     }
 }
@@ -205,7 +205,7 @@ pub struct Setting {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
     /// This text, with its references filled in.
-    Value(Text),
+    Value(Template),
     /// Generated, once.
     Secret {
         /// Characters, or bytes when it has a form.
@@ -253,7 +253,7 @@ impl Source {
             Self::Value(text) => Some(text),
             Self::Secret { .. } | Self::Required | Self::Optional => None,
         };
-        text.into_iter().flat_map(Text::references)
+        text.into_iter().flat_map(Template::references)
     }
 
     /// The other settings its text refers to.

@@ -5,14 +5,14 @@ mod containers;
 mod furnish;
 mod parts;
 
-pub use furnish::Furnished;
+pub use furnish::ConfiguredPart;
 pub use parts::Part;
 
 use crate::{
     address::Address,
     app::{App, Engine},
     catalogue::Catalogue,
-    problem::Problem,
+    problem::RequestError,
     text::UrlPart,
 };
 use api::{
@@ -23,11 +23,11 @@ use api::{
 use std::net::Ipv4Addr;
 
 /// Port of HTTP when an address says none.
-const HTTP: u16 = 80;
+const DEFAULT_HTTP_PORT: u16 = 80;
 
 /// An app that is asked for, beside what is known of it.
 #[derive(Clone, Copy)]
-pub struct Order<'a> {
+pub struct Installation<'a> {
     /// Where apps are looked up.
     pub catalogue: &'a Catalogue,
     /// What it is to be called.
@@ -42,7 +42,7 @@ pub struct Order<'a> {
 
 /// How an app is reached from outside.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reach {
+pub struct Exposure {
     /// Ports of its server that lead to it.
     pub publish: Vec<PublishedPort>,
     /// Host names that lead to its server.
@@ -53,7 +53,7 @@ pub struct Reach {
     pub https: bool,
 }
 
-impl<'a> Order<'a> {
+impl<'a> Installation<'a> {
     /// The app. What is there under this name must be the same.
     pub fn app(&self) -> Result<&'a App> {
         let app = self.catalogue.find(&self.request.app)?;
@@ -71,8 +71,8 @@ impl<'a> Order<'a> {
 
     /// The kind of database asked for, which must be the one that has its data.
     fn engine(&self) -> Result<Option<Engine>> {
-        let asked = self.request.database.as_deref().map(engine).transpose()?;
-        let before = self.record.and_then(|record| parts::remembered_engine(self.catalogue, record));
+        let asked = self.request.database.as_deref().map(parse_engine).transpose()?;
+        let before = self.record.and_then(|record| parts::recorded_engine(self.catalogue, record));
         match (asked, before) {
             (Some(asked), Some(before)) if asked != before => {
                 Err(Error::conflict(format!("the data of {} is in a {before} database, not in {asked}", self.name)))
@@ -92,14 +92,14 @@ impl<'a> Order<'a> {
                 let was = if before == Origin::Packages { "packages" } else { "its makers' image" };
                 Err(Error::conflict(format!("the data of {} was made with {was}: leave --from out", part.container)))
             }
-            (Some(Origin::Packages), _) if part.app.packages.is_none() => Err(no_packages(&part.app)),
+            (Some(Origin::Packages), _) if part.app.packages.is_none() => Err(no_packages_error(&part.app)),
             (asked, before) => Ok(asked.or(before)),
         }
     }
 
     /// How the app itself is reached.
-    pub fn reach(&self) -> Result<Reach> {
-        let mut reach = Reach { publish: self.request.publish.clone(), ..Reach::default() };
+    pub fn exposure(&self) -> Result<Exposure> {
+        let mut reach = Exposure { publish: self.request.publish.clone(), ..Exposure::default() };
         let app = self.app()?;
         for range in &app.publish {
             if self.request.publish.iter().all(|asked| asked.container_ports().overlap(*range).is_none()) {
@@ -115,7 +115,7 @@ impl<'a> Order<'a> {
                 "{url} is not served: apps answer HTTP only; add --acme EMAIL or --https for a certificate"
             )));
         }
-        let (host, port) = served(url, self.domain)?;
+        let (host, port) = parse_host_and_port(url, self.domain)?;
         reach.site = host.is_some() && port.is_none();
         if reach.https && !reach.site {
             return Err(Error::usage(format!("{url} is not served: HTTPS needs a host name without a port")));
@@ -126,7 +126,13 @@ impl<'a> Order<'a> {
         let web = app.web.or_else(|| app.packaged().and_then(|packaged| packaged.web));
         let web =
             web.ok_or_else(|| Error::usage(format!("{} answers no HTTP: leave -u out", app.id)).hint("publish a port with -p"))?;
-        let bare = PublishedPort { host: port.unwrap_or(HTTP), container: web, count: 1, protocol: Protocol::Tcp, address: None };
+        let bare = PublishedPort {
+            host: port.unwrap_or(DEFAULT_HTTP_PORT),
+            container: web,
+            count: 1,
+            protocol: Protocol::Tcp,
+            address: None,
+        };
         reach.publish.extend((!reach.site).then_some(bare));
         reach.hosts.extend(host);
         Ok(reach)
@@ -134,21 +140,21 @@ impl<'a> Order<'a> {
 }
 
 /// The error for an app that cannot be made of packages.
-pub fn no_packages(app: &App) -> Error {
+pub fn no_packages_error(app: &App) -> Error {
     Error::usage(format!("{} cannot be made of packages", app.id))
         .hint("those that can: roost apps --filter packages=, or leave --from out")
 }
 
-fn engine(word: &str) -> Result<Engine> {
-    Engine::of(word).ok_or_else(|| {
+fn parse_engine(word: &str) -> Result<Engine> {
+    Engine::from_name(word).ok_or_else(|| {
         let known: Vec<&str> = Engine::ALL.into_iter().map(Engine::as_str).collect();
         Error::usage(format!("{word:?} is not a kind of database: use one of {}", known.join(", ")))
     })
 }
 
 /// The host name of an address, if it is a name, and its port.
-fn served(url: &str, domain: &str) -> Result<(Option<String>, Option<u16>)> {
-    let address = Address::parse(url).ok_or_else(|| Error::from(Problem::BadUrl { url: url.to_owned() }))?;
+fn parse_host_and_port(url: &str, domain: &str) -> Result<(Option<String>, Option<u16>)> {
+    let address = Address::parse(url).ok_or_else(|| Error::from(RequestError::BadUrl { url: url.to_owned() }))?;
     let host = address.part(UrlPart::Host);
     let is_number = host.parse::<Ipv4Addr>().is_ok();
     if !is_number {
@@ -163,7 +169,7 @@ mod tests {
 
     #[test]
     fn addresses() {
-        let of = |url: &str| served(url, "internal").map_err(|error| error.message);
+        let of = |url: &str| parse_host_and_port(url, "internal").map_err(|error| error.message);
         assert_eq!(of("blog.example"), Ok((Some("blog.example".into()), None)));
         assert_eq!(of("http://Blog.example:8080/"), Ok((Some("blog.example".into()), Some(8080))));
         assert_eq!(of("10.0.0.5"), Ok((None, None)));

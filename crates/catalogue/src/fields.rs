@@ -1,128 +1,133 @@
 //! Fields of a table, taken out one by one, so that everything that is wrong is found in one reading.
 
 use crate::{
-    line::line_of,
-    problem::{Complaint, Problems},
-    words::list,
+    line::find_field_line,
+    problem::{ValidationError, ValidationErrors},
+    words::join_and,
 };
-use api::error::sentence;
+use api::error::sanitise_message;
 use api::suggest;
 use toml::{Table, Value};
 
 /// What is wrong with a file, as it is found.
-pub struct Complaints {
+pub struct ErrorCollector {
     file: String,
-    found: Vec<Complaint>,
+    errors: Vec<ValidationError>,
 }
 
-impl Complaints {
+impl ErrorCollector {
     /// None yet.
     pub fn new(file: String) -> Self {
-        Self { file, found: Vec::new() }
+        Self { file, errors: Vec::new() }
     }
 
     /// One more.
-    pub fn say(&mut self, field: impl Into<String>, says: impl Into<String>) {
-        self.found.push(Complaint { file: self.file.clone(), line: 0, field: field.into(), says: sentence(says) });
+    pub fn add(&mut self, field: impl Into<String>, message: impl Into<String>) {
+        self.errors.push(ValidationError {
+            file: self.file.clone(),
+            line: 0,
+            field: field.into(),
+            says: sanitise_message(message),
+        });
     }
 
     /// Says of each complaint in which line of the text its field stands.
-    pub fn locate(&mut self, text: &str) {
-        for complaint in &mut self.found {
-            complaint.line = line_of(text, &complaint.field);
+    pub fn set_line_numbers(&mut self, text: &str) {
+        for error in &mut self.errors {
+            error.line = find_field_line(text, &error.field);
         }
     }
 
     /// What has been found, as the reason of a refusal.
-    pub fn refuse(self) -> Problems {
-        Problems(self.found)
+    pub fn into_errors(self) -> ValidationErrors {
+        ValidationErrors(self.errors)
     }
 
     /// The value, if there is nothing to complain about.
-    pub fn judge<T>(self, value: T) -> Result<T, Problems> {
-        if self.found.is_empty() { Ok(value) } else { Err(self.refuse()) }
+    pub fn into_result<T>(self, value: T) -> Result<T, ValidationErrors> {
+        if self.errors.is_empty() { Ok(value) } else { Err(self.into_errors()) }
     }
 }
 
 /// A table whose fields are being taken out.
-pub struct Fields {
+pub struct TableReader {
     /// What its fields' names begin with: nothing, `database.`, `settings.TOKEN.`.
-    inside: String,
+    prefix: String,
     table: Table,
-    asked: Vec<&'static str>,
+    known_fields: Vec<&'static str>,
 }
 
-impl Fields {
+impl TableReader {
     /// All fields of a table.
-    pub fn new(inside: impl Into<String>, table: Table) -> Self {
-        Self { inside: inside.into(), table, asked: Vec::new() }
+    pub fn new(prefix: impl Into<String>, table: Table) -> Self {
+        Self { prefix: prefix.into(), table, known_fields: Vec::new() }
     }
 
     /// The full name of a field.
     pub fn path(&self, name: &str) -> String {
-        format!("{}{name}", self.inside)
+        format!("{}{name}", self.prefix)
     }
 
     /// One line of text that must be there; empty when it is not.
-    pub fn line(&mut self, name: &'static str, what: &str, out: &mut Complaints) -> String {
+    pub fn required_line(&mut self, name: &'static str, what: &str, out: &mut ErrorCollector) -> String {
         let path = self.path(name);
         if !self.table.contains_key(name) {
-            self.asked.push(name);
-            out.say(&path, format!("{path} is missing: {what}"));
+            self.known_fields.push(name);
+            out.add(&path, format!("{path} is missing: {what}"));
             return String::new();
         }
         self.optional_line(name, out).unwrap_or_default()
     }
 
     /// One line of text, if it is there.
-    pub fn optional_line(&mut self, name: &'static str, out: &mut Complaints) -> Option<String> {
+    pub fn optional_line(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<String> {
         let path = self.path(name);
         let text = self.text(name, out)?;
         if text.trim().is_empty() || text.chars().any(char::is_control) {
-            out.say(&path, format!("{path} is not one line of text"));
+            out.add(&path, format!("{path} is not one line of text"));
         }
         Some(text)
     }
 
     /// A text, if it is there.
-    pub fn text(&mut self, name: &'static str, out: &mut Complaints) -> Option<String> {
-        self.take(name, "a text, in quotes", out, |value| match value {
+    pub fn text(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<String> {
+        self.read_field(name, "a text, in quotes", out, |value| match value {
             Value::String(text) => Some(text),
             _ => None,
         })
     }
 
     /// Texts; none when the field is not there.
-    pub fn texts(&mut self, name: &'static str, out: &mut Complaints) -> Option<Vec<String>> {
-        self.take(name, "texts, as in [\"a\", \"b\"]", out, |value| {
+    pub fn texts(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<Vec<String>> {
+        self.read_field(name, "texts, as in [\"a\", \"b\"]", out, |value| {
             let Value::Array(values) = value else { return None };
             values.into_iter().map(|value| value.as_str().map(str::to_owned)).collect()
         })
     }
 
     /// True or false; false when the field is not there.
-    pub fn flag(&mut self, name: &'static str, out: &mut Complaints) -> bool {
-        self.take(name, "true or false", out, |value| value.as_bool()).unwrap_or_default()
+    pub fn flag(&mut self, name: &'static str, out: &mut ErrorCollector) -> bool {
+        self.read_field(name, "true or false", out, |value| value.as_bool()).unwrap_or_default()
     }
 
     /// A whole number, if it is there.
-    pub fn number(&mut self, name: &'static str, out: &mut Complaints) -> Option<i64> {
-        self.take(name, "a whole number", out, |value| value.as_integer())
+    pub fn number(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<i64> {
+        self.read_field(name, "a whole number", out, |value| value.as_integer())
     }
 
     /// A table, if it is there.
-    pub fn table(&mut self, name: &'static str, out: &mut Complaints) -> Option<Table> {
+    pub fn table(&mut self, name: &'static str, out: &mut ErrorCollector) -> Option<Table> {
         let wanted = format!("a table, below [{}]", self.path(name));
-        self.take(name, &wanted, out, |value| match value {
+        self.read_field(name, &wanted, out, |value| match value {
             Value::Table(table) => Some(table),
             _ => None,
         })
     }
 
     /// Tables; none when the field is not there.
-    pub fn tables(&mut self, name: &'static str, out: &mut Complaints) -> Vec<Table> {
+    pub fn tables(&mut self, name: &'static str, out: &mut ErrorCollector) -> Vec<Table> {
         let wanted = format!("tables, each below [[{}]]", self.path(name));
-        let tables = self.take(name, &wanted, out, |value| {
+        let tables = self.read_field(name, &wanted, out, |value| {
             let Value::Array(values) = value else { return None };
             values.into_iter().map(|value| value.as_table().cloned()).collect::<Option<Vec<Table>>>()
         });
@@ -130,31 +135,31 @@ impl Fields {
     }
 
     /// Complains about what is left.
-    pub fn finish(self, out: &mut Complaints) {
+    pub fn finish(self, out: &mut ErrorCollector) {
         for name in self.table.keys() {
             let path = self.path(name);
-            let meant = match suggest::nearest(name, self.asked.iter().copied()) {
+            let meant = match suggest::nearest(name, self.known_fields.iter().copied()) {
                 Some(near) => format!("did you mean {near}?"),
-                None => format!("known are {}", list(&self.asked)),
+                None => format!("known are {}", join_and(&self.known_fields)),
             };
-            out.say(&path, format!("there is no field {path}: {meant}"));
+            out.add(&path, format!("there is no field {path}: {meant}"));
         }
     }
 
-    fn take<T>(
+    fn read_field<T>(
         &mut self,
         name: &'static str,
         wanted: &str,
-        out: &mut Complaints,
+        out: &mut ErrorCollector,
         read: impl FnOnce(Value) -> Option<T>,
     ) -> Option<T> {
-        self.asked.push(name);
+        self.known_fields.push(name);
         let value = self.table.remove(name)?;
         let kind = value.type_str();
         let taken = read(value);
         if taken.is_none() {
             let path = self.path(name);
-            out.say(&path, format!("{path} cannot be this {kind}: write {wanted}"));
+            out.add(&path, format!("{path} cannot be this {kind}: write {wanted}"));
         }
         taken
     }

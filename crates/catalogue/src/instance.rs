@@ -3,7 +3,7 @@
 use crate::{
     address::Address,
     app::{App, Check, Port, Source},
-    problem::Problem,
+    problem::RequestError,
     request::Request,
     resolve::Resolver,
 };
@@ -50,13 +50,14 @@ impl fmt::Debug for Instance {
 }
 
 /// Turns an app into what is run. `secrets` gives so many random characters of letters and digits.
-pub fn instantiate(app: &App, request: &Request, secrets: &mut dyn FnMut(usize) -> String) -> Result<Instance, Problem> {
+pub fn instantiate(app: &App, request: &Request, secrets: &mut dyn FnMut(usize) -> String) -> Result<Instance, RequestError> {
     check_settings(app, request)?;
     check_database(app, request)?;
     if let Some(need) = app.needs.iter().find(|need| !request.needs.contains_key(*need)) {
-        return Err(Problem::MissingNeed { app: app.id.clone(), need: need.clone() });
+        return Err(RequestError::MissingNeed { app: app.id.clone(), need: need.clone() });
     }
-    let address = request.url.as_deref().map(|url| Address::parse(url).ok_or_else(|| Problem::BadUrl { url: url.to_owned() }));
+    let address =
+        request.url.as_deref().map(|url| Address::parse(url).ok_or_else(|| RequestError::BadUrl { url: url.to_owned() }));
     let mut resolver = Resolver::new(app, request, address.transpose()?, secrets);
     let mut instance = Instance {
         image: app.image.clone(),
@@ -65,10 +66,10 @@ pub fn instantiate(app: &App, request: &Request, secrets: &mut dyn FnMut(usize) 
         secrets: BTreeSet::new(),
         ports: app.ports.clone(),
         volumes: app.volumes.clone(),
-        check: probe(app),
+        check: health_probe(app),
     };
     for name in app.settings.keys() {
-        let Some(value) = resolver.setting(name)? else { continue };
+        let Some(value) = resolver.resolve_setting(name)? else { continue };
         if value.secret {
             instance.secrets.insert(name.clone());
         }
@@ -78,15 +79,15 @@ pub fn instantiate(app: &App, request: &Request, secrets: &mut dyn FnMut(usize) 
 }
 
 /// Only settings it has, only values one can have, and all that must be given.
-fn check_settings(app: &App, request: &Request) -> Result<(), Problem> {
+fn check_settings(app: &App, request: &Request) -> Result<(), RequestError> {
     let known = || app.settings.keys().map(String::as_str);
     for (setting, value) in &request.settings {
         if !app.settings.contains_key(setting) {
             let near = suggest::nearest(setting, known()).map(str::to_owned);
-            return Err(Problem::UnknownSetting { app: app.id.clone(), setting: setting.clone(), near });
+            return Err(RequestError::UnknownSetting { app: app.id.clone(), setting: setting.clone(), near });
         }
         if value.contains('\0') || value.len() > limits::ENV_VALUE {
-            return Err(Problem::BadValue { setting: setting.clone(), most: limits::ENV_VALUE });
+            return Err(RequestError::BadValue { setting: setting.clone(), most: limits::ENV_VALUE });
         }
     }
     let engine = request.database.as_ref().map(|database| database.engine);
@@ -100,22 +101,22 @@ fn check_settings(app: &App, request: &Request) -> Result<(), Problem> {
     }
     let settings = missing.iter().map(|(name, _)| (*name).clone()).collect();
     let about = missing.iter().filter_map(|(name, setting)| Some(format!("{name}: {}", setting.about.as_ref()?))).collect();
-    Err(Problem::MissingSettings { app: app.id.clone(), settings, about })
+    Err(RequestError::MissingSettings { app: app.id.clone(), settings, about })
 }
 
 /// A database it can use, or none if it does without.
-fn check_database(app: &App, request: &Request) -> Result<(), Problem> {
+fn check_database(app: &App, request: &Request) -> Result<(), RequestError> {
     let possible = app.database.as_ref().map(|database| database.engines.clone()).unwrap_or_default();
     match (&request.database, &app.database) {
         (Some(given), _) if !possible.contains(&given.engine) => {
-            Err(Problem::WrongEngine { app: app.id.clone(), engine: given.engine, possible })
+            Err(RequestError::WrongEngine { app: app.id.clone(), engine: given.engine, possible })
         }
-        (None, Some(wanted)) if !wanted.optional => Err(Problem::MissingDatabase { app: app.id.clone(), possible }),
+        (None, Some(wanted)) if !wanted.optional => Err(RequestError::MissingDatabase { app: app.id.clone(), possible }),
         _ => Ok(()),
     }
 }
 
-fn probe(app: &App) -> Option<Probe> {
+fn health_probe(app: &App) -> Option<Probe> {
     Some(match app.check.as_ref()? {
         Check::Http(path) => Probe::http(app.web?, path),
         Check::Tcp(port) => Probe::Tcp(*port),

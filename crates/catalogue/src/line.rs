@@ -4,21 +4,21 @@ use toml::de::{DeTable, DeValue};
 
 /// The line of a field, from 1: of `ports.1` that of the second port. The line of what is around it when it is not there; 0 when
 /// nothing is around it, or the file is not TOML.
-pub fn line_of(text: &str, field: &str) -> usize {
+pub fn find_field_line(text: &str, field: &str) -> usize {
     let Ok(table) = DeTable::parse(text) else { return 0 };
-    match offset(table.get_ref(), field) {
+    match find_field_offset(table.get_ref(), field) {
         Some(offset) => text.get(..offset).unwrap_or_default().matches('\n').count() + 1,
         None => 0,
     }
 }
 
-fn offset(table: &DeTable<'_>, field: &str) -> Option<usize> {
+fn find_field_offset(table: &DeTable<'_>, field: &str) -> Option<usize> {
     // Names of settings may have dots themselves: the longest that fits is meant.
-    let mut fits: Vec<_> = table.iter().filter_map(|(key, value)| Some((key, value, below(field, key.get_ref())?))).collect();
+    let mut fits: Vec<_> = table.iter().filter_map(|(key, value)| Some((key, value, strip_key(field, key.get_ref())?))).collect();
     fits.sort_by_key(|(_, _, rest)| rest.len());
     let (key, value, rest) = fits.first()?;
     let inner = match value.get_ref() {
-        DeValue::Table(table) => offset(table, rest),
+        DeValue::Table(table) => find_field_offset(table, rest),
         DeValue::Array(items) => rest.parse::<usize>().ok().and_then(|index| Some(items.get(index)?.span().start)),
         _ => None,
     };
@@ -26,7 +26,7 @@ fn offset(table: &DeTable<'_>, field: &str) -> Option<usize> {
 }
 
 /// What of a field's path comes after this key.
-fn below<'a>(field: &'a str, key: &str) -> Option<&'a str> {
+fn strip_key<'a>(field: &'a str, key: &str) -> Option<&'a str> {
     let rest = field.strip_prefix(key)?;
     if rest.is_empty() { Some(rest) } else { rest.strip_prefix('.') }
 }
@@ -50,8 +50,8 @@ mod tests {
             ("home", 0),
             ("", 0),
         ] {
-            assert_eq!(line_of(text, field), line, "{field}");
+            assert_eq!(find_field_line(text, field), line, "{field}");
         }
-        assert_eq!(line_of("a = = b", "a"), 0);
+        assert_eq!(find_field_line("a = = b", "a"), 0);
     }
 }

@@ -7,11 +7,11 @@ use sha2::{Digest as _, Sha256};
 use std::{collections::BTreeMap, fmt::Write as _};
 
 /// Characters of an image's tag.
-const TAG: usize = 12;
+const TAG_LENGTH: usize = 12;
 
 /// Installs what follows. Lists and archives of packages are kept beside the images, for the next app. No package starts a service while
 /// it is installed (invoke-rc.d(8), `policy-rc.d`), and none waits for the disk: the image is made to last once it is whole.
-const INSTALL: &str = "RUN --mount=type=cache,id=apt-lists,target=/var/lib/apt/lists,sharing=locked \
+const INSTALL_STEP: &str = "RUN --mount=type=cache,id=apt-lists,target=/var/lib/apt/lists,sharing=locked \
     --mount=type=cache,id=apt-archives,target=/var/cache/apt,sharing=locked \
     printf '#!/bin/sh\\nexit 101\\n' > /usr/sbin/policy-rc.d && chmod 755 /usr/sbin/policy-rc.d && \
     apt-get update -q && DEBIAN_FRONTEND=noninteractive \
@@ -23,9 +23,9 @@ impl Packages {
     /// The supported releases. The first is the default on every server, because the release decides the major version of a database.
     pub const RELEASES: [&str; 2] = ["bookworm", "trixie"];
     /// Directory of the files in what the recipe copies from.
-    const FILES: &str = "files";
+    const FILES_DIR: &str = "files";
     /// The same for the files of the compile stage.
-    const SOURCES: &str = "sources";
+    const SOURCES_DIR: &str = "sources";
 
     /// Name of the base: the smallest system there is of the release, with its package manager.
     pub const BASE: &str = "packages/debian:bookworm";
@@ -34,7 +34,7 @@ impl Packages {
     pub fn image(&self, app: &str) -> String {
         let sources = self.compile.iter().flat_map(|compile| &compile.files);
         let files = self.files.iter().chain(sources).flat_map(|(path, content)| [path.clone(), content.clone()]);
-        let image = tag(&[self.recipe()].into_iter().chain(files).collect::<Vec<_>>());
+        let image = digest_tag(&[self.recipe()].into_iter().chain(files).collect::<Vec<_>>());
         if self.release == Self::RELEASES[0] {
             format!("app/{app}:{image}")
         } else {
@@ -49,7 +49,7 @@ impl Packages {
 
     /// The recipe that makes the image.
     pub fn recipe(&self) -> String {
-        self.recipe_with(INSTALL)
+        self.recipe_with(INSTALL_STEP)
     }
 
     /// The recipe in which `install` begins each step that installs packages.
@@ -59,7 +59,7 @@ impl Packages {
             Some(compile) => compile.stages(&own, install),
             None => format!("FROM {}\n{own}\n", Self::BASE),
         };
-        text += &steps(Self::FILES, &self.files, &self.run);
+        text += &copy_and_run_steps(Self::FILES_DIR, &self.files, &self.run);
         // Writing to a string cannot fail.
         if let Some(signal) = &self.stop_signal {
             let _ = writeln!(text, "STOPSIGNAL {signal}");
@@ -76,24 +76,24 @@ impl Packages {
         let compile = self.compile.iter().flat_map(|compile| &compile.run);
         let lines: Vec<&str> = self.run.iter().chain(compile).map(String::as_str).collect();
         let id = format!("roost-server-apt.{}", hex::encode(Sha256::digest(lines.join("\n"))));
-        (self.recipe_with(&INSTALL.replacen("RUN ", &format!("RUN --mount=type=secret,id={id} "), 1)), id)
+        (self.recipe_with(&INSTALL_STEP.replacen("RUN ", &format!("RUN --mount=type=secret,id={id} "), 1)), id)
     }
 
     /// What the recipe copies from: relative paths and contents.
     pub fn context(&self) -> Vec<(String, Vec<u8>)> {
-        let sources = self.compile.iter().flat_map(|compile| &compile.files).map(|file| (Self::SOURCES, file));
-        let all = self.files.iter().map(|file| (Self::FILES, file)).chain(sources);
+        let sources = self.compile.iter().flat_map(|compile| &compile.files).map(|file| (Self::SOURCES_DIR, file));
+        let all = self.files.iter().map(|file| (Self::FILES_DIR, file)).chain(sources);
         all.map(|(folder, (path, content))| (format!("{folder}{path}"), content.clone().into_bytes())).collect()
     }
 }
 
 impl Compile {
     /// Holds the archives of `unpack`.
-    const ARCHIVES: &str = "/usr/src/roost";
+    const ARCHIVES_DIR: &str = "/usr/src/roost";
 
     /// The stages that install the app's packages with `own`, compile on top of them, and begin the image with the result.
     fn stages(&self, own: &str, install: &str) -> String {
-        let (base, archives) = (Packages::BASE, Self::ARCHIVES);
+        let (base, archives) = (Packages::BASE, Self::ARCHIVES_DIR);
         let (download, unpack) = if self.unpack.is_empty() {
             (String::new(), String::new())
         } else {
@@ -105,7 +105,7 @@ impl Compile {
                 format!("RUN for archive in {archives}/*.deb; do dpkg -x \"$archive\" / || exit; done\n"),
             )
         };
-        let (tools, steps) = (self.install.join(" "), steps(Packages::SOURCES, &self.files, &self.run));
+        let (tools, steps) = (self.install.join(" "), copy_and_run_steps(Packages::SOURCES_DIR, &self.files, &self.run));
         format!(
             "FROM {base} AS installed\n{own}{download}\nFROM installed AS compiled\n{install} {tools}\n{unpack}{steps}\
              FROM installed\nCOPY --from=compiled /out/ /\n"
@@ -114,21 +114,21 @@ impl Compile {
 }
 
 /// The steps that copy files from a folder of the context and then run commands.
-fn steps(folder: &str, files: &BTreeMap<String, String>, run: &[String]) -> String {
+fn copy_and_run_steps(directory: &str, files: &BTreeMap<String, String>, run: &[String]) -> String {
     let copy = |(path, content): (&String, &String)| {
-        format!("COPY --chmod={} {folder}{path} {path}\n", if content.starts_with("#!") { 755 } else { 644 })
+        format!("COPY --chmod={} {directory}{path} {path}\n", if content.starts_with("#!") { 755 } else { 644 })
     };
     files.iter().map(copy).chain(run.iter().map(|line| format!("RUN {line}\n"))).collect()
 }
 
 /// The first digits of a digest of these texts.
-fn tag(texts: &[String]) -> String {
+fn digest_tag(texts: &[String]) -> String {
     let mut hash = Sha256::new();
     for text in texts {
         hash.update(text.len().to_be_bytes());
         hash.update(text.as_bytes());
     }
-    hex::encode(hash.finalize()).chars().take(TAG).collect()
+    hex::encode(hash.finalize()).chars().take(TAG_LENGTH).collect()
 }
 
 #[cfg(test)]
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(
             packages.recipe(),
             format!(
-                "FROM packages/debian:bookworm\n{INSTALL} nginx-light\nCOPY --chmod=755 files/bin/start /bin/start\n\
+                "FROM packages/debian:bookworm\n{INSTALL_STEP} nginx-light\nCOPY --chmod=755 files/bin/start /bin/start\n\
                  COPY --chmod=644 files/etc/a.conf /etc/a.conf\nRUN echo \"hi\" > /x\nSTOPSIGNAL SIGINT\n\
                  CMD [\"/bin/start\", \"a \\\"b\\\"\"]\n"
             )
@@ -162,7 +162,7 @@ mod tests {
         let granted: Vec<&str> = text.lines().filter(|line| line.contains(&secret)).collect();
         assert!(granted.len() == 1 && granted[0].ends_with(" nginx-light"), "{text}");
         let image = packages.image("x");
-        assert!(image.starts_with("app/x:") && image.len() == "app/x:".len() + TAG);
+        assert!(image.starts_with("app/x:") && image.len() == "app/x:".len() + TAG_LENGTH);
         for other in [
             Packages { release: "trixie", ..packages.clone() },
             Packages { files: BTreeMap::new(), ..packages.clone() },
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn the_compiler_stays_out_of_the_image() {
-        let catalogue = crate::Catalogue::compiled().unwrap();
+        let catalogue = crate::Catalogue::builtin().unwrap();
         let mut packages = catalogue.get("nginx").unwrap().packages.clone().unwrap();
         let (text, secret) = packages.recipe_for_server();
         let granted: Vec<&str> = text.lines().filter(|line| line.contains(&secret)).collect();

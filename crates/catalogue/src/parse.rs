@@ -11,91 +11,91 @@ mod settings;
 use crate::problem::file_name;
 use crate::{
     app::App,
-    fields::{Complaints, Fields},
-    problem::Problems,
+    fields::{ErrorCollector, TableReader},
+    problem::ValidationErrors,
 };
 use std::collections::BTreeSet;
 use toml::Table;
 
 /// Longest file that is read: a page or two is usual.
-const FILE_BYTES: usize = 64 * 1024;
+const MAX_FILE_BYTES: usize = 64 * 1024;
 
 /// Reads the file `apps/<id>.toml`. What is refused is refused with everything that is wrong with it.
-pub fn parse(id: &str, text: &str) -> Result<App, Problems> {
-    let mut out = Complaints::new(file_name(id));
+pub fn parse(id: &str, text: &str) -> Result<App, ValidationErrors> {
+    let mut out = ErrorCollector::new(file_name(id));
     if let Err(error) = api::Name::parse("valid app", id) {
-        out.say("", error.message);
+        out.add("", error.message);
     }
-    match table(text, &mut out) {
+    match parse_toml(text, &mut out) {
         Some(table) => {
-            let app = app(id, table, &mut out);
-            out.locate(text);
-            out.judge(app)
+            let app = parse_app(id, table, &mut out);
+            out.set_line_numbers(text);
+            out.into_result(app)
         }
-        None => Err(out.refuse()),
+        None => Err(out.into_errors()),
     }
 }
 
-fn table(text: &str, out: &mut Complaints) -> Option<Table> {
-    if text.len() > FILE_BYTES {
-        out.say("", format!("the file has {} bytes: at most {FILE_BYTES}", text.len()));
+fn parse_toml(text: &str, out: &mut ErrorCollector) -> Option<Table> {
+    if text.len() > MAX_FILE_BYTES {
+        out.add("", format!("the file has {} bytes: at most {MAX_FILE_BYTES}", text.len()));
         return None;
     }
     text.parse::<Table>()
         .map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             let line = before.matches('\n').count() + 1;
-            out.say("", format!("line {line} is not TOML: {}", error.message().replace('\n', ", ")));
+            out.add("", format!("line {line} is not TOML: {}", error.message().replace('\n', ", ")));
         })
         .ok()
 }
 
-fn app(id: &str, table: Table, out: &mut Complaints) -> App {
-    let mut fields = Fields::new("", table);
+fn parse_app(id: &str, table: Table, out: &mut ErrorCollector) -> App {
+    let mut fields = TableReader::new("", table);
     let mut app = App {
         id: id.to_owned(),
-        title: fields.line("title", "its name as its makers write it", out),
-        summary: fields.line("summary", "what it is for, in one line", out),
-        category: fields.line("category", "the shelf it stands on", out),
-        home: facts::home(&mut fields, out),
-        licence: fields.line("licence", "an SPDX expression, as in MIT, or words", out),
-        image: facts::image(&mut fields, out),
-        web: facts::web(&mut fields, out),
-        ports: facts::ports(&mut fields, out),
-        publish: facts::publish(&mut fields, out),
-        volumes: facts::volumes(&mut fields, out),
-        known: fields.line("known", "where these facts are from", out),
+        title: fields.required_line("title", "its name as its makers write it", out),
+        summary: fields.required_line("summary", "what it is for, in one line", out),
+        category: fields.required_line("category", "the shelf it stands on", out),
+        home: facts::parse_home(&mut fields, out),
+        licence: fields.required_line("licence", "an SPDX expression, as in MIT, or words", out),
+        image: facts::parse_image(&mut fields, out),
+        web: facts::parse_web_port(&mut fields, out),
+        ports: facts::parse_ports(&mut fields, out),
+        publish: facts::parse_publish(&mut fields, out),
+        volumes: facts::parse_volumes(&mut fields, out),
+        provenance: fields.required_line("known", "where these facts are from", out),
         notes: fields.optional_line("notes", out),
-        command: facts::command(&mut fields, "command", out),
+        command: facts::parse_command(&mut fields, "command", out),
         url_optional: false,
-        database: database::database(&mut fields, out),
-        needs: needs(&mut fields, out),
-        settings: settings::settings(&mut fields, out),
-        check: check::check(&mut fields, out),
-        serves: None,
+        database: database::parse_database(&mut fields, out),
+        needs: parse_needs(&mut fields, out),
+        settings: settings::parse_settings(&mut fields, out),
+        check: check::parse_check(&mut fields, out),
+        provider: None,
         packages: None,
     };
-    app.serves = serves::serves(&mut fields, &app, out);
-    app.packages = packages::packages(&mut fields, out);
+    app.provider = serves::parse_serves(&mut fields, &app, out);
+    app.packages = packages::parse_packages(&mut fields, out);
     let url = fields.optional_line("url", out);
     fields.finish(out);
-    app.url_optional = references::url(&app, url.as_deref(), out);
-    facts::ports_agree("", &app, out);
+    app.url_optional = references::parse_url_optional(&app, url.as_deref(), out);
+    facts::validate_ports("", &app, out);
     if let Some(packaged) = app.packaged().filter(|packaged| (packaged.web, &packaged.check) != (app.web, &app.check)) {
-        facts::ports_agree("packages.", &packaged, out);
+        facts::validate_ports("packages.", &packaged, out);
     }
-    references::check(&app, out);
+    references::validate(&app, out);
     app
 }
 
-fn needs(fields: &mut Fields, out: &mut Complaints) -> BTreeSet<String> {
+fn parse_needs(fields: &mut TableReader, out: &mut ErrorCollector) -> BTreeSet<String> {
     let mut needs = BTreeSet::new();
     for table in fields.tables("needs", out) {
-        let mut fields = Fields::new("needs.", table);
-        let app = fields.line("app", "which app of the catalogue", out);
+        let mut fields = TableReader::new("needs.", table);
+        let app = fields.required_line("app", "which app of the catalogue", out);
         fields.finish(out);
         if !app.is_empty() && !needs.insert(app.clone()) {
-            out.say("needs.app", format!("{app} is needed twice: once is enough"));
+            out.add("needs.app", format!("{app} is needed twice: once is enough"));
         }
     }
     needs

@@ -2,15 +2,15 @@
 
 use crate::{
     app::Engine,
-    words::{choice, list},
+    words::{join_and, join_or},
 };
 use api::{Error, Kind};
 use std::fmt;
 
 /// One thing that is wrong with a file, and what would be right.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-#[error("{file}{}: {says}", place(*line))]
-pub struct Complaint {
+#[error("{file}{}: {says}", line_suffix(*line))]
+pub struct ValidationError {
     /// `apps/wordpress.toml`.
     pub file: String,
     /// Where in it, from 1; 0 when it is the whole file.
@@ -21,28 +21,28 @@ pub struct Complaint {
     pub says: String,
 }
 
-fn place(line: usize) -> String {
+fn line_suffix(line: usize) -> String {
     if line == 0 { String::new() } else { format!(", line {line}") }
 }
 
 /// Everything that is wrong with one file or several. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problems(pub Vec<Complaint>);
+pub struct ValidationErrors(pub Vec<ValidationError>);
 
-impl fmt::Display for Problems {
+impl fmt::Display for ValidationErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, complaint) in self.0.iter().enumerate() {
+        for (index, error) in self.0.iter().enumerate() {
             let separator = if index == 0 { "" } else { "\n" };
-            write!(f, "{separator}{complaint}")?;
+            write!(f, "{separator}{error}")?;
         }
         Ok(())
     }
 }
 
-impl std::error::Error for Problems {}
+impl std::error::Error for ValidationErrors {}
 
-impl From<Problems> for Error {
-    fn from(problems: Problems) -> Self {
+impl From<ValidationErrors> for Error {
+    fn from(problems: ValidationErrors) -> Self {
         let mut lines = problems.0.iter().map(ToString::to_string);
         let first = lines.next().unwrap_or_else(|| "the catalogue is wrong".to_owned());
         Self { details: lines.collect(), ..Self::usage(first) }
@@ -51,7 +51,7 @@ impl From<Problems> for Error {
 
 /// Why an app cannot be made as asked for.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Problem {
+pub enum RequestError {
     /// The catalogue has no such app.
     #[error("there is no app {id}")]
     UnknownApp {
@@ -71,7 +71,7 @@ pub enum Problem {
         near: Option<String>,
     },
     /// Settings that must be given are not.
-    #[error("{app} must be told {}: give each with -s, as in -s {}=…", list(settings), first(settings))]
+    #[error("{app} must be told {}: give each with -s, as in -s {}=…", join_and(settings), first_or_empty(settings))]
     MissingSettings {
         /// The app.
         app: String,
@@ -101,7 +101,7 @@ pub enum Problem {
         url: String,
     },
     /// It needs a database, and there is none.
-    #[error("{app} needs a database: {}", engines(possible))]
+    #[error("{app} needs a database: {}", describe_engines(possible))]
     MissingDatabase {
         /// The app.
         app: String,
@@ -109,7 +109,7 @@ pub enum Problem {
         possible: Vec<Engine>,
     },
     /// It cannot use this kind of database.
-    #[error("{app} cannot use {engine}: {}", engines(possible))]
+    #[error("{app} cannot use {engine}: {}", describe_engines(possible))]
     WrongEngine {
         /// The app.
         app: String,
@@ -128,27 +128,27 @@ pub enum Problem {
     },
 }
 
-impl From<Problem> for Error {
-    fn from(problem: Problem) -> Self {
-        let kind = if matches!(problem, Problem::UnknownApp { .. }) { Kind::NotFound } else { Kind::Usage };
+impl From<RequestError> for Error {
+    fn from(problem: RequestError) -> Self {
+        let kind = if matches!(problem, RequestError::UnknownApp { .. }) { Kind::NotFound } else { Kind::Usage };
         let error = Self::new(kind, problem.to_string());
         match problem {
-            Problem::UnknownApp { near, .. } if !near.is_empty() => error.hint(format!("did you mean {}?", near.join(", "))),
-            Problem::UnknownApp { .. } => error.hint("see: roost apps"),
-            Problem::UnknownSetting { near: Some(near), .. } => error.hint(format!("did you mean {near}?")),
-            Problem::MissingSettings { about, .. } => Self { details: about, ..error },
+            RequestError::UnknownApp { near, .. } if !near.is_empty() => error.hint(format!("did you mean {}?", near.join(", "))),
+            RequestError::UnknownApp { .. } => error.hint("see: roost apps"),
+            RequestError::UnknownSetting { near: Some(near), .. } => error.hint(format!("did you mean {near}?")),
+            RequestError::MissingSettings { about, .. } => Self { details: about, ..error },
             _ => error,
         }
     }
 }
 
-fn first(words: &[String]) -> &str {
+fn first_or_empty(words: &[String]) -> &str {
     words.first().map_or("", String::as_str)
 }
 
-fn engines(possible: &[Engine]) -> String {
+fn describe_engines(possible: &[Engine]) -> String {
     let words: Vec<&str> = possible.iter().map(|engine| engine.as_str()).collect();
-    if words.is_empty() { "it uses no database".to_owned() } else { choice(&words) }
+    if words.is_empty() { "it uses no database".to_owned() } else { join_or(&words) }
 }
 
 /// What the file of an app is called.

@@ -10,12 +10,12 @@ mod wrong;
 use crate::{Catalogue, DatabaseAccess, Engine};
 
 /// The catalogue that is compiled in; says what is wrong with it when it is.
-fn compiled() -> Catalogue {
-    Catalogue::compiled().unwrap_or_else(|problems| panic!("{problems}"))
+fn builtin_catalogue() -> Catalogue {
+    Catalogue::builtin().unwrap_or_else(|problems| panic!("{problems}"))
 }
 
 /// Secrets that can be told apart: `a…`, `b…`.
-fn letters() -> impl FnMut(usize) -> String {
+fn fake_secrets() -> impl FnMut(usize) -> String {
     let mut next = b'a'..=b'z';
     move |length| char::from(next.next().unwrap_or(b'z')).to_string().repeat(length)
 }

@@ -1,11 +1,11 @@
 //! Text of a setting with references in it: `${database.host}:${database.port}`.
 
-use crate::words::choice;
+use crate::words::join_or;
 use std::fmt;
 
 /// Text in pieces: some as written, some to be filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Text(pub Vec<Piece>);
+pub struct Template(pub Vec<Piece>);
 
 /// A piece of a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ const DATABASE_PARTS: [(&str, DatabasePart); 7] = [
     ("url", DatabasePart::Url),
 ];
 
-impl Text {
+impl Template {
     /// Takes a text apart; says what is wrong with a reference that is none.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut pieces = Vec::new();
@@ -108,8 +108,8 @@ impl Reference {
         match (head, tail) {
             ("name", None) => Ok(Self::Name),
             ("url", None) => Ok(Self::Url(UrlPart::Whole)),
-            ("url", Some(part)) => Ok(Self::Url(named(inside, part, &URL_PARTS)?)),
-            ("database", Some(part)) => Ok(Self::Database(named(inside, part, &DATABASE_PARTS)?)),
+            ("url", Some(part)) => Ok(Self::Url(parse_part(inside, part, &URL_PARTS)?)),
+            ("database", Some(part)) => Ok(Self::Database(parse_part(inside, part, &DATABASE_PARTS)?)),
             ("secret", Some(setting)) => Ok(Self::Secret(setting.to_owned())),
             ("setting", Some(setting)) => Ok(Self::Setting(setting.to_owned())),
             ("needs", Some(need)) => match need.strip_suffix(".host") {
@@ -121,10 +121,10 @@ impl Reference {
     }
 }
 
-fn named<T: Copy>(inside: &str, part: &str, parts: &[(&str, T)]) -> Result<T, String> {
+fn parse_part<T: Copy>(inside: &str, part: &str, parts: &[(&str, T)]) -> Result<T, String> {
     let found = parts.iter().find(|(word, _)| *word == part).map(|(_, part)| *part);
     let words: Vec<&str> = parts.iter().map(|(word, _)| *word).collect();
-    found.ok_or_else(|| format!("${{{inside}}} leads nowhere: after the dot comes {}", choice(&words)))
+    found.ok_or_else(|| format!("${{{inside}}} leads nowhere: after the dot comes {}", join_or(&words)))
 }
 
 impl fmt::Display for Reference {
@@ -132,8 +132,8 @@ impl fmt::Display for Reference {
         match self {
             Self::Name => f.write_str("${name}"),
             Self::Url(UrlPart::Whole) => f.write_str("${url}"),
-            Self::Url(part) => write!(f, "${{url.{}}}", word_of(*part, &URL_PARTS)),
-            Self::Database(part) => write!(f, "${{database.{}}}", word_of(*part, &DATABASE_PARTS)),
+            Self::Url(part) => write!(f, "${{url.{}}}", part_name(*part, &URL_PARTS)),
+            Self::Database(part) => write!(f, "${{database.{}}}", part_name(*part, &DATABASE_PARTS)),
             Self::Need(app) => write!(f, "${{needs.{app}.host}}"),
             Self::Secret(setting) => write!(f, "${{secret.{setting}}}"),
             Self::Setting(setting) => write!(f, "${{setting.{setting}}}"),
@@ -141,11 +141,11 @@ impl fmt::Display for Reference {
     }
 }
 
-fn word_of<T: PartialEq>(part: T, parts: &[(&'static str, T)]) -> &'static str {
+fn part_name<T: PartialEq>(part: T, parts: &[(&'static str, T)]) -> &'static str {
     parts.iter().find(|(_, known)| *known == part).map_or("", |(word, _)| word)
 }
 
-impl fmt::Display for Text {
+impl fmt::Display for Template {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for piece in &self.0 {
             match piece {
@@ -171,13 +171,13 @@ mod tests {
             "${name} ${needs.redis.host}",
             "${secret.A}${setting.discovery.type}",
         ] {
-            assert_eq!(Text::parse(text).unwrap().to_string(), text);
+            assert_eq!(Template::parse(text).unwrap().to_string(), text);
         }
     }
 
     #[test]
-    fn what_leads_nowhere_is_said() {
-        let says = |text| Text::parse(text).unwrap_err();
+    fn invalid_references_are_reported() {
+        let says = |text| Template::parse(text).unwrap_err();
         assert_eq!(says("a ${name"), "\"a ${name\" has a ${ without its }");
         assert_eq!(says("${nam}"), "${nam} leads nowhere: refer to name, url, database, needs, secret or setting");
         assert_eq!(says("${}"), "${} leads nowhere: refer to name, url, database, needs, secret or setting");

@@ -42,7 +42,7 @@ pub enum Command {
     Freeze(container::PowerArgs),
     Unfreeze(container::UnfreezeArgs),
     Wait(wait::WaitArgs),
-    Port(wait::PortsOfArgs),
+    Port(wait::PortCommandArgs),
     Kill(container::KillArgs),
     Rm(container::RemoveArgs),
     Prune(prune::PruneArgs),
@@ -51,7 +51,7 @@ pub enum Command {
     Commit(commit::CommitArgs),
     Clone(commit::CloneArgs),
     #[command(flatten)]
-    Transfers(transfer::Verbs),
+    Transfers(transfer::TransferCommands),
     Snapshot(commit::SnapshotArgs),
     Set(system::SetArgs),
     Exec(stream::ExecArgs),
@@ -82,7 +82,7 @@ pub enum Command {
     #[command(subcommand)]
     Registry(Deferred<registry::RegistryCommand>),
     #[command(flatten)]
-    Noun(noun::Nouns),
+    Noun(noun::ResourceCommand),
     /// Give a container a fixed IP address
     #[command(subcommand)]
     Ip(Deferred<ip::IpCommand>),
@@ -193,7 +193,7 @@ pub struct UpArgs {
     pub domain: String,
     /// How the containers of several servers reach each other
     #[arg(long, value_enum, default_value = "vxlan", value_name = "TYPE")]
-    pub network: FirstNetwork,
+    pub network: DefaultNetworkType,
     /// Give containers of the cluster's own network IPv6 addresses too
     #[arg(long)]
     pub ipv6: bool,
@@ -201,7 +201,7 @@ pub struct UpArgs {
 
 /// Types that the cluster's own network can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum FirstNetwork {
+pub enum DefaultNetworkType {
     /// In packets between the servers, which others on their way can read
     Vxlan,
     /// The same for what clients send; containers reach each other by routes, for servers on one link
@@ -212,7 +212,7 @@ pub enum FirstNetwork {
     Wireguard,
 }
 
-impl FirstNetwork {
+impl DefaultNetworkType {
     /// As the cluster remembers it.
     pub const fn kind(self) -> NetworkType {
         match self {
@@ -256,17 +256,17 @@ pub enum SandboxVerb {
         servers: u16,
         /// How containers of several servers reach each other
         #[arg(long, value_enum, default_value = "vxlan", value_name = "TYPE")]
-        network: FirstNetwork,
+        network: DefaultNetworkType,
         /// Give containers of the cluster's own network IPv6 addresses too
         #[arg(long)]
         ipv6: bool,
         #[command(flatten)]
-        which: Which,
+        which: SandboxNameArgs,
     },
     /// Remove a sandbox and everything in it, also one that crashed
     ///
     /// Example: roost sandbox down
-    Down(Which),
+    Down(SandboxNameArgs),
     /// List sandboxes and their servers
     ///
     /// Example: roost sandbox list
@@ -281,7 +281,7 @@ pub enum SandboxVerb {
     /// Example: roost sandbox enter s2 -- ip addr
     Enter {
         #[command(flatten)]
-        which: Which,
+        which: SandboxNameArgs,
         /// s1, s2, … or outside
         server: String,
         /// Program and arguments
@@ -291,25 +291,25 @@ pub enum SandboxVerb {
     /// Pull a server's network cable
     ///
     /// Example: roost sandbox cut s2
-    Cut(One),
+    Cut(SandboxServerArgs),
     /// Put the cable back, and end what `slow` began
     ///
     /// Example: roost sandbox heal s2
-    Heal(One),
+    Heal(SandboxServerArgs),
     /// Power a server off at once
     ///
     /// Example: roost sandbox kill s2
-    Kill(One),
+    Kill(SandboxServerArgs),
     /// Power a server on again
     ///
     /// Example: roost sandbox start s2
-    Start(One),
+    Start(SandboxServerArgs),
     /// Make a server's network slow and lossy until healed
     ///
     /// Example: roost sandbox slow s2 --delay 200ms --loss 5
     Slow {
         #[command(flatten)]
-        one: One,
+        one: SandboxServerArgs,
         /// Added to each round trip
         #[arg(long, default_value = "200ms")]
         delay: Span,
@@ -321,7 +321,7 @@ pub enum SandboxVerb {
 
 /// Which sandbox.
 #[derive(Args, Clone)]
-pub struct Which {
+pub struct SandboxNameArgs {
     /// Name of the sandbox
     #[arg(long = "name", default_value = "default")]
     pub sandbox: String,
@@ -329,9 +329,9 @@ pub struct Which {
 
 /// One server of a sandbox.
 #[derive(Args, Clone)]
-pub struct One {
+pub struct SandboxServerArgs {
     #[command(flatten)]
-    pub which: Which,
+    pub which: SandboxNameArgs,
     /// s1, s2, …
     pub server: String,
 }

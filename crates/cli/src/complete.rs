@@ -7,29 +7,31 @@ use clap::{Arg, Command, builder::StyledStr};
 use std::{ffi::OsString, process::ExitCode, time::Duration};
 
 /// The exit code that tells the shell to complete file names.
-const FILES: u8 = 3;
+const COMPLETE_FILES_EXIT_CODE: u8 = 3;
 /// Time that the cluster has to answer, so that a Tab takes at most 150 ms.
-const PATIENCE: Duration = Duration::from_millis(100);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(100);
 /// Sets another time, for a distant manager.
-const PATIENCE_VARIABLE: &str = "ROOST_COMPLETE_TIMEOUT";
+const TIMEOUT_VARIABLE: &str = "ROOST_COMPLETE_TIMEOUT";
 
 /// Prints the candidates for the last word, each with an optional description after a tab. Never prints an error.
 pub async fn complete(mut words: Vec<OsString>) -> ExitCode {
     let word = words.pop().unwrap_or_default().to_string_lossy().into_owned();
     let words: Vec<String> = flat::rewrite(words).iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
     // Only the command that was typed has to be defined.
-    let (root, skip) =
-        words.first().and_then(|verb| crate::defined(verb)).map_or_else(|| (crate::definition(), 0), |one| (one, 1));
-    let mut place = Place::new(&root, skip == 1);
-    words.iter().skip(skip).for_each(|word| place.pass(word));
+    let (root, skip) = words
+        .first()
+        .and_then(|verb| crate::subcommand_definition(verb))
+        .map_or_else(|| (crate::definition(), 0), |one| (one, 1));
+    let mut place = CursorState::new(&root, skip == 1);
+    words.iter().skip(skip).for_each(|word| place.consume(word));
     let (prefix, start) = match word.split_once('=').filter(|_| word.starts_with("--")) {
         Some((flag, value)) => {
-            place.pass(flag);
+            place.consume(flag);
             (format!("{flag}="), value)
         }
         None => (String::new(), word.as_str()),
     };
-    let Some(candidates) = place.candidates(start).await else { return ExitCode::from(FILES) };
+    let Some(candidates) = place.candidates(start).await else { return ExitCode::from(COMPLETE_FILES_EXIT_CODE) };
     let lines: String =
         candidates.iter().filter(|line| line.starts_with(start)).map(|line| format!("{prefix}{line}\n")).collect();
     let _ = crate::print(&lines);
@@ -37,7 +39,7 @@ pub async fn complete(mut words: Vec<OsString>) -> ExitCode {
 }
 
 /// Where in the command table the cursor is.
-struct Place<'a> {
+struct CursorState<'a> {
     command: &'a Command,
     path: Vec<&'a str>,
     /// Positional arguments passed.
@@ -50,19 +52,19 @@ struct Place<'a> {
     escaped: bool,
 }
 
-impl<'a> Place<'a> {
+impl<'a> CursorState<'a> {
     fn new(command: &'a Command, is_verb: bool) -> Self {
         let path = is_verb.then(|| command.get_name()).into_iter().collect();
         Self { command, path, position: 0, flag: None, globals: Vec::new(), escaped: false }
     }
 
-    fn pass(&mut self, word: &str) {
+    fn consume(&mut self, word: &str) {
         if let Some(flag) = self.flag.take() {
             self.globals.extend(flag.get_long().filter(|_| flag.is_global_set()).map(|long| format!("--{long}={word}")));
         } else if word == "--" {
             self.escaped = true;
         } else if word.starts_with('-') {
-            self.pass_flag(word);
+            self.consume_flag(word);
         } else if let Some(below) = self.command.find_subcommand(word).filter(|_| self.position == 0) {
             self.command = below;
             self.path.push(below.get_name());
@@ -71,7 +73,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    fn pass_flag(&mut self, word: &str) {
+    fn consume_flag(&mut self, word: &str) {
         let command = self.command;
         let valued = || command.get_arguments().filter(|arg| arg.get_num_args().is_some_and(|count| count.min_values() > 0));
         let found = match word.strip_prefix("--") {
@@ -86,7 +88,7 @@ impl<'a> Place<'a> {
         let Some((flag, value)) = found else { return };
         self.flag = Some(flag);
         if !value.is_empty() {
-            self.pass(value);
+            self.consume(value);
         }
     }
 
@@ -100,10 +102,12 @@ impl<'a> Place<'a> {
         }
         if start.starts_with('-') {
             let flags = self.command.get_arguments().filter(|arg| !arg.is_hide_set());
-            return Some(flags.filter_map(|arg| Some(described(&format!("--{}", arg.get_long()?), arg.get_help()))).collect());
+            return Some(
+                flags.filter_map(|arg| Some(with_description(&format!("--{}", arg.get_long()?), arg.get_help()))).collect(),
+            );
         }
         let verbs = self.command.get_subcommands().filter(|below| self.position == 0 && !below.is_hide_set());
-        let mut all: Vec<_> = verbs.map(|below| described(below.get_name(), below.get_about())).collect();
+        let mut all: Vec<_> = verbs.map(|below| with_description(below.get_name(), below.get_about())).collect();
         match self.positional() {
             Some(arg) if all.is_empty() => return self.values(arg, start).await,
             Some(arg) => all.extend(self.values(arg, start).await.unwrap_or_default()),
@@ -124,24 +128,25 @@ impl<'a> Place<'a> {
                 fixed
                     .iter()
                     .filter(|value| !value.is_hide_set())
-                    .map(|value| described(value.get_name(), value.get_help()))
+                    .map(|value| with_description(value.get_name(), value.get_help()))
                     .collect(),
             );
         }
-        let lists = names::lists(&self.path, arg)?;
-        let told = std::env::var(PATIENCE_VARIABLE).ok().and_then(|text| text.parse::<api::Span>().ok());
-        let asked = tokio::time::timeout(told.map_or(PATIENCE, |span| span.duration()), self.live(&lists, start)).await;
+        let lists = names::list_paths(&self.path, arg)?;
+        let told = std::env::var(TIMEOUT_VARIABLE).ok().and_then(|text| text.parse::<api::Span>().ok());
+        let asked =
+            tokio::time::timeout(told.map_or(QUERY_TIMEOUT, |span| span.duration()), self.fetch_names(&lists, start)).await;
         Some(asked.ok().flatten().unwrap_or_default())
     }
 
-    async fn live(&self, lists: &[String], start: &str) -> Option<Vec<String>> {
+    async fn fetch_names(&self, lists: &[String], start: &str) -> Option<Vec<String>> {
         // Any command will do to have the global flags parsed.
         let line = ["roost", "version"].into_iter().chain(self.globals.iter().map(String::as_str));
-        let client = connect::client(&crate::read(line.map(OsString::from).collect()).ok()?.global).ok()?;
+        let client = connect::client(&crate::parse_canonical(line.map(OsString::from).collect()).ok()?.global).ok()?;
         Some(names::fetch(&client, lists, start).await)
     }
 }
 
-fn described(word: &str, help: Option<&StyledStr>) -> String {
+fn with_description(word: &str, help: Option<&StyledStr>) -> String {
     help.and_then(|help| Some(format!("{word}\t{}", help.to_string().lines().next()?))).unwrap_or_else(|| word.to_owned())
 }

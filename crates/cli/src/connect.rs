@@ -10,30 +10,30 @@ const SOCKET_VARIABLE: &str = "ROOST_SOCKET";
 
 /// The client to the cluster.
 pub fn client(global: &Global) -> Result<Client> {
-    match context(global)?.as_ref().map(contexts::link).transpose()?.flatten() {
-        Some(link) => Client::linked(link),
+    match selected_context(global)?.as_ref().map(contexts::link).transpose()?.flatten() {
+        Some(link) => Client::from_link(link),
         None => Ok(Client::unix(socket(global)?)),
     }
 }
 
 /// The context that is meant, if one is. Flags come before variables, and a socket before a context.
-pub fn context(global: &Global) -> Result<Option<Name>> {
-    if global.context.is_some() || given_socket(global).is_some() { Ok(global.context.clone()) } else { contexts::current() }
+pub fn selected_context(global: &Global) -> Result<Option<Name>> {
+    if global.context.is_some() || explicit_socket(global).is_some() { Ok(global.context.clone()) } else { contexts::current() }
 }
 
-fn given_socket(global: &Global) -> Option<PathBuf> {
+fn explicit_socket(global: &Global) -> Option<PathBuf> {
     global.socket.clone().or_else(|| std::env::var_os(SOCKET_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from))
 }
 
 fn socket(global: &Global) -> Result<PathBuf> {
-    if let Some(path) = given_socket(global) {
+    if let Some(path) = explicit_socket(global) {
         return Ok(path);
     }
     let own = PathBuf::from(path::SOCKET);
     if own.exists() {
         return Ok(own);
     }
-    let mut sandboxes = sandboxes(Path::new(path::SANDBOX_DIR));
+    let mut sandboxes = sandbox_sockets(Path::new(path::SANDBOX_DIR));
     match sandboxes.len() {
         0 => Err(Error::new(Kind::Unreachable, "Roost does not run on this machine")
             .hint("start it: roost up -d, join a cluster: roost join <token>, or try it: roost sandbox up")),
@@ -49,7 +49,7 @@ fn socket(global: &Global) -> Result<PathBuf> {
 }
 
 /// The first server's socket of each sandbox.
-fn sandboxes(base: &Path) -> Vec<PathBuf> {
+fn sandbox_sockets(base: &Path) -> Vec<PathBuf> {
     let Ok(entries) = std::fs::read_dir(base) else { return Vec::new() };
     let sockets = entries.flatten().map(|entry| entry.path().join("s1/run/roost/api.sock"));
     let mut found: Vec<_> = sockets.filter(|path| path.exists()).collect();

@@ -13,9 +13,9 @@ use std::{
 /// The context that is always there: this server, or the sandbox on this machine.
 pub const LOCAL: &str = "local";
 /// Names the context of one shell.
-const VARIABLE: &str = "ROOST_CONTEXT";
+const CONTEXT_VARIABLE: &str = "ROOST_CONTEXT";
 /// No context has a dot in its name.
-const CURRENT: &str = ".current";
+const CURRENT_FILE: &str = ".current";
 
 fn path(file: &str) -> Result<PathBuf> {
     let variable = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
@@ -24,7 +24,7 @@ fn path(file: &str) -> Result<PathBuf> {
     Ok(config.join("roost/contexts").join(file))
 }
 
-fn failed(verb: &str, path: &Path, error: &io::Error) -> Error {
+fn io_error(verb: &str, path: &Path, error: &io::Error) -> Error {
     Error::failed(format!("cannot {verb} {}: {error}", path.display()))
 }
 
@@ -42,7 +42,7 @@ fn write(file: &str, line: &str) -> Result<()> {
         fresh.as_file().sync_all()?;
         fresh.persist(&path).map(drop).map_err(Into::into)
     });
-    written.map_err(|error| failed("write", &path, &error))
+    written.map_err(|error| io_error("write", &path, &error))
 }
 
 /// The names of all saved contexts, sorted.
@@ -51,14 +51,14 @@ pub fn names() -> Result<Vec<Name>> {
     let mut names: Vec<Name> = match fs::read_dir(&folder) {
         Ok(entries) => entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect(),
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        Err(error) => return Err(failed("read", &folder, &error)),
+        Err(error) => return Err(io_error("read", &folder, &error)),
     };
     names.sort();
     Ok(names)
 }
 
 /// The error for a context that is not saved.
-pub fn absent(name: &Name) -> Error {
+pub fn not_found_error(name: &Name) -> Error {
     Error::not_found(format!("no context {name}")).hint("see: roost context list")
 }
 
@@ -68,7 +68,7 @@ pub fn link(name: &Name) -> Result<Option<Link>> {
         return Ok(None);
     }
     let damaged = |_| Error::failed(format!("the file of context {name} is damaged")).hint("add the context again");
-    read(name.as_str())?.ok_or_else(|| absent(name))?.parse().map(Some).map_err(damaged)
+    read(name.as_str())?.ok_or_else(|| not_found_error(name))?.parse().map(Some).map_err(damaged)
 }
 
 /// Saves a context, or replaces it.
@@ -78,21 +78,21 @@ pub fn save(name: &Name, link: &Link) -> Result<()> {
 
 /// Removes a context. If it was the current one, none is afterwards.
 pub fn remove(name: &Name) -> Result<()> {
-    let is_current = read(CURRENT)?.is_some_and(|current| current.trim() == name.as_str());
-    is_current.then_some(CURRENT).into_iter().chain([name.as_str()]).try_for_each(|file| {
+    let is_current = read(CURRENT_FILE)?.is_some_and(|current| current.trim() == name.as_str());
+    is_current.then_some(CURRENT_FILE).into_iter().chain([name.as_str()]).try_for_each(|file| {
         let path = path(file)?;
-        fs::remove_file(&path).map_err(|error| failed("remove", &path, &error))
+        fs::remove_file(&path).map_err(|error| io_error("remove", &path, &error))
     })
 }
 
 /// The context that the environment names, else the one that was chosen.
 pub fn current() -> Result<Option<Name>> {
-    let named = env::var(VARIABLE).ok().filter(|name| !name.is_empty());
-    let name = if named.is_some() { named } else { read(CURRENT)? };
+    let named = env::var(CONTEXT_VARIABLE).ok().filter(|name| !name.is_empty());
+    let name = if named.is_some() { named } else { read(CURRENT_FILE)? };
     name.map(|name| Name::parse("context", name.trim())).transpose()
 }
 
 /// Makes a context the current one.
-pub fn choose(name: &Name) -> Result<()> {
-    write(CURRENT, name.as_str())
+pub fn set_current(name: &Name) -> Result<()> {
+    write(CURRENT_FILE, name.as_str())
 }

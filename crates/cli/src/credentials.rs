@@ -20,30 +20,30 @@ use std::{
 };
 
 /// What docker's own registry is called in that file, and by helpers.
-const HUB: &str = "https://index.docker.io/v1/";
+const DOCKER_HUB_KEY: &str = "https://index.docker.io/v1/";
 /// A helper may ask a person for the key of its store, and gets so long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const HELPER_TIMEOUT: Duration = Duration::from_secs(60);
 /// A helper that has closed its answer has so long to end.
-const ENDING: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Most bytes of a helper's answer.
-const ANSWER_MAX: usize = 64 << 10;
+const MAX_OUTPUT_BYTES: usize = 64 << 10;
 
 /// Docker's configuration, whole: what is not ours in it stays.
-pub struct Kept {
+pub struct DockerConfig {
     path: PathBuf,
-    all: Map<String, Value>,
+    fields: Map<String, Value>,
 }
 
 /// The login for the registry of an image. One that cannot be read is said, and nobody asks then.
-pub fn of_image(image: &str) -> Option<Login> {
-    let registry = outside::of_image(image);
-    Kept::open().and_then(|kept| kept.find(registry)).unwrap_or_else(|error| {
+pub fn login_for_image(image: &str) -> Option<Login> {
+    let registry = outside::registry_of_image(image);
+    DockerConfig::open().and_then(|kept| kept.find(registry)).unwrap_or_else(|error| {
         say::note(&format!("without a login at {registry}: {}", error.message));
         None
     })
 }
 
-impl Kept {
+impl DockerConfig {
     /// As it is now; empty when there is none.
     pub fn open() -> Result<Self> {
         let own = env::var_os("DOCKER_CONFIG").filter(|folder| !folder.is_empty()).map(PathBuf::from);
@@ -56,61 +56,61 @@ impl Kept {
         if fs::metadata(&path).is_ok_and(|there| !there.is_file()) {
             return Err(Error::usage(format!("{} is no file", path.display())));
         }
-        let all = match crate::input::bytes(&path) {
+        let fields = match crate::input::bytes(&path) {
             Ok(bytes) => api::text::json(&bytes, &format!("docker's configuration {}", path.display()))?,
             Err(error) if error.kind == api::Kind::NotFound => Map::new(),
             Err(error) => return Err(error),
         };
-        Ok(Self { path, all })
+        Ok(Self { path, fields })
     }
 
     /// The program that keeps the secrets of a registry, if one does.
     fn helper(&self, registry: &str) -> Option<&str> {
-        let own = self.all.get("credHelpers").and_then(|all| all.get(key(registry)).or_else(|| all.get(registry)));
-        own.or_else(|| self.all.get("credsStore")).and_then(Value::as_str).filter(|name| !name.is_empty())
+        let own = self.fields.get("credHelpers").and_then(|all| all.get(registry_key(registry)).or_else(|| all.get(registry)));
+        own.or_else(|| self.fields.get("credsStore")).and_then(Value::as_str).filter(|name| !name.is_empty())
     }
 
     /// The login at a registry.
     pub fn find(&self, registry: &str) -> Result<Option<Login>> {
         if let Some(helper) = self.helper(registry) {
-            return asked(helper, registry);
+            return query_helper(helper, registry);
         }
-        let auths = self.all.get("auths").and_then(Value::as_object);
-        let mut entries: Vec<_> = auths.into_iter().flatten().filter(|(name, _)| is_same(name, registry)).collect();
+        let auths = self.fields.get("auths").and_then(Value::as_object);
+        let mut entries: Vec<_> = auths.into_iter().flatten().filter(|(name, _)| is_same_registry(name, registry)).collect();
         // A registry can be listed under several spellings. Docker prefers the exact one.
-        entries.sort_by_key(|(name, _)| name.as_str() != key(registry));
+        entries.sort_by_key(|(name, _)| name.as_str() != registry_key(registry));
         let unusable = |why: &str| Error::usage(format!("the login for {registry} in {} {why}", self.path.display()));
-        entries.into_iter().find_map(|(_, entry)| of_entry(entry).map_err(unusable).transpose()).transpose()
+        entries.into_iter().find_map(|(_, entry)| parse_auth_entry(entry).map_err(unusable).transpose()).transpose()
     }
 
     /// Keeps a login, and says where.
-    pub fn keep(&mut self, registry: &str, login: &Login) -> Result<String> {
+    pub fn save(&mut self, registry: &str, login: &Login) -> Result<String> {
         if let Some(helper) = self.helper(registry) {
-            let secret = json!({ "ServerURL": key(registry), "Username": login.user, "Secret": login.password });
-            run(helper, "store", &secret.to_string())?;
+            let secret = json!({ "ServerURL": registry_key(registry), "Username": login.user, "Secret": login.password });
+            run_helper_checked(helper, "store", &secret.to_string())?;
             return Ok(format!("the helper {helper}"));
         }
         let auth = STANDARD.encode(format!("{}:{}", login.user, login.password));
-        let mut auths = match self.all.remove("auths") {
+        let mut auths = match self.fields.remove("auths") {
             Some(Value::Object(auths)) => auths,
             _ => Map::new(),
         };
         // The same registry may stand there by another of its names, with an older login.
-        auths.retain(|name, _| !is_same(name, registry));
-        auths.insert(key(registry).to_owned(), json!({ "auth": auth }));
-        self.all.insert("auths".to_owned(), auths.into());
+        auths.retain(|name, _| !is_same_registry(name, registry));
+        auths.insert(registry_key(registry).to_owned(), json!({ "auth": auth }));
+        self.fields.insert("auths".to_owned(), auths.into());
         self.write().map(|()| self.path.display().to_string())
     }
 
     /// Forgets one. Says whether there was any.
-    pub fn forget(&mut self, registry: &str) -> Result<bool> {
+    pub fn remove(&mut self, registry: &str) -> Result<bool> {
         if let Some(helper) = self.helper(registry) {
-            let known = asked(helper, registry)?.is_some();
-            return run(helper, "erase", key(registry)).map(|_| known);
+            let known = query_helper(helper, registry)?.is_some();
+            return run_helper_checked(helper, "erase", registry_key(registry)).map(|_| known);
         }
-        let Some(auths) = self.all.get_mut("auths").and_then(Value::as_object_mut) else { return Ok(false) };
+        let Some(auths) = self.fields.get_mut("auths").and_then(Value::as_object_mut) else { return Ok(false) };
         let before = auths.len();
-        auths.retain(|name, _| !is_same(name, registry));
+        auths.retain(|name, _| !is_same_registry(name, registry));
         if auths.len() == before {
             return Ok(false);
         }
@@ -121,7 +121,7 @@ impl Kept {
     fn write(&self) -> Result<()> {
         let path = fs::canonicalize(&self.path).unwrap_or_else(|_| self.path.clone());
         let fresh = path.with_extension(format!("json.{}", std::process::id()));
-        let text = serde_json::to_vec_pretty(&self.all).map_err(|error| Error::failed(error.to_string()))?;
+        let text = serde_json::to_vec_pretty(&self.fields).map_err(|error| Error::failed(error.to_string()))?;
         let written = (|| {
             path.parent().map_or(Ok(()), |folder| fs::DirBuilder::new().recursive(true).mode(0o700).create(folder))?;
             let mut file = File::options().write(true).create_new(true).mode(0o600).open(&fresh)?;
@@ -140,17 +140,17 @@ fn login(user: &str, password: &str) -> Login {
 }
 
 /// What a registry is called there.
-fn key(registry: &str) -> &str {
-    if registry == outside::HUB { HUB } else { registry }
+fn registry_key(registry: &str) -> &str {
+    if registry == outside::HUB { DOCKER_HUB_KEY } else { registry }
 }
 
-fn is_same(kept: &str, registry: &str) -> bool {
-    outside::name(kept).is_ok_and(|name| name == registry)
+fn is_same_registry(stored_key: &str, registry: &str) -> bool {
+    outside::canonical_name(stored_key).is_ok_and(|name| name == registry)
 }
 
 /// The login in one entry of `auths`, with Docker's precedence: `identitytoken`, `auth`, then `username` and `password`.
 /// The error completes a sentence about the entry, and quotes none of its values.
-fn of_entry(entry: &Value) -> Result<Option<Login>, &'static str> {
+fn parse_auth_entry(entry: &Value) -> Result<Option<Login>, &'static str> {
     // Go matches JSON fields without regard to case, so Docker also reads `Username` and `identityToken`.
     let fields = || entry.as_object().into_iter().flatten();
     let field = |wanted: &str| {
@@ -178,15 +178,15 @@ fn of_entry(entry: &Value) -> Result<Option<Login>, &'static str> {
 }
 
 /// What a helper says when it has none (its protocol's own words), on standard output.
-const NONE: &[u8] = b"credentials not found";
+const NOT_FOUND_OUTPUT: &[u8] = b"credentials not found";
 
 /// A helper's answer.
-fn asked(helper: &str, registry: &str) -> Result<Option<Login>> {
-    let answer = answered(helper, "get", key(registry))?;
-    if !answer.status.success() && answer.stdout.starts_with(NONE) {
+fn query_helper(helper: &str, registry: &str) -> Result<Option<Login>> {
+    let answer = run_helper(helper, "get", registry_key(registry))?;
+    if !answer.status.success() && answer.stdout.starts_with(NOT_FOUND_OUTPUT) {
         return Ok(None);
     }
-    let answer = well(helper, answer)?;
+    let answer = check_helper_status(helper, answer)?;
     let answer: Value = serde_json::from_slice(&answer)
         .map_err(|error| Error::failed(format!("docker-credential-{helper} answered something else than a login: {error}")))?;
     match (answer["Username"].as_str(), answer["Secret"].as_str()) {
@@ -195,11 +195,11 @@ fn asked(helper: &str, registry: &str) -> Result<Option<Login>> {
     }
 }
 
-fn run(helper: &str, verb: &str, input: &str) -> Result<Vec<u8>> {
-    well(helper, answered(helper, verb, input)?)
+fn run_helper_checked(helper: &str, verb: &str, input: &str) -> Result<Vec<u8>> {
+    check_helper_status(helper, run_helper(helper, verb, input)?)
 }
 
-fn well(helper: &str, answer: Output) -> Result<Vec<u8>> {
+fn check_helper_status(helper: &str, answer: Output) -> Result<Vec<u8>> {
     if answer.status.success() {
         return Ok(answer.stdout);
     }
@@ -207,7 +207,7 @@ fn well(helper: &str, answer: Output) -> Result<Vec<u8>> {
 }
 
 /// Secrets go through pipes only.
-fn answered(helper: &str, verb: &str, input: &str) -> Result<Output> {
+fn run_helper(helper: &str, verb: &str, input: &str) -> Result<Output> {
     let program = format!("docker-credential-{helper}");
     if !helper.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
         return Err(Error::usage(format!("{helper:?} is no credential helper")));
@@ -224,18 +224,18 @@ fn answered(helper: &str, verb: &str, input: &str) -> Result<Output> {
         // One that does not read has its reasons, and says them.
         let _ = stdin.write_all(input.as_bytes());
     }
-    let stdout = child.stdout.take().map(|out| answer(OwnedFd::from(out).into())).unwrap_or_else(|| Ok(Vec::new()));
+    let stdout = child.stdout.take().map(|out| read_helper_output(OwnedFd::from(out).into())).unwrap_or_else(|| Ok(Vec::new()));
     if stdout.is_err() {
         let _ = child.kill();
     }
-    let status = ended(&mut child).map_err(failed)?;
+    let status = wait_or_kill(&mut child).map_err(failed)?;
     Ok(Output { status, stdout: stdout.map_err(failed)?, stderr: Vec::new() })
 }
 
 /// Waits for a helper that has nothing more to say, and ends one that stays.
-fn ended(child: &mut Child) -> std::io::Result<ExitStatus> {
+fn wait_or_kill(child: &mut Child) -> std::io::Result<ExitStatus> {
     let closed = base::env::instant();
-    while closed.elapsed() < ENDING {
+    while closed.elapsed() < EXIT_TIMEOUT {
         if let Some(status) = child.try_wait()? {
             return Ok(status);
         }
@@ -246,20 +246,20 @@ fn ended(child: &mut Child) -> std::io::Result<ExitStatus> {
 }
 
 /// All that a helper says, within limits.
-fn answer(mut out: File) -> std::io::Result<Vec<u8>> {
+fn read_helper_output(mut out: File) -> std::io::Result<Vec<u8>> {
     let (mut text, began) = (Vec::new(), base::env::instant());
     loop {
-        let left = PATIENCE.saturating_sub(began.elapsed());
+        let left = HELPER_TIMEOUT.saturating_sub(began.elapsed());
         let mut ready = [PollFd::new(out.as_fd(), PollFlags::POLLIN)];
         if left.is_zero() || poll(&mut ready, PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX))? == 0 {
-            return Err(std::io::Error::other(format!("it has not answered for {} s", PATIENCE.as_secs())));
+            return Err(std::io::Error::other(format!("it has not answered for {} s", HELPER_TIMEOUT.as_secs())));
         }
         let mut piece = [0; 4096];
         match out.read(&mut piece)? {
             0 => return Ok(text),
             length => text.extend_from_slice(&piece[..length]),
         }
-        if text.len() > ANSWER_MAX {
+        if text.len() > MAX_OUTPUT_BYTES {
             return Err(std::io::Error::other("it says more than any login has"));
         }
     }
@@ -270,34 +270,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logins_are_kept_as_docker_keeps_them_and_the_rest_of_the_file_stays() {
+    fn logins_are_saved_in_dockers_format_and_other_settings_are_preserved() {
         let here = tempfile::tempdir().unwrap();
         let path = here.path().join("new/config.json");
-        let mut kept = Kept::read(path.clone()).unwrap();
-        kept.all.insert("detachKeys".to_owned(), json!("ctrl-x"));
-        kept.all.insert("auths".to_owned(), json!({ "https://registry.example:5000/v1/": { "auth": "b2xkOm9sZA==" } }));
-        kept.keep("docker.io", &login("me", "a:b")).unwrap();
-        kept.keep("registry.example:5000", &login("you", "c")).unwrap();
+        let mut kept = DockerConfig::read(path.clone()).unwrap();
+        kept.fields.insert("detachKeys".to_owned(), json!("ctrl-x"));
+        kept.fields.insert("auths".to_owned(), json!({ "https://registry.example:5000/v1/": { "auth": "b2xkOm9sZA==" } }));
+        kept.save("docker.io", &login("me", "a:b")).unwrap();
+        kept.save("registry.example:5000", &login("you", "c")).unwrap();
         let text: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-        assert_eq!(text["auths"][HUB]["auth"], json!("bWU6YTpi"));
+        assert_eq!(text["auths"][DOCKER_HUB_KEY]["auth"], json!("bWU6YTpi"));
         assert_eq!(text["detachKeys"], json!("ctrl-x"));
         let mode = std::os::unix::fs::PermissionsExt::mode(&fs::metadata(&path).unwrap().permissions());
         assert_eq!(mode & 0o777, 0o600);
-        let mut kept = Kept::read(path).unwrap();
+        let mut kept = DockerConfig::read(path).unwrap();
         assert_eq!(kept.find("docker.io").unwrap(), Some(login("me", "a:b")));
         assert_eq!(kept.find("ghcr.io").unwrap(), None);
-        assert!(kept.forget("docker.io").unwrap() && !kept.forget("docker.io").unwrap());
+        assert!(kept.remove("docker.io").unwrap() && !kept.remove("docker.io").unwrap());
         assert_eq!(kept.find("registry.example:5000").unwrap(), Some(login("you", "c")));
-        kept.all.insert("auths".to_owned(), json!([]));
-        kept.keep("ghcr.io", &login("me", "d")).unwrap();
+        kept.fields.insert("auths".to_owned(), json!([]));
+        kept.save("ghcr.io", &login("me", "d")).unwrap();
         assert_eq!(kept.find("ghcr.io").unwrap(), Some(login("me", "d")));
     }
 
     #[test]
     fn every_form_of_an_entry_is_read_with_dockers_precedence() {
         let find = |auths: Value| {
-            let all = json!({ "auths": auths }).as_object().unwrap().clone();
-            Kept { path: PathBuf::new(), all }.find("z.example").unwrap()
+            let fields = json!({ "auths": auths }).as_object().unwrap().clone();
+            DockerConfig { path: PathBuf::new(), fields }.find("z.example").unwrap()
         };
         for (entry, expected) in [
             (json!({ "username": "me", "password": "a:b" }), Some(login("me", "a:b"))),
@@ -314,24 +314,24 @@ mod tests {
     }
 
     #[test]
-    fn a_helper_that_never_ends_costs_little() {
+    fn endless_helper_output_is_rejected() {
         let mut endless = Command::new("cat").arg("/dev/zero").stdout(Stdio::piped()).spawn().unwrap();
         let out = File::from(OwnedFd::from(endless.stdout.take().unwrap()));
-        assert_eq!(answer(out).unwrap_err().to_string(), "it says more than any login has");
+        assert_eq!(read_helper_output(out).unwrap_err().to_string(), "it says more than any login has");
         endless.wait().unwrap();
     }
 
     #[test]
-    fn a_helper_that_has_answered_and_stays_is_ended() {
+    fn a_helper_that_does_not_exit_is_killed() {
         let mut stays = Command::new("sleep").arg("600").spawn().unwrap();
-        assert!(!ended(&mut stays).unwrap().success());
+        assert!(!wait_or_kill(&mut stays).unwrap().success());
         let mut goes = Command::new("true").spawn().unwrap();
-        assert!(ended(&mut goes).unwrap().success());
+        assert!(wait_or_kill(&mut goes).unwrap().success());
     }
 
     #[test]
-    fn what_cannot_be_used_is_said() {
-        let kept = |all: Value| Kept { path: PathBuf::new(), all: all.as_object().unwrap().clone() };
+    fn unusable_entries_and_helpers_are_reported() {
+        let kept = |all: Value| DockerConfig { path: PathBuf::new(), fields: all.as_object().unwrap().clone() };
         for (entry, says) in [
             (json!({ "auth": "hunter2!" }), "not user:password in base64"),
             (json!({ "password": "hunter2" }), "both a username and a password"),

@@ -37,10 +37,10 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Inspect(args) => inspect::inspect(client, args).await,
         Command::Wait(args) => wait::wait(client, args).await,
         Command::Start(args) => start::start(client, args).await,
-        Command::Stop(args) => container::stop(client, args, container::Verb::Stop).await,
-        Command::Restart(args) => container::stop(client, args.containers, container::Verb::Restart).await,
-        Command::Freeze(args) => container::power(client, args, container::Verb::Freeze).await,
-        Command::Unfreeze(args) => container::power(client, args.containers, container::Verb::Unfreeze).await,
+        Command::Stop(args) => container::stop(client, args, container::Action::Stop).await,
+        Command::Restart(args) => container::stop(client, args.containers, container::Action::Restart).await,
+        Command::Freeze(args) => container::power(client, args, container::Action::Freeze).await,
+        Command::Unfreeze(args) => container::power(client, args.containers, container::Action::Unfreeze).await,
         Command::Kill(args) => container::kill(client, args).await,
         Command::Rm(args) => container::remove(client, args).await,
         Command::Prune(args) => prune::prune(client, args).await,
@@ -65,13 +65,13 @@ pub async fn run(command: Command, global: &Global) -> Result<u8> {
         Command::Site(Deferred(args)) => site::run(client, args).await,
         Command::Why(args) => events::why(client, args).await,
         Command::Service(Deferred(args)) => service::run(client, args).await,
-        Command::Check(Deferred(args)) => service::check(client, args).await,
-        shows => show(client, shows).await.map(|()| 0),
+        Command::Check(Deferred(args)) => service::run_check(client, args).await,
+        shows => run_without_exit_code(client, shows).await.map(|()| 0),
     }
 }
 
 /// Runs a command that has no exit code of its own.
-async fn show(client: &Client, command: Command) -> Result<()> {
+async fn run_without_exit_code(client: &Client, command: Command) -> Result<()> {
     match command {
         Command::Ls(args) => list::ls(client, args).await,
         Command::Ps(args) => ps::ps(client, args).await,

@@ -17,7 +17,7 @@ pub struct Global {
 
 /// Flag of changes that take no time.
 #[derive(Args, Clone)]
-pub struct TryArgs {
+pub struct DryRunArgs {
     /// Only say what would change: exit code 0 nothing, 1 error, 2 would change
     #[arg(long)]
     pub dry_run: bool,

@@ -4,7 +4,7 @@ use api::noun::Kind;
 use std::ffi::OsString;
 
 /// Nouns that a verb may be glued to: `addjob`, `listjobs`.
-const NOUNS: &[&str] = &["job", "server", "image", "registry", "token", "pub", "snapshot", "service", "check", "volume"];
+const RESOURCES: &[&str] = &["job", "server", "image", "registry", "token", "pub", "snapshot", "service", "check", "volume"];
 /// Verbs that may be glued in front, and what they are called in the canonical form.
 const VERBS: &[(&str, &str)] = &[
     ("add", "add"),
@@ -70,14 +70,14 @@ const IRREGULAR: &[(&str, &[&str])] = &[
 pub const FROM_DOCKER: &[&str] = &["history", "images", "import", "load", "pause", "rmi", "save", "tag", "unpause", "update"];
 
 /// Docker's nouns, whose verbs are commands of their own here, and the verbs that are called otherwise.
-const GROUPS: &[(&str, &[(&str, &str)])] = &[
+const DOCKER_GROUPS: &[(&str, &[(&str, &str)])] = &[
     ("container", &[("ls", "ps"), ("list", "ps"), ("ps", "ps"), ("prune", "prune")]),
     ("image", &[("inspect", "inspect")]),
     ("buildx", &[("build", "build")]),
     ("builder", &[("build", "build")]),
 ];
 /// Verbs that stand behind `container` as they stand alone.
-const OF_CONTAINERS: &[&str] = &[
+const CONTAINER_VERBS: &[&str] = &[
     "attach", "commit", "cp", "create", "diff", "exec", "export", "inspect", "kill", "logs", "pause", "port", "rename",
     "restart", "rm", "run", "start", "stats", "stop", "top", "unpause", "update", "wait",
 ];
@@ -86,16 +86,16 @@ const OF_CONTAINERS: &[&str] = &[
 fn ungroup(args: &mut Vec<OsString>, first: usize) {
     let word = |at: usize| args.get(at).and_then(|word| word.to_str());
     let (Some(noun), Some(verb)) = (word(first), word(first + 1)) else { return };
-    let Some((_, verbs)) = GROUPS.iter().find(|(group, _)| *group == noun) else { return };
+    let Some((_, verbs)) = DOCKER_GROUPS.iter().find(|(group, _)| *group == noun) else { return };
     let other = verbs.iter().find(|(theirs, _)| *theirs == verb).map(|(_, ours)| (*ours).to_owned());
-    let same = || (noun == "container" && OF_CONTAINERS.contains(&verb)).then(|| verb.to_owned());
+    let same = || (noun == "container" && CONTAINER_VERBS.contains(&verb)).then(|| verb.to_owned());
     if let Some(verb) = other.or_else(same) {
         args.splice(first..=first + 1, [OsString::from(verb)]);
     }
 }
 
 /// `share media s2` as `share mount media s2`. Without a server behind it, the word is taken for a mistyped verb.
-fn share_as_verb(args: &mut Vec<OsString>, first: usize) {
+fn expand_share_shortcut(args: &mut Vec<OsString>, first: usize) {
     const OWN: [&str; 9] = ["add", "delete", "help", "list", "ls", "mount", "rm", "show", "unmount"];
     let is_name = |word: &str| !word.starts_with('-') && !OWN.contains(&word);
     if matches!(args.get(first..), Some([noun, name, _, ..]) if noun == "share" && name.to_str().is_some_and(is_name)) {
@@ -105,9 +105,9 @@ fn share_as_verb(args: &mut Vec<OsString>, first: usize) {
 
 /// Rewrites the first word if it is a flat command; everything else stays as it is.
 pub fn rewrite(mut args: Vec<OsString>) -> Vec<OsString> {
-    let first = first_word(&args);
+    let first = command_index(&args);
     ungroup(&mut args, first);
-    share_as_verb(&mut args, first);
+    expand_share_shortcut(&mut args, first);
     let words = args.get(first).and_then(|word| word.to_str()).and_then(canonical);
     if let Some(words) = words {
         args.splice(first..=first, words.into_iter().map(OsString::from));
@@ -117,11 +117,11 @@ pub fn rewrite(mut args: Vec<OsString>) -> Vec<OsString> {
 
 /// The words of a command line from the command on, before any rewriting.
 pub fn typed_command(args: &[OsString]) -> Vec<String> {
-    args.iter().skip(first_word(args)).map(|word| word.to_string_lossy().into_owned()).collect()
+    args.iter().skip(command_index(args)).map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
 /// Where the command stands: behind the global flags that precede it.
-fn first_word(args: &[OsString]) -> usize {
+fn command_index(args: &[OsString]) -> usize {
     match args.get(1).and_then(|word| word.to_str()) {
         Some("--socket" | "--context") => 3,
         Some(word) if word.starts_with("--socket=") || word.starts_with("--context=") => 2,
@@ -130,13 +130,13 @@ fn first_word(args: &[OsString]) -> usize {
 }
 
 /// All of them, those included that are in the list of nouns.
-fn nouns() -> impl Iterator<Item = &'static str> {
-    NOUNS.iter().copied().chain(Kind::ALL.iter().map(|kind| kind.word()))
+fn resource_names() -> impl Iterator<Item = &'static str> {
+    RESOURCES.iter().copied().chain(Kind::ALL.iter().map(|kind| kind.as_str()))
 }
 
 /// Every flat command.
-pub fn words() -> Vec<String> {
-    let glued = VERBS.iter().flat_map(|(verb, _)| nouns().map(move |noun| format!("{verb}{noun}")));
+pub fn command_names() -> Vec<String> {
+    let glued = VERBS.iter().flat_map(|(verb, _)| resource_names().map(move |noun| format!("{verb}{noun}")));
     glued.chain(IRREGULAR.iter().map(|(word, _)| (*word).to_owned())).collect()
 }
 
@@ -147,7 +147,7 @@ fn canonical(word: &str) -> Option<Vec<String>> {
     for (flat, verb) in VERBS {
         let Some(noun) = word.strip_prefix(flat) else { continue };
         let noun = noun.strip_suffix('s').unwrap_or(noun);
-        if nouns().any(|known| known == noun) {
+        if resource_names().any(|known| known == noun) {
             return Some(vec![noun.to_owned(), (*verb).to_owned()]);
         }
     }
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flat_form_of_the_seed_is_rewritten() {
+    fn flat_commands_are_rewritten() {
         check("roost addjob c1 5 -g a", "roost job add c1 5 -g a");
         check("roost listjobs", "roost job list");
         check("roost showjob c1", "roost job show c1");
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn dockers_groups_are_the_commands_in_them() {
+    fn docker_groups_are_rewritten_to_top_level_commands() {
         check("roost container ls -a", "roost ps -a");
         check("roost container rm -f c1", "roost rm -f c1");
         check("roost container pause c1", "roost freeze c1");

@@ -15,17 +15,19 @@ struct Parsed {
 
 impl Parsed {
     fn new(text: &str) -> std::result::Result<Self, TemplateError> {
-        let parsed = |missing| functions(gotmpl::Template::new("")).missing_key(missing).parse(text);
+        let parsed = |missing| with_docker_functions(gotmpl::Template::new("")).missing_key(missing).parse(text);
         Ok(Self { strict: parsed(MissingKey::Error)?, lenient: parsed(MissingKey::Invalid)? })
     }
 
     /// Fields are written with a capital. All else are keys that people chose, as of labels: whether they are there is what scripts ask.
-    fn said(&self, of: &Value) -> Result<String> {
-        match self.strict.execute_to_string(of) {
-            Err(TemplateError::MissingKey { key }) if !key.starts_with(char::is_uppercase) => self.lenient.execute_to_string(of),
+    fn render(&self, value: &Value) -> Result<String> {
+        match self.strict.execute_to_string(value) {
+            Err(TemplateError::MissingKey { key }) if !key.starts_with(char::is_uppercase) => {
+                self.lenient.execute_to_string(value)
+            }
             other => other,
         }
-        .map_err(|error| wrong(&error))
+        .map_err(|error| template_error(&error))
     }
 }
 
@@ -38,7 +40,7 @@ pub struct Template {
 
 impl Template {
     /// What `--format` asks for. An empty one, as a variable of a script leaves it, and `table` alone mean what is shown without.
-    pub fn asked(text: Option<&str>) -> Result<Option<Self>> {
+    pub fn from_flag(text: Option<&str>) -> Result<Option<Self>> {
         text.filter(|text| !matches!(text.trim(), "" | "table")).map(Self::parse).transpose()
     }
 
@@ -50,31 +52,31 @@ impl Template {
         }
         // Shells hand on the two characters; and there are no methods here.
         let text = text.replace("\\t", "\t").replace("\\n", "\n").replace(".Label ", "index .LabelSet ");
-        Parsed::new(&text).map(|parsed| Self { parsed: Some(parsed), table }).map_err(|error| wrong(&error))
+        Parsed::new(&text).map(|parsed| Self { parsed: Some(parsed), table }).map_err(|error| template_error(&error))
     }
 
     /// One thing, and a line feed.
-    pub fn one<T: Serialize>(&self, thing: &T) -> Result<String> {
-        let Some(parsed) = &self.parsed else { return line_of_json(thing) };
-        let value = gotmpl::to_value(thing).map_err(|error| wrong(&error))?;
-        parsed.said(&value).map(|text| text + "\n")
+    pub fn render<T: Serialize>(&self, object: &T) -> Result<String> {
+        let Some(parsed) = &self.parsed else { return json_line(object) };
+        let value = gotmpl::to_value(object).map_err(|error| template_error(&error))?;
+        parsed.render(&value).map(|text| text + "\n")
     }
 
     /// A list. `headings` say what stands above a field in a table; all others have their own name in capitals.
-    pub fn list<T: Serialize + Default>(&self, things: &[T], headings: &[(&str, &str)]) -> Result<String> {
-        let lines: Vec<String> = things.iter().map(|thing| self.one(thing)).collect::<Result<_>>()?;
+    pub fn render_list<T: Serialize + Default>(&self, objects: &[T], headings: &[(&str, &str)]) -> Result<String> {
+        let lines: Vec<String> = objects.iter().map(|thing| self.render(thing)).collect::<Result<_>>()?;
         let (true, Some(parsed)) = (self.table, &self.parsed) else { return Ok(lines.concat()) };
-        let names = fields(things, headings);
-        let head = parsed.said(&names)?;
-        Ok(aligned(&[vec![head + "\n"], lines].concat()))
+        let names = heading_row(objects, headings);
+        let head = parsed.render(&names)?;
+        Ok(align_columns(&[vec![head + "\n"], lines].concat()))
     }
 }
 
 /// The headings as a thing of the list, so that the template itself puts them in their places.
-fn fields<T: Serialize + Default>(things: &[T], headings: &[(&str, &str)]) -> Value {
+fn heading_row<T: Serialize + Default>(objects: &[T], headings: &[(&str, &str)]) -> Value {
     let mut all: BTreeMap<String, String> =
         headings.iter().map(|(field, head)| ((*field).to_owned(), (*head).to_owned())).collect();
-    let first = things.first().map_or_else(|| serde_json::to_value(T::default()), serde_json::to_value).ok();
+    let first = objects.first().map_or_else(|| serde_json::to_value(T::default()), serde_json::to_value).ok();
     for field in first.iter().filter_map(serde_json::Value::as_object).flat_map(|object| object.keys()) {
         all.entry(field.clone()).or_insert_with(|| field.to_uppercase());
     }
@@ -82,7 +84,7 @@ fn fields<T: Serialize + Default>(things: &[T], headings: &[(&str, &str)]) -> Va
 }
 
 /// Columns between tabs, each as wide as its longest cell and three blanks more, as docker has it.
-fn aligned(lines: &[String]) -> String {
+fn align_columns(lines: &[String]) -> String {
     let rows: Vec<Vec<&str>> = lines.iter().map(|line| line.trim_end_matches('\n').split('\t').collect()).collect();
     let wide =
         |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0) + 3;
@@ -93,12 +95,12 @@ fn aligned(lines: &[String]) -> String {
     rows.iter().map(row).collect()
 }
 
-fn line_of_json<T: Serialize>(thing: &T) -> Result<String> {
-    let text = serde_json::to_string(thing).map_err(|error| Error::failed(format!("cannot be written as JSON: {error}")))?;
+fn json_line<T: Serialize>(object: &T) -> Result<String> {
+    let text = serde_json::to_string(object).map_err(|error| Error::failed(format!("cannot be written as JSON: {error}")))?;
     Ok(text + "\n")
 }
 
-fn wrong(error: &TemplateError) -> Error {
+fn template_error(error: &TemplateError) -> Error {
     match error {
         TemplateError::MissingKey { key } => {
             Error::usage(format!("the template asks for {key}, which is not there")).hint("see all there is with: --format json")
@@ -108,12 +110,12 @@ fn wrong(error: &TemplateError) -> Error {
 }
 
 /// What docker has beside Go's own.
-fn functions(template: gotmpl::Template) -> gotmpl::Template {
+fn with_docker_functions(template: gotmpl::Template) -> gotmpl::Template {
     let text = |value: Option<&Value>| value.map(ToString::to_string).unwrap_or_default();
     let made = |text: String| Ok(Value::String(text.into()));
     template
-        .func("json", move |given| made(given.first().map_or_else(String::new, |value| plain(value).to_string())))
-        .func("index", indexed)
+        .func("json", move |given| made(given.first().map_or_else(String::new, |value| to_json(value).to_string())))
+        .func("index", index_function)
         .func("upper", move |given| made(text(given.first()).to_uppercase()))
         .func("lower", move |given| made(text(given.first()).to_lowercase()))
         .func("title", move |given| {
@@ -140,7 +142,7 @@ fn functions(template: gotmpl::Template) -> gotmpl::Template {
 
 /// What a map or list has in a place; an empty text where a map has nothing, as Go has it of maps of texts. Of what is no list and has no
 /// places, and behind a list's end, there is nothing: scripts tell by that error.
-fn indexed(given: &[Value]) -> std::result::Result<Value, TemplateError> {
+fn index_function(args: &[Value]) -> std::result::Result<Value, TemplateError> {
     let step = |from: Value, key: &Value| match (&from, key.as_int()) {
         (Value::List(all), Some(at)) => usize::try_from(at)
             .ok()
@@ -153,20 +155,20 @@ fn indexed(given: &[Value]) -> std::result::Result<Value, TemplateError> {
         }
         _ => Err(TemplateError::Exec(format!("nothing is at {key}, for there is no list"))),
     };
-    let Some((whole, keys)) = given.split_first() else { return Ok(Value::Nil) };
+    let Some((whole, keys)) = args.split_first() else { return Ok(Value::Nil) };
     keys.iter().try_fold(whole.clone(), step)
 }
 
 /// A template's value as JSON.
-fn plain(value: &Value) -> serde_json::Value {
+fn to_json(value: &Value) -> serde_json::Value {
     match value {
         Value::Bool(value) => (*value).into(),
         Value::Int(value) => (*value).into(),
         Value::Uint(value) => (*value).into(),
         Value::Float(value) => (*value).into(),
         Value::String(text) => text.as_ref().into(),
-        Value::List(all) => all.iter().map(plain).collect(),
-        Value::Map(all) => all.iter().map(|(key, value)| (key.to_string(), plain(value))).collect(),
+        Value::List(all) => all.iter().map(to_json).collect(),
+        Value::Map(all) => all.iter().map(|(key, value)| (key.to_string(), to_json(value))).collect(),
         Value::Nil | Value::Function(_) => serde_json::Value::Null,
     }
 }
@@ -176,19 +178,19 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn said(template: &str) -> String {
+    fn render(template: &str) -> String {
         let thing = json!({
             "Names": "web", "Ports": "80/tcp", "State": { "Pid": 7, "Running": true, "Health": null },
             "LabelSet": { "a.b": "c" }, "Mounts": [{ "Destination": "/a" }, { "Destination": "/b" }],
             "Networks": { "roost": { "IPAddress": "10.0.0.2" } },
         });
-        let said =
-            Template::parse(template).and_then(|template| template.list(&[thing], &[("Names", "NAMES"), ("Ports", "PORTS")]));
+        let said = Template::parse(template)
+            .and_then(|template| template.render_list(&[thing], &[("Names", "NAMES"), ("Ports", "PORTS")]));
         said.unwrap_or_else(|error| error.message)
     }
 
     #[test]
-    fn templates_as_scripts_have_them() {
+    fn templates_from_typical_scripts_are_rendered() {
         for (template, text) in [
             ("{{.Names}}", "web\n"),
             (r"{{.Names}}\t{{.Ports}}", "web\t80/tcp\n"),
@@ -207,11 +209,11 @@ mod tests {
             ("{{.LabelSet.none}}", "<no value>\n"),
             ("{{if .LabelSet.none}}yes{{else}}no{{end}}", "no\n"),
         ] {
-            assert_eq!(said(template), text, "{template}");
+            assert_eq!(render(template), text, "{template}");
         }
-        assert!(said("json").starts_with('{') && said("json").ends_with("}\n"));
+        assert!(render("json").starts_with('{') && render("json").ends_with("}\n"));
         for bad in ["{{", "{{.Names", "{{nonesuch .Names}}"] {
-            assert!(said(bad).starts_with("the template cannot be used"), "{bad}: {}", said(bad));
+            assert!(render(bad).starts_with("the template cannot be used"), "{bad}: {}", render(bad));
         }
     }
 }

@@ -21,7 +21,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
 ];
 
 /// Replaces the single list of commands in the help of `root` by the groups. The descriptions must be defined already.
-pub fn grouped(root: Command) -> Command {
+pub fn with_grouped_help(root: Command) -> Command {
     let (heading, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
     let width = GROUPS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();
     let mut list = String::new();
@@ -44,7 +44,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     /// Longest description that fits beside its command in a terminal of 100 columns.
-    const DESCRIPTION_MAX: usize = 84;
+    const MAX_DESCRIPTION_CHARS: usize = 84;
 
     fn visible(command: &Command) -> impl Iterator<Item = &Command> {
         command.get_subcommands().filter(|one| !one.is_hide_set() && one.get_name() != "help")
@@ -65,7 +65,7 @@ mod tests {
         assert_eq!(listed, defined);
         for command in visible(&root) {
             let about = command.get_about().unwrap().to_string();
-            assert!(about.chars().count() <= DESCRIPTION_MAX, "{}: {about}", command.get_name());
+            assert!(about.chars().count() <= MAX_DESCRIPTION_CHARS, "{}: {about}", command.get_name());
         }
     }
 

@@ -8,53 +8,54 @@ use std::{
 };
 
 /// Stands for what a hint fills in: a name, a number, a path's last part.
-const ANY: &str = "7";
+const PLACEHOLDER_VALUE: &str = "7";
 /// What ends a command within a text, outside of quotes.
-const ENDS: &[&str] = &[", ", "; ", " or ", " and ", " is ", " && ", " | ", " > ", "  ", ")", "`", "\n", "\\n", "…"];
+const TERMINATORS: &[&str] = &[", ", "; ", " or ", " and ", " is ", " && ", " | ", " > ", "  ", ")", "`", "\n", "\\n", "…"];
 
 /// Processes of our own, which nobody types, and sentences about Roost that begin small.
-const OTHERS: &[&str] = &["shim", "daemon", "manager", "agent", "is", "running", "at", "authority", "sandbox:", "{}"];
+const NON_COMMAND_WORDS: &[&str] = &["shim", "daemon", "manager", "agent", "is", "running", "at", "authority", "sandbox:", "{}"];
 
 /// The commands in a text: from each `roost ` on, with words in quotes as one.
-fn commands(text: &str) -> Vec<String> {
+fn extract_commands(text: &str) -> Vec<String> {
     let begins = text.match_indices("roost ").map(|(at, _)| at);
     let whole = begins.filter(|at| !text[..*at].ends_with(|c: char| c.is_alphanumeric() || "/-.@_\"".contains(c)));
-    let lines = whole.map(|at| command(&text[at..]));
-    lines.filter(|line| line.split(' ').nth(1).is_some_and(|word| !OTHERS.contains(&word))).collect()
+    let lines = whole.map(|at| leading_command(&text[at..]));
+    lines.filter(|line| line.split(' ').nth(1).is_some_and(|word| !NON_COMMAND_WORDS.contains(&word))).collect()
 }
 
-fn command(text: &str) -> String {
+fn leading_command(text: &str) -> String {
     // What another command prints is one word.
     let text = match text.split_once("$(") {
-        Some((head, tail)) => format!("{head}{ANY}{}", tail.split_once(')').map_or("", |(_, rest)| rest)),
+        Some((head, tail)) => format!("{head}{PLACEHOLDER_VALUE}{}", tail.split_once(')').map_or("", |(_, rest)| rest)),
         None => text.to_owned(),
     };
-    let end = ENDS.iter().filter_map(|end| text.match_indices(end).map(|(at, _)| at).find(|at| !quoted(&text, *at))).min();
+    let end =
+        TERMINATORS.iter().filter_map(|end| text.match_indices(end).map(|(at, _)| at).find(|at| !is_in_quotes(&text, *at))).min();
     let line = text[..end.unwrap_or(text.len())].trim_end_matches([':', ',']);
     // A full stop, or this folder.
     if line.ends_with(" .") { line.to_owned() } else { line.trim_end_matches('.').trim_end().to_owned() }
 }
 
-fn quoted(text: &str, at: usize) -> bool {
+fn is_in_quotes(text: &str, at: usize) -> bool {
     text[..at].matches('"').count() % 2 == 1
 }
 
 /// Its words, with something in the place of what is filled in: `{name}`, `<image>`.
-fn words(line: &str) -> Vec<String> {
+fn split_words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     for (number, part) in line.split('"').enumerate() {
         if number % 2 == 1 { words.push(part.to_owned()) } else { words.extend(part.split_whitespace().map(str::to_owned)) }
     }
-    words.iter().map(|word| filled(word)).collect()
+    words.iter().map(|word| fill_placeholders(word)).collect()
 }
 
-fn filled(word: &str) -> String {
+fn fill_placeholders(word: &str) -> String {
     let mut out = String::new();
     let mut depth = 0_u32;
     for c in word.chars() {
         match c {
             '{' | '<' => {
-                out.extend((depth == 0).then_some(ANY));
+                out.extend((depth == 0).then_some(PLACEHOLDER_VALUE));
                 depth += 1;
             }
             '}' | '>' => depth = depth.saturating_sub(1),
@@ -71,9 +72,9 @@ thread_local! {
 }
 
 /// What the real command line says against it. A command may be named without its arguments, as in: see roost logs.
-fn refused(line: &str) -> Option<String> {
-    let words = words(line);
-    let args = crate::docker::arrange(crate::flat::rewrite(words.iter().map(Into::into).collect()));
+fn parse_error(line: &str) -> Option<String> {
+    let words = split_words(line);
+    let args = crate::docker::normalise_args(crate::flat::rewrite(words.iter().map(Into::into).collect()));
     let bare = {
         let mut names = args.iter().skip(1).map(|word| word.to_string_lossy());
         PARSER.with_borrow(|all| names.try_fold(all, |command, word| command.find_subcommand(word.as_ref())).is_some())
@@ -87,13 +88,13 @@ fn refused(line: &str) -> Option<String> {
 }
 
 /// A literal's text, without its quotes.
-fn text(literal: &str) -> String {
+fn literal_text(literal: &str) -> String {
     let inner = literal.split_once('"').map_or("", |(_, rest)| rest).trim_end_matches('#');
     inner.strip_suffix('"').unwrap_or(inner).replace("\\\"", "\"")
 }
 
 /// Texts in a source, without comments and without tests.
-fn literals(tokens: TokenStream, found: &mut Vec<String>) {
+fn collect_literals(tokens: TokenStream, found: &mut Vec<String>) {
     let (mut before, mut skips) = (String::new(), false);
     for token in tokens {
         match &token {
@@ -102,8 +103,8 @@ fn literals(tokens: TokenStream, found: &mut Vec<String>) {
                 skips |= group.stream().to_string().replace(' ', "") == "cfg(test)";
             }
             TokenTree::Group(group) if group.delimiter() == Delimiter::Brace && skips => skips = false,
-            TokenTree::Group(group) => literals(group.stream(), found),
-            TokenTree::Literal(literal) => found.push(text(&literal.to_string())),
+            TokenTree::Group(group) => collect_literals(group.stream(), found),
+            TokenTree::Literal(literal) => found.push(literal_text(&literal.to_string())),
             TokenTree::Punct(punct) if punct.as_char() == ';' => skips = false,
             TokenTree::Punct(_) | TokenTree::Ident(_) => {}
         }
@@ -116,15 +117,15 @@ fn literals(tokens: TokenStream, found: &mut Vec<String>) {
     }
 }
 
-fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+fn find_files(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     entries
         .flat_map(|path| match path.is_dir() {
             true if path.ends_with("tests") => Vec::new(),
-            true => files(&path, ending),
+            true => find_files(&path, extension),
             false => vec![path],
         })
-        .filter(|path| path.extension().is_some_and(|found| found == ending) && !path.ends_with("tests.rs"))
+        .filter(|path| path.extension().is_some_and(|found| found == extension) && !path.ends_with("tests.rs"))
         .collect()
 }
 
@@ -133,56 +134,58 @@ fn root() -> PathBuf {
 }
 
 #[track_caller]
-fn all_are_commands(texts: impl Iterator<Item = (String, String)>, least: usize) {
+fn assert_valid_commands(texts: impl Iterator<Item = (String, String)>, min_count: usize) {
     let lines: Vec<_> =
-        texts.flat_map(|(place, text)| commands(&text).into_iter().map(move |line| (place.clone(), line))).collect();
-    let wrong: Vec<_> = lines.iter().filter_map(|(place, line)| Some(format!("{place}: {}", refused(line)?))).collect();
+        texts.flat_map(|(place, text)| extract_commands(&text).into_iter().map(move |line| (place.clone(), line))).collect();
+    let wrong: Vec<_> = lines.iter().filter_map(|(place, line)| Some(format!("{place}: {}", parse_error(line)?))).collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert!(lines.len() >= least, "only {} commands found: {lines:?}", lines.len());
+    assert!(lines.len() >= min_count, "only {} commands found: {lines:?}", lines.len());
 }
 
 #[test]
-fn messages() {
+fn commands_in_messages_are_valid() {
     let crates = fs::read_dir(root().join("crates")).unwrap().flatten().map(|entry| entry.path().join("src"));
     // What `net` says is for nft, whose table is named after us.
     let others = ["lab/src", "fuzz/src", "net/src"];
-    let sources = crates.filter(|path| !others.iter().any(|other| path.ends_with(other))).flat_map(|path| files(&path, "rs"));
+    let sources =
+        crates.filter(|path| !others.iter().any(|other| path.ends_with(other))).flat_map(|path| find_files(&path, "rs"));
     // These two tests contain commands that are wrong on purpose.
     let texts =
         sources.filter(|path| !path.ends_with("cli/src/hints.rs") && !path.ends_with("cli/src/released.rs")).flat_map(|path| {
             let (text, mut found) = (fs::read_to_string(&path).unwrap(), Vec::new());
-            literals(text.parse().unwrap(), &mut found);
+            collect_literals(text.parse().unwrap(), &mut found);
             found.into_iter().map(move |text| (path.display().to_string(), text))
         });
-    all_are_commands(texts, 50);
+    assert_valid_commands(texts, 50);
 }
 
 #[test]
-fn manuals() {
+fn commands_in_help_texts_are_valid() {
     let (mut open, mut texts) = (vec![crate::definition()], Vec::new());
     while let Some(command) = open.pop() {
         let pages = [command.get_about(), command.get_long_about(), command.get_after_help()].into_iter().flatten();
         texts.extend(pages.map(|page| (command.get_name().to_owned(), page.to_string())));
         open.extend(command.get_subcommands().cloned());
     }
-    all_are_commands(texts.into_iter(), 60);
+    assert_valid_commands(texts.into_iter(), 60);
 }
 
 #[test]
-fn documents() {
+fn commands_in_documents_are_valid() {
     let named = ["README.md", "CONTRIBUTING.md", "SECURITY.md", "examples/README.md"].map(|name| root().join(name));
     // The reference has usage patterns, and `manuals` checks its examples.
-    let pages = files(&root().join("docs"), "md").into_iter().filter(|path| !path.ends_with(crate::reference::PAGE)).chain(named);
-    all_are_commands(pages.map(|path| (path.display().to_string(), visible(&path))), 20);
+    let pages =
+        find_files(&root().join("docs"), "md").into_iter().filter(|path| !path.ends_with(crate::reference::PAGE)).chain(named);
+    assert_valid_commands(pages.map(|path| (path.display().to_string(), visible_text(&path))), 20);
 }
 
 /// A page without its hidden shell lines, which the test `docs` runs.
-fn visible(page: &Path) -> String {
+fn visible_text(page: &Path) -> String {
     fs::read_to_string(page).unwrap().split_inclusive('\n').filter(|line| !line.starts_with("<!-- test: ")).collect()
 }
 
 #[test]
-fn a_command_ends_where_its_text_goes_on() {
+fn commands_are_extracted_from_prose() {
     let table: [(&str, &[&str]); 6] = [
         ("see: roost logs {name}", &["roost logs {name}"]),
         ("start it: roost up -d, join a cluster: roost join <token>, or not", &["roost up -d", "roost join <token>"]),
@@ -195,8 +198,12 @@ fn a_command_ends_where_its_text_goes_on() {
         ("`roost ls`. Or roost ps.", &["roost ls", "roost ps"]),
     ];
     for (text, expected) in table {
-        assert_eq!(commands(text), expected, "{text}");
+        assert_eq!(extract_commands(text), expected, "{text}");
     }
-    assert!(refused("roost server adopt").is_some() && refused("roost job set web").is_some() && refused("roost rm a").is_none());
-    assert!(refused("roost logs").is_none() && refused("roost snapshot restore c1").is_some());
+    assert!(
+        parse_error("roost server adopt").is_some()
+            && parse_error("roost job set web").is_some()
+            && parse_error("roost rm a").is_none()
+    );
+    assert!(parse_error("roost logs").is_none() && parse_error("roost snapshot restore c1").is_some());
 }

@@ -15,7 +15,7 @@ fn is_stdin(file: &Path) -> bool {
 }
 
 /// The error for a file that cannot be opened or read.
-pub fn unreadable(file: &str, error: &io::Error) -> Error {
+pub fn read_error(file: &str, error: &io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::NotFound => Error::not_found(format!("there is no {file} on this machine")),
         _ => Error::failed(format!("cannot read {file}: {error}")),
@@ -28,7 +28,7 @@ pub fn bytes(file: impl AsRef<Path>) -> Result<Vec<u8>> {
     if is_stdin(file) {
         return text::read_bytes(io::stdin(), &name);
     }
-    text::read_bytes(File::open(file).map_err(|error| unreadable(&name, &error))?, &name)
+    text::read_bytes(File::open(file).map_err(|error| read_error(&name, &error))?, &name)
 }
 
 /// The decoded text of a file, or of standard input for `-`.

@@ -60,23 +60,25 @@ pub struct ClientCommand {
     command: Box<Command>,
     global: flags::Global,
     /// The hint to add if it fails, because the line looks like a command of another tool.
-    habit: Option<&'static str>,
+    other_tool_hint: Option<&'static str>,
 }
 
 /// Reads a command line. When there is nothing to run (help, a usage error), what had to be said has been said.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, ExitCode> {
     let args: Vec<OsString> = args.into_iter().collect();
-    let habit = usage::habits::hint(&flat::typed_command(&args));
-    match read(flat::rewrite(args)) {
-        Ok(Cli { command: Command::Host(host), global }) => on_this_machine(host, &global).map_err(|error| fail(&error)),
-        Ok(Cli { command, global }) => Ok(Invocation::Client(ClientCommand { command: Box::new(command), global, habit })),
-        Err(error) => Err(usage::say(&error, habit)),
+    let other_tool_hint = usage::habits::hint(&flat::typed_command(&args));
+    match parse_canonical(flat::rewrite(args)) {
+        Ok(Cli { command: Command::Host(host), global }) => check_host_command(host, &global).map_err(|error| fail(&error)),
+        Ok(Cli { command, global }) => {
+            Ok(Invocation::Client(ClientCommand { command: Box::new(command), global, other_tool_hint }))
+        }
+        Err(error) => Err(usage::report(&error, other_tool_hint)),
     }
 }
 
 /// Host commands ignore contexts. Somebody who means another cluster must not take this machine down, nor mistake a new cluster for it.
-fn on_this_machine(host: HostCommand, global: &flags::Global) -> api::Result<Invocation> {
-    let remote = connect::context(global).ok().flatten().filter(|name| name.as_str() != contexts::LOCAL);
+fn check_host_command(host: HostCommand, global: &flags::Global) -> api::Result<Invocation> {
+    let remote = connect::selected_context(global).ok().flatten().filter(|name| name.as_str() != contexts::LOCAL);
     let Some(name) = remote else { return Ok(Invocation::Host(host)) };
     if global.context.is_some() || matches!(host, HostCommand::Down { .. } | HostCommand::Leave { .. }) {
         let error = api::Error::usage(format!("this command acts on this machine, not on context {name}"));
@@ -92,40 +94,40 @@ fn on_this_machine(host: HostCommand, global: &flags::Global) -> api::Result<Inv
 }
 
 /// A canonical command line.
-fn read(args: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let args = docker::arrange(args);
+fn parse_canonical(args: Vec<OsString>) -> Result<Cli, clap::Error> {
+    let args = docker::normalise_args(args);
     let tried = |mut definition: clap::Command| {
         let matches = definition.try_get_matches_from_mut(&args)?;
-        usage::none_empty(&definition, &matches)?;
+        usage::reject_empty_positionals(&definition, &matches)?;
         Ok(matches)
     };
     // Help and mistakes are about commands that were not asked for as well.
-    let matches = tried(outline()).or_else(|_: clap::Error| tried(definition()))?;
+    let matches = tried(lazy_definition()).or_else(|_: clap::Error| tried(definition()))?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     if let Command::Run(RunArgs { subject, .. }) | Command::Create(CreateArgs { subject, .. }) = &mut cli.command {
-        subject.flags = docker::flags(&args);
+        subject.flags = docker::extract_flags(&args);
     }
     Ok(cli)
 }
 
 /// A command line of our own making.
-fn parsed(words: Vec<String>) -> api::Result<Command> {
+fn parse_generated(words: Vec<String>) -> api::Result<Command> {
     let helps = || api::Error::usage("flags behind the image ask for help: roost run --help");
-    let read = read(words.into_iter().map(OsString::from).collect()).map(|cli| cli.command);
-    read.map_err(|error| usage::sentence(&error).unwrap_or_else(helps))
+    let read = parse_canonical(words.into_iter().map(OsString::from).collect()).map(|cli| cli.command);
+    read.map_err(|error| usage::to_usage_error(&error).unwrap_or_else(helps))
 }
 
 /// What stands in a command line of `roost run`.
-fn run_args(words: Vec<String>) -> api::Result<RunArgs> {
-    match parsed(words)? {
+fn parse_run_args(words: Vec<String>) -> api::Result<RunArgs> {
+    match parse_generated(words)? {
         Command::Run(args) => Ok(args),
         _ => Err(api::Error::usage("this is no roost run")),
     }
 }
 
 /// What stands in a command line of `roost create`.
-fn create_args(words: Vec<String>) -> api::Result<CreateArgs> {
-    match parsed(words)? {
+fn parse_create_args(words: Vec<String>) -> api::Result<CreateArgs> {
+    match parse_generated(words)? {
         Command::Create(args) => Ok(args),
         _ => Err(api::Error::usage("this is no roost create")),
     }
@@ -133,14 +135,14 @@ fn create_args(words: Vec<String>) -> api::Result<CreateArgs> {
 
 /// The whole definition, for help, completions and man pages.
 pub fn definition() -> clap::Command {
-    let mut all = outline();
+    let mut all = lazy_definition();
     all.build();
-    help::grouped(all)
+    help::with_grouped_help(all)
 }
 
 /// One command of the first level, with all that it takes.
-fn defined(verb: &str) -> Option<clap::Command> {
-    let all = outline();
+fn subcommand_definition(verb: &str) -> Option<clap::Command> {
+    let all = lazy_definition();
     let one = all.find_subcommand(verb)?.clone();
     let mut only = clap::Command::new("roost").args(all.get_arguments().cloned()).subcommand(one);
     only.build();
@@ -149,25 +151,25 @@ fn defined(verb: &str) -> Option<clap::Command> {
 
 /// The definition as the parser needs it: what a command takes is defined once it is asked for. To define all of them takes longer than
 /// most commands.
-fn outline() -> clap::Command {
+fn lazy_definition() -> clap::Command {
     Cli::command()
-        .mut_subcommand("run", |run| run.defer(as_in_docker::<RunArgs>))
-        .mut_subcommand("create", |create| create.defer(as_in_docker::<CreateArgs>))
+        .mut_subcommand("run", |run| run.defer(with_docker_hostname_flag::<RunArgs>))
+        .mut_subcommand("create", |create| create.defer(with_docker_hostname_flag::<CreateArgs>))
 }
 
 /// In docker -h is the host name, and only --help helps.
-fn as_in_docker<A: clap::Args>(command: clap::Command) -> clap::Command {
+fn with_docker_hostname_flag<A: clap::Args>(command: clap::Command) -> clap::Command {
     let help = clap::Arg::new("help").long("help").action(clap::ArgAction::Help).help("Print help");
     A::augment_args(command).disable_help_flag(true).arg(help).mut_arg("hostname", |hostname| hostname.short('h'))
 }
 
 /// Runs a request to the cluster and says how it went.
 pub async fn run(command: ClientCommand) -> ExitCode {
-    let ClientCommand { command, global, habit } = command;
+    let ClientCommand { command, global, other_tool_hint } = command;
     match dispatch::run(*command, &global).await {
         Ok(code) => ExitCode::from(code),
         Err(mut error) => {
-            error.details.extend(habit.map(str::to_owned));
+            error.details.extend(other_tool_hint.map(str::to_owned));
             fail(&error)
         }
     }

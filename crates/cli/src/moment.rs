@@ -6,16 +6,16 @@ use std::str::FromStr;
 
 /// `10m` ago, `2026-01-31T08:00:00Z`, `2026-01-31` (here), or seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MomentArg(pub Timestamp);
+pub struct TimeArg(pub Timestamp);
 
 /// Smaller numbers are seconds ago, greater ones seconds since 1970.
-const OLD: f64 = 1e8;
+const MIN_UNIX_SECONDS: f64 = 1e8;
 
-impl FromStr for MomentArg {
+impl FromStr for TimeArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
         let now = base::env::now_millis();
-        if let Some(seconds) = text.parse::<f64>().ok().filter(|seconds| (OLD..1e11).contains(seconds)) {
+        if let Some(seconds) = text.parse::<f64>().ok().filter(|seconds| (MIN_UNIX_SECONDS..1e11).contains(seconds)) {
             #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range is looked at above")]
             return Ok(Self(Timestamp((seconds * 1000.0) as u64)));
         }
@@ -36,8 +36,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_as_typed() {
-        let at = |text: &str| text.parse::<MomentArg>().ok().map(|MomentArg(at)| at.0);
+    fn ages_timestamps_and_dates_are_parsed() {
+        let at = |text: &str| text.parse::<TimeArg>().ok().map(|TimeArg(at)| at.0);
         assert_eq!(at("2023-11-14T22:13:20Z"), Some(1_700_000_000_000));
         assert_eq!(at("2023-11-14T23:13:20.5+01:00"), Some(1_700_000_000_500));
         assert_eq!(at("1700000000.25"), Some(1_700_000_000_250));

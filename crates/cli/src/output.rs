@@ -26,7 +26,7 @@ pub enum Format {
 /// Only some of the formats, for commands that have no use for the others.
 ///
 /// Release f301db0 accepted every format everywhere. So the others are hidden, not refused, and give the first of `words` with a note.
-pub fn only(words: &'static [&'static str]) -> impl TypedValueParser<Value = Format> {
+pub fn format_parser(words: &'static [&'static str]) -> impl TypedValueParser<Value = Format> {
     let all = Format::value_variants().iter().filter_map(Format::to_possible_value);
     let hidden = all.filter(|value| !words.contains(&value.get_name())).map(|value| value.hide(true));
     let values: Vec<_> = words.iter().map(|word| (*word).into()).chain(hidden).collect();
@@ -40,11 +40,11 @@ pub fn only(words: &'static [&'static str]) -> impl TypedValueParser<Value = For
 }
 
 /// One thing, whole.
-pub const WHOLE: &[&str] = &["yaml", "json"];
+pub const OBJECT_FORMATS: &[&str] = &["yaml", "json"];
 /// A sentence or a table for people, and the same for programs.
-pub const SAID: &[&str] = &["table", "json", "yaml"];
+pub const TEXT_FORMATS: &[&str] = &["table", "json", "yaml"];
 /// Lines as they come.
-pub const LINES: &[&str] = &["table", "json"];
+pub const STREAM_FORMATS: &[&str] = &["table", "json"];
 
 /// Flags of every list.
 #[derive(Args, Clone, Default)]
@@ -93,26 +93,26 @@ pub fn or_dash<T: ToString>(value: Option<T>) -> String {
 
 /// Prints a list. The first column is its name.
 pub fn list<T: Serialize>(mut rows: Vec<T>, columns: &[Column<T>], args: &ListArgs) -> Result<()> {
-    select(&mut rows, columns, args)?;
+    filter_and_sort(&mut rows, columns, args)?;
     let text = if args.quiet { names(&rows, columns) } else { render(&rows, columns, args.output)? };
     print(&text)
 }
 
 /// Leaves the rows that are asked for, in the order asked for.
-pub fn select<T>(rows: &mut Vec<T>, columns: &[Column<T>], args: &ListArgs) -> Result<()> {
+pub fn filter_and_sort<T>(rows: &mut Vec<T>, columns: &[Column<T>], args: &ListArgs) -> Result<()> {
     for filter in &args.filter {
-        let column = find(columns, &filter.0)?;
+        let column = find_column(columns, &filter.0)?;
         rows.retain(|row| (column.cell)(row).contains(&filter.1));
     }
     if let Some(sort) = &args.sort {
-        let column = find(columns, sort)?;
+        let column = find_column(columns, sort)?;
         rows.sort_by_key(|row| (column.cell)(row));
     }
     Ok(())
 }
 
 /// Prints one object: as JSON, as YAML, or for people. People get the table's row, or every field if there are no columns.
-pub fn one<T: Serialize>(row: T, columns: &[Column<T>], format: Format) -> Result<()> {
+pub fn print_object<T: Serialize>(row: T, columns: &[Column<T>], format: Format) -> Result<()> {
     let text = match format {
         Format::Json => json(&row)?,
         Format::Yaml => yaml(&row)?,
@@ -128,7 +128,7 @@ pub fn print(text: &str) -> Result<()> {
 }
 
 /// Until nobody reads standard output any more (`| head`), which the kernel tells of a pipe. For ever where it leads elsewhere.
-pub async fn reader_gone() {
+pub async fn wait_for_closed_pipe() {
     // SAFETY: standard output is one descriptor, open as long as this program runs.
     let registered = unsafe { AsyncFd::register_with_interest(std::io::stdout(), Interest::ERROR) };
     if let Ok(out) = registered
@@ -150,7 +150,7 @@ fn yaml<T: Serialize>(value: &T) -> Result<String> {
     serde_saphyr::to_string(value).map_err(|error| Error::failed(format!("cannot be written as YAML: {error}")))
 }
 
-fn find<'a, T>(columns: &'a [Column<T>], name: &str) -> Result<&'a Column<T>> {
+fn find_column<'a, T>(columns: &'a [Column<T>], name: &str) -> Result<&'a Column<T>> {
     columns.iter().find(|column| column.head.eq_ignore_ascii_case(name)).ok_or_else(|| {
         let known: Vec<_> = columns.iter().map(|column| column.head.to_ascii_lowercase()).collect();
         Error::usage(format!("no column {name}: use one of {}", known.join(", ")))
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_columns_name_the_known() {
-        assert_eq!(find(&COLUMNS, "x").err().unwrap().message, "no column x: use one of name, note");
+    fn the_error_for_an_unknown_column_lists_the_valid_ones() {
+        assert_eq!(find_column(&COLUMNS, "x").err().unwrap().message, "no column x: use one of name, note");
     }
 }

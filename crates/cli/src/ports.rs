@@ -7,7 +7,7 @@ use api::{
 use std::{net::Ipv4Addr, ops::RangeInclusive, str::FromStr};
 
 /// A port that is chosen when it is published.
-const ANY: u16 = 0;
+const AUTO_PORT: u16 = 0;
 
 /// `8080:80`, `53:53/udp`, `8000-8010:8000-8010`, `0.0.0.0:8080:80`. `80` alone: any port of the server, 80 if it is free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,8 +15,8 @@ pub struct PortsArg(pub PublishedPort);
 
 impl PortsArg {
     /// The ports, with the container's numbers on the server too if none were given.
-    pub const fn or_same(self) -> PublishedPort {
-        if self.0.host == ANY { PublishedPort { host: self.0.container, ..self.0 } } else { self.0 }
+    pub const fn with_default_host_port(self) -> PublishedPort {
+        if self.0.host == AUTO_PORT { PublishedPort { host: self.0.container, ..self.0 } } else { self.0 }
     }
 }
 
@@ -37,13 +37,13 @@ impl FromStr for ExposedArg {
 
 /// The number of a port: `80`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NumberArg(pub u16);
+pub struct PortNumberArg(pub u16);
 
-impl FromStr for NumberArg {
+impl FromStr for PortNumberArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
         if text.ends_with('.') {
-            return number(text, text).map(Self);
+            return parse_port(text, text).map(Self);
         }
         let port = text.parse().ok().filter(|port| *port > 0);
         port.map(Self).ok_or_else(|| Error::usage(format!("{text:?} is not a port: use a number from 1 to 65535")))
@@ -54,18 +54,18 @@ impl FromStr for NumberArg {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortArg(pub PublishedPort);
 
-fn number(text: &str, whole: &str) -> Result<u16> {
+fn parse_port(text: &str, full_arg: &str) -> Result<u16> {
     if let Some(cut) = text.strip_suffix('.') {
-        return Err(Error::usage(format!("{whole:?} is not a port: leave out the full stop, as in {cut}")));
+        return Err(Error::usage(format!("{full_arg:?} is not a port: leave out the full stop, as in {cut}")));
     }
-    let range = Error::usage(format!("{whole:?} is not a port: use 1 to 65535, as in 8080:80"));
+    let range = Error::usage(format!("{full_arg:?} is not a port: use 1 to 65535, as in 8080:80"));
     text.parse().ok().filter(|port| *port > 0).ok_or(range)
 }
 
 impl FromStr for PortArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
-        match text.parse::<PortsArg>()?.or_same() {
+        match text.parse::<PortsArg>()?.with_default_host_port() {
             port @ PublishedPort { count: 1, .. } => Ok(Self(port)),
             _ => Err(Error::usage(format!("{text:?} is more than one port: give one, as in 8080:80"))),
         }
@@ -84,38 +84,40 @@ impl FromStr for PortsArg {
             None => (text, Protocol::Tcp),
         };
         let (host, container) = ports.rsplit_once(':').unwrap_or(("", ports));
-        let (address, host) = of_address(host, text)?;
-        let container = range(container, text)?;
+        let (address, host) = split_host_address(host, text)?;
+        let container = parse_range(container, text)?;
         // `80` and `127.0.0.1::80` leave the server's port open.
-        let host = if host.is_empty() { None } else { Some(range(host, text)?) };
+        let host = if host.is_empty() { None } else { Some(parse_range(host, text)?) };
         if let Some(host) = host.as_ref().filter(|host| host.len() != container.len()) {
             let (here, there) = (host.len(), container.len());
             return Err(Error::usage(format!("{text:?} leads {here} ports to {there}: give as many on both sides")));
         }
-        let (host, count) = (host.map_or(ANY, |host| *host.start()), container.end() - container.start() + 1);
+        let (host, count) = (host.map_or(AUTO_PORT, |host| *host.start()), container.end() - container.start() + 1);
         Ok(Self(PublishedPort { host, container: *container.start(), count, protocol, address }))
     }
 }
 
 /// The server's side: an address, if only that is meant, and the port.
-fn of_address<'a>(host: &'a str, whole: &str) -> Result<(Option<Ipv4Addr>, &'a str)> {
+fn split_host_address<'a>(host: &'a str, full_arg: &str) -> Result<(Option<Ipv4Addr>, &'a str)> {
     match host.rsplit_once(':') {
         None => Ok((None, host)),
         Some(("0.0.0.0" | "" | "[::]", port)) => Ok((None, port)),
         Some(("localhost", port)) => Ok((Some(Ipv4Addr::LOCALHOST), port)),
         Some((address, port)) => match address.parse() {
             Ok(address) => Ok((Some(address), port)),
-            Err(_) => Err(Error::usage(format!("{address:?} in {whole:?} is not an address: write it as in 127.0.0.1:8080:80"))),
+            Err(_) => {
+                Err(Error::usage(format!("{address:?} in {full_arg:?} is not an address: write it as in 127.0.0.1:8080:80")))
+            }
         },
     }
 }
 
 /// `8000-8010`, or one port.
-fn range(text: &str, whole: &str) -> Result<RangeInclusive<u16>> {
+fn parse_range(text: &str, full_arg: &str) -> Result<RangeInclusive<u16>> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let (first, last) = (number(first, whole)?, number(last, whole)?);
+    let (first, last) = (parse_port(first, full_arg)?, parse_port(last, full_arg)?);
     if first > last {
-        Err(Error::usage(format!("{whole:?} is not a range of ports: the smaller one comes first")))
+        Err(Error::usage(format!("{full_arg:?} is not a range of ports: the smaller one comes first")))
     } else {
         Ok(first..=last)
     }
@@ -151,27 +153,27 @@ impl FromStr for StorageArg {
 
 /// What is mounted in a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Volume {
+pub enum MountKind {
     /// A volume with a name, or a directory or file of the server.
     Mount(Mount),
     /// A directory of its own that is writable whatever else is not, and goes with the container.
-    Unnamed(String),
+    Anonymous(String),
     /// A file system in memory, with its options.
-    Memory(String, String),
+    Tmpfs(String, String),
 }
 
 /// `/on/server:/in/container[:ro]`, a volume's name in the first place, or `/in/container` alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MountArg(pub Volume);
+pub struct MountArg(pub MountKind);
 
 impl FromStr for MountArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
         let parts: Vec<_> = text.split(':').collect();
         match parts.as_slice() {
-            [target] if target.starts_with('/') => Ok(Self(Volume::Unnamed((*target).to_owned()))),
-            [source, target] => mount(text, source, target, Mount::default()),
-            [source, target, options] => mount(text, source, target, mount_options(text, options)?),
+            [target] if target.starts_with('/') => Ok(Self(MountKind::Anonymous((*target).to_owned()))),
+            [source, target] => build_mount(text, source, target, Mount::default()),
+            [source, target, options] => build_mount(text, source, target, mount_options(text, options)?),
             _ => Err(not_a_mount(text, "write volume:/in/container or /on/server:/in/container, and :ro behind it")),
         }
     }
@@ -179,21 +181,21 @@ impl FromStr for MountArg {
 
 /// Of docker's options, those about labels and caches change nothing here.
 fn mount_options(text: &str, options: &str) -> Result<Mount> {
-    const IDLE: [&str; 9] = ["rw", "z", "Z", "cached", "delegated", "consistent", "private", "rprivate", ""];
+    const IGNORED: [&str; 9] = ["rw", "z", "Z", "cached", "delegated", "consistent", "private", "rprivate", ""];
     let mut mount = Mount::default();
     for option in options.split(',') {
         match option {
             "ro" | "readonly" => mount.read_only = true,
             "nocopy" => mount.no_copy = true,
             option if option.starts_with("subpath=") => mount.subpath = option.strip_prefix("subpath=").map(str::to_owned),
-            option if IDLE.contains(&option) => {}
+            option if IGNORED.contains(&option) => {}
             _ => return Err(not_a_mount(text, "its options are ro, nocopy and subpath=PATH")),
         }
     }
     Ok(mount)
 }
 
-fn mount(text: &str, source: &str, target: &str, options: Mount) -> Result<MountArg> {
+fn build_mount(text: &str, source: &str, target: &str, options: Mount) -> Result<MountArg> {
     if !target.starts_with('/') {
         return Err(not_a_mount(text, "the path in the container begins with /, as in data:/data"));
     }
@@ -202,12 +204,12 @@ fn mount(text: &str, source: &str, target: &str, options: Mount) -> Result<Mount
     } else {
         source.to_owned()
     };
-    if !source.starts_with('/') && !api::validate::is_volume(&source) {
+    if !source.starts_with('/') && !api::validate::is_volume_name(&source) {
         let why = "a volume's name has 1 to 200 letters, digits and ._-; a path on the server begins with / or .";
         return Err(not_a_mount(text, why));
     }
     let create = source.starts_with('/');
-    Ok(MountArg(Volume::Mount(Mount { source, target: target.to_owned(), create, ..options })))
+    Ok(MountArg(MountKind::Mount(Mount { source, target: target.to_owned(), create, ..options })))
 }
 
 /// A path from this directory on, without dots.
@@ -226,7 +228,7 @@ fn absolute(path: &str) -> Result<String> {
 
 impl MountArg {
     /// `type=bind,source=/on/server,target=/in/container,readonly`.
-    pub fn from_words(text: &str) -> Result<Self> {
+    pub fn from_mount_flag(text: &str) -> Result<Self> {
         let (mut kind, mut source, mut target, mut options, mut memory) = ("volume", "", "", Mount::default(), Vec::new());
         for word in text.split(',') {
             let (key, value) = word.split_once('=').unwrap_or((word, "true"));
@@ -246,12 +248,12 @@ impl MountArg {
             }
         }
         match kind {
-            "tmpfs" if target.starts_with('/') => Ok(Self(Volume::Memory(target.to_owned(), memory.join(",")))),
-            "volume" if source.is_empty() && target.starts_with('/') => Ok(Self(Volume::Unnamed(target.to_owned()))),
+            "tmpfs" if target.starts_with('/') => Ok(Self(MountKind::Tmpfs(target.to_owned(), memory.join(",")))),
+            "volume" if source.is_empty() && target.starts_with('/') => Ok(Self(MountKind::Anonymous(target.to_owned()))),
             "bind" if !source.starts_with(['/', '.']) => Err(not_a_mount(text, "the source of a bind is a path on the server")),
-            "bind" | "volume" => match mount(text, source, target, options)? {
+            "bind" | "volume" => match build_mount(text, source, target, options)? {
                 // In words, a directory that is not there is a mistake, as in docker.
-                Self(Volume::Mount(mount)) => Ok(Self(Volume::Mount(Mount { create: false, ..mount }))),
+                Self(MountKind::Mount(mount)) => Ok(Self(MountKind::Mount(Mount { create: false, ..mount }))),
                 other => Ok(other),
             },
             _ => Err(not_a_mount(text, "its type is bind, volume or tmpfs, and its target begins with /")),
@@ -268,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_as_typed() {
+    fn ports_are_parsed() {
         let port = |host, container, protocol| Ok(PortArg(PublishedPort { host, container, count: 1, protocol, address: None }));
         assert_eq!("8080:80".parse(), port(8080, 80, Protocol::Tcp));
         assert_eq!("80".parse(), port(80, 80, Protocol::Tcp));
@@ -280,7 +282,7 @@ mod tests {
                 .map(|PortsArg(all)| all.singles().map(|port| (port.host, port.container)).collect::<Vec<_>>())
         };
         assert_eq!(ports("8000-8002:80-82/udp").unwrap(), [(8000, 80), (8001, 81), (8002, 82)]);
-        let whole = "49152-65535/udp".parse::<PortsArg>().unwrap().or_same();
+        let whole = "49152-65535/udp".parse::<PortsArg>().unwrap().with_default_host_port();
         assert_eq!((whole.host, whole.container, whole.count), (49152, 49152, 16384));
         assert_eq!("1-65535:1-65535".parse::<PortsArg>().unwrap().0.count, 65535);
         assert_eq!(ports("0.0.0.0:8080:80").unwrap(), [(8080, 80)]);
@@ -295,14 +297,14 @@ mod tests {
     }
 
     #[test]
-    fn mounts_as_typed() {
+    fn mounts_are_parsed() {
         let here = std::env::current_dir().unwrap().display().to_string();
         let said = |volume: Result<MountArg>| match volume.map(|MountArg(volume)| volume) {
-            Ok(Volume::Mount(mount)) => {
+            Ok(MountKind::Mount(mount)) => {
                 format!("{} {} {}", mount.source.replace(&here, "HERE"), mount.target, if mount.read_only { "ro" } else { "rw" })
             }
-            Ok(Volume::Unnamed(target)) => format!("unnamed {target}"),
-            Ok(Volume::Memory(target, options)) => format!("memory {target} {options}"),
+            Ok(MountKind::Anonymous(target)) => format!("unnamed {target}"),
+            Ok(MountKind::Tmpfs(target, options)) => format!("memory {target} {options}"),
             Err(_) => "wrong".to_owned(),
         };
         for (text, want) in [
@@ -330,7 +332,7 @@ mod tests {
             ("target=b", "wrong"),
             ("source=/a,target=/b,x=y", "wrong"),
         ] {
-            assert_eq!(said(MountArg::from_words(text)), want, "{text}");
+            assert_eq!(said(MountArg::from_mount_flag(text)), want, "{text}");
         }
     }
 }

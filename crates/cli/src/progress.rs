@@ -7,7 +7,7 @@ use api::{
     plan::{Rollout, RolloutState, Waiting, Wanted},
     report::{Health, Phase},
     view::InstanceState,
-    view::{ContainerView, JobView, Settled},
+    view::{ContainerView, JobView, PropagationStatus},
 };
 use base::supervise::Scope;
 use futures_util::{Stream, StreamExt as _};
@@ -17,37 +17,37 @@ use std::{io::IsTerminal as _, time::Duration};
 use wire::client::Client;
 
 /// Where a watched thing stands.
-pub enum Standing {
+pub enum WaitState {
     /// Not there yet; how many of how many, and a word.
-    Under { done: u32, of: u32, word: String },
+    Pending { done: u32, total: u32, message: String },
     /// True.
-    True,
+    Reached,
     /// It will not become true.
-    Never(Error),
+    Failed(Error),
     /// Nobody hears how it stands. When that stays so, the error says it.
-    Unheard(Error),
+    Unreachable(Error),
 }
 
 /// A server that is busy is silent for a moment, too.
-const UNHEARD: Duration = Duration::from_secs(5);
+const UNREACHABLE_GRACE: Duration = Duration::from_secs(5);
 
 /// What takes less shows no progress: a line that comes and goes at once only flickers.
-const BRIEF: Duration = Duration::from_millis(300);
+const DISPLAY_DELAY: Duration = Duration::from_millis(300);
 
 /// A progress line, shown only on a terminal, and only of what takes a while.
-pub struct Line {
+pub struct ProgressLine {
     bar: ProgressBar,
     started: std::time::Instant,
-    shown: Scope,
+    display_task: Scope,
 }
 
-impl Line {
+impl ProgressLine {
     /// Begins one.
     pub fn new(name: &str) -> Self {
         let line = Self::hidden(name);
         let later = line.bar.clone();
-        line.shown.job(async move {
-            tokio::time::sleep(BRIEF).await;
+        line.display_task.job(async move {
+            tokio::time::sleep(DISPLAY_DELAY).await;
             later.set_draw_target(ProgressDrawTarget::stderr());
             later.tick();
         });
@@ -62,14 +62,14 @@ impl Line {
             bar.set_style(style.progress_chars("━━─"));
         }
         bar.set_prefix(name.to_owned());
-        Self { bar, started: base::env::instant(), shown: Scope::new() }
+        Self { bar, started: base::env::instant(), display_task: Scope::new() }
     }
 
     /// Shows where it stands.
-    pub fn set(&self, done: u64, of: u64, word: &str) {
-        self.bar.set_length(of.max(1));
+    pub fn set(&self, done: u64, total: u64, message: &str) {
+        self.bar.set_length(total.max(1));
         self.bar.set_position(done);
-        self.bar.set_message(word.to_owned());
+        self.bar.set_message(message.to_owned());
     }
 
     /// Says something above it.
@@ -78,23 +78,23 @@ impl Line {
     }
 
     /// Ends it, and says how long it took.
-    pub fn end(&self) -> Duration {
-        self.shown.stop();
+    pub fn finish(&self) -> Duration {
+        self.display_task.stop();
         self.bar.finish_and_clear();
         self.started.elapsed()
     }
 }
 
 /// Of waiting that is over sooner nothing is said.
-const SOON_OVER: Duration = Duration::from_secs(1);
+const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(1);
 
 /// The next line of progress. When it is long in coming, people without a terminal are told what is waited for, as others are shown it.
-pub async fn heard<S>(lines: &mut S, waiting: &mut Option<String>) -> Option<Result<ImageProgress>>
+pub async fn next_image_progress<S>(lines: &mut S, waiting: &mut Option<String>) -> Option<Result<ImageProgress>>
 where
     S: Stream<Item = Result<ImageProgress>> + Unpin,
 {
     let next = match waiting.take().filter(|_| !std::io::stderr().is_terminal()) {
-        Some(message) => match tokio::time::timeout(SOON_OVER, lines.next()).await {
+        Some(message) => match tokio::time::timeout(WAIT_NOTICE_DELAY, lines.next()).await {
             Ok(next) => next,
             Err(_) => {
                 crate::say::note(&message);
@@ -111,7 +111,7 @@ where
 
 /// What is waited for.
 #[derive(Clone, Copy)]
-pub struct Awaited<'a> {
+pub struct WaitOptions<'a> {
     /// For people.
     pub name: &'a str,
     /// Where it is watched.
@@ -121,21 +121,21 @@ pub struct Awaited<'a> {
 }
 
 /// Follows something until it is true, will not be, or the time is over. Ctrl-C ends the watching, not the change.
-pub async fn follow<T>(
+pub async fn wait_until<T>(
     client: &Client,
-    Awaited { name, path, timeout }: Awaited<'_>,
-    judge: impl Fn(&T) -> Standing,
+    WaitOptions { name, path, timeout }: WaitOptions<'_>,
+    evaluate: impl Fn(&T) -> WaitState,
 ) -> Result<(Option<T>, Duration)>
 where
     T: serde::de::DeserializeOwned,
 {
-    let line = Line::new(name);
+    let line = ProgressLine::new(name);
     let last = std::cell::RefCell::new(String::new());
     let shown = |view: &T| {
-        let standing = judge(view);
-        if let Standing::Under { done, of, word } = &standing {
-            line.set((*done).into(), (*of).into(), word);
-            last.replace(word.clone());
+        let standing = evaluate(view);
+        if let WaitState::Pending { done, total, message } = &standing {
+            line.set((*done).into(), (*total).into(), message);
+            last.replace(message.clone());
         }
         standing
     };
@@ -144,42 +144,46 @@ where
         loop {
             match watch_once(client, path, &shown, &heard).await {
                 // The manager is being started again, and goes on where it was.
-                Watched::Broken(_) if heard.get().elapsed() < AWAY => tokio::time::sleep(AGAIN).await,
-                Watched::Broken(error) => return Err(error),
-                Watched::Over(outcome) => return outcome,
+                WatchOutcome::Disconnected(_) if heard.get().elapsed() < RECONNECT_TIMEOUT => {
+                    tokio::time::sleep(RECONNECT_INTERVAL).await
+                }
+                WatchOutcome::Disconnected(error) => return Err(error),
+                WatchOutcome::Finished(outcome) => return outcome,
             }
         }
     };
     let outcome = tokio::select! {
-        outcome = tokio::time::timeout(timeout, watched) => outcome.unwrap_or_else(|_| Err(late(name, timeout, last.take()))),
-        _ = tokio::signal::ctrl_c() => Err(interrupted(name)),
-        never = tell(name, &last) => match never {},
+        outcome = tokio::time::timeout(timeout, watched) => outcome.unwrap_or_else(|_| Err(timeout_error(name, timeout, last.take()))),
+        _ = tokio::signal::ctrl_c() => Err(interrupted_error(name)),
+        never = print_status_once(name, &last) => match never {},
     };
-    let took = line.end();
+    let took = line.finish();
     outcome.map(|view| (view, took))
 }
 
 /// So long a manager that does not answer may take to be there again.
-pub const AWAY: Duration = Duration::from_secs(20);
+pub const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Pause before it is asked again.
-pub const AGAIN: Duration = Duration::from_millis(100);
+pub const RECONNECT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How a watch came out.
-enum Watched<T> {
+enum WatchOutcome<T> {
     /// It became true, or never will. None: it is gone.
-    Over(Result<Option<T>>),
+    Finished(Result<Option<T>>),
     /// The connection broke.
-    Broken(Error),
+    Disconnected(Error),
 }
 
 /// Watches until it is over, or until the connection breaks. `heard`: when something came last.
 async fn watch_once<T: serde::de::DeserializeOwned>(
     client: &Client,
     path: &str,
-    judge: &impl Fn(&T) -> Standing,
-    heard: &std::cell::Cell<tokio::time::Instant>,
-) -> Watched<T> {
-    let broken = |error: Error| if error.kind == Kind::Unreachable { Watched::Broken(error) } else { Watched::Over(Err(error)) };
+    evaluate: &impl Fn(&T) -> WaitState,
+    last_update: &std::cell::Cell<tokio::time::Instant>,
+) -> WatchOutcome<T> {
+    let broken = |error: Error| {
+        if error.kind == Kind::Unreachable { WatchOutcome::Disconnected(error) } else { WatchOutcome::Finished(Err(error)) }
+    };
     let mut lines = match client.lines::<T>(Method::GET, path, None, &[]).await {
         Ok(lines) => lines,
         Err(error) => return broken(error),
@@ -187,33 +191,33 @@ async fn watch_once<T: serde::de::DeserializeOwned>(
     let mut unheard = None;
     loop {
         let next = match unheard.take() {
-            Some(error) => match tokio::time::timeout(UNHEARD, lines.next()).await {
+            Some(error) => match tokio::time::timeout(UNREACHABLE_GRACE, lines.next()).await {
                 Ok(next) => next,
-                Err(_) => return Watched::Over(Err(error)),
+                Err(_) => return WatchOutcome::Finished(Err(error)),
             },
             None => lines.next().await,
         };
         let view = match next.transpose() {
             Ok(Some(view)) => view,
-            Ok(None) => return Watched::Over(Ok(None)),
+            Ok(None) => return WatchOutcome::Finished(Ok(None)),
             Err(error) => return broken(error),
         };
-        heard.set(base::env::timer());
-        match judge(&view) {
-            Standing::True => return Watched::Over(Ok(Some(view))),
-            Standing::Never(error) => return Watched::Over(Err(error)),
-            Standing::Unheard(error) => unheard = Some(error),
-            Standing::Under { .. } => {}
+        last_update.set(base::env::timer());
+        match evaluate(&view) {
+            WaitState::Reached => return WatchOutcome::Finished(Ok(Some(view))),
+            WaitState::Failed(error) => return WatchOutcome::Finished(Err(error)),
+            WaitState::Unreachable(error) => unheard = Some(error),
+            WaitState::Pending { .. } => {}
         }
     }
 }
 
 /// Waits until names and routes follow what has become true, so that the next command finds it there. A server that is slow to
 /// follow is named; it fails nothing, for the change itself is true.
-pub async fn settled(client: &Client) {
-    match client.get::<Settled>(path::SETTLED).await {
-        Ok(Settled { behind }) if behind.is_empty() => {}
-        Ok(Settled { behind }) => {
+pub async fn wait_for_routes(client: &Client) {
+    match client.get::<PropagationStatus>(path::APPLIED).await {
+        Ok(PropagationStatus { behind }) if behind.is_empty() => {}
+        Ok(PropagationStatus { behind }) => {
             let names: Vec<&str> = behind.iter().map(Name::as_str).collect();
             crate::say::note(&format!("  {} has not followed yet with names and ports", names.join(", ")));
         }
@@ -221,24 +225,24 @@ pub async fn settled(client: &Client) {
     }
 }
 
-fn interrupted(name: &str) -> Error {
+fn interrupted_error(name: &str) -> Error {
     Error::new(Kind::Interrupted, format!("no longer waiting for {name}; the change itself goes on"))
         .hint(format!("see: roost why {name}"))
 }
 
 /// What to say of a change that its server does not hear of now.
-pub fn later(view: &ContainerView) -> Standing {
+pub fn server_unreachable(view: &ContainerView) -> WaitState {
     let server = view.server.as_ref().map_or_else(String::new, |server| format!(" {server}"));
     let error = Error::unreachable(format!("server{server} does not answer: {} changes as soon as it does", view.name));
-    Standing::Unheard(error.hint("see: roost server list"))
+    WaitState::Unreachable(error.hint("see: roost server list"))
 }
 
 /// When waiting takes so long, people without a terminal are told what for.
-const SILENCE: Duration = Duration::from_secs(10);
+const STATUS_NOTICE_DELAY: Duration = Duration::from_secs(10);
 
 /// Says once how it stands, where nobody is shown it.
-pub async fn tell(name: &str, last: &std::cell::RefCell<String>) -> std::convert::Infallible {
-    tokio::time::sleep(SILENCE).await;
+pub async fn print_status_once(name: &str, last: &std::cell::RefCell<String>) -> std::convert::Infallible {
+    tokio::time::sleep(STATUS_NOTICE_DELAY).await;
     if !std::io::stderr().is_terminal() && !last.borrow().is_empty() {
         crate::say::note(&format!("  waiting for {name}: {}", last.borrow()));
     }
@@ -246,7 +250,7 @@ pub async fn tell(name: &str, last: &std::cell::RefCell<String>) -> std::convert
 }
 
 /// It took too long; where it stands is part of why.
-fn late(name: &str, timeout: Duration, last: String) -> Error {
+fn timeout_error(name: &str, timeout: Duration, last: String) -> Error {
     let error =
         Error::not_placed(format!("{name} is not yet as asked for after {} s; the change itself goes on", timeout.as_secs()));
     let error = if last.is_empty() { error } else { error.detail(format!("so far: {last}")) };
@@ -255,7 +259,7 @@ fn late(name: &str, timeout: Duration, last: String) -> Error {
 
 /// What of a job was asked for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Asked {
+pub enum JobChange {
     /// So many instances, of whatever revision is in force.
     Count,
     /// Its newest revision.
@@ -263,26 +267,26 @@ pub enum Asked {
 }
 
 /// The revision that runs: the newest, or the one before when its upgrade was taken back.
-pub fn in_force(view: &JobView) -> u32 {
+pub fn active_revision(view: &JobView) -> u32 {
     let failed = |rollout: &&Rollout| matches!(rollout.state, RolloutState::RollingBack | RolloutState::RolledBack);
     let rollout = view.rollout.as_ref().filter(|rollout| rollout.to == view.spec.revision);
     rollout.filter(failed).map_or(view.spec.revision, |rollout| rollout.from)
 }
 
 /// Is the job as asked for?
-pub fn job(view: &JobView, asked: Asked) -> Standing {
-    let (count, revision) = (view.spec.count, in_force(view));
+pub fn job_state(view: &JobView, change: JobChange) -> WaitState {
+    let (count, revision) = (view.spec.count, active_revision(view));
     let rollout = view.rollout.as_ref().filter(|rollout| rollout.to == view.spec.revision);
     let state = rollout.map(|rollout| rollout.state);
-    if let (Some(rollout), Some(RolloutState::RolledBack), Asked::Revision) = (rollout, state, asked) {
+    if let (Some(rollout), Some(RolloutState::RolledBack), JobChange::Revision) = (rollout, state, change) {
         let why = rollout.message.clone().unwrap_or_else(|| "new instances were not healthy".to_owned());
-        return Standing::Never(rolled_back(view, rollout.from, &why));
+        return WaitState::Failed(rolled_back_error(view, rollout.from, &why));
     }
     if state == Some(RolloutState::RollingBack) {
-        return Standing::Under { done: view.running, of: count, word: "rolling back".to_owned() };
+        return WaitState::Pending { done: view.running, total: count, message: "rolling back".to_owned() };
     }
     let current = |v: &&ContainerView| v.wanted == Some(Wanted::Run) && v.revision == revision;
-    let ready = view.instances.iter().filter(current).filter(|v| serves(v)).count();
+    let ready = view.instances.iter().filter(current).filter(|v| is_ready(v)).count();
     let ready = u32::try_from(ready).unwrap_or(u32::MAX).saturating_add(view.completed);
     // After an upgrade the old instances may still be ending: nothing leads to them any more, so nobody has to wait for them.
     let settled = match state {
@@ -291,24 +295,24 @@ pub fn job(view: &JobView, asked: Asked) -> Standing {
         None => view.spec.revision == 1 && view.instances.len() <= count as usize,
     };
     if ready == count && settled {
-        return Standing::True;
+        return WaitState::Reached;
     }
     // While an upgrade is under way, or about to begin, the planner judges.
     let judged = settled || (state.is_none() && view.spec.revision == 1);
-    match hopeless(view).filter(|_| judged) {
-        Some(error) => Standing::Never(error),
+    match fatal_error(view).filter(|_| judged) {
+        Some(error) => WaitState::Failed(error),
         None => {
             let ready = ready.min(count);
             let watched =
                 rollout.is_some_and(|rollout| rollout.state == RolloutState::Running && rollout.healthy_since.is_some());
             let of = if watched { " with the new revision, which are watched for a while" } else { "" };
-            Standing::Under { done: ready, of: count, word: format!("{ready}/{count} healthy{of}") }
+            WaitState::Pending { done: ready, total: count, message: format!("{ready}/{count} healthy{of}") }
         }
     }
 }
 
 /// Why the job will not become what was asked for: an instance without a place, or one that failed.
-fn hopeless(view: &JobView) -> Option<Error> {
+fn fatal_error(view: &JobView) -> Option<Error> {
     // What comes after something else has its turn, unless that has ended.
     let waiting = view.waiting.iter().filter(|waiting| waiting.after.is_none() || view.stuck);
     let (paused, waiting): (Vec<_>, Vec<_>) = waiting.partition(|waiting| waiting.paused);
@@ -319,11 +323,11 @@ fn hopeless(view: &JobView) -> Option<Error> {
         return Some(error.hint(format!("see: roost why {name}/{}", first.slot)));
     }
     let failed = view.instances.iter().find(|v| v.phase == Some(Phase::Failed) && v.wanted == Some(Wanted::Run));
-    failed.map(ContainerView::failure).or_else(|| paused.first().map(|first| failing(view, first)))
+    failed.map(ContainerView::failure).or_else(|| paused.first().map(|first| instance_failed_error(view, first)))
 }
 
 /// An instance has failed and is gone already: the job remembers how.
-fn failing(view: &JobView, slot: &Waiting) -> Error {
+fn instance_failed_error(view: &JobView, slot: &Waiting) -> Error {
     let name = &view.spec.name;
     let mut lines = view.last_failure.iter().flat_map(|failure| failure.lines());
     let what = lines.next().map_or_else(|| format!("{name}/{} is unhealthy", slot.slot), str::to_owned);
@@ -335,7 +339,7 @@ fn failing(view: &JobView, slot: &Waiting) -> Error {
     error.detail("the job stays, and tries again with growing pauses").hint(format!("see: roost why {name}"))
 }
 
-fn rolled_back(view: &JobView, from: u32, why: &str) -> Error {
+fn rolled_back_error(view: &JobView, from: u32, why: &str) -> Error {
     let name = &view.spec.name;
     let mut error =
         Error::new(Kind::RolledBack, format!("{name} revision {}: {}", view.spec.revision, why.lines().next().unwrap_or(why)));
@@ -344,45 +348,45 @@ fn rolled_back(view: &JobView, from: u32, why: &str) -> Error {
     error
 }
 
-fn serves(view: &ContainerView) -> bool {
-    view.phase == Some(Phase::Running) && view.health == Some(Health::Healthy) && !view.is_unheard()
+fn is_ready(view: &ContainerView) -> bool {
+    view.phase == Some(Phase::Running) && view.health == Some(Health::Healthy) && !view.is_server_lost()
 }
 
 /// Does the container run?
-pub fn running(view: &ContainerView) -> Standing {
+pub fn running_state(view: &ContainerView) -> WaitState {
     match view.outcome() {
-        _ if view.is_unheard() => later(view),
-        Some(Ok(())) => Standing::True,
-        Some(Err(error)) => Standing::Never(error),
-        None => Standing::Under { done: 0, of: 1, word: view.message.clone().unwrap_or_else(|| view.state.to_string()) },
+        _ if view.is_server_lost() => server_unreachable(view),
+        Some(Ok(())) => WaitState::Reached,
+        Some(Err(error)) => WaitState::Failed(error),
+        None => WaitState::Pending { done: 0, total: 1, message: view.message.clone().unwrap_or_else(|| view.state.to_string()) },
     }
 }
 
 /// Does the container run, whatever its checks say?
-pub fn up(view: &ContainerView) -> Standing {
-    let runs = view.phase == Some(Phase::Running) && !view.is_unheard();
-    if runs { Standing::True } else { running(view) }
+pub fn running_ignoring_health(view: &ContainerView) -> WaitState {
+    let runs = view.phase == Some(Phase::Running) && !view.is_server_lost();
+    if runs { WaitState::Reached } else { running_state(view) }
 }
 
 /// Has it begun, whatever became of it since?
-pub fn begun(view: &ContainerView) -> Standing {
+pub fn started_state(view: &ContainerView) -> WaitState {
     match view.phase {
-        _ if view.is_unheard() => later(view),
-        Some(Phase::Running | Phase::Exited | Phase::BackOff) => Standing::True,
-        _ => running(view),
+        _ if view.is_server_lost() => server_unreachable(view),
+        Some(Phase::Running | Phase::Exited | Phase::BackOff) => WaitState::Reached,
+        _ => running_state(view),
     }
 }
 
 /// Longest wait for a container that runs to be healthy: who is told of it next should get an answer, if that is a matter of seconds.
-const HEALTHY: Duration = Duration::from_secs(10);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits for the health of a container that runs, for a while. That is not what was asked for, so nothing fails by it.
-pub async fn healthy(client: &Client, view: Option<&ContainerView>) -> Result<()> {
+pub async fn wait_for_health(client: &Client, view: Option<&ContainerView>) -> Result<()> {
     let Some(view) = view.filter(|view| view.phase == Some(Phase::Running) && view.health != Some(Health::Healthy)) else {
         return Ok(());
     };
     let path = format!("{}/{}?watch=true", path::CONTAINERS, path::segment(&view.name));
-    match follow(client, Awaited { name: &view.name, path: &path, timeout: HEALTHY }, running).await {
+    match wait_until(client, WaitOptions { name: &view.name, path: &path, timeout: HEALTH_TIMEOUT }, running_state).await {
         Err(error) if error.kind == Kind::Interrupted => Err(error),
         Err(error) => {
             crate::say::note(&format!("{} runs, and is not healthy yet: {}", view.name, error.message));
@@ -393,10 +397,10 @@ pub async fn healthy(client: &Client, view: Option<&ContainerView>) -> Result<()
 }
 
 /// Is the container stopped?
-pub fn stopped(view: &ContainerView) -> Standing {
+pub fn stopped_state(view: &ContainerView) -> WaitState {
     match view.phase {
-        Some(Phase::Exited | Phase::Failed) => Standing::True,
-        None if view.state == InstanceState::Stopped => Standing::True,
-        _ => Standing::Under { done: 0, of: 1, word: view.state.to_string() },
+        Some(Phase::Exited | Phase::Failed) => WaitState::Reached,
+        None if view.state == InstanceState::Stopped => WaitState::Reached,
+        _ => WaitState::Pending { done: 0, total: 1, message: view.state.to_string() },
     }
 }

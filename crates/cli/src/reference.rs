@@ -22,7 +22,7 @@ fn visible(command: &Command) -> impl Iterator<Item = &Command> {
 }
 
 /// Escapes what Markdown would interpret outside of code spans.
-fn escaped(text: Option<&clap::builder::StyledStr>) -> String {
+fn escape_markdown(text: Option<&clap::builder::StyledStr>) -> String {
     let text = text.map(ToString::to_string).unwrap_or_default();
     let escape =
         |(at, part): (usize, &str)| if at % 2 == 0 { part.replace('<', "\\<").replace('*', "\\*") } else { part.to_owned() };
@@ -31,7 +31,7 @@ fn escaped(text: Option<&clap::builder::StyledStr>) -> String {
 
 fn row(arg: &Arg) -> String {
     let short = arg.get_long().and(arg.get_short()).map(|short| format!("-{short}, ")).unwrap_or_default();
-    let mut help = escaped(arg.get_long_help().or(arg.get_help()));
+    let mut help = escape_markdown(arg.get_long_help().or(arg.get_help()));
     if arg.get_action().takes_values() {
         let values = arg.get_possible_values();
         let values: Vec<_> = values.iter().filter(|value| !value.is_hide_set()).map(|value| value.get_name()).collect();
@@ -53,7 +53,7 @@ fn table<'a>(args: impl Iterator<Item = &'a Arg>) -> String {
 
 fn section(command: &Command, name: &str, page: &mut String) {
     let level = if name.contains(' ') { "###" } else { "##" };
-    let about = escaped(command.get_long_about().or(command.get_about()));
+    let about = escape_markdown(command.get_long_about().or(command.get_about()));
     let usage = command.clone().render_usage();
     writeln!(page, "\n{level} {name}\n\n```text\n{usage}\n```\n\n{about}").unwrap();
     for alias in command.get_visible_aliases() {
@@ -71,7 +71,7 @@ fn page() -> String {
     for (title, names) in crate::help::GROUPS {
         write!(page, "\n| {title} | |\n|---|---|\n").unwrap();
         for command in names.iter().filter_map(|name| all.find_subcommand(name)) {
-            writeln!(page, "| [{0}](#{0}) | {1} |", command.get_name(), escaped(command.get_about())).unwrap();
+            writeln!(page, "| [{0}](#{0}) | {1} |", command.get_name(), escape_markdown(command.get_about())).unwrap();
         }
     }
     for command in visible(&all) {

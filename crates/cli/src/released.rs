@@ -11,7 +11,7 @@ fn spellings(arg: &Arg) -> Vec<String> {
 }
 
 /// Adds a line for the command, and for each spelling and choice of its arguments. Global flags are listed once, for `roost`.
-fn list(command: &Command, name: &str, lines: &mut BTreeSet<String>) {
+fn collect_lines(command: &Command, name: &str, lines: &mut BTreeSet<String>) {
     lines.insert(name.to_owned());
     for arg in command.get_arguments().filter(|arg| arg.get_id() != "help" && (!arg.is_global_set() || name == "roost")) {
         for spelling in spellings(arg) {
@@ -22,7 +22,7 @@ fn list(command: &Command, name: &str, lines: &mut BTreeSet<String>) {
         }
     }
     for verb in command.get_subcommands().filter(|verb| verb.get_name() != "help") {
-        list(verb, &format!("{name} {}", verb.get_name()), lines);
+        collect_lines(verb, &format!("{name} {}", verb.get_name()), lines);
         lines.extend(verb.get_all_aliases().map(|alias| format!("{name} {alias}")));
     }
 }
@@ -55,8 +55,9 @@ fn every_released_command_and_flag_exists() {
     let (all, file) = (crate::definition(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compat/commands.txt"));
     let mut released: BTreeSet<String> = fs::read_to_string(&file).unwrap().lines().map(str::to_owned).collect();
     if std::env::var_os("ROOST_RELEASE").is_some() {
-        list(&all, "roost", &mut released);
-        released.extend(crate::flat::words().iter().map(|word| format!("roost {word}")).filter(|line| exists(&all, line)));
+        collect_lines(&all, "roost", &mut released);
+        released
+            .extend(crate::flat::command_names().iter().map(|word| format!("roost {word}")).filter(|line| exists(&all, line)));
         fs::write(&file, released.iter().map(|line| format!("{line}\n")).collect::<String>()).unwrap();
     }
     assert!(released.len() > 1000, "the list is incomplete");

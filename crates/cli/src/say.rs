@@ -6,11 +6,11 @@ use std::io::{IsTerminal, Write};
 /// An error: what failed, why, what to do next.
 pub fn error(error: &Error) {
     let mut out = std::io::stderr().lock();
-    let _ = write!(out, "{}: {}", paint("error", "31"), lines(error));
+    let _ = write!(out, "{}: {}", paint("error", "31"), format_error(error));
 }
 
 /// The sentence, with the nearest known words beside it, then facts and hint, a line each.
-fn lines(error: &Error) -> String {
+fn format_error(error: &Error) -> String {
     let near = error.hint.as_deref().filter(|hint| hint.starts_with("did you mean "));
     let mut text = match near {
         Some(near) => format!("{} ({near})\n", error.message),
@@ -18,11 +18,11 @@ fn lines(error: &Error) -> String {
     };
     let hint = error.hint.iter().filter(|_| near.is_none());
     text.extend(error.details.iter().chain(hint).map(|line| format!("  {line}\n")));
-    without_numbers(&text)
+    strip_os_error_codes(&text)
 }
 
 /// The kernel's errors come with their numbers, ` (os error 2)`, which say nothing that the words before them do not.
-fn without_numbers(text: &str) -> String {
+fn strip_os_error_codes(text: &str) -> String {
     let mut parts = text.split(" (os error ");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| match part.split_once(')') {
@@ -42,12 +42,12 @@ pub fn note(line: &str) {
 }
 
 /// Prints what the manager says about a change besides its first line, such as data that is not kept.
-pub fn warnings(changed: &api::view::Changed) {
+pub fn warnings(changed: &api::view::ChangeSummary) {
     changed.summary.iter().skip(1).for_each(|line| note(line));
 }
 
 /// A question, which is answered on the same line.
-pub fn ask(question: &str) {
+pub fn prompt(question: &str) {
     let mut out = std::io::stderr().lock();
     let _ = write!(out, "{question}").and_then(|()| out.flush());
 }
@@ -63,12 +63,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_as_people_see_them() {
+    fn errors_are_formatted_with_details_and_hints() {
         let near = Error::not_found("no server s4").hint("did you mean s1, s2?");
-        assert_eq!(lines(&near), "no server s4 (did you mean s1, s2?)\n");
+        assert_eq!(format_error(&near), "no server s4 (did you mean s1, s2?)\n");
         let raw = Error::failed("cannot read a: Is a directory (os error 21)").detail("b (os error 2), c (os error x)");
-        assert_eq!(lines(&raw), "cannot read a: Is a directory\n  b, c (os error x)\n");
+        assert_eq!(format_error(&raw), "cannot read a: Is a directory\n  b, c (os error x)\n");
         let told = Error::failed("it broke").detail("a fact").hint("see: roost ls");
-        assert_eq!(lines(&told), "it broke\n  a fact\n  see: roost ls\n");
+        assert_eq!(format_error(&told), "it broke\n  a fact\n  see: roost ls\n");
     }
 }

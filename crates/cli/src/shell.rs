@@ -3,10 +3,10 @@
 /// The argument vector; None if a quote is not closed. Only a text with a shell's syntax needs a shell in the image.
 pub fn command(text: &str) -> Option<Vec<String>> {
     let words = shlex::split(text)?;
-    Some(if has_syntax(text) { ["/bin/sh", "-c", text].map(str::to_owned).into() } else { words })
+    Some(if has_shell_syntax(text) { ["/bin/sh", "-c", text].map(str::to_owned).into() } else { words })
 }
 
-fn has_syntax(text: &str) -> bool {
+fn has_shell_syntax(text: &str) -> bool {
     let mut quote = None;
     text.chars().any(|sign| {
         quote = if quote == Some(sign) { None } else { quote.or(matches!(sign, '"' | '\'').then_some(sign)) };

@@ -1,7 +1,7 @@
 //! The catalogue of this machine: what is compiled in, and root's own files beside it.
 
 use api::{Error, Result};
-use catalogue::{Catalogue, Problems};
+use catalogue::{Catalogue, ValidationErrors};
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -9,12 +9,12 @@ use std::{
 };
 
 /// Where a machine's own apps are, a file each.
-const FOLDER: &str = "/etc/roost/apps";
+const APPS_DIR: &str = "/etc/roost/apps";
 /// Largest file that is read: more is refused by the catalogue itself.
-const FILE_MAX: usize = 128 * 1024;
+const MAX_FILE_BYTES: usize = 128 * 1024;
 
 /// Every app there is on this machine, with the texts of root's own files by their names.
-pub struct Own {
+pub struct LocalCatalogue {
     /// All of them.
     pub catalogue: Catalogue,
     /// What a manager does not know.
@@ -23,49 +23,50 @@ pub struct Own {
 
 /// Every app there is on this machine.
 pub fn catalogue() -> Result<Catalogue> {
-    own().map(|own| own.catalogue)
+    load_with_files().map(|own| own.catalogue)
 }
 
 /// The same, with what it is made of.
-pub fn own() -> Result<Own> {
-    load(Path::new(FOLDER))
+pub fn load_with_files() -> Result<LocalCatalogue> {
+    load(Path::new(APPS_DIR))
 }
 
-fn load(folder: &Path) -> Result<Own> {
-    let ours = Catalogue::compiled()?;
-    let files = files(folder)?;
+fn load(dir: &Path) -> Result<LocalCatalogue> {
+    let ours = Catalogue::builtin()?;
+    let files = read_app_files(dir)?;
     let named: Vec<(&str, &str)> = files.iter().map(|(id, _, text)| (id.as_str(), text.as_str())).collect();
-    let catalogue = if files.is_empty() { ours } else { ours.extended(named).map_err(|problems| placed(problems, &files))? };
-    Ok(Own { catalogue, files: files.into_iter().map(|(id, _, text)| (id, text)).collect() })
+    let catalogue =
+        if files.is_empty() { ours } else { ours.extended(named).map_err(|problems| with_full_paths(problems, &files))? };
+    Ok(LocalCatalogue { catalogue, files: files.into_iter().map(|(id, _, text)| (id, text)).collect() })
 }
 
 /// Complaints name the files as they are on this machine.
-fn placed(Problems(mut complaints): Problems, files: &[(String, PathBuf, String)]) -> Problems {
+fn with_full_paths(ValidationErrors(mut complaints): ValidationErrors, files: &[(String, PathBuf, String)]) -> ValidationErrors {
     for complaint in &mut complaints {
         if let Some((_, path, _)) = files.iter().find(|(id, _, _)| catalogue::file_name(id) == complaint.file) {
             complaint.file = path.display().to_string();
         }
     }
-    Problems(complaints)
+    ValidationErrors(complaints)
 }
 
 /// Name, path and text of each file, by name.
-fn files(folder: &Path) -> Result<Vec<(String, PathBuf, String)>> {
-    let entries = match fs::read_dir(folder) {
+fn read_app_files(dir: &Path) -> Result<Vec<(String, PathBuf, String)>> {
+    let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(Error::failed(format!("cannot list {}: {error}", folder.display()))),
+        Err(error) => return Err(Error::failed(format!("cannot list {}: {error}", dir.display()))),
     };
     let paths = entries.flatten().map(|entry| entry.path());
     let mut paths: Vec<PathBuf> = paths.filter(|path| path.extension().is_some_and(|ending| ending == "toml")).collect();
     paths.sort();
-    paths.into_iter().map(read).collect()
+    paths.into_iter().map(read_app_file).collect()
 }
 
-fn read(path: PathBuf) -> Result<(String, PathBuf, String)> {
+fn read_app_file(path: PathBuf) -> Result<(String, PathBuf, String)> {
     let id = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
     let text = crate::input::text(&path)?;
-    if text.len() > FILE_MAX {
+    if text.len() > MAX_FILE_BYTES {
         return Err(Error::usage(format!("{} is too large for an app's file", path.display())));
     }
     Ok((id, path, text))
@@ -79,18 +80,18 @@ mod tests {
         image = \"docker.io/example/mine:1\"\nports = [\"80\"]\nknown = \"me\"\n";
 
     #[test]
-    fn own_files_stand_beside_ours() {
+    fn local_apps_extend_the_built_in_catalogue() {
         let folder = tempfile::tempdir().unwrap();
         let catalogue = |folder: &Path| load(folder).unwrap().catalogue;
-        assert_eq!(catalogue(folder.path()), Catalogue::compiled().unwrap());
-        assert_eq!(catalogue(&folder.path().join("none")), Catalogue::compiled().unwrap());
+        assert_eq!(catalogue(folder.path()), Catalogue::builtin().unwrap());
+        assert_eq!(catalogue(&folder.path().join("none")), Catalogue::builtin().unwrap());
         fs::write(folder.path().join("mine.toml"), APP).unwrap();
         fs::write(folder.path().join("README"), "no app").unwrap();
         assert!(catalogue(folder.path()).get("mine").is_some());
     }
 
     #[test]
-    fn a_wrong_file_is_named_with_its_line() {
+    fn errors_name_the_file_and_line() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("mine.toml");
         fs::write(&path, APP.replace("80", "70000")).unwrap();

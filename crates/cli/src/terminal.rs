@@ -5,16 +5,16 @@ use nix::sys::termios;
 use std::{io::IsTerminal, str::FromStr};
 
 /// Ctrl-P, the first of the keys that detach.
-const FIRST: u8 = 0x10;
+const CTRL_P: u8 = 0x10;
 /// Ctrl-Q, the second.
-const SECOND: u8 = 0x11;
+const CTRL_Q: u8 = 0x11;
 
 /// Passes every key on as a byte until it is dropped, which puts the terminal back as it was.
-pub struct Raw(termios::Termios);
+pub struct ModeGuard(termios::Termios);
 
-impl Raw {
+impl ModeGuard {
     /// None: standard input is no terminal.
-    pub fn enter() -> Option<Self> {
+    pub fn raw() -> Option<Self> {
         let stdin = std::io::stdin();
         let before = termios::tcgetattr(&stdin).ok()?;
         let mut raw = before.clone();
@@ -24,9 +24,9 @@ impl Raw {
     }
 }
 
-impl Raw {
+impl ModeGuard {
     /// Lines as ever, but nothing of them is shown.
-    pub fn unseen() -> Option<Self> {
+    pub fn no_echo() -> Option<Self> {
         let stdin = std::io::stdin();
         let before = termios::tcgetattr(&stdin).ok()?;
         let mut unseen = before.clone();
@@ -36,20 +36,20 @@ impl Raw {
     }
 }
 
-impl Drop for Raw {
+impl Drop for ModeGuard {
     fn drop(&mut self) {
         let _ = termios::tcsetattr(std::io::stdin(), termios::SetArg::TCSANOW, &self.0);
     }
 }
 
 /// Somebody types at it.
-pub fn is_there() -> bool {
+pub fn is_interactive() -> bool {
     std::io::stdin().is_terminal()
 }
 
 /// Refuses `-t` where there is no terminal to pass on.
-pub fn required() -> Result<()> {
-    if is_there() {
+pub fn require_tty() -> Result<()> {
+    if is_interactive() {
         return Ok(());
     }
     Err(Error::usage("the input device is not a TTY").hint("leave -t out, or type it at a terminal"))
@@ -70,33 +70,33 @@ pub fn size() -> (u16, u16) {
 
 /// Keys that detach, one after the other: Ctrl-P Ctrl-Q, unless others are asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Detach {
-    keys: [u8; DETACH_MAX],
+pub struct DetachKeys {
+    keys: [u8; MAX_DETACH_KEYS],
     length: usize,
 }
 
 /// Most keys that detach.
-const DETACH_MAX: usize = 8;
+const MAX_DETACH_KEYS: usize = 8;
 
-impl Default for Detach {
+impl Default for DetachKeys {
     fn default() -> Self {
-        Self { keys: [FIRST, SECOND, 0, 0, 0, 0, 0, 0], length: 2 }
+        Self { keys: [CTRL_P, CTRL_Q, 0, 0, 0, 0, 0, 0], length: 2 }
     }
 }
 
-impl Detach {
+impl DetachKeys {
     fn keys(&self) -> &[u8] {
         self.keys.get(..self.length).unwrap_or_default()
     }
 }
 
-impl FromStr for Detach {
+impl FromStr for DetachKeys {
     type Err = Error;
     /// `ctrl-p,ctrl-q`, `ctrl-\\`, `a,b`.
     fn from_str(text: &str) -> Result<Self> {
         let wrong =
             || Error::usage(format!("{text:?} are no keys that detach: write letters or ctrl-letters, as in ctrl-p,ctrl-q"));
-        let mut all = Self { keys: [0; DETACH_MAX], length: 0 };
+        let mut all = Self { keys: [0; MAX_DETACH_KEYS], length: 0 };
         for key in text.split(',') {
             let byte = match (key.strip_prefix("ctrl-").map(str::as_bytes), key.as_bytes()) {
                 (Some([byte @ (b'a'..=b'z' | b'@' | b'[' | b']' | b'\\' | b'^' | b'_')]), _) => byte.to_ascii_uppercase() & 0x1f,
@@ -112,20 +112,20 @@ impl FromStr for Detach {
 
 /// Looks for the keys that detach among what is typed: those that may be their beginning wait until it is known what follows.
 #[derive(Default)]
-pub struct Keys {
-    detach: Detach,
+pub struct DetachScanner {
+    detach: DetachKeys,
     held: Vec<u8>,
 }
 
-impl Keys {
+impl DetachScanner {
     /// Looks for these.
-    pub const fn new(detach: Detach) -> Self {
+    pub const fn new(detach: DetachKeys) -> Self {
         Self { detach, held: Vec::new() }
     }
 
     /// What of it is for the program, and whether the keys were typed; what comes behind them is for nobody.
-    pub fn typed(&mut self, bytes: &[u8]) -> (Vec<u8>, bool) {
-        let mut passed = Vec::with_capacity(bytes.len() + DETACH_MAX);
+    pub fn feed(&mut self, bytes: &[u8]) -> (Vec<u8>, bool) {
+        let mut passed = Vec::with_capacity(bytes.len() + MAX_DETACH_KEYS);
         for byte in bytes {
             self.held.push(*byte);
             while !self.detach.keys().starts_with(&self.held) {
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keys_detach_however_they_come_and_everything_else_goes_through() {
+    fn the_detach_sequence_is_found_across_reads_and_other_input_is_forwarded() {
         /// What is typed at a time, what of it goes through, and whether that was the end.
         type Row = (&'static [&'static [u8]], &'static [u8], bool);
         let table: [Row; 7] = [
@@ -157,21 +157,21 @@ mod tests {
             (&[b"\x10\x03\x11"], b"\x10\x03\x11", false),
         ];
         for (typed, passed, detached) in table {
-            let mut keys = Keys::default();
-            let all: Vec<_> = typed.iter().map(|bytes| keys.typed(bytes)).collect();
+            let mut keys = DetachScanner::default();
+            let all: Vec<_> = typed.iter().map(|bytes| keys.feed(bytes)).collect();
             let through: Vec<u8> = all.iter().flat_map(|(bytes, _)| bytes.clone()).collect();
             assert_eq!((through.as_slice(), all.last().is_some_and(|(_, end)| *end)), (passed, detached), "{typed:?}");
         }
     }
 
     #[test]
-    fn other_keys_can_be_asked_for() {
-        let typed = |keys: &str, bytes: &[u8]| Keys::new(keys.parse().unwrap()).typed(bytes);
+    fn the_detach_sequence_is_configurable() {
+        let typed = |keys: &str, bytes: &[u8]| DetachScanner::new(keys.parse().unwrap()).feed(bytes);
         assert_eq!(typed("ctrl-a,d", b"x\x01d"), (b"x".to_vec(), true));
         assert_eq!(typed("a,a,b", b"aaab"), (b"a".to_vec(), true));
         assert!(typed("ctrl-\\", b"\x1c").1);
         for bad in ["", "ctrl-", "ctrl-1", "ab", "a,,b", "a,b,c,d,e,f,g,h,i", "\u{e9}"] {
-            assert!(bad.parse::<Detach>().is_err(), "{bad}");
+            assert!(bad.parse::<DetachKeys>().is_err(), "{bad}");
         }
     }
 }

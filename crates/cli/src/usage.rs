@@ -8,8 +8,8 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::{ffi::OsStr, process::ExitCode};
 
 /// Says what the parser has to say (help is an answer, everything else a usage error), and gives the exit code.
-pub fn say(error: &clap::Error, habit: Option<&str>) -> ExitCode {
-    match explain(error, habit) {
+pub fn report(error: &clap::Error, other_tool_hint: Option<&str>) -> ExitCode {
+    match explain(error, other_tool_hint) {
         Some(ours) => {
             say::error(&ours);
             ExitCode::from(ours.kind.exit_code())
@@ -22,9 +22,9 @@ pub fn say(error: &clap::Error, habit: Option<&str>) -> ExitCode {
 }
 
 /// The parser's error as one of ours, with the hint for a command of another tool in the place of its own. None for help and versions.
-fn explain(error: &clap::Error, habit: Option<&str>) -> Option<Error> {
-    let ours = sentence(error)?;
-    Some(match habit {
+fn explain(error: &clap::Error, other_tool_hint: Option<&str>) -> Option<Error> {
+    let ours = to_usage_error(error)?;
+    Some(match other_tool_hint {
         Some(hint) => ours.hint(hint),
         None => ours,
     })
@@ -32,9 +32,9 @@ fn explain(error: &clap::Error, habit: Option<&str>) -> Option<Error> {
 
 /// Refuses names and paths that are empty, as a variable of a script that was never set leaves them. A container's own command may have
 /// empty words.
-pub fn none_empty(command: &clap::Command, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
+pub fn reject_empty_positionals(command: &clap::Command, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
     if let Some((name, below)) = matches.subcommand() {
-        return command.find_subcommand(name).map_or(Ok(()), |command| none_empty(command, below));
+        return command.find_subcommand(name).map_or(Ok(()), |command| reject_empty_positionals(command, below));
     }
     let is_command = |arg: &clap::Arg| arg.is_trailing_var_arg_set() || arg.is_last_set() || arg.get_id() == "words";
     let is_empty = |arg: &&clap::Arg| {
@@ -48,36 +48,40 @@ pub fn none_empty(command: &clap::Command, matches: &clap::ArgMatches) -> Result
 }
 
 /// The parser's error as one of ours; None for help and versions, which are answers.
-pub fn sentence(error: &clap::Error) -> Option<Error> {
+pub fn to_usage_error(error: &clap::Error) -> Option<Error> {
     let argument = error.get(ContextKind::InvalidArg).map(strings).unwrap_or_default().join(" ");
-    let value = text(error, ContextKind::InvalidValue).unwrap_or_default();
+    let value = context_string(error, ContextKind::InvalidValue).unwrap_or_default();
     Some(match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => return None,
         ErrorKind::InvalidSubcommand => {
-            unknown("command", &text(error, ContextKind::InvalidSubcommand).unwrap_or_default(), error)
+            unknown_word_error("command", &context_string(error, ContextKind::InvalidSubcommand).unwrap_or_default(), error)
         }
-        ErrorKind::UnknownArgument if argument.starts_with('-') => unknown("flag", &argument, error),
-        ErrorKind::UnknownArgument => Error::usage(format!("{argument:?} is one word too many")).hint(see(error)),
-        ErrorKind::ValueValidation => Error::usage(invalid(flag(&argument), &value, error)),
-        ErrorKind::InvalidValue if !value.is_empty() => {
-            Error::usage(format!("{value:?} is no value of {}: use one of {}", bare(&argument), all(error).join(", ")))
-        }
+        ErrorKind::UnknownArgument if argument.starts_with('-') => unknown_word_error("flag", &argument, error),
+        ErrorKind::UnknownArgument => Error::usage(format!("{argument:?} is one word too many")).hint(help_hint(error)),
+        ErrorKind::ValueValidation => Error::usage(invalid_value_message(flag_name(&argument), &value, error)),
+        ErrorKind::InvalidValue if !value.is_empty() => Error::usage(format!(
+            "{value:?} is no value of {}: use one of {}",
+            display_name(&argument),
+            valid_values(error).join(", ")
+        )),
         ErrorKind::InvalidValue if argument.starts_with(['<', '[']) => {
-            Error::usage(format!("{} is empty", bare(&argument))).hint(see(error))
+            Error::usage(format!("{} is empty", display_name(&argument))).hint(help_hint(error))
         }
-        ErrorKind::InvalidValue | ErrorKind::NoEquals => Error::usage(format!("{} needs a value", flag(&argument))),
-        ErrorKind::TooManyValues => Error::usage(format!("{} takes no value {value:?}", flag(&argument))).hint(see(error)),
+        ErrorKind::InvalidValue | ErrorKind::NoEquals => Error::usage(format!("{} needs a value", flag_name(&argument))),
+        ErrorKind::TooManyValues => {
+            Error::usage(format!("{} takes no value {value:?}", flag_name(&argument))).hint(help_hint(error))
+        }
         ErrorKind::TooFewValues | ErrorKind::WrongNumberOfValues => {
-            Error::usage(format!("{} has too few values", flag(&argument))).hint(see(error))
+            Error::usage(format!("{} has too few values", flag_name(&argument))).hint(help_hint(error))
         }
         // A command behind what is meant for another.
         ErrorKind::ArgumentConflict if argument.is_empty() => {
-            let word = text(error, ContextKind::InvalidSubcommand).unwrap_or_default();
-            Error::usage(format!("{word:?} is one word too many")).hint(see(error))
+            let word = context_string(error, ContextKind::InvalidSubcommand).unwrap_or_default();
+            Error::usage(format!("{word:?} is one word too many")).hint(help_hint(error))
         }
-        ErrorKind::ArgumentConflict => Error::usage(quarrel(flag(&argument), error)),
-        ErrorKind::MissingRequiredArgument => missing(error),
-        ErrorKind::MissingSubcommand => Error::usage("a command is missing").hint(see(error)),
+        ErrorKind::ArgumentConflict => Error::usage(conflict_message(flag_name(&argument), error)),
+        ErrorKind::MissingRequiredArgument => missing_args_error(error),
+        ErrorKind::MissingSubcommand => Error::usage("a command is missing").hint(help_hint(error)),
         ErrorKind::InvalidUtf8 => Error::usage("a word of this command is not text (UTF-8)"),
         _ => first_line(error),
     })
@@ -87,29 +91,29 @@ pub fn sentence(error: &clap::Error) -> Option<Error> {
 fn first_line(error: &clap::Error) -> Error {
     let text = error.to_string();
     let line = text.lines().next().unwrap_or_default();
-    Error::usage(line.strip_prefix("error: ").unwrap_or(line)).hint(see(error))
+    Error::usage(line.strip_prefix("error: ").unwrap_or(line)).hint(help_hint(error))
 }
 
 /// What must be there and is not.
-fn missing(error: &clap::Error) -> Error {
+fn missing_args_error(error: &clap::Error) -> Error {
     let names = error.get(ContextKind::InvalidArg).map(strings).unwrap_or_default();
-    let names: Vec<String> = names.iter().map(|name| bare(name)).collect();
+    let names: Vec<String> = names.iter().map(|name| display_name(name)).collect();
     let verb = if names.len() == 1 { "is" } else { "are" };
-    Error::usage(format!("{} {verb} missing", names.join(" and "))).hint(see(error))
+    Error::usage(format!("{} {verb} missing", names.join(" and "))).hint(help_hint(error))
 }
 
 /// `<NAME>...` and `[NAME]` as `NAME`, `--order <NUMBER>` as `--order`, and `--a <X>|--b <Y>` as `one of --a, --b`.
-fn bare(name: &str) -> String {
+fn display_name(name: &str) -> String {
     let inner = name.trim_end_matches("...");
     let inner = inner.trim_matches(['<', '>', '[', ']']);
-    let names: Vec<&str> = inner.split('|').map(flag).collect();
+    let names: Vec<&str> = inner.split('|').map(flag_name).collect();
     if names.len() == 1 { names.concat() } else { format!("one of {}", names.join(", ")) }
 }
 
 /// Two flags that exclude each other, or one that is there twice.
-fn quarrel(argument: &str, error: &clap::Error) -> String {
+fn conflict_message(argument: &str, error: &clap::Error) -> String {
     let others = error.get(ContextKind::PriorArg).map(strings).unwrap_or_default();
-    let others: Vec<&str> = others.iter().map(|other| flag(other)).filter(|other| *other != argument).collect();
+    let others: Vec<&str> = others.iter().map(|other| flag_name(other)).filter(|other| *other != argument).collect();
     match others.is_empty() {
         true => format!("{argument} is given twice"),
         false => format!("{argument} and {} exclude each other: leave one out", others.join(", ")),
@@ -117,9 +121,9 @@ fn quarrel(argument: &str, error: &clap::Error) -> String {
 }
 
 /// A value that its own type refused. Types of ours name the value in their sentence, the language's do not.
-fn invalid(argument: &str, value: &str, error: &clap::Error) -> String {
+fn invalid_value_message(argument: &str, value: &str, error: &clap::Error) -> String {
     let source = std::error::Error::source(error);
-    let why = source.map(plain).unwrap_or_default();
+    let why = source.map(describe_expected).unwrap_or_default();
     let value = format!("{value:?}");
     match (why.contains(&value), argument.starts_with('-')) {
         (true, true) => format!("{argument}: {why}"),
@@ -129,7 +133,7 @@ fn invalid(argument: &str, value: &str, error: &clap::Error) -> String {
 }
 
 /// What would be right, where the language's own types only say what is wrong.
-fn plain(why: &(dyn std::error::Error + 'static)) -> String {
+fn describe_expected(why: &(dyn std::error::Error + 'static)) -> String {
     let said = why.to_string();
     // clap's own ranges: `300 is not in 0..=255`.
     if let Some((least, most)) = said.split_once(" is not in ").and_then(|(_, range)| range.split_once("..=")) {
@@ -147,9 +151,9 @@ fn plain(why: &(dyn std::error::Error + 'static)) -> String {
 }
 
 /// The error for an unknown command or flag, with the known ones that are spelled almost alike.
-fn unknown(what: &str, word: &str, error: &clap::Error) -> Error {
-    let path = command(error);
-    let top = path.get(1).map_or_else(|| Some(crate::outline()), |verb| crate::defined(verb));
+fn unknown_word_error(what: &str, word: &str, error: &clap::Error) -> Error {
+    let path = command_path(error);
+    let top = path.get(1).map_or_else(|| Some(crate::lazy_definition()), |verb| crate::subcommand_definition(verb));
     let parent = top.as_ref().and_then(|top| path.iter().skip(2).try_fold(top, |command, word| command.find_subcommand(word)));
     let near = match parent {
         Some(parent) if what == "flag" => similar_flags(parent, word),
@@ -157,7 +161,7 @@ fn unknown(what: &str, word: &str, error: &clap::Error) -> Error {
         None => Vec::new(),
     };
     let hint = suggest::did_you_mean(&near.iter().map(String::as_str).collect::<Vec<_>>());
-    Error::usage(format!("there is no {what} {word}")).hint(hint.unwrap_or_else(|| see(error)))
+    Error::usage(format!("there is no {what} {word}")).hint(hint.unwrap_or_else(|| help_hint(error)))
 }
 
 fn similar_flags(command: &clap::Command, word: &str) -> Vec<String> {
@@ -174,19 +178,19 @@ fn similar_commands(parent: &clap::Command, word: &str, is_top_level: bool) -> V
     near.sort();
     near.dedup();
     if near.is_empty() && is_top_level {
-        let flat = crate::flat::words();
+        let flat = crate::flat::command_names();
         near.extend(suggest::similar(word, flat.iter().map(String::as_str)).into_iter().map(str::to_owned));
     }
     near
 }
 
 /// `--memory <SIZE>` without its value.
-fn flag(argument: &str) -> &str {
+fn flag_name(argument: &str) -> &str {
     argument.split(' ').next().unwrap_or(argument)
 }
 
 /// The words of the command that the error is about: the program, and `job add`.
-fn command(error: &clap::Error) -> Vec<String> {
+fn command_path(error: &clap::Error) -> Vec<String> {
     let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();
     let words =
         usage.split_whitespace().skip_while(|word| *word == "Usage:").take_while(|word| !word.starts_with(['-', '<', '[']));
@@ -194,19 +198,19 @@ fn command(error: &clap::Error) -> Vec<String> {
 }
 
 /// What to type to learn how it is done: `see: roost job add --help`.
-fn see(error: &clap::Error) -> String {
-    let words = command(error);
+fn help_hint(error: &clap::Error) -> String {
+    let words = command_path(error);
     if words.is_empty() { "see: roost --help".to_owned() } else { format!("see: {} --help", words.join(" ")) }
 }
 
-fn text(error: &clap::Error, kind: ContextKind) -> Option<String> {
+fn context_string(error: &clap::Error, kind: ContextKind) -> Option<String> {
     match error.get(kind)? {
         ContextValue::String(text) => Some(text.clone()),
         _ => None,
     }
 }
 
-fn all(error: &clap::Error) -> Vec<String> {
+fn valid_values(error: &clap::Error) -> Vec<String> {
     error.get(ContextKind::ValidValue).map(strings).unwrap_or_default()
 }
 
@@ -224,20 +228,20 @@ mod tests {
 
     #[test]
     fn a_group_is_defined_only_when_it_is_typed() {
-        let outline = crate::outline();
+        let outline = crate::lazy_definition();
         let eager = outline.get_subcommands().filter(|group| group.has_subcommands()).map(|group| group.get_name());
         assert_eq!(eager.collect::<Vec<_>>(), ["sandbox", "transfer"], "only these small ones are not deferred");
     }
 
-    fn said(line: &str) -> String {
+    fn error_text(line: &str) -> String {
         let error = crate::definition().try_get_matches_from(line.split(' ')).unwrap_err();
-        let error = sentence(&error).unwrap();
+        let error = to_usage_error(&error).unwrap();
         assert_eq!(error.kind, api::Kind::Usage);
         [error.message].into_iter().chain(error.hint).collect::<Vec<_>>().join(" | ")
     }
 
     #[test]
-    fn one_sentence_each() {
+    fn each_usage_error_is_one_sentence() {
         let table = [
             ("roost lst", "there is no command lst | did you mean ls?"),
             ("roost rollout", "there is no command rollout | see: roost --help"),
@@ -269,11 +273,11 @@ mod tests {
                 r#""Web" is not a valid name: use 1 to 63 of a-z, 0-9 and -, beginning and ending with a letter or digit"#,
             ),
         ];
-        table.iter().for_each(|(line, expected)| assert_eq!(said(line), *expected, "{line}"));
+        table.iter().for_each(|(line, expected)| assert_eq!(error_text(line), *expected, "{line}"));
     }
 
     #[test]
-    fn no_wrong_word_is_answered_with_the_parsers_own_page() {
+    fn usage_errors_never_contain_claps_usage_text() {
         let wrong =
             ["--nope", "a b c d e f g h", "--output", "--output=nope", "--dry-run=1", "--dry-run --dry-run", "-\u{fffd}", "--"];
         let mut parser = crate::definition();
@@ -282,7 +286,7 @@ mod tests {
             for line in wrong {
                 let line = words.iter().map(String::as_str).chain(line.split(' '));
                 if let Err(error) = parser.try_get_matches_from_mut(line) {
-                    let said = sentence(&error).map(|ours| ours.message).unwrap_or_default();
+                    let said = to_usage_error(&error).map(|ours| ours.message).unwrap_or_default();
                     assert!(!said.contains('\n') && !said.contains("Usage"), "{words:?}: {said}");
                     assert!(!said.is_empty() || error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand, "{words:?}");
                 }
@@ -294,10 +298,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_named_is_not_empty_but_words_of_a_command_may_be() {
+    fn empty_positionals_are_rejected_except_in_a_containers_command() {
         let said = |line: &str| {
             let words = line.split(' ').map(|word| if word == "''" { "" } else { word }.into()).collect();
-            crate::read(words).err().and_then(|error| sentence(&error)).map(|error| error.message)
+            crate::parse_canonical(words).err().and_then(|error| to_usage_error(&error)).map(|error| error.message)
         };
         for (line, expected) in [
             ("roost rm c1 ''", Some("TARGETS is empty")),

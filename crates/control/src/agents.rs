@@ -16,7 +16,7 @@ pub struct Agents {
     identity: Identity,
     clients: Mutex<HashMap<Name, (Route, Client)>>,
     /// To the servers that accept no inbound connection.
-    pub calls: Arc<calls::Calls>,
+    pub calls: Arc<calls::Callbacks>,
 }
 
 /// How an agent is reached.
@@ -44,15 +44,15 @@ impl Agents {
         }
         let client = match route.is_direct {
             true => Client::tls_to_known(address, &self.identity, &server.name)?,
-            false => self.called_back(address, &server.name)?,
+            false => self.callback_client(address, &server.name)?,
         };
         clients.insert(server.name.clone(), (route, client.clone()));
         Ok(client)
     }
 
-    fn called_back(&self, address: SocketAddr, server: &Name) -> Result<Client> {
+    fn callback_client(&self, address: SocketAddr, server: &Name) -> Result<Client> {
         let (calls, name) = (Arc::clone(&self.calls), server.clone());
-        Client::dialled(address, &self.identity, server, move || {
+        Client::with_dialer(address, &self.identity, server, move || {
             let (calls, name) = (Arc::clone(&calls), name.clone());
             async move { calls.dial(&name).await }
         })
@@ -60,7 +60,7 @@ impl Agents {
 }
 
 /// Says which server did not answer when a call to its agent failed.
-pub fn explain(server: &Name, error: Error) -> Error {
+pub fn with_server_name(server: &Name, error: Error) -> Error {
     if error.kind == api::Kind::Unreachable {
         Error { message: format!("server {server} does not answer"), details: vec![error.message], ..error }
     } else {

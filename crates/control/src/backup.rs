@@ -15,11 +15,11 @@ mod save;
 pub mod schedule;
 mod session;
 
-pub use board::Board;
+pub use board::Operations;
 
-use crate::{Control, admit, world::World};
+use crate::{Control, admit, world::CachedState};
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     backup::{
         BackupView, Point, Series, Status, Subject,
         session::{Access, Task},
@@ -32,7 +32,7 @@ use session::Session;
 
 /// One backup, as it was when a piece of work began.
 #[derive(Clone)]
-pub struct Job {
+pub struct BackupContext {
     control: Control,
     name: Name,
     spec: Backup,
@@ -42,60 +42,68 @@ pub struct Job {
 
 /// What a piece of work has to report when it succeeds.
 #[derive(Default)]
-pub struct Done {
+pub struct Completion {
     /// Empty if nothing had to be done.
     summary: String,
     warnings: Vec<String>,
 }
 
-impl From<String> for Done {
+impl From<String> for Completion {
     fn from(summary: String) -> Self {
         Self { summary, warnings: Vec::new() }
     }
 }
 
-impl Job {
+impl BackupContext {
     /// None if the record is no backup.
-    fn of(control: &Control, record: &Record) -> Option<Self> {
+    fn from_record(control: &Control, record: &Record) -> Option<Self> {
         let Spec::Backup(spec) = &record.spec else { return None };
         let identity = format!("{} {} {}", record.created.0, spec.subject, spec.to);
         Some(Self { control: control.clone(), name: record.name.clone(), spec: spec.clone(), identity })
     }
 
     /// The backup of this name.
-    pub fn find(control: &Control, snapshot: &Snapshot, name: &Name) -> Result<Self> {
-        let found = snapshot.records.get(Kind::Backup, name).and_then(|record| Self::of(control, record));
-        found.ok_or_else(|| admit::references::absent(snapshot, Kind::Backup, name))
+    pub fn find(control: &Control, state: &ClusterState, name: &Name) -> Result<Self> {
+        let found = state.records.get(Kind::Backup, name).and_then(|record| Self::from_record(control, record));
+        found.ok_or_else(|| admit::references::no_resource(state, Kind::Backup, name))
     }
 
     fn all(control: &Control) -> Vec<Self> {
-        control.world.now().snapshot.records.of(Kind::Backup).filter_map(|record| Self::of(control, record)).collect()
+        control
+            .cache
+            .current()
+            .state
+            .records
+            .of_kind(Kind::Backup)
+            .filter_map(|record| Self::from_record(control, record))
+            .collect()
     }
 
-    fn snapshot(&self) -> Snapshot {
-        self.control.world.now().snapshot
+    fn cluster_state(&self) -> ClusterState {
+        self.control.cache.current().state
     }
 
-    fn status_in(&self, world: &World) -> Status {
-        let stored = world.backups.get(self.name.as_str()).filter(|status| status.of == self.identity);
+    fn status_in(&self, cached: &CachedState) -> Status {
+        let stored = cached.backups.get(self.name.as_str()).filter(|status| status.of == self.identity);
         stored.map_or_else(|| Status { of: self.identity.clone(), ..Status::default() }, |status| Status::clone(status))
     }
 
     fn status(&self) -> Status {
-        self.status_in(&self.control.world.now())
+        self.status_in(&self.control.cache.current())
     }
 
     fn series(&self) -> Series {
-        let cluster = self.snapshot().cluster.map(|cluster| cluster.created).unwrap_or_default();
+        let cluster = self.cluster_state().cluster.map(|cluster| cluster.created).unwrap_or_default();
         Series { cluster, backup: self.name.to_string(), subject: self.spec.subject.to_string() }
     }
 
-    fn say(&self, activity: String) {
-        self.control.backups.say(&self.name, activity);
+    fn set_activity(&self, activity: String) {
+        self.control.backups.set_activity(&self.name, activity);
     }
 
     fn access(&self) -> Result<Access> {
-        let open = |secret: &Secret| admit::site::plain(secret.sealed.as_deref().unwrap_or_default(), &self.control.secrets);
+        let open =
+            |secret: &Secret| admit::site::decrypt_text(secret.sealed.as_deref().unwrap_or_default(), &self.control.secrets);
         Ok(Access {
             repository: self.spec.to.clone(),
             passphrase: open(&self.spec.passphrase)?,
@@ -105,38 +113,35 @@ impl Job {
     }
 
     /// The same with the secrets that are stored now. A key rotation during long work makes the old ones unreadable.
-    fn current(&self) -> Result<Self> {
-        Self::find(&self.control, &self.snapshot(), &self.name)
+    fn reload(&self) -> Result<Self> {
+        Self::find(&self.control, &self.cluster_state(), &self.name)
     }
 
     /// The first of these servers that answers, else the manager's own.
-    fn living(&self, wanted: impl IntoIterator<Item = Name>) -> Name {
-        let snapshot = self.snapshot();
-        wanted
-            .into_iter()
-            .find(|server| snapshot.liveness(server) == Liveness::Alive)
-            .unwrap_or_else(|| self.control.server.clone())
+    fn first_alive(&self, wanted: impl IntoIterator<Item = Name>) -> Name {
+        let state = self.cluster_state();
+        wanted.into_iter().find(|server| state.liveness(server) == Liveness::Alive).unwrap_or_else(|| self.control.server.clone())
     }
 
     /// The server that writes the last snapshot of a run.
-    fn lead(&self, servers: &[Name]) -> Name {
+    fn lead_server(&self, servers: &[Name]) -> Name {
         match self.spec.subject {
             Subject::Cluster => self.control.server.clone(),
             _ if servers.len() == 1 => servers[0].clone(),
-            _ => self.living(servers.to_vec()),
+            _ => self.first_alive(servers.to_vec()),
         }
     }
 
     /// A server that probably reaches the repository.
-    fn reader(&self) -> Name {
-        let servers = survey::servers(&self.snapshot(), &self.spec.subject).unwrap_or_default();
-        self.living(self.status().server.into_iter().chain([self.lead(&servers)]))
+    fn reader_server(&self) -> Name {
+        let servers = survey::servers(&self.cluster_state(), &self.spec.subject).unwrap_or_default();
+        self.first_alive(self.status().server.into_iter().chain([self.lead_server(&servers)]))
     }
 
     /// The restore points of its subject, oldest first, including those that other backups or clusters have made.
     pub async fn points(&self, server: Option<Name>) -> Result<Vec<Point>> {
-        let saved = Session::open(self, &server.unwrap_or_else(|| self.reader())).await?.list().await?;
-        let (mut points, held) = (Point::all(&saved), self.status().held);
+        let saved = Session::open(self, &server.unwrap_or_else(|| self.reader_server())).await?.list().await?;
+        let (mut points, held) = (Point::from_snapshots(&saved), self.status().held);
         points.retain(|point| point.series.subject == self.spec.subject.to_string());
         points.iter_mut().for_each(|point| point.held = held.iter().any(|hold| hold.point == point.id));
         Ok(points)
@@ -153,23 +158,23 @@ impl Job {
 
 /// Every backup.
 pub fn views(control: &Control) -> Vec<BackupView> {
-    Job::all(control).into_iter().map(Job::view).collect()
+    BackupContext::all(control).into_iter().map(BackupContext::view).collect()
 }
 
 /// Refuses a backup whose subject is missing or whose repository cannot be opened. Creates a repository that is new to it.
-pub async fn try_out(control: &Control, snapshot: &Snapshot, record: &Record, dry_run: bool) -> Result<()> {
-    let Some(job) = Job::of(control, record) else { return Ok(()) };
-    let (access, before) = (job.access()?, Job::find(control, snapshot, &record.name).ok());
+pub async fn check_and_init(control: &Control, state: &ClusterState, record: &Record, dry_run: bool) -> Result<()> {
+    let Some(job) = BackupContext::from_record(control, record) else { return Ok(()) };
+    let (access, before) = (job.access()?, BackupContext::find(control, state, &record.name).ok());
     let is_new = before.as_ref().is_none_or(|before| before.identity != job.identity);
     // A paused backup may only be there to restore something that is gone.
     if is_new && !job.spec.paused {
-        survey::servers(snapshot, &job.spec.subject)?;
+        survey::servers(state, &job.spec.subject)?;
     }
     if dry_run || before.is_some_and(|before| before.access().is_ok_and(|known| known == access)) {
         return Ok(());
     }
-    let mut session = Session::with(&job, &job.reader(), &access).await?;
-    let opened = if is_new { session.promptly(Task::Create).await } else { session.list().await.map(drop) };
+    let mut session = Session::open_with_access(&job, &job.reader_server(), &access).await?;
+    let opened = if is_new { session.quick_task(Task::Create).await } else { session.list().await.map(drop) };
     // The request is at fault, and not the manager.
     opened.map_err(|error| if error.kind == api::Kind::Failed { Error { kind: api::Kind::Usage, ..error } } else { error })
 }

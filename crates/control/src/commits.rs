@@ -1,9 +1,12 @@
 //! Images of containers as they stand: asking the server that has one, and what the images are called.
 
-use crate::{Control, agents::explain, proxy, view};
+use crate::{Control, agents::with_server_name, proxy, view};
 use api::{
-    Error, InstanceId, Kind, Name, Result, Snapshot, Target,
-    image::{COMMIT_LABEL, COMMITS, ConfigChange, HistoryLine, ImageProgress, ImageRecord, SNAPSHOT_LABEL, SNAPSHOTS},
+    ClusterState, Error, InstanceId, Kind, Name, Result, Target,
+    image::{
+        COMMIT_IMAGE_PREFIX, COMMIT_LABEL, ConfigChange, HistoryLine, ImageProgress, ImageRecord, SNAPSHOT_IMAGE_PREFIX,
+        SNAPSHOT_LABEL,
+    },
     path,
     server::Liveness,
     spec::{ImageRef, PodTemplate},
@@ -33,31 +36,31 @@ pub struct Subject {
 }
 
 /// What is meant, if its server is there.
-pub fn subject(snapshot: &Snapshot, target: &Target) -> Result<Subject> {
-    let (owner, placement) = proxy::resolve(snapshot, target)?;
-    if snapshot.liveness(&placement.server) == Liveness::Lost {
+pub fn resolve_subject(state: &ClusterState, target: &Target) -> Result<Subject> {
+    let (owner, placement) = proxy::resolve(state, target)?;
+    if state.liveness(&placement.server) == Liveness::Lost {
         return Err(Error::unreachable(format!("server {} does not answer, and {target} is on it", placement.server)));
     }
-    let template = view::template(snapshot, owner, placement);
+    let template = view::template(state, owner, placement);
     let template = template.ok_or_else(|| Error::conflict(format!("{target} is just being removed")))?;
     if template.containers.len() != 1 {
         let count = template.containers.len();
         return Err(Error::usage(format!("{target} is a pod of {count} containers: an image can be made of a pod of one")));
     }
-    let name = owner.instance(placement);
+    let name = owner.instance_name(placement);
     Ok(Subject { name, server: placement.server.clone(), id: placement.id, template: Arc::clone(template) })
 }
 
 /// Has its server make an image of it. The record has no name yet.
 pub async fn commit(control: &Control, subject: &Subject, order: &CommitOrder, progress: &Progress) -> Result<ImageRecord> {
-    let snapshot = control.world.now().snapshot;
-    let agent = proxy::agent(control, &snapshot, &subject.server)?;
+    let state = control.cache.current().state;
+    let agent = proxy::agent(control, &state, &subject.server)?;
     let path = format!("{}/{}/commit", path::INSTANCES, subject.id);
     let headers = [("content-type", "application/json".to_owned())];
     let lines = agent.lines(Method::POST, &path, Some(crate::stored::encode(order)?), &headers).await;
-    let mut lines = lines.map_err(|error| explain(&subject.server, error))?;
+    let mut lines = lines.map_err(|error| with_server_name(&subject.server, error))?;
     while let Some(line) = lines.next().await {
-        match line.map_err(|error| explain(&subject.server, error))? {
+        match line.map_err(|error| with_server_name(&subject.server, error))? {
             ImageProgress::Done { image } => return Ok(*image),
             ImageProgress::Failed { error } => return Err(error),
             // Somebody who reads too slowly misses some, never the end.
@@ -68,7 +71,7 @@ pub async fn commit(control: &Control, subject: &Subject, order: &CommitOrder, p
 }
 
 /// What is asked of the server: an image that says what it was made of, and which snapshot it is.
-pub fn order(subject: &Subject, snapshot: Option<&str>, pause: bool) -> CommitOrder {
+pub fn commit_order(subject: &Subject, snapshot: Option<&str>, pause: bool) -> CommitOrder {
     let mut labels = [(COMMIT_LABEL.to_owned(), subject.name.clone())].into_iter().collect::<std::collections::BTreeMap<_, _>>();
     labels.extend(snapshot.map(|name| (SNAPSHOT_LABEL.to_owned(), name.to_owned())));
     let line = HistoryLine { created_by: "roost commit".to_owned(), ..HistoryLine::default() };
@@ -76,20 +79,25 @@ pub fn order(subject: &Subject, snapshot: Option<&str>, pause: bool) -> CommitOr
 }
 
 /// What an image made for a clone or a job is called: the same files, the same name.
-pub fn name_of(subject: &str, digest: &str) -> String {
+pub fn commit_image_name(subject: &str, digest: &str) -> String {
     let hex: String = digest.trim_start_matches("sha256:").chars().take(DIGITS).collect();
-    format!("{COMMITS}{}:{hex}", subject.replace('/', "-"))
+    format!("{COMMIT_IMAGE_PREFIX}{}:{hex}", subject.replace('/', "-"))
 }
 
 /// What a snapshot's image is called.
 pub fn snapshot_name(container: &Name, snapshot: &str) -> String {
-    format!("{SNAPSHOTS}{container}:{snapshot}")
+    format!("{SNAPSHOT_IMAGE_PREFIX}{container}:{snapshot}")
 }
 
 /// Makes an image of a container under a name of ours.
-pub async fn take(control: &Control, subject: &Subject, pause: bool, progress: &Progress) -> Result<ImageRecord> {
-    let record = commit(control, subject, &order(subject, None, pause), progress).await?;
-    Ok(ImageRecord { name: name_of(&subject.name, &record.digest), ..record })
+pub async fn commit_with_generated_name(
+    control: &Control,
+    subject: &Subject,
+    pause: bool,
+    progress: &Progress,
+) -> Result<ImageRecord> {
+    let record = commit(control, subject, &commit_order(subject, None, pause), progress).await?;
+    Ok(ImageRecord { name: commit_image_name(&subject.name, &record.digest), ..record })
 }
 
 /// The template with another image.
@@ -102,8 +110,8 @@ pub fn with_image(template: &PodTemplate, image: &ImageRecord) -> Arc<PodTemplat
 }
 
 /// The container a template was made of by a commit of ours.
-pub fn base_of(snapshot: &Snapshot, template: &PodTemplate) -> Option<Target> {
+pub fn base_of(state: &ClusterState, template: &PodTemplate) -> Option<Target> {
     let image = &template.containers.first()?.image;
-    let record = snapshot.images.get(&image.name).filter(|record| record.name.starts_with(COMMITS))?;
-    record.made_of()?.parse().ok()
+    let record = state.images.get(&image.name).filter(|record| record.name.starts_with(COMMIT_IMAGE_PREFIX))?;
+    record.source_container()?.parse().ok()
 }

@@ -1,8 +1,8 @@
 //! Admission of a database's settings and certificates, which needs the running engine and the cluster's keys.
 
-use crate::{Control, admit::site::opened, clock, keyring, managed, view};
+use crate::{Control, admit::site::decrypt_secret, clock, keyring, managed, view};
 use api::{
-    Error, Name, Result, Snapshot, Span, Timestamp,
+    ClusterState, Error, Name, Result, Span, Timestamp,
     noun::{Db, Kind, Record, Secret, Spec, Tls, db::DbTls, https::CertificateView},
 };
 use base64::Engine as _;
@@ -13,17 +13,17 @@ use wire::{database_ca, site};
 /// The longest time for a trial start of the engine.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 /// The exit code by which the script refuses settings (`EX_CONFIG` of sysexits.h).
-const REFUSED: i32 = 78;
+const EXIT_BAD_CONFIG: i32 = 78;
 /// An issued certificate is renewed this long before it expires.
 const RENEW_BEFORE: Span = Span::seconds(120 * 86_400);
 
 /// The database of a record.
-pub fn of(record: &Record) -> Option<&Db> {
+pub fn db_spec(record: &Record) -> Option<&Db> {
     if let Spec::Db(db) = &record.spec { Some(db) } else { None }
 }
 
-fn stored<'a>(snapshot: &'a Snapshot, name: &Name) -> Option<&'a Db> {
-    of(snapshot.records.get(Kind::Db, name)?)
+fn stored_db<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Db> {
+    db_spec(state.records.get(Kind::Db, name)?)
 }
 
 /// Whether a change takes effect only with a restart of the engine.
@@ -49,63 +49,68 @@ fn needs_check(before: &Db, next: &Db) -> bool {
 }
 
 /// Has the engine of a running instance start with the record's settings on scratch data. Other containers do so when they start.
-pub async fn check(control: &Control, kind: Kind, admitted: &(impl Fn(&Snapshot) -> Result<Record> + Sync)) -> Result<Restart> {
+pub async fn check(
+    control: &Control,
+    kind: Kind,
+    admitted: &(impl Fn(&ClusterState) -> Result<Record> + Sync),
+) -> Result<Restart> {
     if kind != Kind::Db {
         return Ok(Restart(false));
     }
-    let snapshot = control.world.now().snapshot;
-    let record = admitted(&snapshot)?;
+    let state = control.cache.current().state;
+    let record = admitted(&state)?;
     let name = &record.name;
-    let Some(next) = of(&record).filter(|next| stored(&snapshot, name).is_some_and(|before| needs_check(before, next))) else {
+    let Some(next) = db_spec(&record).filter(|next| stored_db(&state, name).is_some_and(|before| needs_check(before, next)))
+    else {
         return Ok(Restart(false));
     };
-    let runs = view::runs(&snapshot, &record);
+    let runs = view::record_containers(&state, &record);
     let is_stuck = !next.stopped && !runs.iter().any(|runs| runs.name == *name && runs.serves);
     let Some(running) = runs.iter().find(|runs| runs.serves) else { return Ok(Restart(is_stuck)) };
-    let files = managed::archive(control, plan::database_trial(next))?;
+    let files = managed::archive(control, plan::database_validation_files(next))?;
     let unchecked = || Error::failed(format!("{name} cannot check its new settings, so nothing was changed"));
     let checked = timeout(CHECK_TIMEOUT, managed::run(control, &running.name, "check", &files)).await;
     let (ended, output) = checked.map_err(|_| unchecked())?.map_err(|error| unchecked().detail(error.message))?;
     let refused = Error::usage(format!("{name} refuses these settings, so nothing was changed"));
-    let error = if ended.code == REFUSED { refused } else { unchecked() };
-    ended.or(error)?;
+    let error = if ended.code == EXIT_BAD_CONFIG { refused } else { unchecked() };
+    ended.success_or(error)?;
     Ok(Restart(is_stuck || output.starts_with(b"restart")))
 }
 
 /// When the manager renews the issued certificate, if the engine serves one.
-pub fn renewal(tls: &DbTls) -> Option<Timestamp> {
+pub fn renewal_time(tls: &DbTls) -> Option<Timestamp> {
     let expires = site::expiry(&tls.issued.as_ref().filter(|_| tls.uses_authority())?.certificate)?;
     Some(Timestamp(expires.0.saturating_sub(RENEW_BEFORE.0)))
 }
 
-fn domain(snapshot: &Snapshot) -> &str {
-    snapshot.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str())
+fn domain(state: &ClusterState) -> &str {
+    state.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str())
 }
 
 /// Validates the user's certificate, and fills in the instance's authority and a current certificate from it.
-pub fn with_certificate(control: &Control, snapshot: &Snapshot, mut record: Record) -> Result<Record> {
+pub fn with_certificate(control: &Control, state: &ClusterState, mut record: Record) -> Result<Record> {
     let Spec::Db(Db { tls, .. }) = &mut record.spec else { return Ok(record) };
-    let before = stored(snapshot, &record.name).map(|db| db.tls.clone()).unwrap_or_default();
+    let before = stored_db(state, &record.name).map(|db| db.tls.clone()).unwrap_or_default();
     if let Some(custom) = tls.custom.as_ref().filter(|_| tls.custom != before.custom) {
         validate_custom(control, custom)?;
     }
     (tls.authority, tls.issued) = (before.authority, before.issued.filter(|_| tls.names == before.names));
     let is_requested = std::mem::take(&mut tls.renew);
-    if !tls.uses_authority() || !is_requested && renewal(tls).is_some_and(|due| due > clock::now()) {
+    if !tls.uses_authority() || !is_requested && renewal_time(tls).is_some_and(|due| due > clock::now()) {
         return Ok(record);
     }
     let authority = match &tls.authority {
         Some(Tls { certificate, key }) => {
-            database_ca::Pair { certificate: certificate.to_string(), key: opened(key, &control.secrets)? }
+            database_ca::CertifiedKey { certificate: certificate.to_string(), key: decrypt_secret(key, &control.secrets)? }
         }
         None => database_ca::create()?,
     };
-    tls.issued = Some(unsealed(database_ca::issue(&authority, &tls.hosts(&record.name, domain(snapshot)))?));
+    tls.issued = Some(unsealed(database_ca::issue(&authority, &tls.hosts(&record.name, domain(state)))?));
     tls.authority.get_or_insert_with(|| unsealed(authority));
-    Ok(Record { spec: keyring::sealed(control, record.spec)?, ..record })
+    Ok(Record { spec: keyring::encrypt_secrets(control, record.spec)?, ..record })
 }
 
-fn unsealed(pair: database_ca::Pair) -> Tls {
+fn unsealed(pair: database_ca::CertifiedKey) -> Tls {
     let value = Some(base64::engine::general_purpose::STANDARD.encode(pair.key));
     Tls { certificate: pair.certificate.into(), key: Secret { value, sealed: None } }
 }
@@ -117,18 +122,18 @@ fn validate_custom(control: &Control, custom: &Tls) -> Result<()> {
     if custom.key.sealed.is_none() {
         return Err(Error::usage("the key of the certificate is missing: name its file with --key"));
     }
-    site::check_pair(&custom.certificate, &opened(&custom.key, &control.secrets)?)
+    site::check_pair(&custom.certificate, &decrypt_secret(&custom.key, &control.secrets)?)
 }
 
 /// The certificates that databases serve.
-pub fn certificates(snapshot: &Snapshot) -> impl Iterator<Item = CertificateView> {
-    snapshot.records.of(Kind::Db).filter_map(move |record| {
-        let tls = &of(record)?.tls;
+pub fn certificates(state: &ClusterState) -> impl Iterator<Item = CertificateView> {
+    state.records.of_kind(Kind::Db).filter_map(move |record| {
+        let tls = &db_spec(record)?.tls;
         Some(CertificateView {
-            host: format!("{}.{}", record.name, domain(snapshot)),
+            host: format!("{}.{}", record.name, domain(state)),
             served_by: record.name.clone(),
-            expires: site::expiry(&tls.served()?.certificate),
-            renews: renewal(tls),
+            expires: site::expiry(&tls.active_certificate()?.certificate),
+            renews: renewal_time(tls),
             error: None,
         })
     })

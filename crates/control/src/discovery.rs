@@ -22,7 +22,7 @@ use tokio::{
 /// Requests that may wait to be decided. One more has to wait for its place.
 const WAITING_MAX: usize = 1024;
 /// Commands that are decided together: enough to share a flush among, few enough that the first does not wait long.
-const TOGETHER: usize = 512;
+const MAX_BATCH_COMMANDS: usize = 512;
 /// How late what happens by itself may be.
 const TICK: Duration = Duration::from_millis(100);
 /// Indexes of one leader. The next one's begin behind them; all of them fit into the whole numbers that JSON's readers know, 2^53.
@@ -31,38 +31,38 @@ const INDEXES_PER_EPOCH: u64 = 1 << 32;
 /// Who asks the loop, and who hears of it. Cheap to clone.
 #[derive(Clone)]
 pub struct Discovery {
-    asks: mpsc::Sender<Ask>,
-    waiting: Arc<Mutex<mpsc::Receiver<Ask>>>,
+    requests: mpsc::Sender<PendingRequest>,
+    waiting: Arc<Mutex<mpsc::Receiver<PendingRequest>>>,
     feed: Arc<Feed>,
 }
 
 /// What somebody waits for.
-struct Ask {
-    wish: Wish,
+struct PendingRequest {
+    request: Request,
     reply: oneshot::Sender<Result<Vec<Outcome>>>,
 }
 
-enum Wish {
+enum Request {
     Commands(Vec<Command>),
     Derived(Vec<Entry>),
 }
 
 impl Default for Discovery {
     fn default() -> Self {
-        let (asks, waiting) = mpsc::channel(WAITING_MAX);
-        Self { asks, waiting: Arc::new(Mutex::new(waiting)), feed: Arc::default() }
+        let (requests, waiting) = mpsc::channel(WAITING_MAX);
+        Self { requests, waiting: Arc::new(Mutex::new(waiting)), feed: Arc::default() }
     }
 }
 
 impl Discovery {
     /// Decides commands in this order. What they changed is on the disk when this returns.
     pub async fn submit(&self, commands: Vec<Command>) -> Result<Vec<Outcome>> {
-        self.ask(Wish::Commands(commands)).await
+        self.send_request(Request::Commands(commands)).await
     }
 
     /// Makes the entries that follow from the cluster's containers be these and no others. Endpoints are told only what differs.
     pub async fn derive(&self, entries: Vec<Entry>) -> Result<()> {
-        self.ask(Wish::Derived(entries)).await.map(drop)
+        self.send_request(Request::Derived(entries)).await.map(drop)
     }
 
     /// What endpoints follow.
@@ -70,10 +70,10 @@ impl Discovery {
         Arc::clone(&self.feed)
     }
 
-    async fn ask(&self, wish: Wish) -> Result<Vec<Outcome>> {
+    async fn send_request(&self, request: Request) -> Result<Vec<Outcome>> {
         let (reply, answer) = oneshot::channel();
         let ending = || Error::unreachable("the manager is ending");
-        self.asks.send(Ask { wish, reply }).await.map_err(|_| ending())?;
+        self.requests.send(PendingRequest { request, reply }).await.map_err(|_| ending())?;
         answer.await.map_err(|_| ending())?
     }
 }
@@ -81,10 +81,10 @@ impl Discovery {
 /// Reads what is stored, and begins to decide.
 pub(crate) async fn start(control: &Control) -> Result<(), ControlError> {
     let mut state = load(control).await?;
-    let renewed = state.renewed(clock::now().0);
+    let renewed = state.extend_deadlines(clock::now().0);
     state.apply(control.leader.epoch() * INDEXES_PER_EPOCH, &renewed);
-    control.discovery.feed.begin(state.clone());
-    control.scope.component("service discovery", work(control.clone(), state));
+    control.discovery.feed.reset(state.clone());
+    control.scope.component("service discovery", run_loop(control.clone(), state));
     Ok(())
 }
 
@@ -97,18 +97,18 @@ async fn load(control: &Control) -> Result<State, ControlError> {
     Ok(state)
 }
 
-async fn work(control: Control, mut state: State) -> Result<(), String> {
+async fn run_loop(control: Control, mut state: State) -> Result<(), String> {
     let mut waiting = control.discovery.waiting.lock().await;
     let mut looked = 0;
     loop {
-        let asks = gather(&mut waiting, !state.deadlines.is_empty()).await;
+        let asks = receive_batch(&mut waiting, !state.deadlines.is_empty()).await;
         let now = clock::now().0;
         let mut round = Round::new(&state, now);
         if now >= looked + TICK.as_millis() as u64 {
-            round.due();
+            round.apply_deadlines();
             looked = now;
         }
-        let outcomes: Vec<_> = asks.iter().map(|ask| answer(&mut round, &ask.wish)).collect();
+        let outcomes: Vec<_> = asks.iter().map(|ask| apply_request(&mut round, &ask.request)).collect();
         let written = round.write(&control, &state).await;
         if written.is_ok() {
             state = round.publish(&control.discovery.feed);
@@ -121,15 +121,15 @@ async fn work(control: Control, mut state: State) -> Result<(), String> {
 }
 
 /// Waits for somebody to ask, or for what happens by itself, and takes all who ask now.
-async fn gather(waiting: &mut mpsc::Receiver<Ask>, is_due_soon: bool) -> Vec<Ask> {
+async fn receive_batch(waiting: &mut mpsc::Receiver<PendingRequest>, is_due_soon: bool) -> Vec<PendingRequest> {
     let first = match is_due_soon {
         true => timeout(TICK, waiting.recv()).await.ok().flatten(),
         false => waiting.recv().await,
     };
-    let size = |ask: &Ask| if let Wish::Commands(commands) = &ask.wish { commands.len() } else { 1 };
-    let mut count = first.as_ref().map_or(TOGETHER, size);
-    let mut asks: Vec<Ask> = first.into_iter().collect();
-    while count < TOGETHER
+    let size = |ask: &PendingRequest| if let Request::Commands(commands) = &ask.request { commands.len() } else { 1 };
+    let mut count = first.as_ref().map_or(MAX_BATCH_COMMANDS, size);
+    let mut asks: Vec<PendingRequest> = first.into_iter().collect();
+    while count < MAX_BATCH_COMMANDS
         && let Ok(next) = waiting.try_recv()
     {
         count += size(&next);
@@ -138,10 +138,10 @@ async fn gather(waiting: &mut mpsc::Receiver<Ask>, is_due_soon: bool) -> Vec<Ask
     asks
 }
 
-fn answer(round: &mut Round, wish: &Wish) -> Vec<Outcome> {
-    match wish {
-        Wish::Commands(commands) => commands.iter().map(|command| round.decide(command)).collect(),
-        Wish::Derived(entries) => {
+fn apply_request(round: &mut Round, request: &Request) -> Vec<Outcome> {
+    match request {
+        Request::Commands(commands) => commands.iter().map(|command| round.decide(command)).collect(),
+        Request::Derived(entries) => {
             round.derive(entries.clone());
             Vec::new()
         }
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_acknowledged_is_known_to_the_next_manager_and_indexes_go_on() {
+    async fn acknowledged_writes_and_index_order_survive_a_manager_change() {
         let first = successor(&sample::control().await).await;
         let writes = (0..100).map(|n| first.discovery.submit(vec![set(&format!("k{n}"), "1"), set("shared", &n.to_string())]));
         let outcomes = futures_util::future::join_all(writes).await;
@@ -178,17 +178,17 @@ mod tests {
         });
         let last = last.max().unwrap();
         let second = successor(&first).await;
-        let state = second.discovery.feed().now();
+        let state = second.discovery.feed().current();
         assert_eq!(state.pairs.len(), 101);
         assert_eq!(state.pairs.get("shared").unwrap().stamp.modified, last);
         assert!(state.index() > last && state.index() < 1 << 53);
         // The leader before can write nothing any more.
         assert!(first.discovery.submit(vec![set("late", "1")]).await.is_err());
-        assert!(first.discovery.feed().now().pairs.get("late").is_none());
+        assert!(first.discovery.feed().current().pairs.get("late").is_none());
     }
 
     #[tokio::test]
-    async fn what_follows_from_containers_is_told_and_not_stored() {
+    async fn derived_entries_are_published_but_not_stored() {
         let control = successor(&sample::control().await).await;
         let node = Node { name: "s1".to_owned(), address: "10.0.1.2".to_owned(), ..Node::default() };
         let service = Service { node: "s1".to_owned(), id: "c1".to_owned(), name: "web".to_owned(), ..Service::default() };
@@ -197,13 +197,13 @@ mod tests {
         assert_eq!(control.store.read(key::DISCOVERY).await.unwrap().1.len(), 2);
         control.discovery.derive(vec![Entry::Node(node), Entry::Service(service)]).await.unwrap();
         assert_eq!(control.store.read(key::DISCOVERY).await.unwrap().1.len(), 0, "they are the cluster's now");
-        assert!(control.discovery.feed().now().group("web").is_some());
+        assert!(control.discovery.feed().current().group("web").is_some());
         control.discovery.derive(Vec::new()).await.unwrap();
-        assert!(control.discovery.feed().now().nodes.is_empty());
+        assert!(control.discovery.feed().current().nodes.is_empty());
     }
 
     #[tokio::test]
-    async fn endpoints_are_told_the_whole_state_once_and_then_each_change() {
+    async fn endpoints_receive_the_whole_state_once_and_then_each_change() {
         let control = successor(&sample::control().await).await;
         control.discovery.submit((0..1500).map(|n| set(&format!("k{n}"), "1")).collect()).await.unwrap();
         let mut replica = State::default();

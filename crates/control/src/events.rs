@@ -4,7 +4,7 @@
 mod file;
 
 use api::{
-    event::{Event, Noun},
+    event::{Event, ObjectKind},
     quantity::Timestamp,
 };
 use base::supervise::Scope;
@@ -18,11 +18,11 @@ use std::{
 use tokio::sync::watch;
 
 /// Events kept. Older ones are gone.
-const KEPT: usize = 10_000;
+const MAX_EVENTS: usize = 10_000;
 /// Events kept in memory once the file has them: what those ask for who follow. Older ones are read from the file.
-const AT_HAND: usize = 500;
+const CACHED_EVENTS: usize = 500;
 /// A disk that did not take events is tried again after this time.
-const PATIENCE: Duration = Duration::from_secs(1);
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// What happened, oldest first.
 pub struct Events {
@@ -52,15 +52,16 @@ impl Latest {
     /// Lets go of what the file has, and of the oldest if it takes none.
     fn trim(&mut self) {
         let written = self.events.partition_point(|event| event.sequence <= self.written);
-        let excess = self.events.len().saturating_sub(AT_HAND).min(written).max(self.events.len().saturating_sub(KEPT));
+        let excess =
+            self.events.len().saturating_sub(CACHED_EVENTS).min(written).max(self.events.len().saturating_sub(MAX_EVENTS));
         self.events.drain(..excess);
     }
 }
 
 impl Events {
     /// Goes on behind what is in the file. One that cannot be read counts as empty.
-    pub fn of(path: &Path) -> Self {
-        let events = file::read(path, AT_HAND);
+    pub fn open(path: &Path) -> Self {
+        let events = file::read(path, CACHED_EVENTS);
         let latest = Latest { written: events.back().map_or(0, |event| event.sequence), events };
         Self { path: path.to_owned(), last: watch::Sender::new(latest.written), latest: Mutex::new(latest) }
     }
@@ -70,7 +71,7 @@ impl Events {
     }
 
     /// Writes what happens to the file, for ever.
-    pub async fn keep(self: Arc<Self>) -> Result<(), String> {
+    pub async fn run_writer(self: Arc<Self>) -> Result<(), String> {
         let mut written = self.latest().written;
         let mut file = file::Writer::new(self.path.clone());
         loop {
@@ -93,14 +94,14 @@ impl Events {
                 // What is still in memory then is written later.
                 Err(error) => {
                     tracing::warn!(%error, "events cannot be written down");
-                    tokio::time::sleep(PATIENCE).await;
+                    tokio::time::sleep(WRITE_RETRY_DELAY).await;
                 }
             }
         }
     }
 
     /// Something happened.
-    pub fn note(&self, noun: Noun, name: impl Into<String>, message: impl Into<String>) {
+    pub fn record(&self, noun: ObjectKind, name: impl Into<String>, message: impl Into<String>) {
         let (name, message) = (name.into(), message.into());
         tracing::info!(?noun, name, message, "event");
         let mut latest = self.latest();
@@ -126,9 +127,9 @@ impl Events {
         }
         let path = self.path.clone();
         // What is not in memory was in the file before it left.
-        let mut events = Scope::blocking(move || file::read(&path, KEPT)).await.unwrap_or_default();
+        let mut events = Scope::blocking(move || file::read(&path, MAX_EVENTS)).await.unwrap_or_default();
         events.retain(|event| event.sequence > sequence && event.sequence < first);
-        let excess = (events.len() + latest.len()).saturating_sub(KEPT);
+        let excess = (events.len() + latest.len()).saturating_sub(MAX_EVENTS);
         events.into_iter().skip(excess).chain(latest).collect()
     }
 
@@ -147,7 +148,7 @@ mod tests {
     }
 
     /// Waits until all are in the file.
-    async fn written(events: &Events) {
+    async fn wait_until_written(events: &Events) {
         let is_written = |latest: MutexGuard<'_, Latest>| latest.written == latest.last();
         while !is_written(events.latest()) {
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -155,32 +156,32 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn events_and_their_numbers_go_on_in_the_next_manager() {
+    async fn events_and_sequence_numbers_survive_a_manager_restart() {
         let top = tempfile::tempdir().unwrap();
         let path = top.path().join("events");
         for round in 0..3_u64 {
-            let (events, scope) = (Arc::new(Events::of(&path)), Scope::new());
+            let (events, scope) = (Arc::new(Events::open(&path)), Scope::new());
             assert_eq!(numbers(&events.after(0).await), (1..=round * 2).collect::<Vec<_>>());
-            scope.component("file", Arc::clone(&events).keep());
-            events.note(Noun::Job, "web", format!("round {round}"));
-            events.note(Noun::Server, "s1", "a line\nand another");
-            written(&events).await;
-            assert_eq!(file::read(&path, KEPT), events.after(0).await);
+            scope.component("file", Arc::clone(&events).run_writer());
+            events.record(ObjectKind::Job, "web", format!("round {round}"));
+            events.record(ObjectKind::Server, "s1", "a line\nand another");
+            wait_until_written(&events).await;
+            assert_eq!(file::read(&path, MAX_EVENTS), events.after(0).await);
             scope.stop();
         }
     }
 
     #[tokio::test]
-    async fn memory_holds_the_latest_and_what_the_disk_does_not_take() {
+    async fn memory_holds_recent_and_unwritten_events() {
         let top = tempfile::tempdir().unwrap();
-        let (events, scope) = (Arc::new(Events::of(&top.path().join("events"))), Scope::new());
-        let many = AT_HAND as u64 * 3;
-        (0..many).for_each(|_| events.note(Noun::Job, "web", "scaled"));
+        let (events, scope) = (Arc::new(Events::open(&top.path().join("events"))), Scope::new());
+        let many = CACHED_EVENTS as u64 * 3;
+        (0..many).for_each(|_| events.record(ObjectKind::Job, "web", "scaled"));
         assert_eq!(events.latest().events.len() as u64, many);
-        scope.component("file", Arc::clone(&events).keep());
-        written(&events).await;
-        assert_eq!(events.latest().events.len(), AT_HAND);
-        for after in [0, 10, many - AT_HAND as u64, many - 1, many] {
+        scope.component("file", Arc::clone(&events).run_writer());
+        wait_until_written(&events).await;
+        assert_eq!(events.latest().events.len(), CACHED_EVENTS);
+        for after in [0, 10, many - CACHED_EVENTS as u64, many - 1, many] {
             assert_eq!(numbers(&events.after(after).await), (after + 1..=many).collect::<Vec<_>>());
         }
         scope.stop();

@@ -4,8 +4,8 @@
 
 use crate::{
     Control, clock,
-    stored::{encode, failed},
-    world::{World, decode},
+    stored::{encode, store_error},
+    world::{CachedState, decode},
 };
 use api::{
     Error, Result, key,
@@ -20,11 +20,11 @@ use store::{Commit, Entry, Write};
 use wire::seal::{Keys, SealKey};
 
 /// Every prefix of the store that holds encrypted values.
-const PREFIXES: [&str; 3] = [key::NOUNS, key::ISSUED, key::ACME_ACCOUNTS];
+const PREFIXES: [&str; 3] = [key::RESOURCES, key::ISSUED, key::ACME_ACCOUNTS];
 
 /// Gives a cluster that has no key ring its first one. A key that the store names is never replaced here: it may be recoverable.
-pub async fn found(control: &Control) -> Result<()> {
-    if !control.world.now().snapshot.keyring.keys.is_empty() {
+pub async fn ensure_initialised(control: &Control) -> Result<()> {
+    if !control.cache.current().state.keyring.keys.is_empty() {
         return Ok(());
     }
     if control.secrets.newest().is_none() {
@@ -32,7 +32,7 @@ pub async fn found(control: &Control) -> Result<()> {
     }
     let ring = Keyring { keys: control.secrets.ids(), created: clock::now(), ..Keyring::default() };
     let commit = Commit::new().if_absent(key::KEYRING).put(key::KEYRING, encode(&ring)?);
-    control.world.reaches(control.store.commit(commit).await.map_err(failed)?).await;
+    control.cache.wait_for_revision(control.store.commit(commit).await.map_err(store_error)?).await;
     Ok(())
 }
 
@@ -47,29 +47,30 @@ pub async fn with_keys<T: Send + 'static>(
 
 /// Whether the manager lacks a key that the store names.
 pub fn is_locked(control: &Control) -> bool {
-    let lacks = || !control.secrets.has(&control.world.now().snapshot.keyring.keys);
+    let lacks = || !control.secrets.has(&control.cache.current().state.keyring.keys);
     // A rotation may delete its old key between the look at the world and that at the keys.
     lacks() && lacks()
 }
 
 /// The key for new values.
-pub fn key(control: &Control) -> Result<SealKey> {
+pub fn current_key(control: &Control) -> Result<SealKey> {
     let locked =
         || Error::conflict("the manager lacks the key that secrets are encrypted with").hint("see: roost secret key recover");
     control.secrets.newest().filter(|_| !is_locked(control)).ok_or_else(locked)
 }
 
 /// A spec with its new secrets encrypted. One without any needs no key.
-pub fn sealed(control: &Control, spec: Spec) -> Result<Spec> {
+pub fn encrypt_secrets(control: &Control, spec: Spec) -> Result<Spec> {
     let refused = Cell::new(None);
-    let spec = spec
-        .sealed(&|value| key(control).map(|key| key.seal(value)).map_err(|error| refused.set(Some(error))).unwrap_or_default());
+    let spec = spec.sealed(&|value| {
+        current_key(control).map(|key| key.seal(value)).map_err(|error| refused.set(Some(error))).unwrap_or_default()
+    });
     refused.into_inner().map_or(Ok(spec), Err)
 }
 
 /// What moving one stored value to a key comes to.
 #[derive(Default)]
-pub struct Moved {
+pub struct Reencrypted {
     /// It has encrypted parts.
     pub is_sealed: bool,
     /// The new value, if a part was under another key.
@@ -79,20 +80,20 @@ pub struct Moved {
 }
 
 /// Moves stored values to the key `to`.
-struct Mover<'a> {
+struct Reencryptor<'a> {
     keys: &'a Keys,
     to: &'a str,
 }
 
-impl Mover<'_> {
-    fn entry(&self, key: &str, value: &[u8]) -> Result<Moved> {
+impl Reencryptor<'_> {
+    fn entry(&self, key: &str, value: &[u8]) -> Result<Reencrypted> {
         match PREFIXES.into_iter().find(|prefix| key.starts_with(prefix)) {
-            Some(key::NOUNS) => self.parts(key, value, Record::sealed_values),
+            Some(key::RESOURCES) => self.parts(key, value, Record::sealed_values),
             Some(key::ISSUED) => {
                 self.parts::<Issued>(key, value, |one| one.tls.iter_mut().flat_map(|tls| &mut tls.key.sealed).collect())
             }
             Some(_) => self.parts::<Arc<str>>(key, value, |whole| vec![whole]),
-            None => Ok(Moved::default()),
+            None => Ok(Reencrypted::default()),
         }
     }
 
@@ -101,9 +102,9 @@ impl Mover<'_> {
         key: &str,
         value: &[u8],
         parts: fn(&mut T) -> Vec<&mut Arc<str>>,
-    ) -> Result<Moved> {
+    ) -> Result<Reencrypted> {
         let mut whole: T = decode(key, value).map_err(|error| Error::failed(error.to_string()))?;
-        let (mut moved, mut changed) = (Moved::default(), false);
+        let (mut moved, mut changed) = (Reencrypted::default(), false);
         for part in parts(&mut whole) {
             moved.is_sealed = true;
             match self.keys.reseal(part, self.to) {
@@ -112,18 +113,18 @@ impl Mover<'_> {
                 Err(_) => moved.unreadable.push(Arc::clone(part)),
             }
         }
-        Ok(Moved { value: changed.then(|| encode(&whole)).transpose()?, ..moved })
+        Ok(Reencrypted { value: changed.then(|| encode(&whole)).transpose()?, ..moved })
     }
 }
 
 /// Every stored entry with encrypted parts, and what it is under the ring's current key.
-pub async fn survey(control: &Control, ring: &Keyring) -> Result<Vec<(Entry, Moved)>> {
+pub async fn scan_encrypted(control: &Control, ring: &Keyring) -> Result<Vec<(Entry, Reencrypted)>> {
     let (mut entries, to) = (Vec::new(), ring.keys.last().cloned().unwrap_or_default());
     for prefix in PREFIXES {
-        entries.extend(control.store.read(prefix).await.map_err(failed)?.1);
+        entries.extend(control.store.read(prefix).await.map_err(store_error)?.1);
     }
     let survey = move |keys: &Keys| {
-        let mover = Mover { keys, to: &to };
+        let mover = Reencryptor { keys, to: &to };
         entries
             .into_iter()
             .map(|entry| mover.entry(&entry.key, &entry.value).map(|moved| (entry, moved)))
@@ -133,28 +134,28 @@ pub async fn survey(control: &Control, ring: &Keyring) -> Result<Vec<(Entry, Mov
 }
 
 /// Moves what a commit writes to the current key, and makes the commit fail if that key is not current any more.
-pub async fn fence(control: &Control, world: &World, commit: &mut Commit) -> Result<()> {
-    let Some(to) = world.snapshot.keyring.keys.last() else { return Ok(()) };
-    let (mover, mut is_sealed) = (Mover { keys: &control.secrets, to }, false);
+pub async fn fence(control: &Control, cached: &CachedState, commit: &mut Commit) -> Result<()> {
+    let Some(to) = cached.state.keyring.keys.last() else { return Ok(()) };
+    let (mover, mut is_sealed) = (Reencryptor { keys: &control.secrets, to }, false);
     for write in &mut commit.writes {
         let Write::Put { key, value } = write else { continue };
         let moved = mover.entry(key, value)?;
-        are_stored(control, key, &moved.unreadable).await?;
+        check_already_stored(control, key, &moved.unreadable).await?;
         is_sealed |= moved.is_sealed;
         if let Some(fresh) = moved.value {
             *value = fresh;
         }
     }
-    commit.guards.extend(is_sealed.then(|| world.unchanged(key::KEYRING)));
+    commit.guards.extend(is_sealed.then(|| cached.guard_unchanged(key::KEYRING)));
     Ok(())
 }
 
 /// A record may keep unreadable parts, so that they can be replaced one by one. It may not get new ones.
-async fn are_stored(control: &Control, key: &str, unreadable: &[Arc<str>]) -> Result<()> {
+async fn check_already_stored(control: &Control, key: &str, unreadable: &[Arc<str>]) -> Result<()> {
     if unreadable.is_empty() {
         return Ok(());
     }
-    let stored = control.store.get(key).await.map_err(failed)?.map(|entry| entry.value).unwrap_or_default();
+    let stored = control.store.get(key).await.map_err(store_error)?.map(|entry| entry.value).unwrap_or_default();
     if unreadable.iter().all(|part| String::from_utf8_lossy(&stored).contains(&**part)) {
         return Ok(());
     }

@@ -48,7 +48,7 @@ use wire::{
 
 pub use backup::recover;
 pub use tokens::{Grant, grant};
-pub use world::Decode;
+pub use world::DecodeError;
 
 /// What the control plane needs to know.
 pub struct Options {
@@ -74,30 +74,30 @@ pub struct Options {
 #[derive(Clone)]
 pub(crate) struct Control {
     pub store: Arc<dyn Store>,
-    pub world: Arc<world::Shared>,
+    pub cache: Arc<world::StateCache>,
     pub events: Arc<events::Events>,
     pub agents: Arc<agents::Agents>,
-    pub beats: Arc<liveness::Beats>,
-    pub uses: Arc<tokens::uses::Uses>,
+    pub heartbeats: Arc<liveness::Heartbeats>,
+    pub token_usage: Arc<tokens::uses::TokenUsage>,
     /// Held from the decision on a change until the world shows it.
-    pub admitting: Arc<tokio::sync::Mutex<()>>,
-    pub cuts: Arc<settled::Cuts>,
-    pub getting: Arc<http::apps::through::Under>,
-    pub transfers: Arc<http::transfers::Running>,
-    pub volumes: Arc<volumes::Board>,
+    pub admission_lock: Arc<tokio::sync::Mutex<()>>,
+    pub sent_revisions: Arc<settled::SentRevisions>,
+    pub installs: Arc<http::apps::through::Installs>,
+    pub transfers: Arc<http::transfers::RunningTransfers>,
+    pub volumes: Arc<volumes::VolumeTracker>,
     pub authority: Arc<Authority>,
     pub secrets: Keys,
     pub server: api::Name,
     pub leader: leader::Leader,
     pub port: u16,
     /// Wakes the planner.
-    pub look: Signal,
+    pub wake_planner: Signal,
     pub meters: Arc<metrics::Meters>,
-    pub backups: Arc<backup::Board>,
-    pub webhooks: Arc<webhooks::Board>,
+    pub backups: Arc<backup::Operations>,
+    pub webhooks: Arc<webhooks::DeliveryTracker>,
     pub discovery: discovery::Discovery,
     /// Held for reading while content is here that no record leads to yet, for writing while what none leads to is removed.
-    pub coming: Arc<RwLock<()>>,
+    pub prune_lock: Arc<RwLock<()>>,
     pub scope: Scope,
 }
 
@@ -109,7 +109,7 @@ pub enum ControlError {
     Store(#[from] store::StoreError),
     /// What is stored cannot be read.
     #[error("the cluster's store cannot be read")]
-    Decode(#[from] Decode),
+    Decode(#[from] DecodeError),
     /// Written by a newer version.
     #[error("the cluster's store has format {0}, and this version knows up to {known}: use the version that wrote it", known = api::FORMAT_VERSION)]
     Newer(u32),
@@ -120,23 +120,23 @@ pub enum ControlError {
 
 /// Runs the control plane until the scope ends.
 pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Result<(), ControlError> {
-    is_known(&*store).await?;
+    check_store_format(&*store).await?;
     let leader = leader::claim(&*store, &options.server).await?;
-    let world = Arc::new(world::Shared::default());
+    let cache = Arc::new(world::StateCache::default());
     let agents = agents::Agents::new(options.identity.clone());
-    let events = Arc::new(events::Events::of(&options.events));
-    scope.component("events' file", Arc::clone(&events).keep());
+    let events = Arc::new(events::Events::open(&options.events));
+    scope.component("events' file", Arc::clone(&events).run_writer());
     let meters = Arc::new(metrics::Meters::new(options.store_file));
     let control = Control {
-        store: meters.around(store),
-        world,
+        store: meters.instrument(store),
+        cache,
         events,
         agents: Arc::new(agents),
-        beats: Arc::default(),
-        uses: Arc::default(),
-        admitting: Arc::default(),
-        cuts: Arc::default(),
-        getting: Arc::default(),
+        heartbeats: Arc::default(),
+        token_usage: Arc::default(),
+        admission_lock: Arc::default(),
+        sent_revisions: Arc::default(),
+        installs: Arc::default(),
         transfers: Arc::default(),
         volumes: Arc::default(),
         authority: Arc::new(options.authority),
@@ -144,18 +144,18 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
         server: options.server,
         leader,
         port: options.listen.port(),
-        look: Signal::new(),
+        wake_planner: Signal::new(),
         meters,
         backups: Arc::default(),
         webhooks: Arc::default(),
         discovery: discovery::Discovery::default(),
-        coming: Arc::default(),
+        prune_lock: Arc::default(),
         scope: scope.clone(),
     };
     let listener = wire::server::bind(options.listen).await.map_err(ControlError::Serve)?;
     let heartbeats = wire::heartbeat::Listener::bind(options.listen).await.map_err(ControlError::Serve)?;
     mirror::start(&control).await?;
-    keyring::found(&control).await.map_err(ControlError::Serve)?;
+    keyring::ensure_initialised(&control).await.map_err(ControlError::Serve)?;
     discovery::start(&control).await?;
     liveness::start(&control, heartbeats);
     call::start(&control);
@@ -170,7 +170,7 @@ pub async fn run(options: Options, store: Arc<dyn Store>, scope: Scope) -> Resul
 }
 
 /// Refuses a store whose format is newer than ours before anything is written to it.
-async fn is_known(store: &dyn Store) -> Result<(), ControlError> {
+async fn check_store_format(store: &dyn Store) -> Result<(), ControlError> {
     let Some(entry) = store.get(api::key::FORMAT).await? else { return Ok(()) };
     let format: u32 = world::decode(api::key::FORMAT, &entry.value)?;
     if format > api::FORMAT_VERSION { Err(ControlError::Newer(format)) } else { Ok(()) }
@@ -182,7 +182,7 @@ mod tests {
     use api::key;
     use store::{Commit, Write};
 
-    async fn with(key: &str, value: &'static str) -> impl Store {
+    async fn store_with(key: &str, value: &'static str) -> impl Store {
         let store = store::memory::Memory::default();
         let writes = vec![Write::Put { key: key.to_owned(), value: value.as_bytes().into() }];
         store.commit(Commit { guards: Vec::new(), writes }).await.unwrap();
@@ -190,14 +190,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_newer_version_wrote_or_nobody_can_read_is_left_alone() {
-        assert!(is_known(&with("x", "1").await).await.is_ok());
-        assert!(is_known(&with(key::FORMAT, "1").await).await.is_ok());
-        let newer = is_known(&with(key::FORMAT, "99").await).await.unwrap_err().to_string();
+    async fn a_newer_or_corrupt_store_is_rejected() {
+        assert!(check_store_format(&store_with("x", "1").await).await.is_ok());
+        assert!(check_store_format(&store_with(key::FORMAT, "1").await).await.is_ok());
+        let newer = check_store_format(&store_with(key::FORMAT, "99").await).await.unwrap_err().to_string();
         assert!(newer.starts_with("the cluster's store has format 99, and this version knows up to 1"), "{newer}");
         let server = api::Name::parse("server", "s1").unwrap();
-        let damaged = with(key::LEADER, "{\"server\":").await;
+        let damaged = store_with(key::LEADER, "{\"server\":").await;
         assert!(matches!(leader::claim(&damaged, &server).await, Err(ControlError::Decode(_))));
-        assert!(leader::claim(&with("x", "1").await, &server).await.is_ok());
+        assert!(leader::claim(&store_with("x", "1").await, &server).await.is_ok());
     }
 }

@@ -7,7 +7,7 @@ pub use meters::Meters;
 
 use crate::{Control, backup, keyring, view};
 use api::{
-    Snapshot,
+    ClusterState,
     noun::{https::CertificateView, webhook::WebhookStatus},
     plan::RolloutState,
     server::Liveness,
@@ -17,28 +17,32 @@ use wire::metrics::{Page, seconds};
 
 /// All of them.
 pub fn collect(control: &Control, certificates: &[CertificateView]) -> Page {
-    let (snapshot, mut all) = (&control.world.now().snapshot, Page::default());
+    let (state, mut all) = (&control.cache.current().state, Page::default());
     let page = &mut all;
-    cluster(page, control, snapshot);
-    control.meters.show(page);
-    for spec in snapshot.servers.values() {
-        let view = view::server(snapshot, spec);
+    cluster(page, control, state);
+    control.meters.write_metrics(page);
+    for spec in state.servers.values() {
+        let view = view::server(state, spec);
         server(page, control, &view);
-        resources(page, &view, snapshot.reports.contains_key(&spec.name));
+        resources(page, &view, state.reports.contains_key(&spec.name));
     }
-    snapshot.jobs.keys().filter_map(|name| view::job(snapshot, name)).for_each(|view| job(page, &view));
-    containers(page, snapshot);
-    shared::show(page, snapshot);
+    state.jobs.keys().filter_map(|name| view::job(state, name)).for_each(|view| job(page, &view));
+    containers(page, state);
+    shared::write_metrics(page, state);
     certificates.iter().for_each(|view| certificate(page, view));
-    backup::views(control).iter().for_each(|view| backup::metrics::show(page, view));
-    control.webhooks.status(snapshot).iter().for_each(|status| webhook(page, status));
+    backup::views(control).iter().for_each(|view| backup::metrics::write_metrics(page, view));
+    control.webhooks.status(state).iter().for_each(|status| webhook(page, status));
     all
 }
 
-fn cluster(page: &mut Page, control: &Control, snapshot: &Snapshot) {
-    page.about(&[("version", env!("CARGO_PKG_VERSION"))]).gauge("roost_build_info", "Always 1; has the manager's version", 1);
-    let (mut own, ring) = (page.about(&[]), &snapshot.keyring);
-    own.gauge("roost_store_revision", "Revision of the cluster's store", snapshot.revision as f64);
+fn cluster(page: &mut Page, control: &Control, state: &ClusterState) {
+    page.with_labels(&[("version", env!("CARGO_PKG_VERSION"))]).gauge(
+        "roost_build_info",
+        "Always 1; has the manager's version",
+        1,
+    );
+    let (mut own, ring) = (page.with_labels(&[]), &state.keyring);
+    own.gauge("roost_store_revision", "Revision of the cluster's store", state.revision as f64);
     own.gauge("roost_keyring_locked", "1 when the manager lacks the key of secrets", keyring::is_locked(control));
     own.gauge("roost_keyring_rotating", "1 while the key of secrets is rotated", ring.is_rotating());
     own.gauge("roost_keyring_recoverable", "1 when a recovery passphrase is set", ring.recovery.is_some());
@@ -50,13 +54,17 @@ fn cluster(page: &mut Page, control: &Control, snapshot: &Snapshot) {
 
 fn server(page: &mut Page, control: &Control, view: &ServerView) {
     let name = ("name", view.spec.name.as_str());
-    page.about(&[name, ("version", &view.spec.facts.version)]).gauge("roost_server_info", "Always 1; has the agent's version", 1);
-    let mut own = page.about(&[name]);
+    page.with_labels(&[name, ("version", &view.spec.facts.version)]).gauge(
+        "roost_server_info",
+        "Always 1; has the agent's version",
+        1,
+    );
+    let mut own = page.with_labels(&[name]);
     own.gauge("roost_server_up", "1 when heartbeats of the server arrive", view.liveness == Liveness::Alive);
     own.gauge("roost_server_draining", "1 when the server is drained", view.spec.draining);
     own.gauge("roost_server_problems", "Problems that the server reports", view.problems.len() as f64);
     own.gauge("roost_server_instances", "Instances placed on the server", view.instances);
-    let (sign, report) = control.beats.silence(&view.spec.name);
+    let (sign, report) = control.heartbeats.silence(&view.spec.name);
     if let Some(age) = sign {
         own.gauge("roost_server_silence_seconds", "Time since the server's last sign of life", age.duration().as_secs_f64());
     }
@@ -66,7 +74,7 @@ fn server(page: &mut Page, control: &Control, view: &ServerView) {
 }
 
 fn resources(page: &mut Page, view: &ServerView, has_reported: bool) {
-    let (mut own, cores) = (page.about(&[("name", view.spec.name.as_str())]), |milli: u32| f64::from(milli) / 1e3);
+    let (mut own, cores) = (page.with_labels(&[("name", view.spec.name.as_str())]), |milli: u32| f64::from(milli) / 1e3);
     own.gauge("roost_server_memory_bytes", "Memory of the server", view.spec.facts.memory.0 as f64);
     own.gauge("roost_server_memory_reserved_bytes", "Memory reserved by instances", view.reserved_memory.0 as f64);
     own.gauge("roost_server_cpu_cores", "Cores of the server", cores(view.spec.facts.cpu.0));
@@ -87,17 +95,21 @@ const ROLLOUTS: [(RolloutState, &str); 4] = [
 
 fn job(page: &mut Page, job: &JobView) {
     let name = ("name", job.spec.name.as_str());
-    let mut own = page.about(&[name]);
+    let mut own = page.with_labels(&[name]);
     own.gauge("roost_job_instances_wanted", "Instances the job asks for", job.spec.count);
     own.gauge("roost_job_instances_healthy", "Instances of the job that are healthy", job.running);
     own.gauge("roost_job_instances_completed", "Instances of the job that have done their work", job.completed);
     for state in InstanceState::ALL {
         let count = count(&job.instances, job.waiting.len(), state);
-        page.about(&[name, ("state", state.word())]).gauge("roost_job_instances", "Instances of the job by state", count);
+        page.with_labels(&[name, ("state", state.as_str())]).gauge("roost_job_instances", "Instances of the job by state", count);
     }
     for (state, word) in ROLLOUTS {
         let is_now = job.rollout.as_ref().is_some_and(|rollout| rollout.state == state);
-        page.about(&[name, ("state", word)]).gauge("roost_job_rollout", "1 for the state of the job's last upgrade", is_now);
+        page.with_labels(&[name, ("state", word)]).gauge(
+            "roost_job_rollout",
+            "1 for the state of the job's last upgrade",
+            is_now,
+        );
     }
 }
 
@@ -106,10 +118,10 @@ fn count(all: &[ContainerView], unplaced: usize, state: InstanceState) -> f64 {
     (all.iter().filter(|one| one.state == state).count() + if state == InstanceState::Waiting { unplaced } else { 0 }) as f64
 }
 
-fn containers(page: &mut Page, snapshot: &Snapshot) {
-    let (all, unplaced) = (view::containers(snapshot), snapshot.job_plans.values().map(|plan| plan.waiting.len()).sum());
+fn containers(page: &mut Page, cluster: &ClusterState) {
+    let (all, unplaced) = (view::containers(cluster), cluster.job_plans.values().map(|plan| plan.waiting.len()).sum());
     for state in InstanceState::ALL {
-        page.about(&[("state", state.word())]).gauge(
+        page.with_labels(&[("state", state.as_str())]).gauge(
             "roost_containers",
             "Containers and instances by state",
             count(&all, unplaced, state),
@@ -117,17 +129,17 @@ fn containers(page: &mut Page, snapshot: &Snapshot) {
     }
     // Here and not on the agent: a container that keeps crashing hardly ever runs when it is scraped.
     for (id, one) in all.iter().filter(|one| one.phase.is_some()).filter_map(|one| Some((one.id?.to_string(), one))) {
-        page.about(&[("id", &id), ("name", &one.name)]).counter(
+        page.with_labels(&[("id", &id), ("name", &one.name)]).counter(
             "roost_container_restarts_total",
             "Starts after the first",
             one.restarts,
         );
     }
-    let mut own = page.about(&[]);
+    let mut own = page.with_labels(&[]);
     own.counter(
         "roost_placements_total",
         "Instances placed since the cluster was made",
-        snapshot.next_instance.saturating_sub(1) as f64,
+        cluster.next_instance.saturating_sub(1) as f64,
     );
     own.gauge(
         "roost_placements_waiting",
@@ -137,7 +149,7 @@ fn containers(page: &mut Page, snapshot: &Snapshot) {
 }
 
 fn certificate(page: &mut Page, view: &CertificateView) {
-    let mut own = page.about(&[("name", view.served_by.as_str()), ("host", &view.host)]);
+    let mut own = page.with_labels(&[("name", view.served_by.as_str()), ("host", &view.host)]);
     own.gauge("roost_certificate_order_failing", "1 when the last ACME order failed", view.error.is_some());
     if let Some(at) = view.expires {
         own.gauge(
@@ -149,7 +161,7 @@ fn certificate(page: &mut Page, view: &CertificateView) {
 }
 
 fn webhook(page: &mut Page, WebhookStatus { name, deliveries: seen }: &WebhookStatus) {
-    let mut own = page.about(&[("name", name.as_str())]);
+    let mut own = page.with_labels(&[("name", name.as_str())]);
     own.gauge(
         "roost_webhook_failing",
         "1 when the last attempt failed, or it is disabled",

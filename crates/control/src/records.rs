@@ -2,56 +2,56 @@
 
 pub mod promotion;
 
-use crate::{Control, admit, clock, http::write::Decision, keyring, world::World};
+use crate::{Control, admit, clock, http::write::Decision, keyring, world::CachedState};
 use api::{
-    Error, Name, Snapshot, Timestamp, key,
+    ClusterState, Error, Name, Timestamp, key,
     noun::{Kind, Record, Spec},
     validate,
 };
 
 /// Fills in the digests of images. One that the record had stays, whatever its tag means by now: only an upgrade changes an image.
-pub fn with_digests(snapshot: &Snapshot, mut spec: Spec, before: Option<&Record>) -> api::Result<Spec> {
+pub fn with_digests(state: &ClusterState, mut spec: Spec, before: Option<&Record>) -> api::Result<Spec> {
     let mut before = before.map(|before| before.spec.clone());
     let known: Vec<_> = before.iter_mut().flat_map(Spec::images).collect();
     for image in spec.images().into_iter().filter(|image| !known.contains(image)) {
         // An upgrade that is taken back names its old image by the digest.
-        if !image.digest.as_ref().is_some_and(|digest| snapshot.reports.values().any(|report| report.images.contains(digest))) {
-            image.digest = Some(admit::image::find(snapshot, &image.name)?.digest.clone());
+        if !image.digest.as_ref().is_some_and(|digest| state.reports.values().any(|report| report.images.contains(digest))) {
+            image.digest = Some(admit::image::find(state, &image.name)?.digest.clone());
         }
     }
     Ok(spec)
 }
 
 /// The record as it is stored, unless the cluster stands against it.
-pub fn admitted(control: &Control, snapshot: &Snapshot, record: Record) -> api::Result<Record> {
-    let before = snapshot.records.get(record.spec.kind(), &record.name).map(AsRef::as_ref);
-    let record = crate::database::with_certificate(control, snapshot, record)?;
-    let mut fresh = admit::site::check(plan::settle(snapshot, record, before)?, before, &control.secrets)?;
+pub fn admit_record(control: &Control, state: &ClusterState, record: Record) -> api::Result<Record> {
+    let before = state.records.get(record.spec.kind(), &record.name).map(AsRef::as_ref);
+    let record = crate::database::with_certificate(control, state, record)?;
+    let mut fresh = admit::site::check(plan::admit_record(state, record, before)?, before, &control.secrets)?;
     // A version whose key was given up cannot be restored.
     fresh.history.retain_mut(|old| old.sealed_values().iter().all(|value| control.secrets.open(value).is_ok()));
-    admit::noun::has_room(snapshot, &fresh)?;
-    admit::noun::check(snapshot, &fresh, clock::now())?;
+    admit::noun::check_total_size(state, &fresh)?;
+    admit::noun::check(state, &fresh, clock::now())?;
     Ok(fresh)
 }
 
 /// The decision that the record of this name has this spec, whether there is one yet or not.
-pub fn revise(control: &Control, world: &World, name: &Name, spec: Spec) -> api::Result<Decision> {
+pub fn upsert(control: &Control, cached: &CachedState, name: &Name, spec: Spec) -> api::Result<Decision> {
     let kind = spec.kind();
-    validate::check(spec.complaints())?;
-    let before = world.snapshot.records.get(kind, name).map(AsRef::as_ref);
-    let spec = with_digests(&world.snapshot, keyring::sealed(control, spec)?, before)?;
-    let next = admitted(control, &world.snapshot, succeed(before, name, spec, None)?)?;
-    promotion::require_checked(&world.snapshot, &next, None)?;
-    Decision::default().put(world, key::noun(kind, name), &next)
+    validate::check(spec.validate())?;
+    let before = cached.state.records.get(kind, name).map(AsRef::as_ref);
+    let spec = with_digests(&cached.state, keyring::encrypt_secrets(control, spec)?, before)?;
+    let next = admit_record(control, &cached.state, next_version(before, name, spec, None)?)?;
+    promotion::require_checked(&cached.state, &next, None)?;
+    Decision::default().put(cached, key::for_resource(kind, name), &next)
 }
 
 /// The record that comes after the one there is, if it may.
-pub fn succeed(before: Option<&Record>, name: &Name, spec: Spec, generation: Option<u64>) -> api::Result<Record> {
-    let (word, now) = (spec.kind().word(), clock::now());
+pub fn next_version(before: Option<&Record>, name: &Name, spec: Spec, generation: Option<u64>) -> api::Result<Record> {
+    let (word, now) = (spec.kind().as_str(), clock::now());
     let version = before.map_or(0, |before| before.generation);
     match generation {
         Some(0) if version > 0 => {
-            return Err(Error::conflict(format!("there is {} {name} already", spec.kind().one()))
+            return Err(Error::conflict(format!("there is {} {name} already", spec.kind().with_article()))
                 .hint(format!("see: {}", spec.kind().command("show", name))));
         }
         Some(asked) if asked != version => {
@@ -69,7 +69,7 @@ pub fn succeed(before: Option<&Record>, name: &Name, spec: Spec, generation: Opt
         // Each version has a time of its own: agents tell them apart by it.
         changed: before.map_or(now, |before| now.max(Timestamp(before.changed.0 + 1))),
         spec: match before {
-            Some(before) => spec.after(&before.spec),
+            Some(before) => spec.inherit_secrets(&before.spec),
             None => spec,
         },
     })
@@ -83,7 +83,7 @@ fn history(before: &Record, next: &Spec) -> Vec<Record> {
     if !Kind::VERSIONED.contains(&next.kind()) {
         return Vec::new();
     }
-    let mut all: Vec<_> = before.history.iter().cloned().chain([before.alone()]).collect();
+    let mut all: Vec<_> = before.history.iter().cloned().chain([before.without_history()]).collect();
     let fits = |all: &[Record]| crate::stored::encode(&(all, next)).is_ok_and(|text| text.len() < store::MAX_VALUE / 8 * 7);
     while all.len() > HISTORY_MAX || !all.is_empty() && !fits(&all) {
         all.remove(0);
@@ -97,10 +97,10 @@ mod tests {
     use api::noun::Config;
 
     #[test]
-    fn a_version_takes_the_place_of_the_one_that_was_meant() {
+    fn an_update_requires_the_expected_generation() {
         let name = Name::parse("config", "nginx").unwrap();
         let spec = Spec::from(Config { text: "a".into() });
-        let next = |before: Option<&Record>, generation| succeed(before, &name, spec.clone(), generation);
+        let next = |before: Option<&Record>, generation| next_version(before, &name, spec.clone(), generation);
         let first = next(None, Some(0)).unwrap();
         assert_eq!((first.generation, first.created), (1, first.changed));
         let second = next(Some(&first), None).unwrap();

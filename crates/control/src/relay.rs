@@ -3,13 +3,13 @@
 use api::{Bytes, Error, Name, Result, transfer::TransferProgress};
 use std::{io, time::Duration};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter, ReadHalf, WriteHalf};
-use treesync::frame::{self, HEAD, Signal};
+use treesync::frame::{self, HEADER_BYTES, Signal};
 use wire::client::Upgraded;
 
 /// Bytes that are read or written at a time.
 const BUFFER: usize = 64 << 10;
 /// After a round as short as this, little is left for the last one.
-const SHORT: Duration = Duration::from_millis(300);
+const SHORT_ROUND: Duration = Duration::from_millis(300);
 /// Most rounds before the last one.
 const ROUNDS_MAX: u32 = 8;
 /// A limited stream may catch up by so much after a pause.
@@ -42,7 +42,7 @@ pub struct Relay<F> {
 impl<F: FnMut(TransferProgress)> Relay<F> {
     /// Passes the target's inventory to the source.
     pub async fn open(mut source: Side, mut target: Side, report: F) -> Result<Self> {
-        pass(&mut target.from, &mut source.to, None, |_, _| {}).await?;
+        forward_frames(&mut target.from, &mut source.to, None, |_, _| {}).await?;
         Ok(Self { source, target, progress: TransferProgress::default(), report })
     }
 
@@ -53,7 +53,7 @@ impl<F: FnMut(TransferProgress)> Relay<F> {
             let began = base::env::timer();
             self.round(false, bandwidth).await?;
             let took = began.elapsed();
-            if took < SHORT || took > before / 4 * 3 {
+            if took < SHORT_ROUND || took > before / 4 * 3 {
                 break;
             }
             before = took;
@@ -73,7 +73,7 @@ impl<F: FnMut(TransferProgress)> Relay<F> {
         let mut order = Vec::new();
         Signal::Round { last }.write(&mut order).map_err(|error| Error::failed(error.to_string()))?;
         source.to.write(&order, true).await?;
-        let sent = pass(&mut source.from, &mut target.to, bandwidth, |length, signal| {
+        let sent = forward_frames(&mut source.from, &mut target.to, bandwidth, |length, signal| {
             progress.sent.0 += length;
             if let Some(Signal::Progress { done, total }) = signal {
                 (progress.done, progress.total) = (Bytes(*done), Bytes(*total));
@@ -89,17 +89,17 @@ impl<F: FnMut(TransferProgress)> Relay<F> {
 }
 
 /// Passes frames on, up to the end of an inventory or a round.
-async fn pass(
+async fn forward_frames(
     from: &mut Incoming,
     to: &mut Outgoing,
     limit: Option<Bytes>,
-    mut seen: impl FnMut(u64, Option<&Signal>),
+    mut on_frame: impl FnMut(u64, Option<&Signal>),
 ) -> Result<()> {
     let mut due = base::env::timer();
     loop {
         let (frame, signal) = from.next().await?;
         to.write(&frame, signal.is_some()).await?;
-        seen(frame.len() as u64, signal.as_ref());
+        on_frame(frame.len() as u64, signal.as_ref());
         if matches!(signal, Some(Signal::End { .. })) {
             return Ok(());
         }
@@ -118,19 +118,21 @@ struct Incoming {
 impl Incoming {
     /// The next frame, and the signal in it.
     async fn next(&mut self) -> Result<(Vec<u8>, Option<Signal>)> {
-        match self.read().await.map_err(|error| broken(&self.server, &error))? {
-            (_, Some(Signal::Failed(why))) => Err(Error::failed(api::error::sentence(format!("on {}: {why}", self.server)))),
+        match self.read().await.map_err(|error| connection_error(&self.server, &error))? {
+            (_, Some(Signal::Failed(why))) => {
+                Err(Error::failed(api::error::sanitise_message(format!("on {}: {why}", self.server))))
+            }
             frame => Ok(frame),
         }
     }
 
     async fn read(&mut self) -> io::Result<(Vec<u8>, Option<Signal>)> {
-        let mut head = [0; HEAD];
+        let mut head = [0; HEADER_BYTES];
         self.stream.read_exact(&mut head).await?;
-        let mut frame = vec![0; HEAD + frame::length(head)?];
-        frame[..HEAD].copy_from_slice(&head);
-        self.stream.read_exact(&mut frame[HEAD..]).await?;
-        let signal = Signal::of(head, &frame[HEAD..])?;
+        let mut frame = vec![0; HEADER_BYTES + frame::payload_length(head)?];
+        frame[..HEADER_BYTES].copy_from_slice(&head);
+        self.stream.read_exact(&mut frame[HEADER_BYTES..]).await?;
+        let signal = Signal::from_frame(head, &frame[HEADER_BYTES..])?;
         Ok((frame, signal))
     }
 }
@@ -142,12 +144,12 @@ struct Outgoing {
 
 impl Outgoing {
     async fn write(&mut self, frame: &[u8], flush: bool) -> Result<()> {
-        let broken = |error| broken(&self.server, &error);
+        let broken = |error| connection_error(&self.server, &error);
         self.stream.write_all(frame).await.map_err(broken)?;
         if flush { self.stream.flush().await.map_err(broken) } else { Ok(()) }
     }
 }
 
-fn broken(server: &Name, error: &io::Error) -> Error {
+fn connection_error(server: &Name, error: &io::Error) -> Error {
     Error::unreachable(format!("the connection to server {server} broke")).detail(error.to_string())
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     tokens::record::{BearerRecord, JoinRecord, RegistryToken},
-    world::World,
+    world::CachedState,
 };
 use api::{key, noun::Kind};
 use serde::{Serialize, de::DeserializeOwned};
@@ -36,7 +36,7 @@ const RECORDS: &[(&str, RoundTrip)] = &[
     (key::SCHEDULES, round_trip::<api::volume::request::ContainerSchedule>),
     (key::TRANSFERS, round_trip::<api::transfer::Transfer>),
     (key::ENDED_TRANSFERS, round_trip::<api::transfer::TransferView>),
-    (key::NOUNS, round_trip::<api::noun::Record>),
+    (key::RESOURCES, round_trip::<api::noun::Record>),
     (key::ISSUED, round_trip::<api::noun::https::Issued>),
     (key::ACME_ACCOUNTS, round_trip::<String>),
     (key::WEBHOOKS, round_trip::<crate::webhooks::Cursor>),
@@ -47,20 +47,20 @@ const RECORDS: &[(&str, RoundTrip)] = &[
     (key::REGISTRY_TOKENS, round_trip::<RegistryToken>),
     (key::REGISTRY_SETTINGS, round_trip::<api::registry::RegistrySettings>),
     (key::DISCOVERY, round_trip::<::discovery::Change>),
-    (api::backup::KEYS, round_trip::<api::backup::Status>),
+    (api::backup::KEY_PREFIX, round_trip::<api::backup::Status>),
 ];
 
 /// The kinds of named resources in format 1.
 const RESOURCES: &str = "backup config db endpoint lb network pool rule secret share vip webhook webserver";
 
 /// The paths of the stored values that are missing or different in `written`. Added fields are allowed.
-fn lost(stored: &Value, written: Option<&Value>, path: &str) -> Vec<String> {
+fn lost_fields(stored: &Value, written: Option<&Value>, path: &str) -> Vec<String> {
     match (stored, written) {
         (Value::Object(fields), Some(Value::Object(kept))) => {
-            fields.iter().flat_map(|(name, value)| lost(value, kept.get(name), &format!("{path}.{name}"))).collect()
+            fields.iter().flat_map(|(name, value)| lost_fields(value, kept.get(name), &format!("{path}.{name}"))).collect()
         }
         (Value::Array(items), Some(Value::Array(kept))) if items.len() == kept.len() => {
-            items.iter().zip(kept).flat_map(|(item, kept)| lost(item, Some(kept), &format!("{path}[]"))).collect()
+            items.iter().zip(kept).flat_map(|(item, kept)| lost_fields(item, Some(kept), &format!("{path}[]"))).collect()
         }
         _ if written == Some(stored) => Vec::new(),
         _ => vec![path.to_owned()],
@@ -79,17 +79,18 @@ fn unpack_fixture() -> tempfile::TempDir {
 async fn every_record_of_format_1_is_read_whole() {
     let folder = unpack_fixture();
     let (_, entries) = Embedded::open(&folder.path().join("state/store.redb")).unwrap().read("").await.unwrap();
-    let (mut world, mut missing) = (World::default(), Vec::new());
+    let (mut cached, mut missing) = (CachedState::default(), Vec::new());
     for entry in &entries {
-        world.take(&entry.key, Some((&entry.value, 1))).unwrap();
+        cached.apply_change(&entry.key, Some((&entry.value, 1))).unwrap();
         let (_, round_trip) = RECORDS.iter().find(|(prefix, _)| entry.key.starts_with(prefix)).expect(&entry.key);
         let stored = serde_json::from_slice(&entry.value).unwrap();
-        missing.extend(lost(&stored, Some(&round_trip(&stored).expect(&entry.key)), &entry.key));
+        missing.extend(lost_fields(&stored, Some(&round_trip(&stored).expect(&entry.key)), &entry.key));
     }
     assert_eq!(missing, Vec::<String>::new(), "these stored fields are lost or changed");
 
-    let resources = RESOURCES.split(' ').inspect(|word| assert!(Kind::ALL.iter().any(|kind| kind.word() == *word), "{word}"));
-    let kinds = resources.map(|word| format!("{}{word}/", key::NOUNS)).chain(RECORDS.iter().map(|(prefix, _)| (*prefix).into()));
+    let resources = RESOURCES.split(' ').inspect(|word| assert!(Kind::ALL.iter().any(|kind| kind.as_str() == *word), "{word}"));
+    let kinds =
+        resources.map(|word| format!("{}{word}/", key::RESOURCES)).chain(RECORDS.iter().map(|(prefix, _)| (*prefix).into()));
     let absent: Vec<String> = kinds.filter(|prefix| !entries.iter().any(|entry| entry.key.starts_with(prefix))).collect();
     assert_eq!(absent, Vec::<String>::new(), "the fixture has no record of these kinds");
 }
@@ -99,5 +100,5 @@ fn the_assignment_of_format_1_is_read_whole() {
     let file = fs::read(unpack_fixture().path().join("state/agent/ledger/assignment.json")).unwrap();
     let stored = &serde_json::from_slice::<Value>(&file).unwrap()["content"];
     let written = round_trip::<api::assignment::Assignment>(stored).unwrap();
-    assert_eq!(lost(stored, Some(&written), "assignment"), Vec::<String>::new());
+    assert_eq!(lost_fields(stored, Some(&written), "assignment"), Vec::<String>::new());
 }

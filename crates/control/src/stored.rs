@@ -12,7 +12,7 @@ pub fn encode<T: Serialize>(value: &T) -> Result<bytes::Bytes> {
 }
 
 /// A store's error for a person.
-pub fn failed(error: StoreError) -> Error {
+pub fn store_error(error: StoreError) -> Error {
     match error {
         StoreError::Refused { .. } => Error::conflict("it changed meanwhile: look again and repeat the command"),
         error => Error::from_chain(api::Kind::Failed, "the cluster's store failed", &error),

@@ -5,7 +5,7 @@ pub mod record;
 pub mod registry;
 pub mod uses;
 
-use crate::{stored::encode, world::World};
+use crate::{stored::encode, world::CachedState};
 use api::{Error, Result, Timestamp, key, quantity::Span, registry::Access, view::Token};
 use record::{JoinRecord, hash, id};
 use schemars::JsonSchema;
@@ -15,7 +15,7 @@ use store::Write;
 use wire::token::JoinToken;
 
 /// A token is good for a day when nothing is said.
-const VALID: Span = Span::seconds(24 * 3600);
+const DEFAULT_LIFETIME: Span = Span::seconds(24 * 3600);
 /// Most uses of one token.
 const USES_MAX: u32 = 10_000;
 
@@ -57,7 +57,7 @@ pub fn grant(grant: &Grant, address: SocketAddr, authority: String) -> Result<(T
         return Err(Error::usage(format!("a token for {uses_left} servers cannot be made: use 1 to {USES_MAX}")));
     }
     let secret = hex::encode(base::env::random_bytes::<20>());
-    let expires = Timestamp(base::env::now_millis()).after(grant.valid.unwrap_or(VALID));
+    let expires = Timestamp(base::env::now_millis()).after(grant.valid.unwrap_or(DEFAULT_LIFETIME));
     let record = JoinRecord { expires, uses_left };
     let hash = hash(&secret);
     let write = Write::Put { key: format!("{}{hash}", key::TOKENS), value: encode(&record)? };
@@ -65,35 +65,35 @@ pub fn grant(grant: &Grant, address: SocketAddr, authority: String) -> Result<(T
 }
 
 /// Every token that is stored.
-pub fn list(world: &World, uses: &uses::Uses) -> Vec<Token> {
+pub fn list(cached: &CachedState, uses: &uses::TokenUsage) -> Vec<Token> {
     let token = |(key, value): (&String, &Arc<[u8]>)| {
         let record = serde_json::from_slice(value).ok()?;
         Some(view(key.strip_prefix(key::TOKENS)?, &record, None))
     };
-    let registry = world.registry_tokens.iter().map(|(hash, record)| registry::view(hash, record, None));
-    let bearers = world.api_tokens.iter().map(|(hash, record)| bearer::view(hash, record, uses.last(hash)));
-    world.tokens.iter().filter_map(token).chain(registry).chain(bearers).collect()
+    let registry = cached.registry_tokens.iter().map(|(hash, record)| registry::view(hash, record, None));
+    let bearers = cached.api_tokens.iter().map(|(hash, record)| bearer::view(hash, record, uses.last_used(hash)));
+    cached.tokens.iter().filter_map(token).chain(registry).chain(bearers).collect()
 }
 
 /// Fewest characters of an id that name a token.
 const ID_MIN: usize = 4;
 
 /// The key of the token with this id.
-pub fn find(world: &World, id: &str) -> Result<String> {
+pub fn find(cached: &CachedState, id: &str) -> Result<String> {
     let wanted = format!("{}{id}", key::TOKENS);
-    let found = world.tokens.keys().find(|key| id.len() >= ID_MIN && key.starts_with(&wanted)).cloned();
-    let registry = || world.registry_tokens.keys().find(|hash| id.len() >= ID_MIN && hash.starts_with(id));
+    let found = cached.tokens.keys().find(|key| id.len() >= ID_MIN && key.starts_with(&wanted)).cloned();
+    let registry = || cached.registry_tokens.keys().find(|hash| id.len() >= ID_MIN && hash.starts_with(id));
     let found = found.or_else(|| registry().map(|hash| format!("{}{hash}", key::REGISTRY_TOKENS)));
-    let bearer = || world.api_tokens.keys().find(|hash| id.len() >= ID_MIN && hash.starts_with(id));
+    let bearer = || cached.api_tokens.keys().find(|hash| id.len() >= ID_MIN && hash.starts_with(id));
     let found = found.or_else(|| bearer().map(|hash| format!("{}{hash}", key::API_TOKENS)));
     found.ok_or_else(|| Error::not_found(format!("no token {id}")).hint("see: roost token list"))
 }
 
 /// The write that uses a token up by one. An unknown, used or expired one is refused.
-pub fn spend(world: &World, secret: &str) -> Result<(String, Write)> {
+pub fn spend(cached: &CachedState, secret: &str) -> Result<(String, Write)> {
     let refused = |why: &str| Error::not_allowed(format!("the join token is {why}")).hint("make a new one: roost token create");
     let key = format!("{}{}", key::TOKENS, hash(secret));
-    let stored = world.tokens.get(&key).ok_or_else(|| refused("not known here, or was used already"))?;
+    let stored = cached.tokens.get(&key).ok_or_else(|| refused("not known here, or was used already"))?;
     let mut record: JoinRecord = serde_json::from_slice(stored).map_err(|_| refused("damaged"))?;
     if Timestamp(base::env::now_millis()) > record.expires {
         return Err(refused("expired"));

@@ -1,8 +1,8 @@
 //! What people see, computed from a snapshot. Pure.
 
 use api::{
-    Name, Snapshot,
-    noun::{Record, Runs},
+    ClusterState, Name,
+    noun::{Record, ResourceContainer},
     plan::{JobPlan, Owner, Placement, Wanted},
     quantity::Bytes,
     report::{Health, InstanceReport, Phase},
@@ -13,113 +13,114 @@ use api::{
 use std::sync::Arc;
 
 /// A container or instance before anything is said of it.
-pub enum Seen {
+pub enum ContainerRef {
     /// A lone container.
-    Lone(Name),
+    Standalone(Name),
     /// One that was removed and is not gone yet: its name is not free before.
-    Leaving(Name),
+    Removing(Name),
     /// An instance of a job, by its place in the plan.
     Instance(Name, usize),
 }
 
 /// Every container and instance, with its name: lone ones first, then jobs' by slot.
-pub fn all(snapshot: &Snapshot) -> Vec<(String, Seen)> {
-    let lone = snapshot.containers.keys().map(|name| (name, Seen::Lone(name.clone())));
-    let removed = snapshot.container_plans.iter().filter(|(name, _)| !snapshot.containers.contains_key(*name));
-    let leaving = removed.filter(|(_, plan)| plan.placement.is_some()).map(|(name, _)| (name, Seen::Leaving(name.clone())));
+pub fn container_refs(state: &ClusterState) -> Vec<(String, ContainerRef)> {
+    let lone = state.containers.keys().map(|name| (name, ContainerRef::Standalone(name.clone())));
+    let removed = state.container_plans.iter().filter(|(name, _)| !state.containers.contains_key(*name));
+    let leaving =
+        removed.filter(|(_, plan)| plan.placement.is_some()).map(|(name, _)| (name, ContainerRef::Removing(name.clone())));
     let mut lone: Vec<_> = lone.chain(leaving).collect();
     lone.sort_by_key(|(name, _)| *name);
-    let jobs = snapshot.job_plans.iter().flat_map(|(job, plan)| {
+    let jobs = state.job_plans.iter().flat_map(|(job, plan)| {
         let mut own: Vec<_> = plan.placements.iter().enumerate().collect();
         own.sort_by_key(|(_, one)| (one.slot, one.id));
-        own.into_iter().map(move |(at, one)| (format!("{job}/{}", one.slot), Seen::Instance(job.clone(), at)))
+        own.into_iter().map(move |(at, one)| (format!("{job}/{}", one.slot), ContainerRef::Instance(job.clone(), at)))
     });
     lone.into_iter().map(|(name, seen)| (name.to_string(), seen)).chain(jobs).collect()
 }
 
 /// What is said of one of them.
-pub fn one(snapshot: &Snapshot, seen: &Seen) -> Option<ContainerView> {
-    match seen {
-        Seen::Lone(name) => snapshot.containers.get(name).map(|spec| container(snapshot, spec)),
-        Seen::Leaving(name) => {
-            let mut view = ContainerView { name: name.to_string(), ..nothing() };
-            placed(snapshot, &mut view, snapshot.container_plans.get(name)?.placement.as_ref()?);
+pub fn from_ref(state: &ClusterState, reference: &ContainerRef) -> Option<ContainerView> {
+    match reference {
+        ContainerRef::Standalone(name) => state.containers.get(name).map(|spec| container(state, spec)),
+        ContainerRef::Removing(name) => {
+            let mut view = ContainerView { name: name.to_string(), ..empty_view() };
+            apply_placement(state, &mut view, state.container_plans.get(name)?.placement.as_ref()?);
             view.state = InstanceState::Removing;
             Some(view)
         }
-        Seen::Instance(job, at) => {
-            let placement = snapshot.job_plans.get(job)?.placements.get(*at)?;
-            Some(instance(snapshot, job, snapshot.jobs.get(job), placement))
+        ContainerRef::Instance(job, at) => {
+            let placement = state.job_plans.get(job)?.placements.get(*at)?;
+            Some(instance(state, job, state.jobs.get(job), placement))
         }
     }
 }
 
 /// Every container and instance.
-pub fn containers(snapshot: &Snapshot) -> Vec<ContainerView> {
-    all(snapshot).iter().filter_map(|(_, seen)| one(snapshot, seen)).collect()
+pub fn containers(state: &ClusterState) -> Vec<ContainerView> {
+    container_refs(state).iter().filter_map(|(_, seen)| from_ref(state, seen)).collect()
 }
 
 /// A lone container.
-pub fn container(snapshot: &Snapshot, spec: &ContainerSpec) -> ContainerView {
-    let plan = snapshot.container_plans.get(&spec.name);
+pub fn container(state: &ClusterState, spec: &ContainerSpec) -> ContainerView {
+    let plan = state.container_plans.get(&spec.name);
     let placement = plan.and_then(|plan| plan.placement.as_ref());
-    let mut view = blank(spec.name.to_string(), &spec.template);
+    let mut view = view_from_template(spec.name.to_string(), &spec.template);
     view.created = Some(spec.created);
     view.server = spec.server.clone();
     match placement {
         Some(placement) => {
-            placed(snapshot, &mut view, placement);
-            view.address = plan::address(snapshot, &spec.template, placement);
-            view.ipv6 = plan::ipv6_addresses(snapshot, placement, spec.template.network);
-            let asked = snapshot.report_of(placement).and_then(|report| report.asked);
+            apply_placement(state, &mut view, placement);
+            view.address = plan::address(state, &spec.template, placement);
+            view.ipv6 = plan::ipv6_addresses(state, placement, spec.template.network);
+            let asked = state.report_of(placement).and_then(|report| report.asked);
             if spec.power == Power::On && asked.is_some_and(|asked| asked < spec.restarts) {
-                started_anew(&mut view);
+                mark_restart_pending(&mut view);
             }
         }
         None => {
             view.message = plan.map(|plan| plan.waiting.join("; ")).filter(|why| !why.is_empty());
-            view.stuck = view.message.is_some() && plan::is_stuck(snapshot, &spec.template);
+            view.stuck = view.message.is_some() && plan::is_stuck(state, &spec.template);
         }
     }
-    if spec.power == Power::Off && !view.is_unheard() && matches!(view.phase, None | Some(Phase::Exited)) {
+    if spec.power == Power::Off && !view.is_server_lost() && matches!(view.phase, None | Some(Phase::Exited)) {
         view.state = InstanceState::Stopped;
     }
     view
 }
 
 /// Its server has not begun what was ordered last: how the run before ended says nothing of the next one.
-fn started_anew(view: &mut ContainerView) {
-    if matches!(view.phase, Some(Phase::Exited | Phase::Failed | Phase::BackOff)) && !view.is_unheard() {
+fn mark_restart_pending(view: &mut ContainerView) {
+    if matches!(view.phase, Some(Phase::Exited | Phase::Failed | Phase::BackOff)) && !view.is_server_lost() {
         (view.phase, view.state) = (Some(Phase::Pending), InstanceState::Pending);
         (view.message, view.exit_code, view.last_lines) = (None, None, Vec::new());
     }
 }
 
 /// A job's instances that are placed, by slot.
-fn instances(snapshot: &Snapshot, job: &Name, plan: &JobPlan) -> Vec<ContainerView> {
-    let spec = snapshot.jobs.get(job);
-    let mut views: Vec<_> = plan.placements.iter().map(|placement| instance(snapshot, job, spec, placement)).collect();
+fn instances(state: &ClusterState, job: &Name, plan: &JobPlan) -> Vec<ContainerView> {
+    let spec = state.jobs.get(job);
+    let mut views: Vec<_> = plan.placements.iter().map(|placement| instance(state, job, spec, placement)).collect();
     views.sort_by_key(|view| (view.slot, view.id));
     views
 }
 
 /// The containers that a record comes to. A job of it stands for its one instance.
-pub fn runs(snapshot: &Snapshot, record: &Record) -> Vec<Runs> {
-    let own = snapshot.owners.iter().filter(|(_, (kind, of))| (*kind, of) == (record.spec.kind(), &record.name));
+pub fn record_containers(state: &ClusterState, record: &Record) -> Vec<ResourceContainer> {
+    let own = state.owners.iter().filter(|(_, (kind, of))| (*kind, of) == (record.spec.kind(), &record.name));
     let one = |name: &Name| {
         let serves = |seen: &ContainerView| seen.state == InstanceState::Running && seen.health == Some(Health::Healthy);
-        let seen = match snapshot.containers.get(name) {
-            Some(spec) if is_outdated(snapshot, spec) => {
-                ContainerView { state: InstanceState::Pending, message: None, ..container(snapshot, spec) }
+        let seen = match state.containers.get(name) {
+            Some(spec) if is_outdated(state, spec) => {
+                ContainerView { state: InstanceState::Pending, message: None, ..container(state, spec) }
             }
-            Some(spec) => container(snapshot, spec),
-            None => job(snapshot, name)?
+            Some(spec) => container(state, spec),
+            None => job(state, name)?
                 .instances
                 .into_iter()
                 .max_by_key(serves)
-                .or(Some(blank(name.to_string(), &snapshot.jobs.get(name)?.template)))?,
+                .or(Some(view_from_template(name.to_string(), &state.jobs.get(name)?.template)))?,
         };
-        Some(Runs {
+        Some(ResourceContainer {
             name: name.clone(),
             serves: serves(&seen),
             server: seen.server,
@@ -132,41 +133,41 @@ pub fn runs(snapshot: &Snapshot, record: &Record) -> Vec<Runs> {
 }
 
 /// The instances of a container or job whose new files have not been delivered, each with the reason.
-pub fn undelivered(snapshot: &Snapshot, user: &Name) -> impl Iterator<Item = (String, String)> {
-    let lone = snapshot.containers.get(user).map(|spec| container(snapshot, spec));
-    let instances = job(snapshot, user).into_iter().flat_map(|job| job.instances);
+pub fn undelivered(state: &ClusterState, user: &Name) -> impl Iterator<Item = (String, String)> {
+    let lone = state.containers.get(user).map(|spec| container(state, spec));
+    let instances = job(state, user).into_iter().flat_map(|job| job.instances);
     lone.into_iter().chain(instances).filter_map(|view| {
-        let report = snapshot.reports.get(view.server.as_ref()?)?.instances.get(&view.id?)?;
+        let report = state.reports.get(view.server.as_ref()?)?.instances.get(&view.id?)?;
         report.undelivered.then_some((view.name, view.message?))
     })
 }
 
 /// What is known of a container is about its predecessor, or about the run before a restart.
-fn is_outdated(snapshot: &Snapshot, spec: &ContainerSpec) -> bool {
-    let Some(placement) = snapshot.container_plans.get(&spec.name).and_then(|plan| plan.placement.as_ref()) else { return false };
-    let asked = snapshot.report_of(placement).and_then(|report| report.asked);
-    let restarts = spec.power == Power::On && snapshot.liveness(&placement.server) != Liveness::Lost;
+fn is_outdated(state: &ClusterState, spec: &ContainerSpec) -> bool {
+    let Some(placement) = state.container_plans.get(&spec.name).and_then(|plan| plan.placement.as_ref()) else { return false };
+    let asked = state.report_of(placement).and_then(|report| report.asked);
+    let restarts = spec.power == Power::On && state.liveness(&placement.server) != Liveness::Lost;
     !placement.belongs_to(spec.created) || restarts && asked.is_some_and(|asked| asked < spec.restarts)
 }
 
-fn instance(snapshot: &Snapshot, job: &Name, spec: Option<&Arc<JobSpec>>, placement: &Placement) -> ContainerView {
+fn instance(state: &ClusterState, job: &Name, spec: Option<&Arc<JobSpec>>, placement: &Placement) -> ContainerView {
     let name = format!("{job}/{}", placement.slot);
     let template = spec.and_then(|spec| plan::template_of(spec, placement.revision));
     let mut view = match template {
-        Some(template) => blank(name, template),
-        None => ContainerView { name, ..nothing() },
+        Some(template) => view_from_template(name, template),
+        None => ContainerView { name, ..empty_view() },
     };
     view.job = Some(job.clone());
     view.slot = placement.slot;
     view.revision = placement.revision;
     view.created = Some(placement.placed);
-    placed(snapshot, &mut view, placement);
-    view.address = template.map_or(view.address, |template| plan::address(snapshot, template, placement));
-    view.ipv6 = template.map(|template| plan::ipv6_addresses(snapshot, placement, template.network)).unwrap_or_default();
+    apply_placement(state, &mut view, placement);
+    view.address = template.map_or(view.address, |template| plan::address(state, template, placement));
+    view.ipv6 = template.map(|template| plan::ipv6_addresses(state, placement, template.network)).unwrap_or_default();
     view
 }
 
-fn nothing() -> ContainerView {
+fn empty_view() -> ContainerView {
     ContainerView {
         name: String::new(),
         id: None,
@@ -200,8 +201,8 @@ fn nothing() -> ContainerView {
     }
 }
 
-fn blank(name: String, template: &PodTemplate) -> ContainerView {
-    let mut view = ContainerView { name, publish: template.publish.clone(), labels: template.labels.clone(), ..nothing() };
+fn view_from_template(name: String, template: &PodTemplate) -> ContainerView {
+    let mut view = ContainerView { name, publish: template.publish.clone(), labels: template.labels.clone(), ..empty_view() };
     if let Some(first) = template.containers.first() {
         view.kind = first.kind;
         view.image = first.image.name.clone();
@@ -212,13 +213,13 @@ fn blank(name: String, template: &PodTemplate) -> ContainerView {
     view
 }
 
-fn placed(snapshot: &Snapshot, view: &mut ContainerView, placement: &Placement) {
+fn apply_placement(state: &ClusterState, view: &mut ContainerView, placement: &Placement) {
     view.id = Some(placement.id);
     view.server = Some(placement.server.clone());
     view.address = Some(placement.address);
     view.wanted = Some(placement.wanted);
     view.leases.clone_from(&placement.leases);
-    let report = snapshot.report_of(placement);
+    let report = state.report_of(placement);
     if let Some(report) = report {
         view.phase = Some(report.phase);
         view.health = Some(report.health);
@@ -230,30 +231,30 @@ fn placed(snapshot: &Snapshot, view: &mut ContainerView, placement: &Placement) 
         view.restarts = report.restarts;
         view.limits_in_force = report.limits.first().cloned();
     }
-    view.state = state(snapshot.liveness(&placement.server), placement.wanted, report);
+    view.state = instance_state(state.liveness(&placement.server), placement.wanted, report);
 }
 
 /// The one word for where an instance stands.
-fn state(liveness: Liveness, wanted: Wanted, report: Option<&InstanceReport>) -> InstanceState {
+fn instance_state(liveness: Liveness, wanted: Wanted, report: Option<&InstanceReport>) -> InstanceState {
     if matches!(liveness, Liveness::Lost) {
         return InstanceState::Unknown;
     }
     let Some(report) = report else {
         return if wanted == Wanted::Stop { InstanceState::Stopping } else { InstanceState::Placed };
     };
-    InstanceState::reported(wanted, report)
+    InstanceState::from_report(wanted, report)
 }
 
 /// The same whole. None: it is being removed, and nobody knows any more what it was made of.
-pub fn detail(snapshot: &Snapshot, view: ContainerView) -> Option<ContainerDetail> {
-    let lone = snapshot.containers.values().find(|spec| view.job.is_none() && spec.name.as_str() == view.name);
-    let job = view.job.as_ref().and_then(|job| snapshot.jobs.get(job));
+pub fn detail(state: &ClusterState, view: ContainerView) -> Option<ContainerDetail> {
+    let lone = state.containers.values().find(|spec| view.job.is_none() && spec.name.as_str() == view.name);
+    let job = view.job.as_ref().and_then(|job| state.jobs.get(job));
     let template = match (lone, job) {
         (Some(spec), _) => &spec.template,
         (None, Some(spec)) => plan::template_of(spec, view.revision)?,
         (None, None) => return None,
     };
-    let image = view.digest.as_ref().and_then(|digest| snapshot.images.values().find(|image| image.digest == *digest));
+    let image = view.digest.as_ref().and_then(|digest| state.images.values().find(|image| image.digest == *digest));
     Some(ContainerDetail {
         template: Arc::clone(template),
         image_config: image.map(|image| image.config.clone()),
@@ -263,23 +264,23 @@ pub fn detail(snapshot: &Snapshot, view: ContainerView) -> Option<ContainerDetai
 }
 
 /// A job.
-pub fn job(snapshot: &Snapshot, name: &Name) -> Option<JobView> {
-    let plan = snapshot.job_plans.get(name);
-    let instances = plan.map(|plan| instances(snapshot, name, plan)).unwrap_or_default();
-    let (spec, deleting) = match snapshot.jobs.get(name) {
+pub fn job(state: &ClusterState, name: &Name) -> Option<JobView> {
+    let plan = state.job_plans.get(name);
+    let instances = plan.map(|plan| instances(state, name, plan)).unwrap_or_default();
+    let (spec, deleting) = match state.jobs.get(name) {
         Some(spec) => (spec.as_ref().clone(), false),
         None => return None,
     };
     let revision = plan::effective_revision(&spec, plan.map(AsRef::as_ref));
     let placements = plan.map(|plan| plan.placements.as_slice()).unwrap_or_default();
-    let serving = |p: &&Placement| p.wanted == Wanted::Run && snapshot.serves(p);
+    let serving = |p: &&Placement| p.wanted == Wanted::Run && state.is_ready(p);
     let healthy = placements.iter().filter(serving).filter(|p| p.revision == revision).count();
     let running = placements.iter().filter(serving).count();
     let completed =
         plan.map_or(0, |plan| plan.completed.iter().filter(|done| done.revision == revision && done.slot <= spec.count).count());
     let waits = plan.is_some_and(|plan| plan.waiting.iter().any(|waiting| waiting.after.is_some()));
     Some(JobView {
-        stuck: waits && plan::is_stuck(snapshot, &spec.template),
+        stuck: waits && plan::is_stuck(state, &spec.template),
         spec,
         healthy: u32::try_from(healthy).unwrap_or(u32::MAX),
         running: u32::try_from(running).unwrap_or(u32::MAX),
@@ -293,23 +294,23 @@ pub fn job(snapshot: &Snapshot, name: &Name) -> Option<JobView> {
 }
 
 /// A server.
-pub fn server(snapshot: &Snapshot, spec: &ServerSpec) -> ServerView {
+pub fn server(state: &ClusterState, spec: &ServerSpec) -> ServerView {
     let mut view = ServerView {
         spec: spec.clone(),
-        liveness: snapshot.liveness(&spec.name),
+        liveness: state.liveness(&spec.name),
         instances: 0,
         reserved_memory: Bytes(0),
         reserved_cpu: 0,
         usage: Default::default(),
         problems: Vec::new(),
     };
-    if let Some(report) = snapshot.reports.get(&spec.name) {
+    if let Some(report) = state.reports.get(&spec.name) {
         view.usage = report.usage.clone();
         view.problems = report.problems.clone();
     }
-    for (owner, placement) in snapshot.placements().filter(|(_, p)| p.server == spec.name) {
+    for (owner, placement) in state.placements().filter(|(_, p)| p.server == spec.name) {
         view.instances += 1;
-        if let Some(template) = template(snapshot, owner, placement) {
+        if let Some(template) = template(state, owner, placement) {
             view.reserved_memory.0 += template.memory().0;
             view.reserved_cpu += template.cpu().0;
         }
@@ -318,9 +319,9 @@ pub fn server(snapshot: &Snapshot, spec: &ServerSpec) -> ServerView {
 }
 
 /// The template a placement runs.
-pub fn template<'a>(snapshot: &'a Snapshot, owner: Owner<'_>, placement: &Placement) -> Option<&'a Arc<PodTemplate>> {
+pub fn template<'a>(state: &'a ClusterState, owner: Owner<'_>, placement: &Placement) -> Option<&'a Arc<PodTemplate>> {
     match owner {
-        Owner::Container(name) => snapshot.containers.get(name).map(|spec| &spec.template),
-        Owner::Job(name) => snapshot.jobs.get(name).and_then(|spec| plan::template_of(spec, placement.revision)),
+        Owner::Container(name) => state.containers.get(name).map(|spec| &spec.template),
+        Owner::Job(name) => state.jobs.get(name).and_then(|spec| plan::template_of(spec, placement.revision)),
     }
 }

@@ -8,10 +8,10 @@ mod worker;
 #[cfg(test)]
 pub(crate) use worker::Cursor;
 
-use crate::{Control, world::World};
+use crate::{Control, world::CachedState};
 use api::{
-    Name, Snapshot, Timestamp,
-    event::{Event, Noun},
+    ClusterState, Name, Timestamp,
+    event::{Event, ObjectKind},
     noun::{
         Kind, Spec,
         webhook::{Deliveries, WebhookStatus},
@@ -28,18 +28,18 @@ use wire::webhook::{Failure, Receiver};
 
 /// How deliveries go, by webhook.
 #[derive(Default)]
-pub struct Board(Mutex<BTreeMap<Name, Deliveries>>);
+pub struct DeliveryTracker(Mutex<BTreeMap<Name, Deliveries>>);
 
-impl Board {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<Name, Deliveries>> {
+impl DeliveryTracker {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Name, Deliveries>> {
         self.0.lock().ignore_poison()
     }
 
     /// That of every webhook.
-    pub fn status(&self, snapshot: &Snapshot) -> Vec<WebhookStatus> {
+    pub fn status(&self, state: &ClusterState) -> Vec<WebhookStatus> {
         let one =
-            |name: &Name| WebhookStatus { name: name.clone(), deliveries: self.all().get(name).cloned().unwrap_or_default() };
-        snapshot.records.of(Kind::Webhook).map(|record| one(&record.name)).collect()
+            |name: &Name| WebhookStatus { name: name.clone(), deliveries: self.lock().get(name).cloned().unwrap_or_default() };
+        state.records.of_kind(Kind::Webhook).map(|record| one(&record.name)).collect()
     }
 }
 
@@ -51,39 +51,39 @@ pub fn start(control: &Control) {
 async fn supervise(control: Control) -> Result<(), String> {
     let (mut working, mut workers) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
-        let records = control.world.now().snapshot.records;
-        for record in records.of(Kind::Webhook) {
+        let records = control.cache.current().state.records;
+        for record in records.of_kind(Kind::Webhook) {
             if working.insert(record.name.clone()) {
                 workers.push(worker::run(&control, record.name.clone(), record.created));
             }
         }
         tokio::select! {
             Some(ended) = workers.next() => { working.remove(&ended); }
-            () = until(&control, |world| !world.snapshot.records.is_same(&records)) => {}
+            () = wait_until(&control, |cached| !cached.state.records.is_same(&records)) => {}
         }
     }
 }
 
-async fn until(control: &Control, holds: impl FnMut(&World) -> bool) {
-    let _ = control.world.listen().wait_for(holds).await;
+async fn wait_until(control: &Control, condition: impl FnMut(&CachedState) -> bool) {
+    let _ = control.cache.subscribe().wait_for(condition).await;
 }
 
 /// Sends a message that is no event, once.
-pub async fn test(control: &Control, name: &Name) -> Result<(), Failure> {
-    let (at, noun) = (Timestamp(base::env::now_millis()), Noun::Other(Kind::Webhook));
+pub async fn send_test(control: &Control, name: &Name) -> Result<(), Failure> {
+    let (at, noun) = (Timestamp(base::env::now_millis()), ObjectKind::Other(Kind::Webhook));
     send(control, name, &Event { sequence: 0, at, noun, name: name.to_string(), message: "test".to_owned() }, "test").await
 }
 
 /// One attempt. The record is read each time, because a key rotation changes it without a new version.
 async fn send(control: &Control, name: &Name, event: &Event, verb: &str) -> Result<(), Failure> {
-    let Snapshot { records, cluster, .. } = control.world.now().snapshot;
+    let ClusterState { records, cluster, .. } = control.cache.current().state;
     let Some(Spec::Webhook(webhook)) = records.get(Kind::Webhook, name).map(|record| &record.spec) else {
         return Err("the webhook was deleted".to_owned().into());
     };
     let Event { sequence, at, noun, name, message } = event;
     let cluster = cluster.as_ref().map(|cluster| &cluster.name);
     let body = json!({
-        "type": format!("{}.{verb}", noun.word()),
+        "type": format!("{}.{verb}", noun.as_str()),
         "timestamp": at.to_string(),
         "data": {"cluster": cluster, "sequence": sequence, "noun": noun, "name": name, "message": message},
     });

@@ -2,7 +2,7 @@
 
 use crate::tokens::record::{BearerRecord, RegistryToken};
 use api::{
-    Name, Snapshot,
+    ClusterState, Name,
     assignment::NameTable,
     key,
     noun::{Kind, Records, https::Issued},
@@ -18,16 +18,16 @@ use tokio::sync::watch;
 /// A stored value that cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[error("the value of key {key} is not what this version writes")]
-pub struct Decode {
+pub struct DecodeError {
     key: String,
     source: serde_json::Error,
 }
 
 /// A snapshot with what commits need to know about it. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct World {
+pub struct CachedState {
     /// The nouns.
-    pub snapshot: Snapshot,
+    pub state: ClusterState,
     /// Revision of each key's last change; what guards are made of.
     pub revisions: OrdMap<String, u64>,
     /// Number of the next server to join.
@@ -51,26 +51,26 @@ pub struct World {
     /// Scheduled snapshots, by container.
     pub schedules: OrdMap<Name, Arc<api::volume::request::ContainerSchedule>>,
     names: Arc<OnceLock<Arc<NameTable>>>,
-    expanded: Expanded,
+    expanded: ExpansionInputs,
 }
 
 /// What the records were last expanded from.
 #[derive(Clone, Default)]
-struct Expanded {
+struct ExpansionInputs {
     records: Records,
     servers: OrdMap<Name, Arc<ServerSpec>>,
     issued: OrdMap<String, Arc<Issued>>,
-    followed: Arc<plan::Followed>,
+    followed: Arc<plan::ExpansionInputs>,
 }
 
-impl Expanded {
-    fn of(snapshot: &Snapshot) -> Self {
-        let Snapshot { records, servers, issued, .. } = snapshot;
+impl ExpansionInputs {
+    fn from_state(state: &ClusterState) -> Self {
+        let ClusterState { records, servers, issued, .. } = state;
         Self {
             records: records.clone(),
             servers: servers.clone(),
             issued: issued.clone(),
-            followed: plan::followed(snapshot).into(),
+            followed: plan::expansion_inputs(state).into(),
         }
     }
 
@@ -81,16 +81,16 @@ impl Expanded {
     }
 }
 
-impl World {
+impl CachedState {
     /// What DNS answers in this world; computed once.
     pub fn names(&self) -> Arc<NameTable> {
-        Arc::clone(self.names.get_or_init(|| Arc::new(plan::names(&self.snapshot))))
+        Arc::clone(self.names.get_or_init(|| Arc::new(plan::name_table(&self.state))))
     }
 
-    fn changed(&mut self) {
-        let now = Expanded::of(&self.snapshot);
+    fn mark_changed(&mut self) {
+        let now = ExpansionInputs::from_state(&self.state);
         if !now.is_same(&self.expanded) {
-            plan::expand(&mut self.snapshot);
+            plan::expand(&mut self.state);
             self.expanded = now;
         }
         self.names = Arc::default();
@@ -98,67 +98,67 @@ impl World {
     }
 
     /// A guard that a key is as it is in this world.
-    pub fn unchanged(&self, key: &str) -> store::Guard {
+    pub fn guard_unchanged(&self, key: &str) -> store::Guard {
         store::Guard::Unchanged { key: key.to_owned(), revision: self.revisions.get(key).copied().unwrap_or(0) }
     }
 
     /// Whether a write changes nothing: it deletes a key that is not there.
-    pub fn is_void(&self, write: &store::Write) -> bool {
+    pub fn is_noop(&self, write: &store::Write) -> bool {
         matches!(write, store::Write::Delete { key } if !self.revisions.contains_key(key))
     }
 
     /// Takes one change of the store in. `None`: the key is gone.
-    pub fn take(&mut self, key: &str, value: Option<(&[u8], u64)>) -> Result<(), Decode> {
+    pub fn apply_change(&mut self, key: &str, value: Option<(&[u8], u64)>) -> Result<(), DecodeError> {
         match value {
             Some((_, revision)) => self.revisions.insert(key.to_owned(), revision),
             None => self.revisions.remove(key),
         };
-        self.take_value(key, value.map(|(bytes, _)| bytes))
+        self.apply_value(key, value.map(|(bytes, _)| bytes))
     }
 
-    fn take_value(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), Decode> {
-        let s = &mut self.snapshot;
+    fn apply_value(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), DecodeError> {
+        let s = &mut self.state;
         if let Some(name) = key.strip_prefix(key::JOB_PLANS) {
-            return entry(&mut s.job_plans, key, name, value);
+            return set_by_name(&mut s.job_plans, key, name, value);
         } else if let Some(name) = key.strip_prefix(key::CONTAINER_PLANS) {
-            return entry(&mut s.container_plans, key, name, value);
+            return set_by_name(&mut s.container_plans, key, name, value);
         } else if let Some(name) = key.strip_prefix(key::JOBS) {
-            return entry(&mut s.jobs, key, name, value);
+            return set_by_name(&mut s.jobs, key, name, value);
         } else if let Some(name) = key.strip_prefix(key::DELETED_JOBS) {
-            return entry(&mut s.deleted_jobs, key, name, value);
+            return set_by_name(&mut s.deleted_jobs, key, name, value);
         } else if let Some(name) = key.strip_prefix(key::CONTAINERS) {
-            return entry(&mut s.containers, key, name, value);
+            return set_by_name(&mut s.containers, key, name, value);
         } else if let Some(name) = key.strip_prefix(key::SERVERS) {
-            return entry(&mut s.servers, key, name, value);
+            return set_by_name(&mut s.servers, key, name, value);
         } else if let Some(name) = key.strip_prefix(key::IMAGES) {
-            set(&mut s.images, key, name, value)?;
+            set_by_string(&mut s.images, key, name, value)?;
         } else if let Some(name) = key.strip_prefix(key::APPS) {
-            return entry(&mut s.apps, key, name, value);
+            return set_by_name(&mut s.apps, key, name, value);
         } else if let Some(name) = key.strip_prefix(key::SCHEDULES) {
-            return entry(&mut self.schedules, key, name, value);
+            return set_by_name(&mut self.schedules, key, name, value);
         } else if let Some(name) = key.strip_prefix(key::VOLUMES) {
-            set(&mut s.volumes, key, name, value)?;
+            set_by_string(&mut s.volumes, key, name, value)?;
         } else if let Some(id) = key.strip_prefix(key::TRANSFERS) {
-            set(&mut s.transfers, key, id, value)?;
+            set_by_string(&mut s.transfers, key, id, value)?;
         } else if let Some(id) = key.strip_prefix(key::ENDED_TRANSFERS) {
-            set(&mut self.ended_transfers, key, id, value)?;
-        } else if let Some(place) = key.strip_prefix(key::NOUNS) {
-            noun(&mut s.records, key, place, value)?;
+            set_by_string(&mut self.ended_transfers, key, id, value)?;
+        } else if let Some(place) = key.strip_prefix(key::RESOURCES) {
+            set_record(&mut s.records, key, place, value)?;
         } else if let Some(host) = key.strip_prefix(key::ISSUED) {
-            set(&mut s.issued, key, host, value)?;
+            set_by_string(&mut s.issued, key, host, value)?;
         } else if key.starts_with(key::TOKENS) {
             match value {
                 Some(bytes) => self.tokens.insert(key.to_owned(), bytes.into()),
                 None => self.tokens.remove(key),
             };
         } else if let Some(name) = key.strip_prefix(key::REGISTRY_MANIFESTS) {
-            set(&mut self.manifests, key, name, value)?;
+            set_by_string(&mut self.manifests, key, name, value)?;
         } else if let Some(hash) = key.strip_prefix(key::REGISTRY_TOKENS) {
-            set(&mut self.registry_tokens, key, hash, value)?;
+            set_by_string(&mut self.registry_tokens, key, hash, value)?;
         } else if let Some(hash) = key.strip_prefix(key::API_TOKENS) {
-            set(&mut self.api_tokens, key, hash, value)?;
-        } else if let Some(name) = key.strip_prefix(api::backup::KEYS) {
-            set(&mut self.backups, key, name, value)?;
+            set_by_string(&mut self.api_tokens, key, hash, value)?;
+        } else if let Some(name) = key.strip_prefix(api::backup::KEY_PREFIX) {
+            set_by_string(&mut self.backups, key, name, value)?;
         } else if key == key::REGISTRY_SETTINGS {
             self.registry = value.map(|bytes| decode(key, bytes)).transpose()?.unwrap_or_default();
         } else if key == key::KEYRING {
@@ -174,7 +174,12 @@ impl World {
     }
 }
 
-fn entry<T: DeserializeOwned>(map: &mut OrdMap<Name, Arc<T>>, key: &str, name: &str, value: Option<&[u8]>) -> Result<(), Decode> {
+fn set_by_name<T: DeserializeOwned>(
+    map: &mut OrdMap<Name, Arc<T>>,
+    key: &str,
+    name: &str,
+    value: Option<&[u8]>,
+) -> Result<(), DecodeError> {
     let name: Name = decode(key, serde_json::Value::from(name).to_string().as_bytes())?;
     match value {
         Some(bytes) => map.insert(name, Arc::new(decode(key, bytes)?)),
@@ -183,18 +188,23 @@ fn entry<T: DeserializeOwned>(map: &mut OrdMap<Name, Arc<T>>, key: &str, name: &
     Ok(())
 }
 
-fn noun(records: &mut Records, key: &str, place: &str, value: Option<&[u8]>) -> Result<(), Decode> {
+fn set_record(records: &mut Records, key: &str, kind_and_name: &str, value: Option<&[u8]>) -> Result<(), DecodeError> {
     if let Some(bytes) = value {
         records.insert(Arc::new(decode(key, bytes)?));
-    } else if let Some((word, name)) = place.split_once('/')
-        && let Some(kind) = Kind::ALL.iter().find(|kind| kind.word() == word)
+    } else if let Some((word, name)) = kind_and_name.split_once('/')
+        && let Some(kind) = Kind::ALL.iter().find(|kind| kind.as_str() == word)
     {
         records.remove(*kind, &decode(key, serde_json::Value::from(name).to_string().as_bytes())?);
     }
     Ok(())
 }
 
-fn set<T: DeserializeOwned>(map: &mut OrdMap<String, Arc<T>>, key: &str, name: &str, value: Option<&[u8]>) -> Result<(), Decode> {
+fn set_by_string<T: DeserializeOwned>(
+    map: &mut OrdMap<String, Arc<T>>,
+    key: &str,
+    name: &str,
+    value: Option<&[u8]>,
+) -> Result<(), DecodeError> {
     match value {
         Some(bytes) => map.insert(name.to_owned(), Arc::new(decode(key, bytes)?)),
         None => map.remove(name),
@@ -203,12 +213,12 @@ fn set<T: DeserializeOwned>(map: &mut OrdMap<String, Arc<T>>, key: &str, name: &
 }
 
 /// Reads a stored value.
-pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, Decode> {
-    serde_json::from_slice(bytes).map_err(|source| Decode { key: key.to_owned(), source })
+pub fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, DecodeError> {
+    serde_json::from_slice(bytes).map_err(|source| DecodeError { key: key.to_owned(), source })
 }
 
 /// Does a report say nothing that anything depends on, but at most how busy its server is? That is taken in, and wakes nobody.
-fn is_no_news(known: &Report, fresh: &Report) -> bool {
+fn differs_only_in_usage(known: &Report, fresh: &Report) -> bool {
     let Report { server: _, generation, applied, instances, images, usage, problems, ports, keys, shared } = fresh;
     (known.generation, known.applied) == (*generation, *applied)
         && known.usage.volumes == usage.volumes
@@ -221,31 +231,31 @@ fn is_no_news(known: &Report, fresh: &Report) -> bool {
 }
 
 /// The current world, for everybody to see; changed only through this.
-pub struct Shared(watch::Sender<World>);
+pub struct StateCache(watch::Sender<CachedState>);
 
-impl Default for Shared {
+impl Default for StateCache {
     fn default() -> Self {
-        Self(watch::Sender::new(World::default()))
+        Self(watch::Sender::new(CachedState::default()))
     }
 }
 
-impl Shared {
+impl StateCache {
     /// The world as it is now.
-    pub fn now(&self) -> World {
+    pub fn current(&self) -> CachedState {
         self.0.borrow().clone()
     }
 
     /// To be told when it changes.
-    pub fn listen(&self) -> watch::Receiver<World> {
+    pub fn subscribe(&self) -> watch::Receiver<CachedState> {
         self.0.subscribe()
     }
 
     /// Changes it; `change` says whether anything that names or plans depend on did.
-    pub fn change<T>(&self, change: impl FnOnce(&mut World) -> T) -> T {
+    pub fn update<T>(&self, change: impl FnOnce(&mut CachedState) -> T) -> T {
         let mut out = None;
-        self.0.send_modify(|world| {
-            out = Some(change(world));
-            world.changed();
+        self.0.send_modify(|cached| {
+            out = Some(change(cached));
+            cached.mark_changed();
         });
         match out {
             Some(out) => out,
@@ -254,52 +264,54 @@ impl Shared {
     }
 
     /// Puts a new report in, unless it says what the last one said. Gives back the former.
-    pub fn report(&self, report: Report) -> Option<Option<Arc<Report>>> {
-        let mut former = None;
-        self.0.send_if_modified(|world| {
-            if let Some(known) = world.snapshot.reports.get_mut(&report.server).filter(|known| is_no_news(known, &report)) {
+    pub fn set_report(&self, report: Report) -> Option<Option<Arc<Report>>> {
+        let mut previous = None;
+        self.0.send_if_modified(|cached| {
+            if let Some(known) =
+                cached.state.reports.get_mut(&report.server).filter(|known| differs_only_in_usage(known, &report))
+            {
                 if known.usage != report.usage {
                     Arc::make_mut(known).usage = report.usage;
                 }
                 return false;
             }
-            former = Some(world.snapshot.take_report(Arc::new(report)));
-            world.changed();
+            previous = Some(cached.state.record_report(Arc::new(report)));
+            cached.mark_changed();
             true
         });
-        former
+        previous
     }
 
     /// Puts in which ports a server's programs have, as asked since its last report.
-    pub fn ports(&self, server: &Name, ports: Vec<HeldPort>) {
-        self.0.send_if_modified(|world| {
-            let Some(report) = world.snapshot.reports.get_mut(server).filter(|report| report.ports != ports) else {
+    pub fn set_ports(&self, server: &Name, ports: Vec<HeldPort>) {
+        self.0.send_if_modified(|cached| {
+            let Some(report) = cached.state.reports.get_mut(server).filter(|report| report.ports != ports) else {
                 return false;
             };
             Arc::make_mut(report).ports = ports;
-            world.changed();
+            cached.mark_changed();
             true
         });
     }
 
     /// Sets a server's liveness; says whether it is another than before.
-    pub fn liveness(&self, server: &Name, liveness: Liveness) -> bool {
-        self.0.send_if_modified(|world| {
-            let changed = world.snapshot.liveness.get(server) != Some(&liveness);
+    pub fn set_liveness(&self, server: &Name, liveness: Liveness) -> bool {
+        self.0.send_if_modified(|cached| {
+            let changed = cached.state.liveness.get(server) != Some(&liveness);
             if changed {
-                world.snapshot.liveness.insert(server.clone(), liveness);
+                cached.state.liveness.insert(server.clone(), liveness);
                 if liveness == Liveness::Lost {
-                    world.snapshot.strays.insert(server.clone());
+                    cached.state.strays.insert(server.clone());
                 }
-                world.changed();
+                cached.mark_changed();
             }
             changed
         })
     }
 
     /// Waits until the store's changes up to `revision` are in.
-    pub async fn reaches(&self, revision: u64) {
-        let mut listen = self.listen();
-        let _ = listen.wait_for(|world| world.snapshot.revision >= revision).await;
+    pub async fn wait_for_revision(&self, revision: u64) {
+        let mut listen = self.subscribe();
+        let _ = listen.wait_for(|cached| cached.state.revision >= revision).await;
     }
 }

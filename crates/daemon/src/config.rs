@@ -31,22 +31,22 @@ pub struct Config {
 }
 
 /// A place below the state directory.
-pub fn state(part: &str) -> PathBuf {
+pub fn state_path(part: &str) -> PathBuf {
     Path::new(path::STATE_DIR).join(part)
 }
 
 /// A place below the run directory.
-pub fn run_dir(part: &str) -> PathBuf {
+pub fn run_path(part: &str) -> PathBuf {
     Path::new(path::RUN_DIR).join(part)
 }
 
 /// Where the identity of this server is.
-pub fn identity() -> PathBuf {
-    state("identity")
+pub fn identity_path() -> PathBuf {
+    state_path("identity")
 }
 
 fn file() -> PathBuf {
-    state("config.json")
+    state_path("config.json")
 }
 
 /// What this machine remembers; none when it is no server.
@@ -78,14 +78,14 @@ pub fn require() -> Result<Config> {
 pub fn save(config: &Config) -> Result<()> {
     let failed = |error: std::io::Error| Error::failed(format!("cannot write {}: {error}", file().display()));
     let text = serde_json::to_vec_pretty(config).map_err(|error| Error::failed(error.to_string()))?;
-    directory(Path::new(path::STATE_DIR))?;
-    let fresh = state("config.json.new");
+    create_private_dir(Path::new(path::STATE_DIR))?;
+    let fresh = state_path("config.json.new");
     let opened = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&fresh);
     opened.and_then(|mut file| file.write_all(&text)).and_then(|()| fs::rename(&fresh, file())).map_err(failed)
 }
 
 /// A directory only root can look into.
-pub fn directory(path: &Path) -> Result<()> {
+pub fn create_private_dir(path: &Path) -> Result<()> {
     use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
     let failed = |error: std::io::Error| Error::failed(format!("cannot make {}: {error}", path.display()));
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed)?;

@@ -39,10 +39,10 @@ fn findings() -> Vec<Finding> {
             either(has("bootstrap"), "mmdebstrap is installed", "install the package mmdebstrap"),
         ),
         finding(
-            machine::program("restic"),
+            machine::has_program("restic"),
             false,
             "backups",
-            either(machine::program("restic"), "restic is installed", "install the package restic"),
+            either(machine::has_program("restic"), "restic is installed", "install the package restic"),
         ),
     ];
     if root {
@@ -64,6 +64,6 @@ pub fn run() -> Result<u8> {
         };
         format!("{mark} {:<18} {}\n", finding.what, finding.fact)
     };
-    crate::show(&findings.iter().map(line).collect::<String>())?;
+    crate::print_output(&findings.iter().map(line).collect::<String>())?;
     Ok(u8::from(findings.iter().any(|finding| finding.needed && !finding.good)))
 }

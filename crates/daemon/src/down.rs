@@ -1,6 +1,6 @@
 //! `roost down` and `roost leave`: the end of everything of ours on this machine.
 
-use crate::{agent, config, daemon, say};
+use crate::{agent, config, daemon, print_progress};
 use api::{Error, Result, path};
 use driver::shared::SharedStorage as _;
 use nix::{
@@ -11,21 +11,21 @@ use std::{fs, path::Path, process::Command, time::Duration};
 use wire::{client::Client, identity::Identity};
 
 /// How long the daemon may take to end before it is killed.
-const END: Duration = Duration::from_secs(15);
+const DAEMON_STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time that a container in the server's own network has to stop.
-const GRACE: api::Span = api::Span::seconds(3);
+const HOST_NETWORK_GRACE: api::Span = api::Span::seconds(3);
 /// Time between two looks whether it has.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// `roost down`.
 pub fn run() -> Result<u8> {
     let known = config::load()?.is_some();
-    stop()?;
-    clear()?;
+    stop_daemon()?;
+    remove_all()?;
     if known {
-        say("Roost is gone from this machine");
+        print_progress("Roost is gone from this machine");
     } else {
-        say("nothing of Roost was on this machine");
+        print_progress("nothing of Roost was on this machine");
     }
     Ok(0)
 }
@@ -42,15 +42,17 @@ pub fn leave(with_volumes: bool) -> Result<u8> {
         return Err(Error::conflict(format!("server {} still has volumes: {}", config.name, volumes.join(", ")))
             .hint("move them to another server first, or delete them with the rest: roost leave -y"));
     }
-    let identity = Identity::load(&config::identity())?;
+    let identity = Identity::load(&config::identity_path())?;
     let asked = crate::up::block_on(async {
         let client = Client::tls(config.control, &identity)?;
         let path = format!("{}/{}?force=true", path::SERVERS, config.name);
-        client.send::<(), api::view::Changed>(http::Method::DELETE, &path, &()).await
+        client.send::<(), api::view::ChangeSummary>(http::Method::DELETE, &path, &()).await
     });
     match asked {
         // Somebody has removed this server before. What is left of Roost is on this machine.
-        Err(error) if error.kind == api::Kind::NotAllowed => say(&format!("the cluster refuses this server: {}", error.message)),
+        Err(error) if error.kind == api::Kind::NotAllowed => {
+            print_progress(&format!("the cluster refuses this server: {}", error.message))
+        }
         other => drop(other.map_err(|error| error.hint("if the cluster is gone for ever: roost down"))?),
     }
     run()
@@ -58,7 +60,7 @@ pub fn leave(with_volumes: bool) -> Result<u8> {
 
 /// The names of this server's volumes, in order. They are read from the disk, so the agent need not run.
 fn volumes() -> Vec<String> {
-    let entries = fs::read_dir(config::state("agent").join(driver::volume::DIRECTORY)).into_iter().flatten().flatten();
+    let entries = fs::read_dir(config::state_path("agent").join(driver::volume::VOLUMES_DIR)).into_iter().flatten().flatten();
     let mut names: Vec<_> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.retain(|name| !name.starts_with('.'));
     names.sort();
@@ -66,27 +68,27 @@ fn volumes() -> Vec<String> {
 }
 
 /// Ends the daemon and with it manager and agent. Containers live on until [`clear`].
-fn stop() -> Result<()> {
+fn stop_daemon() -> Result<()> {
     if Path::new("/run/systemd/system").exists() {
         let _ = Command::new("systemctl").args(["disable", "--now", "--quiet", "roost"]).status();
     }
-    let Some(pid) = daemon::running() else { return Ok(()) };
+    let Some(pid) = daemon::running_pid() else { return Ok(()) };
     let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
     let started = base::env::instant();
-    while daemon::running() == Some(pid) {
-        if started.elapsed() > END {
+    while daemon::running_pid() == Some(pid) {
+        if started.elapsed() > DAEMON_STOP_TIMEOUT {
             let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
         }
-        if started.elapsed() > END * 2 {
+        if started.elapsed() > DAEMON_STOP_TIMEOUT * 2 {
             return Err(Error::failed(format!("the daemon (process {pid}) does not end")));
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
 /// Removes containers, network and files. Each part is tried, whatever became of the others; what failed is said.
-fn clear() -> Result<()> {
+fn remove_all() -> Result<()> {
     let mut problems = Vec::new();
     let mut note = |what: &str, outcome: std::result::Result<(), String>| {
         if let Err(why) = outcome {
@@ -103,8 +105,8 @@ fn clear() -> Result<()> {
             for runtime in runtimes {
                 for pod in runtime.observe().unwrap_or_default() {
                     // Such a program may have changed the server's network: keepalived gives up its floating IP when it is asked to stop.
-                    if pod.pid.is_some_and(is_in_our_network) {
-                        let _ = runtime.stop(pod.id, GRACE);
+                    if pod.pid.is_some_and(is_in_host_network) {
+                        let _ = runtime.stop(pod.id, HOST_NETWORK_GRACE);
                     }
                     note(&format!("container {}", pod.id), runtime.remove(pod.id).map_err(|error| error.message));
                 }
@@ -118,7 +120,7 @@ fn clear() -> Result<()> {
     );
     note("cgroups", agent::remove_cgroups());
     for dir in [path::RUN_DIR, path::STATE_DIR] {
-        note(dir, remove(Path::new(dir)));
+        note(dir, remove_dir(Path::new(dir)));
     }
     match problems.is_empty() {
         true => Ok(()),
@@ -129,15 +131,15 @@ fn clear() -> Result<()> {
     }
 }
 
-fn is_in_our_network(pid: u32) -> bool {
+fn is_in_host_network(pid: u32) -> bool {
     fs::read_link(format!("/proc/{pid}/ns/net")).ok() == fs::read_link("/proc/self/ns/net").ok()
 }
 
-pub fn remove(dir: &Path) -> std::result::Result<(), String> {
+pub fn remove_dir(dir: &Path) -> std::result::Result<(), String> {
     // A link leads to another disk. Removing only the link would leave keys and data there.
     let real = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     unmount_below(dir);
-    let gone = if is_mount(&real) || dir.is_symlink() { empty(&real) } else { fs::remove_dir_all(&real) };
+    let gone = if is_mount(&real) || dir.is_symlink() { empty_dir(&real) } else { fs::remove_dir_all(&real) };
     match gone {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.to_string()),
         _ => Ok(()),
@@ -145,7 +147,7 @@ pub fn remove(dir: &Path) -> std::result::Result<(), String> {
 }
 
 /// A directory that is itself a mount (in a sandbox) stays, empty.
-pub fn empty(dir: &Path) -> std::io::Result<()> {
+pub fn empty_dir(dir: &Path) -> std::io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         if path.is_dir() && !path.is_symlink() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }
@@ -182,7 +184,7 @@ mod tests {
         let top = tempfile::tempdir().unwrap();
         let (link, real) = (top.path().join("link"), top.path().join("real"));
         fs::create_dir_all(real.join("identity")).and_then(|()| std::os::unix::fs::symlink(&real, &link)).unwrap();
-        remove(&link).unwrap();
+        remove_dir(&link).unwrap();
         assert_eq!(fs::read_dir(&link).unwrap().count(), 0);
     }
 }

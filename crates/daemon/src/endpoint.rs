@@ -5,7 +5,7 @@ use api::{Error, Result, path};
 use base::supervise::Scope;
 use discovery::{Batch, Command, Outcome};
 use edge::{
-    consul::{self, Access, DNS_PORTS, HTTP_PORT, Options, Outside, Upstream},
+    consul::{self, Access, DNS_PORTS, ExternalConsul, HTTP_PORT, Options, Upstream},
     dns::Upstreams,
 };
 use futures_util::{FutureExt as _, StreamExt as _, TryFutureExt as _, future::BoxFuture, stream::BoxStream};
@@ -50,7 +50,7 @@ impl Default for Flags {
             dns: DNS_PORTS.to_vec(),
             resolvers: Upstreams::File("/etc/resolv.conf".into()),
             clients: Vec::new(),
-            outside: None,
+            external: None,
         };
         Self { options, upstream: path::SOCKET.into() }
     }
@@ -58,7 +58,7 @@ impl Default for Flags {
 
 impl Flags {
     /// Reads `--name value` pairs. Nobody types them, so a wrong one is an error of ours, and is said all the same.
-    fn read(words: Vec<OsString>) -> Result<Self> {
+    fn parse(words: Vec<OsString>) -> Result<Self> {
         let words: Vec<String> = words.into_iter().map(|word| word.to_string_lossy().into_owned()).collect();
         let mut flags = Self::default();
         for pair in words.chunks(2) {
@@ -69,7 +69,11 @@ impl Flags {
     }
 
     fn access(&mut self) -> Result<&mut Access> {
-        self.options.outside.as_mut().map(|outside| &mut outside.access).ok_or_else(|| Error::usage("--consul has to come first"))
+        self.options
+            .external
+            .as_mut()
+            .map(|outside| &mut outside.access)
+            .ok_or_else(|| Error::usage("--consul has to come first"))
     }
 
     fn set(&mut self, name: &str, value: &str) -> Result<()> {
@@ -82,17 +86,18 @@ impl Flags {
             "--datacenter" => options.datacenter = value.to_owned(),
             "--domain" => options.domain = value.to_owned(),
             "--http-port" => options.http = value.parse().map_err(|_| wrong())?,
-            "--dns-ports" => options.dns = listed(value).ok_or_else(wrong)?,
-            "--clients" => options.clients = listed(value).ok_or_else(wrong)?,
+            "--dns-ports" => options.dns = parse_list(value).ok_or_else(wrong)?,
+            "--clients" => options.clients = parse_list(value).ok_or_else(wrong)?,
             "--consul" => {
                 let (mark, agent) = value.split_once('@').ok_or_else(wrong)?;
-                options.outside = Some(Outside { agent: agent.to_owned(), mark: mark.to_owned(), access: Access::default() });
+                options.external =
+                    Some(ExternalConsul { agent: agent.to_owned(), cluster_id: mark.to_owned(), access: Access::default() });
             }
             "--consul-token" => self.access()?.token = Some(value.into()),
             "--consul-authority" => self.access()?.authority = Some(value.into()),
             "--consul-client" => self.access()?.client = Some(value.into()),
             "--consul-name" => self.access()?.server_name = Some(value.into()),
-            "--resolvers" => options.resolvers = Upstreams::Fixed(listed::<SocketAddr>(value).ok_or_else(wrong)?),
+            "--resolvers" => options.resolvers = Upstreams::Fixed(parse_list::<SocketAddr>(value).ok_or_else(wrong)?),
             _ => return Err(Error::usage(format!("endpoint-serve knows no {name}"))),
         }
         Ok(())
@@ -100,13 +105,13 @@ impl Flags {
 }
 
 /// Values with commas between them.
-fn listed<T: std::str::FromStr>(text: &str) -> Option<Vec<T>> {
+fn parse_list<T: std::str::FromStr>(text: &str) -> Option<Vec<T>> {
     text.split(',').filter(|part| !part.is_empty()).map(|part| part.parse().ok()).collect()
 }
 
 /// Serves until asked to end.
 pub fn run(words: Vec<OsString>) -> Result<()> {
-    let flags = Flags::read(words)?;
+    let flags = Flags::parse(words)?;
     daemon::serve("endpoint", |scope: Scope| async move {
         consul::serve(flags.options, Arc::new(Manager(Client::unix(flags.upstream))), &scope).await?;
         scope.stopping().await;
@@ -121,10 +126,10 @@ mod tests {
     #[test]
     fn flags_are_read() {
         let words = ["--address", "10.0.4.10", "--clients", "10.0.0.0/16,192.0.2.0/24", "--dns-ports", "53", "--node", "ep"];
-        let flags = Flags::read(words.map(OsString::from).to_vec()).unwrap();
+        let flags = Flags::parse(words.map(OsString::from).to_vec()).unwrap();
         assert_eq!((flags.options.clients.len(), flags.options.dns, flags.options.node.as_str()), (2, vec![53], "ep"));
         for words in [&["--address"][..], &["--address", "x"], &["--nothing", "1"]] {
-            assert!(Flags::read(words.iter().map(OsString::from).collect()).is_err(), "{words:?}");
+            assert!(Flags::parse(words.iter().map(OsString::from).collect()).is_err(), "{words:?}");
         }
     }
 }

@@ -3,11 +3,11 @@
 use crate::{
     Join,
     config::{self, Config},
-    machine, say, up,
+    machine, print_progress, up,
 };
 use api::{
     Error, Result, path,
-    view::{JoinAnswer, JoinRequest, Version},
+    view::{JoinRequest, JoinResponse, Version},
 };
 use std::path::Path;
 use wire::{
@@ -22,13 +22,13 @@ pub fn run(request: Join) -> Result<u8> {
         return Err(Error::conflict(format!("this machine is server {} of a cluster already", config.name))
             .hint("leave it first: roost leave"));
     }
-    let token = token(&request.token)?;
+    let token = read_token(&request.token)?;
     let started = base::env::instant();
     let (config, subnet) = up::block_on(join(&request, &token))?;
-    up::start()?;
-    up::block_on(up::wait(&config))?;
+    up::start_daemon()?;
+    up::block_on(up::wait_until_alive(&config))?;
     let facts = machine::facts();
-    say(&format!(
+    print_progress(&format!(
         "{} joined in {:.1} s   {} cores · {} · {} · containers {subnet}",
         config.name,
         started.elapsed().as_secs_f32(),
@@ -40,7 +40,7 @@ pub fn run(request: Join) -> Result<u8> {
 }
 
 /// `-` stands for standard input, which keeps the token out of the process list.
-fn token(word: &str) -> Result<JoinToken> {
+fn read_token(word: &str) -> Result<JoinToken> {
     if word != "-" {
         return word.parse();
     }
@@ -57,26 +57,26 @@ fn token(word: &str) -> Result<JoinToken> {
 
 async fn join(request: &Join, token: &JoinToken) -> Result<(Config, ipnet::Ipv4Net)> {
     let client = Client::join(token)?;
-    let (csr, key) = identity::request()?;
+    let (csr, key) = identity::signing_request()?;
     let body = JoinRequest {
         secret: token.secret.clone(),
         name: request.name.clone().map_or_else(machine::host_name, Ok)?,
         address: request.advertise,
-        subnet: subnet(request)?,
+        subnet: parse_subnet(request)?,
         csr,
         facts: machine::facts(),
-        labels: labels(request)?,
+        labels: parse_labels(request)?,
     };
-    let answer: JoinAnswer = client.send(http::Method::POST, path::JOIN, &body).await?;
+    let answer: JoinResponse = client.send(http::Method::POST, path::JOIN, &body).await?;
     let identity = Identity { certificate: answer.certificate, key, authority: answer.authority };
-    config::directory(Path::new(path::STATE_DIR))?;
-    identity.save(&config::identity())?;
+    config::create_private_dir(Path::new(path::STATE_DIR))?;
+    identity.save(&config::identity_path())?;
     let version: Version = Client::tls(token.address, &identity)?.get(path::VERSION).await?;
     let config = Config {
         format: api::FORMAT_VERSION,
         name: answer.server.name,
         address: answer.server.address,
-        translated: !::agent::is_own(answer.server.address),
+        translated: !::agent::is_local_address(answer.server.address),
         manager: false,
         control: token.address,
         domain: version.domain,
@@ -85,14 +85,14 @@ async fn join(request: &Join, token: &JoinToken) -> Result<(Config, ipnet::Ipv4N
     Ok((config, answer.server.subnet))
 }
 
-fn subnet(request: &Join) -> Result<Option<ipnet::Ipv4Net>> {
+fn parse_subnet(request: &Join) -> Result<Option<ipnet::Ipv4Net>> {
     let Some(text) = &request.subnet else { return Ok(None) };
     text.parse()
         .map(Some)
         .map_err(|_| Error::usage(format!("{text:?} is not a subnet: write an address and a prefix, as in 10.0.4.0/24")))
 }
 
-fn labels(request: &Join) -> Result<std::collections::BTreeMap<String, String>> {
+fn parse_labels(request: &Join) -> Result<std::collections::BTreeMap<String, String>> {
     let pair = |text: &String| {
         let split = text.split_once('=').filter(|(key, _)| !key.is_empty());
         let (key, value) = split.ok_or_else(|| Error::usage(format!("{text:?} is not a label: write key=value")))?;

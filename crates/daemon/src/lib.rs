@@ -105,55 +105,55 @@ pub fn run(request: Request) -> Result<u8> {
     match request {
         Request::Doctor => doctor::run(),
         Request::Sandbox(request) => {
-            root()?;
+            require_root()?;
             sandboxes::run(request)
         }
         Request::Up(request) => {
-            root()?;
+            require_root()?;
             up::run(request)
         }
         Request::Join(request) => {
-            root()?;
+            require_root()?;
             join::run(request)
         }
         Request::Restore(request) => {
-            root()?;
+            require_root()?;
             restore::run(&request)
         }
         Request::Down => {
-            root()?;
+            require_root()?;
             down::run()
         }
         Request::Leave { with_volumes } => {
-            root()?;
+            require_root()?;
             down::leave(with_volumes)
         }
     }
 }
 
 /// Processes of ours that nobody types: `roost shim …` and its like. None when the first word is something else.
-pub fn internal(args: &[OsString]) -> Option<ExitCode> {
+pub fn run_internal(args: &[OsString]) -> Option<ExitCode> {
     let rest = args.get(2..).unwrap_or_default().to_vec();
     Some(match args.get(1)?.to_str()? {
         "shim" => runtime::shim::main(rest),
         "mount-worker" => storage::shared::worker().into(),
-        ::agent::cp_worker::WORD => part(::agent::cp_worker::main()),
+        ::agent::cp_worker::SUBCOMMAND => into_exit_code(::agent::cp_worker::main()),
         "unpack" => image::unpack::main(rest),
         "sandbox-init" => sandbox::init_main(rest),
         "sandbox-exec" => sandbox::exec_main(rest),
         "sandbox-relay" => sandbox::relay_main(rest),
-        "daemon" => part(daemon::run()),
-        "manager" => part(manager::run()),
-        "agent" => part(agent::run()),
-        api::backup::session::WORKER => part(backup::worker::run(rest.first()?.as_ref())),
+        "daemon" => into_exit_code(daemon::run()),
+        "manager" => into_exit_code(manager::run()),
+        "agent" => into_exit_code(agent::run()),
+        api::backup::session::WORKER => into_exit_code(backup::worker::run(rest.first()?.as_ref())),
         "wireguard" => net::wireguard::tunnel::main(&rest),
-        "endpoint-serve" => part(endpoint::run(rest)),
+        "endpoint-serve" => into_exit_code(endpoint::run(rest)),
         _ => return None,
     })
 }
 
 /// The end of a part that ran as a process of its own.
-fn part(ended: Result<()>) -> ExitCode {
+fn into_exit_code(ended: Result<()>) -> ExitCode {
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -166,7 +166,7 @@ fn part(ended: Result<()>) -> ExitCode {
     }
 }
 
-fn root() -> Result<()> {
+fn require_root() -> Result<()> {
     if nix::unistd::geteuid().is_root() {
         return Ok(());
     }
@@ -174,11 +174,11 @@ fn root() -> Result<()> {
 }
 
 /// A talk line on standard error.
-fn say(line: &str) {
+fn print_progress(line: &str) {
     base::out::note(&format!("✓ {line}"));
 }
 
 /// What was asked for, on standard output.
-fn show(text: &str) -> Result<()> {
+fn print_output(text: &str) -> Result<()> {
     base::out::print(text).map_err(|error| Error::failed(format!("cannot write to standard output: {error}")))
 }

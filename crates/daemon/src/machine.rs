@@ -33,14 +33,14 @@ pub fn own_address() -> IpAddr {
     probe().filter(|address| !address.is_unspecified()).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
-fn line(file: &str, key: &str) -> Option<String> {
+fn read_field(file: &str, key: &str) -> Option<String> {
     let text = fs::read_to_string(file).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix(key))?;
     Some(line.trim().trim_matches('"').to_owned())
 }
 
 fn memory() -> Bytes {
-    let kilobytes = line("/proc/meminfo", "MemTotal:").and_then(|text| text.split(' ').next()?.parse::<u64>().ok());
+    let kilobytes = read_field("/proc/meminfo", "MemTotal:").and_then(|text| text.split(' ').next()?.parse::<u64>().ok());
     Bytes(kilobytes.unwrap_or(0) * 1024)
 }
 
@@ -57,13 +57,13 @@ pub fn cgroups() -> &'static str {
 }
 
 /// Is there such a program?
-pub fn program(name: &str) -> bool {
+pub fn has_program(name: &str) -> bool {
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"]
         .iter()
         .any(|dir| Path::new(dir).join(name).exists())
 }
 
-fn file_system(name: &str) -> bool {
+fn has_file_system(name: &str) -> bool {
     fs::read_to_string("/proc/filesystems")
         .is_ok_and(|text| text.lines().any(|line| line.split_whitespace().last() == Some(name)))
 }
@@ -76,10 +76,10 @@ pub fn features() -> Vec<String> {
             out.push(what.to_owned());
         }
     };
-    add(file_system("overlay"), "overlay");
-    add(program("nft"), "nftables");
-    add(program("lxc-start"), "lxc");
-    add(program("mmdebstrap"), "bootstrap");
+    add(has_file_system("overlay"), "overlay");
+    add(has_program("nft"), "nftables");
+    add(has_program("lxc-start"), "lxc");
+    add(has_program("mmdebstrap"), "bootstrap");
     add(Path::new("/proc/self/ns/user").exists(), "user namespaces");
     out
 }
@@ -94,7 +94,7 @@ pub fn facts() -> ServerFacts {
         memory: memory(),
         arch: text(uname.as_ref().map(|name| name.machine())),
         kernel: text(uname.as_ref().map(|name| name.release())),
-        os: line("/etc/os-release", "PRETTY_NAME=").unwrap_or_default(),
+        os: read_field("/etc/os-release", "PRETTY_NAME=").unwrap_or_default(),
         cgroups: cgroups().to_owned(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         features: features(),

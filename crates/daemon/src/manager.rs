@@ -18,12 +18,12 @@ use wire::{
 
 /// Where the cluster's state is.
 pub fn store_file() -> PathBuf {
-    config::state("store.redb")
+    config::state_path("store.redb")
 }
 
 /// Where the authority's certificate and key are; only on managers.
 pub fn authority_dir() -> PathBuf {
-    config::state("authority")
+    config::state_path("authority")
 }
 
 /// Keeps the authority, key readable by root only.
@@ -39,22 +39,22 @@ fn load_authority() -> Result<Authority> {
 }
 
 /// The agent of this server has its certificate renewed: looked at this often.
-const LOOK: Duration = Duration::from_secs(30);
+const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Until this server has another certificate than this one: then the manager has to begin anew.
-async fn replaced(own: String) -> std::result::Result<(), String> {
-    while Identity::load(&config::identity()).is_ok_and(|identity| identity.certificate == own) {
-        tokio::time::sleep(LOOK).await;
+async fn wait_for_new_certificate(own: String) -> std::result::Result<(), String> {
+    while Identity::load(&config::identity_path()).is_ok_and(|identity| identity.certificate == own) {
+        tokio::time::sleep(CERTIFICATE_POLL_INTERVAL).await;
     }
     Err("this server has a new certificate, and the manager begins anew with it".to_owned())
 }
 
 /// The keys of secrets. Without a file of its own, the manager takes the agent's copy.
-fn keys() -> Result<Keys> {
-    let keys = Keys::load(&config::state("secrets.key"))
+fn load_keys() -> Result<Keys> {
+    let keys = Keys::load(&config::state_path("secrets.key"))
         .map_err(|error| error.hint("move the file away, and see: roost secret key show"))?;
     if keys.newest().is_none() {
-        let copy = Keys::load(&config::state("agent/secrets.key"))?;
+        let copy = Keys::load(&config::state_path("agent/secrets.key"))?;
         keys.add(&copy.export(&copy.ids()))?;
     }
     Ok(keys)
@@ -65,21 +65,21 @@ pub fn run() -> Result<()> {
     let config = config::require()?;
     let options = control::Options {
         server: config.name.clone(),
-        identity: Identity::load(&config::identity())?,
+        identity: Identity::load(&config::identity_path())?,
         authority: load_authority()?,
-        secrets: keys()?,
+        secrets: load_keys()?,
         listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, path::MANAGER_PORT)),
         socket: PathBuf::from(path::SOCKET),
         store_file: store_file(),
-        events: config::state("events"),
+        events: config::state_path("events"),
     };
-    config::directory(&PathBuf::from(path::RUN_DIR))?;
+    config::create_private_dir(&PathBuf::from(path::RUN_DIR))?;
     let _ = fs::remove_file(path::SOCKET);
     let opened = Embedded::open(&store_file());
     let store = opened.map_err(|error| Error::from_chain(Kind::Failed, "the cluster's store cannot be opened", &error))?;
     let own = options.identity.certificate.clone();
     daemon::serve("manager", |scope: Scope| async move {
-        scope.component("certificate", replaced(own));
+        scope.component("certificate", wait_for_new_certificate(own));
         let ended = control::run(options, Arc::new(store), scope.clone()).await;
         ended.map_err(|error| Error::from_chain(Kind::Failed, "the control plane ended", &error))
     })

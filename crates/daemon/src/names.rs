@@ -13,28 +13,28 @@ use tokio::sync::watch;
 /// Port of DNS (RFC 1035, section 4.2).
 const PORT: u16 = 53;
 
-type Told = Option<(Place, Arc<NameTable>)>;
+type DnsSettings = Option<(Binding, Arc<NameTable>)>;
 
 /// Where names are answered, and for which addresses.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Place {
+struct Binding {
     gateway: Ipv4Addr,
     range: Ipv4Net,
 }
 
 /// What the agent calls with the assignment whose names are to be answered for.
-pub fn answer(domain: String, scope: &Scope) -> Arc<dyn Fn(&Assignment) + Send + Sync> {
-    let (tell, told) = watch::channel::<Told>(None);
+pub fn start(domain: String, scope: &Scope) -> Arc<dyn Fn(&Assignment) + Send + Sync> {
+    let (tell, told) = watch::channel::<DnsSettings>(None);
     scope.component("names", serve(domain, told, scope.clone()));
     Arc::new(move |assignment| {
         let gateway = assignment.network.subnet.hosts().next().unwrap_or(Ipv4Addr::UNSPECIFIED);
-        let place = Place { gateway, range: assignment.network.range };
+        let place = Binding { gateway, range: assignment.network.range };
         tell.send_replace(Some((place, Arc::clone(&assignment.names))));
     })
 }
 
-async fn serve(domain: String, mut told: watch::Receiver<Told>, scope: Scope) -> Result<(), String> {
-    let mut server: Option<(Place, DnsServer, Scope)> = None;
+async fn serve(domain: String, mut told: watch::Receiver<DnsSettings>, scope: Scope) -> Result<(), String> {
+    let mut server: Option<(Binding, DnsServer, Scope)> = None;
     loop {
         let now = told.borrow_and_update().clone();
         if let Some((place, names)) = now {

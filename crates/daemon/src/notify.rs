@@ -17,11 +17,11 @@ use std::{
 /// The variables that systemd sets. Child processes must not inherit them, or they could speak for the service.
 pub const VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
 /// Pause between probes during start-up.
-const STARTING: Duration = Duration::from_millis(20);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time that a process has to answer a probe.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Probes in one watchdog period, so that a single miss restarts nothing.
-const PROBES: u32 = 4;
+const PROBES_PER_PERIOD: u32 = 4;
 
 /// Starts the thread that reports to systemd, if systemd asks for reports.
 pub fn start(manager: bool) -> io::Result<()> {
@@ -44,14 +44,14 @@ struct Reporter {
 
 impl Reporter {
     fn run(&self, watchdog: Option<Duration>) {
-        while self.silent().is_some() {
-            std::thread::sleep(STARTING);
+        while self.unresponsive_process().is_some() {
+            std::thread::sleep(STARTUP_POLL_INTERVAL);
         }
         self.send("READY=1\nSTATUS=running");
         let Some(period) = watchdog else { return };
         loop {
-            std::thread::sleep(period / PROBES);
-            match self.silent() {
+            std::thread::sleep(period / PROBES_PER_PERIOD);
+            match self.unresponsive_process() {
                 None => self.send("WATCHDOG=1\nSTATUS=running"),
                 Some(part) => self.send(&format!("STATUS=the {part} does not answer")),
             }
@@ -59,7 +59,7 @@ impl Reporter {
     }
 
     /// The first process that fails its probe.
-    fn silent(&self) -> Option<&'static str> {
+    fn unresponsive_process(&self) -> Option<&'static str> {
         let parts = [Some(("agent", path::AGENT_PORT)), self.manager.then_some(("manager", path::MANAGER_PORT))];
         parts.into_iter().flatten().find(|(_, port)| probe(*port).is_err()).map(|(part, _)| part)
     }
@@ -72,8 +72,8 @@ impl Reporter {
 
 /// The kernel accepts connections for a hung process too. Only a process whose event loop runs closes them again.
 fn probe(port: u16) -> io::Result<usize> {
-    let mut stream = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    let mut stream = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), PROBE_TIMEOUT)?;
+    stream.set_read_timeout(Some(PROBE_TIMEOUT))?;
     stream.shutdown(Shutdown::Write)?;
     stream.read(&mut [0])
 }

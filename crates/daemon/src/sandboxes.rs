@@ -1,6 +1,6 @@
 //! `roost sandbox`: a cluster of several servers on this machine, made of namespaces and of this same binary.
 
-use crate::{SandboxRequest, daemon, say, show, up::block_on};
+use crate::{SandboxRequest, daemon, print_output, print_progress, up::block_on};
 use api::{
     Error, Result,
     noun::NetworkType,
@@ -19,11 +19,11 @@ use std::{
 use wire::client::Client;
 
 /// How long all servers may take to be there.
-const READY: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The sandbox that is meant when none is named.
-const DEFAULT: &str = "default";
+const DEFAULT_NAME: &str = "default";
 /// Time between two looks whether they are.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 fn options(sandbox: &str) -> Options {
     Options { name: sandbox.to_owned(), ..Options::default() }
@@ -38,10 +38,10 @@ fn open(sandbox: &str) -> Result<Sandbox> {
 }
 
 /// The same, for what breaks or mends a server: the only one there is, when none is named.
-fn meant(sandbox: &str) -> Result<Sandbox> {
+fn open_or_only(sandbox: &str) -> Result<Sandbox> {
     let mut all = Sandbox::list(Path::new(path::SANDBOX_DIR)).map_err(failed)?;
     match all.len() {
-        1 if sandbox == DEFAULT => open(&all.remove(0).name),
+        1 if sandbox == DEFAULT_NAME => open(&all.remove(0).name),
         _ => open(sandbox),
     }
 }
@@ -53,15 +53,15 @@ pub fn run(request: SandboxRequest) -> Result<u8> {
         SandboxRequest::Down { sandbox } => down(&sandbox)?,
         SandboxRequest::List { json } => list(json)?,
         SandboxRequest::Enter { sandbox, server, command } => return enter(&sandbox, &server, command),
-        SandboxRequest::Cut { sandbox, server } => meant(&sandbox)?.cut(&server).map_err(failed)?,
-        SandboxRequest::Heal { sandbox, server } => meant(&sandbox)?.heal(&server).map_err(failed)?,
-        SandboxRequest::Kill { sandbox, server } => meant(&sandbox)?.kill(&server).map_err(failed)?,
-        SandboxRequest::Start { sandbox, server } => switch_on(&meant(&sandbox)?, &server).map_err(failed)?,
+        SandboxRequest::Cut { sandbox, server } => open_or_only(&sandbox)?.cut_link(&server).map_err(failed)?,
+        SandboxRequest::Heal { sandbox, server } => open_or_only(&sandbox)?.heal_link(&server).map_err(failed)?,
+        SandboxRequest::Kill { sandbox, server } => open_or_only(&sandbox)?.kill(&server).map_err(failed)?,
+        SandboxRequest::Start { sandbox, server } => power_on(&open_or_only(&sandbox)?, &server).map_err(failed)?,
         SandboxRequest::Slow { sandbox, server, delay, loss } => {
             if !(0.0..=100.0).contains(&loss) {
                 return Err(Error::usage(format!("{loss} is not a loss: use 0 to 100 percent")));
             }
-            meant(&sandbox)?.slow(&server, delay.duration(), loss).map_err(failed)?;
+            open_or_only(&sandbox)?.slow_link(&server, delay.duration(), loss).map_err(failed)?;
         }
     }
     Ok(0)
@@ -71,11 +71,12 @@ pub fn run(request: SandboxRequest) -> Result<u8> {
 fn up(name: &str, servers: u16, network: NetworkType, ipv6: bool) -> Result<()> {
     let started = base::env::instant();
     let sandbox = Sandbox::create(options(name), servers).map_err(failed)?;
-    match populate(&sandbox, servers, network, ipv6) {
+    match create_cluster(&sandbox, servers, network, ipv6) {
         Ok(()) => {
             let all: Vec<_> = (1..=servers).map(|n| format!("s{n}")).collect();
-            let which = if name == DEFAULT { String::new() } else { format!("; always with --name {name} before the server") };
-            say(&format!(
+            let which =
+                if name == DEFAULT_NAME { String::new() } else { format!("; always with --name {name} before the server") };
+            print_progress(&format!(
                 "{} in namespaces on this machine, {:.1} s     (use them: roost ls, roost sandbox enter s2; break them: roost sandbox kill s2{which})",
                 all.join(" "),
                 started.elapsed().as_secs_f32()
@@ -83,7 +84,7 @@ fn up(name: &str, servers: u16, network: NetworkType, ipv6: bool) -> Result<()> 
             Ok(())
         }
         Err(error) => {
-            let logs = logs(&sandbox, servers);
+            let logs = last_log_lines(&sandbox, servers);
             let _ = sandbox.down();
             let mut error = error;
             error.details.extend(logs);
@@ -93,7 +94,7 @@ fn up(name: &str, servers: u16, network: NetworkType, ipv6: bool) -> Result<()> 
 }
 
 /// The last words of every server, for an error that explains itself.
-fn logs(sandbox: &Sandbox, servers: u16) -> Vec<String> {
+fn last_log_lines(sandbox: &Sandbox, servers: u16) -> Vec<String> {
     let mut out = Vec::new();
     for server in (1..=servers).map(|n| format!("s{n}")) {
         for part in ["manager", "agent", "daemon"] {
@@ -109,7 +110,7 @@ fn words(line: &str) -> Vec<OsString> {
     line.split(' ').map(OsString::from).collect()
 }
 
-fn populate(sandbox: &Sandbox, servers: u16, network: NetworkType, ipv6: bool) -> Result<()> {
+fn create_cluster(sandbox: &Sandbox, servers: u16, network: NetworkType, ipv6: bool) -> Result<()> {
     let own =
         std::env::current_exe().map_err(|error| Error::failed(format!("this program's own path cannot be found: {error}")))?;
     let own = own.display().to_string();
@@ -119,7 +120,7 @@ fn populate(sandbox: &Sandbox, servers: u16, network: NetworkType, ipv6: bool) -
     let ipv6 = if ipv6 { " --ipv6" } else { "" };
     let found = format!("{own} up -d --name s1 --cluster sandbox --advertise 10.200.0.1 --network {network}{ipv6}");
     let first = start(sandbox, "s1", words(&found))?;
-    finish("s1", first)?;
+    wait_for_success("s1", first)?;
     let client = Client::unix(sandbox.socket("s1"));
     let token: Token = block_on(client.send(http::Method::POST, path::TOKENS, &serde_json::json!({ "uses": servers })))?;
     let token = token.token.unwrap_or_default();
@@ -131,9 +132,9 @@ fn populate(sandbox: &Sandbox, servers: u16, network: NetworkType, ipv6: bool) -
         })
         .collect::<Result<_>>()?;
     for (server, child) in joining {
-        finish(&server, child)?;
+        wait_for_success(&server, child)?;
     }
-    block_on(ready(&client, servers))
+    block_on(wait_until_alive(&client, servers))
 }
 
 fn start(sandbox: &Sandbox, server: &str, argv: Vec<OsString>) -> Result<Child> {
@@ -142,7 +143,7 @@ fn start(sandbox: &Sandbox, server: &str, argv: Vec<OsString>) -> Result<Child> 
     command.spawn().map_err(|error| Error::failed(format!("{server} cannot be started: {error}")))
 }
 
-fn finish(server: &str, child: Child) -> Result<()> {
+fn wait_for_success(server: &str, child: Child) -> Result<()> {
     let output = child.wait_with_output().map_err(|error| Error::failed(format!("{server} was lost: {error}")))?;
     if output.status.success() {
         return Ok(());
@@ -153,7 +154,7 @@ fn finish(server: &str, child: Child) -> Result<()> {
     Err(error)
 }
 
-async fn ready(client: &Client, servers: u16) -> Result<()> {
+async fn wait_until_alive(client: &Client, servers: u16) -> Result<()> {
     let started = base::env::instant();
     loop {
         let all: Vec<ServerView> = client.get(path::SERVERS).await?;
@@ -161,25 +162,25 @@ async fn ready(client: &Client, servers: u16) -> Result<()> {
         if there >= usize::from(servers) {
             return Ok(());
         }
-        if started.elapsed() > READY {
+        if started.elapsed() > READY_TIMEOUT {
             return Err(Error::failed(format!("only {there} of {servers} servers came up")));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Powers a server on; one that is up, but whose daemon is gone, gets a new daemon.
-fn switch_on(sandbox: &Sandbox, server: &str) -> Result<(), SandboxError> {
-    let lock = sandbox.server_dir(server).join("lib").join(daemon::LOCK);
+fn power_on(sandbox: &Sandbox, server: &str) -> Result<(), SandboxError> {
+    let lock = sandbox.server_dir(server).join("lib").join(daemon::LOCK_FILE);
     match sandbox.start(server) {
-        Err(SandboxError::On(_)) if daemon::holder(&lock).is_none() => sandbox.boot(server),
+        Err(SandboxError::On(_)) if daemon::lock_owner(&lock).is_none() => sandbox.boot(server),
         other => other,
     }
 }
 
 fn down(name: &str) -> Result<()> {
     open(name)?.down().map_err(failed)?;
-    say(&format!("sandbox {name} is gone"));
+    print_progress(&format!("sandbox {name} is gone"));
     Ok(())
 }
 
@@ -187,7 +188,7 @@ fn list(json: bool) -> Result<()> {
     let all = Sandbox::list(Path::new(path::SANDBOX_DIR)).map_err(failed)?;
     if json {
         let text = serde_json::to_string_pretty(&all).map_err(|error| Error::failed(error.to_string()))?;
-        return show(&format!("{text}\n"));
+        return print_output(&format!("{text}\n"));
     }
     let mut table = vec![format!("{:<12}{:<8}{:<8}{:<14}PID\n", "SANDBOX", "SERVER", "STATE", "ADDRESS")];
     for sandbox in all {
@@ -203,7 +204,7 @@ fn list(json: bool) -> Result<()> {
             table.push(format!("{name:<12}broken: {why}; remove it: roost sandbox down --name {name}\n"));
         }
     }
-    show(&table.concat())
+    print_output(&table.concat())
 }
 
 /// Becomes the command in the server; returns only when that fails.
@@ -212,7 +213,7 @@ fn enter(sandbox: &str, server: &str, command: Vec<String>) -> Result<u8> {
     if argv.is_empty() {
         argv.push(std::env::var_os("SHELL").unwrap_or_else(|| OsString::from("/bin/sh")));
     }
-    let mut command = meant(sandbox)?.command(server, &argv).map_err(failed)?;
+    let mut command = open_or_only(sandbox)?.command(server, &argv).map_err(failed)?;
     // That path leads nowhere inside, where the server's own socket is the right one.
     if std::env::var_os("ROOST_SOCKET").is_some_and(|socket| std::path::Path::new(&socket).starts_with(api::path::SANDBOX_DIR)) {
         command.env_remove("ROOST_SOCKET");

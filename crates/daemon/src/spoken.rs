@@ -8,14 +8,14 @@ use std::{
 };
 
 /// Lines that the disk did not take since it took one.
-static MISSING: AtomicU64 = AtomicU64::new(0);
+static DROPPED_LINES: AtomicU64 = AtomicU64::new(0);
 
 /// A writer for one line, which never fails.
-pub struct Spoken;
+pub struct LogWriter;
 
-impl Write for Spoken {
+impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        say(&mut io::stderr().lock(), line, &MISSING);
+        write_line(&mut io::stderr().lock(), line, &DROPPED_LINES);
         Ok(line.len())
     }
 
@@ -24,15 +24,15 @@ impl Write for Spoken {
     }
 }
 
-fn say(to: &mut impl Write, line: &[u8], missing: &AtomicU64) {
-    let before = missing.swap(0, Ordering::Relaxed);
+fn write_line(to: &mut impl Write, line: &[u8], dropped: &AtomicU64) {
+    let before = dropped.swap(0, Ordering::Relaxed);
     let mut said = Ok(());
     if before > 0 {
         // Of the line that was cut off a part may be there.
         said = writeln!(to, "\n{before} lines are missing here: the disk took nothing");
     }
     if said.and_then(|()| to.write_all(line)).is_err() {
-        missing.fetch_add(before + 1, Ordering::Relaxed);
+        dropped.fetch_add(before + 1, Ordering::Relaxed);
     }
 }
 
@@ -58,14 +58,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_full_disk_did_not_take_is_counted_and_said_when_there_is_room() {
+    fn dropped_lines_are_counted_and_reported_when_space_is_free_again() {
         let (mut disk, missing) = (Disk(Vec::new(), 8), AtomicU64::new(0));
         for line in ["one\n", "two\n", "three\n", "four\n"] {
-            say(&mut disk, line.as_bytes(), &missing);
+            write_line(&mut disk, line.as_bytes(), &missing);
         }
         assert_eq!(missing.load(Ordering::Relaxed), 2);
         disk.1 = 1000;
-        say(&mut disk, b"five\n", &missing);
+        write_line(&mut disk, b"five\n", &missing);
         assert_eq!(String::from_utf8(disk.0).unwrap(), "one\ntwo\n\n2 lines are missing here: the disk took nothing\nfive\n");
     }
 }

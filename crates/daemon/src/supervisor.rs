@@ -30,22 +30,22 @@ use std::{
 };
 
 /// The first pause before a dead child is started again.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const MIN_RESTART_DELAY: Duration = Duration::from_millis(20);
 /// The longest such pause.
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(2);
 /// A child that lived this long begins again with the first pause.
-const STEADY: Duration = Duration::from_secs(10);
+const STABLE_RUN_TIME: Duration = Duration::from_secs(10);
 /// How long children may take to end before they are killed.
 const GRACE: Duration = Duration::from_secs(10);
 /// How long killed children may take to be gone.
-const DEATH: Duration = Duration::from_secs(5);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A log longer than this, in bytes, is put aside. One old one is kept.
-const LOG_MAX: u64 = 10 * 1024 * 1024;
+const MAX_LOG_BYTES: u64 = 10 * 1024 * 1024;
 /// What the C library may keep of memory that a child has given back. By default each thread has a heap and a store of its own, for
 /// blocks of up to 1 KiB; an agent has some twenty threads that do this today and that tomorrow, and would fill all of these for days.
-const HEAPS: (&str, &str) = ("GLIBC_TUNABLES", "glibc.malloc.arena_max=2:glibc.malloc.tcache_max=256");
+const MALLOC_TUNABLES: (&str, &str) = ("GLIBC_TUNABLES", "glibc.malloc.arena_max=2:glibc.malloc.tcache_max=256");
 /// How often logs are measured.
-const MEASURE: Duration = Duration::from_secs(60);
+const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A process to keep alive.
 #[derive(Clone, Debug)]
@@ -75,7 +75,7 @@ pub enum SupervisorError {
     Wait(#[from] nix::Error),
     /// Even SIGKILL did not end it.
     #[error("{0} does not end")]
-    Stays(&'static str),
+    Unkillable(&'static str),
 }
 
 /// Runs the children until SIGTERM or SIGINT, starting again each that ends; then ends them all: SIGTERM, ten seconds, SIGKILL.
@@ -96,7 +96,7 @@ pub fn supervise(children: Vec<Child>, log_dir: &Path) -> Result<(), SupervisorE
     let signals = SignalFd::with_flags(&stop, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
     let mut slots: Vec<Slot> = children.into_iter().map(|child| Slot::new(child, log_dir)).collect();
     let ran = run(&mut slots, &signals);
-    ran.and(end(&mut slots))
+    ran.and(stop_all(&mut slots))
 }
 
 /// Until told to stop.
@@ -104,26 +104,26 @@ fn run(slots: &mut [Slot], signals: &SignalFd) -> Result<(), SupervisorError> {
     let mut measured = base::env::instant();
     loop {
         let now = base::env::instant();
-        slots.iter_mut().for_each(|slot| slot.look(now));
-        if now.duration_since(measured) >= MEASURE {
-            slots.iter().for_each(|slot| put_aside(&slot.log));
+        slots.iter_mut().for_each(|slot| slot.poll(now));
+        if now.duration_since(measured) >= LOG_CHECK_INTERVAL {
+            slots.iter().for_each(|slot| rotate_log(&slot.log));
             measured = now;
         }
-        reap_strays(slots)?;
-        if wait(slots, Some(signals), pause(slots, now))? && signals.read_signal()?.is_some() {
+        reap_orphans(slots)?;
+        if wait(slots, Some(signals), next_wakeup(slots, now))? && signals.read_signal()?.is_some() {
             return Ok(());
         }
     }
 }
 
 /// How long nothing has to be done.
-fn pause(slots: &[Slot], now: Instant) -> Duration {
+fn next_wakeup(slots: &[Slot], now: Instant) -> Duration {
     let next = slots.iter().filter_map(|slot| match slot.state {
         State::Waiting(until) => Some(until.saturating_duration_since(now)),
         State::Running(_) => None,
     });
     // Poll counts whole milliseconds: rounded up, so as not to look too early again and again.
-    next.min().map_or(MEASURE, |next| next.min(MEASURE) + Duration::from_millis(1))
+    next.min().map_or(LOG_CHECK_INTERVAL, |next| next.min(LOG_CHECK_INTERVAL) + Duration::from_millis(1))
 }
 
 /// Waits for the end of a child, or a signal; whether it was a signal.
@@ -142,7 +142,7 @@ fn wait(slots: &[Slot], signals: Option<&SignalFd>, limit: Duration) -> Result<b
 }
 
 /// As the first process of a container everybody's orphans are ours, to be reaped only.
-fn reap_strays(slots: &mut [Slot]) -> Result<(), SupervisorError> {
+fn reap_orphans(slots: &mut [Slot]) -> Result<(), SupervisorError> {
     if std::process::id() != 1 {
         return Ok(());
     }
@@ -151,7 +151,7 @@ fn reap_strays(slots: &mut [Slot]) -> Result<(), SupervisorError> {
             Ok(WaitStatus::StillAlive) | Err(nix::Error::ECHILD) => return Ok(()),
             Ok(status) => {
                 let own = slots.iter_mut().find(|slot| slot.pid().is_some() && slot.pid() == status.pid());
-                own.into_iter().for_each(|slot| slot.died(&reaped(status), base::env::instant()));
+                own.into_iter().for_each(|slot| slot.on_exit(&describe_wait_status(status), base::env::instant()));
             }
             Err(nix::Error::EINTR) => {}
             Err(error) => return Err(error.into()),
@@ -160,8 +160,8 @@ fn reap_strays(slots: &mut [Slot]) -> Result<(), SupervisorError> {
 }
 
 /// Ends all that run: asks, waits, kills.
-fn end(slots: &mut [Slot]) -> Result<(), SupervisorError> {
-    for (signal, limit) in [(Signal::SIGTERM, GRACE), (Signal::SIGKILL, DEATH)] {
+fn stop_all(slots: &mut [Slot]) -> Result<(), SupervisorError> {
+    for (signal, limit) in [(Signal::SIGTERM, GRACE), (Signal::SIGKILL, KILL_TIMEOUT)] {
         for pid in slots.iter().filter_map(Slot::pid) {
             // One that ended meanwhile is not yet reaped, so the number still means it.
             let _ = kill(pid, signal);
@@ -172,7 +172,7 @@ fn end(slots: &mut [Slot]) -> Result<(), SupervisorError> {
         }
     }
     let stays = slots.iter_mut().find_map(|slot| slot.still_runs().then_some(slot.child.name));
-    stays.map_or(Ok(()), |name| Err(SupervisorError::Stays(name)))
+    stays.map_or(Ok(()), |name| Err(SupervisorError::Unkillable(name)))
 }
 
 /// A child and what it has come to.
@@ -199,7 +199,7 @@ struct Running {
 impl Slot {
     fn new(child: Child, log_dir: &Path) -> Self {
         let log = log_dir.join(format!("{}.log", child.name));
-        let backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let backoff = Backoff::new(MIN_RESTART_DELAY, MAX_RESTART_DELAY);
         Self { child, log, backoff, state: State::Waiting(base::env::instant()) }
     }
 
@@ -211,37 +211,37 @@ impl Slot {
     }
 
     /// Notices its end, and starts it when it is time.
-    fn look(&mut self, now: Instant) {
+    fn poll(&mut self, now: Instant) {
         if let State::Running(running) = &mut self.state
-            && let Some(how) = ended(&mut running.process)
+            && let Some(how) = exit_description(&mut running.process)
         {
-            self.died(&how, now);
+            self.on_exit(&how, now);
         }
         if let State::Waiting(until) = self.state
             && until <= now
         {
             match self.start(now) {
                 Ok(running) => self.state = State::Running(running),
-                Err(error) => self.failed(&error, now),
+                Err(error) => self.on_start_error(&error, now),
             }
         }
     }
 
-    fn died(&mut self, how: &str, now: Instant) {
+    fn on_exit(&mut self, how: &str, now: Instant) {
         if let State::Running(running) = &self.state
-            && now.duration_since(running.since) >= STEADY
+            && now.duration_since(running.since) >= STABLE_RUN_TIME
         {
             self.backoff.reset();
         }
-        self.again(how, now);
+        self.schedule_restart(how, now);
     }
 
-    fn failed(&mut self, error: &io::Error, now: Instant) {
-        self.again(&format!("cannot be started: {error}"), now);
+    fn on_start_error(&mut self, error: &io::Error, now: Instant) {
+        self.schedule_restart(&format!("cannot be started: {error}"), now);
     }
 
-    fn again(&mut self, why: &str, now: Instant) {
-        let pause = self.backoff.pause();
+    fn schedule_restart(&mut self, why: &str, now: Instant) {
+        let pause = self.backoff.next_delay();
         tracing::warn!(child = self.child.name, why, pause_ms = pause.as_millis(), "child ended: starting it again");
         self.state = State::Waiting(now + pause);
     }
@@ -250,7 +250,7 @@ impl Slot {
     fn still_runs(&mut self) -> bool {
         let now = base::env::instant();
         if let State::Running(running) = &mut self.state
-            && let Some(how) = ended(&mut running.process)
+            && let Some(how) = exit_description(&mut running.process)
         {
             tracing::info!(child = self.child.name, how, "child ended");
             self.state = State::Waiting(now);
@@ -259,7 +259,7 @@ impl Slot {
     }
 
     fn start(&self, now: Instant) -> io::Result<Running> {
-        put_aside(&self.log);
+        rotate_log(&self.log);
         // On a disk that has not even room for a name it runs all the same, and says nothing.
         let log = File::options().create(true).append(true).mode(0o600).open(&self.log);
         let log = log.or_else(|_| File::options().write(true).open("/dev/null"))?;
@@ -267,15 +267,15 @@ impl Slot {
         let mut command = Command::new(program);
         // A group of its own, so that Ctrl-C reaches only the supervisor, which then ends everybody in order.
         command.args(args).process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        command.env(HEAPS.0, HEAPS.1);
+        command.env(MALLOC_TUNABLES.0, MALLOC_TUNABLES.1);
         for variable in crate::notify::VARIABLES {
             command.env_remove(variable);
         }
         let parent = Pid::this();
         // SAFETY: only system calls that are allowed between fork and exec.
-        unsafe { command.pre_exec(move || tie_to(parent)) };
+        unsafe { command.pre_exec(move || die_with_parent(parent)) };
         let mut process = command.spawn()?;
-        match open_handle(process.id()) {
+        match open_pidfd(process.id()) {
             Ok(handle) => Ok(Running { process, handle, since: now }),
             Err(error) => {
                 process.kill().and_then(|()| process.wait())?;
@@ -286,7 +286,7 @@ impl Slot {
 }
 
 /// How it ended, if it has. That somebody else has reaped it means so, too.
-fn ended(process: &mut std::process::Child) -> Option<String> {
+fn exit_description(process: &mut std::process::Child) -> Option<String> {
     match process.try_wait() {
         Ok(status) => status.map(|status| status.to_string()),
         Err(error) => Some(error.to_string()),
@@ -294,7 +294,7 @@ fn ended(process: &mut std::process::Child) -> Option<String> {
 }
 
 /// Describes the end of a child that `waitpid` reported, in the words of [`ended`].
-fn reaped(status: WaitStatus) -> String {
+fn describe_wait_status(status: WaitStatus) -> String {
     match status {
         WaitStatus::Signaled(_, signal, _) => format!("signal: {} ({signal})", signal as i32),
         WaitStatus::Exited(_, code) => format!("exit status: {code}"),
@@ -303,7 +303,7 @@ fn reaped(status: WaitStatus) -> String {
 }
 
 /// In the child: die with the parent, which may have died before this was said; and take signals again.
-fn tie_to(parent: Pid) -> io::Result<()> {
+fn die_with_parent(parent: Pid) -> io::Result<()> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     if getppid() != parent {
         return Err(nix::Error::ESRCH.into());
@@ -311,7 +311,7 @@ fn tie_to(parent: Pid) -> io::Result<()> {
     SigSet::empty().thread_set_mask().map_err(Into::into)
 }
 
-fn open_handle(pid: u32) -> io::Result<OwnedFd> {
+fn open_pidfd(pid: u32) -> io::Result<OwnedFd> {
     // SAFETY: pidfd_open(2) takes two numbers and gives a new descriptor or -1.
     let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
     match i32::try_from(fd) {
@@ -323,8 +323,8 @@ fn open_handle(pid: u32) -> io::Result<OwnedFd> {
 
 /// Copies a log that has grown too long to `<log>.1` and empties it: whoever writes to its end goes on at the beginning. Without room
 /// for the copy it is emptied all the same.
-fn put_aside(log: &Path) {
-    if !fs::metadata(log).is_ok_and(|meta| meta.len() > LOG_MAX) {
+fn rotate_log(log: &Path) {
+    if !fs::metadata(log).is_ok_and(|meta| meta.len() > MAX_LOG_BYTES) {
         return;
     }
     let old = log.with_extension("log.1");

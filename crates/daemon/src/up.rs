@@ -3,7 +3,7 @@
 use crate::{
     Up,
     config::{self, Config},
-    daemon, machine, manager, say,
+    daemon, machine, manager, print_progress,
 };
 use api::{
     Error, Kind, Name, Result, Timestamp, path,
@@ -26,11 +26,11 @@ use wire::{
 };
 
 /// How long a server's certificate is good for.
-pub const CERTIFICATE: Duration = Duration::from_secs(365 * 24 * 3600);
+pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 /// How long the daemon may take to answer.
-const START: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time between two looks whether it answers.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Sets the VXLAN identifier apart from those people choose by hand, which tend to be small.
 const VNI: u32 = 0x52_53;
 
@@ -38,19 +38,19 @@ const VNI: u32 = 0x52_53;
 pub fn run(request: Up) -> Result<u8> {
     let config = match config::load()? {
         Some(config) => config,
-        None => found(&request)?,
+        None => create_cluster(&request)?,
     };
-    if daemon::running().is_some() {
-        say(&format!("{} is up already", config.name));
+    if daemon::running_pid().is_some() {
+        print_progress(&format!("{} is up already", config.name));
         return Ok(0);
     }
     if !request.detach {
         daemon::run()?;
         return Ok(0);
     }
-    start()?;
-    let server = block_on(wait(&config))?;
-    say(&format!(
+    start_daemon()?;
+    let server = block_on(wait_until_alive(&config))?;
+    print_progress(&format!(
         "cluster \"{}\" is up   manager and agent on {} ({}), state in {}",
         request.cluster,
         config.name,
@@ -70,25 +70,25 @@ pub fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
 
 /// Founds the cluster: keys, identity, the store's first commit, and last the file that makes this machine a server. Whatever a
 /// failed or interrupted attempt left is put aside by beginning again from nothing.
-fn found(request: &Up) -> Result<Config> {
+fn create_cluster(request: &Up) -> Result<Config> {
     let name = request.name.clone().map_or_else(machine::host_name, Ok)?;
     let address = request.advertise.unwrap_or_else(machine::own_address);
-    let (cluster, server) = specs(request, &name, address)?;
+    let (cluster, server) = initial_specs(request, &name, address)?;
     let _ = fs::remove_file(manager::store_file());
-    config::directory(Path::new(path::STATE_DIR))?;
+    config::create_private_dir(Path::new(path::STATE_DIR))?;
     let authority = Authority::create(request.cluster.as_str())?;
     manager::save_authority(&authority)?;
-    let identity = authority.issue(&Subject::Server(name.clone()), CERTIFICATE, &[address])?;
-    identity.save(&config::identity())?;
+    let identity = authority.issue(&Subject::Server(name.clone()), CERTIFICATE_LIFETIME, &[address])?;
+    identity.save(&config::identity_path())?;
     let server = ServerSpec { key_fingerprint: identity.fingerprint()?, ..server };
     let opened = Embedded::open(&manager::store_file());
     let store = opened.map_err(|error| Error::from_chain(Kind::Failed, "the cluster's store cannot be made", &error))?;
-    block_on(control::found::found(&store, &cluster, &server))?;
+    block_on(control::found::create_cluster(&store, &cluster, &server))?;
     let config = Config {
         format: api::FORMAT_VERSION,
         name,
         address,
-        translated: !::agent::is_own(address),
+        translated: !::agent::is_local_address(address),
         manager: true,
         control: SocketAddr::new(address, path::MANAGER_PORT),
         domain: cluster.domain,
@@ -98,7 +98,7 @@ fn found(request: &Up) -> Result<Config> {
 }
 
 /// The default range is also the default of many clouds' private networks. Containers would take the addresses of other machines.
-fn apart(range: ipnet::Ipv4Net, address: IpAddr) -> Result<()> {
+fn require_outside_range(range: ipnet::Ipv4Net, address: IpAddr) -> Result<()> {
     if !ipnet::IpNet::V4(range).contains(&address) {
         return Ok(());
     }
@@ -107,7 +107,7 @@ fn apart(range: ipnet::Ipv4Net, address: IpAddr) -> Result<()> {
     Err(error.hint(format!("choose a range that your network does not use, for example --range {other}")))
 }
 
-fn specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, ServerSpec)> {
+fn initial_specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, ServerSpec)> {
     let range: ipnet::Ipv4Net = request
         .range
         .parse()
@@ -119,8 +119,8 @@ fn specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, Ser
             range.prefix_len() + 1
         )));
     }
-    api::noun::network::reserved(range).map_or(Ok(()), |why| Err(Error::usage(why)))?;
-    apart(range, address)?;
+    api::noun::network::reserved_range_error(range).map_or(Ok(()), |why| Err(Error::usage(why)))?;
+    require_outside_range(range, address)?;
     if request.domain.is_empty() || request.domain.split('.').any(|label| Name::parse("domain", label).is_err()) {
         return Err(Error::usage(format!("{:?} is not a domain: use labels of a-z, 0-9 and -, as in internal", request.domain)));
     }
@@ -158,20 +158,20 @@ fn specs(request: &Up, name: &Name, address: IpAddr) -> Result<(ClusterSpec, Ser
 }
 
 /// Where `make install` and `server add` put the unit, and where the Debian package does.
-const UNITS: [&str; 2] = ["/etc/systemd/system/roost.service", "/usr/lib/systemd/system/roost.service"];
+const UNIT_PATHS: [&str; 2] = ["/etc/systemd/system/roost.service", "/usr/lib/systemd/system/roost.service"];
 
 /// Starts the daemon in the background: by systemd where it runs and knows us, else by ourselves.
-pub fn start() -> Result<()> {
-    if Path::new("/run/systemd/system").exists() && UNITS.iter().any(|unit| Path::new(unit).exists()) {
+pub fn start_daemon() -> Result<()> {
+    if Path::new("/run/systemd/system").exists() && UNIT_PATHS.iter().any(|unit| Path::new(unit).exists()) {
         let status = Command::new("systemctl").args(["enable", "--now", "--quiet", "roost"]).status();
         return match status {
             Ok(status) if status.success() => Ok(()),
             _ => Err(Error::failed("systemd could not start Roost").hint("journalctl -u roost")),
         };
     }
-    config::directory(Path::new(path::RUN_DIR))?;
-    config::directory(&config::state("log"))?;
-    let log = File::options().create(true).append(true).mode(0o600).open(config::state("log/daemon.log"));
+    config::create_private_dir(Path::new(path::RUN_DIR))?;
+    config::create_private_dir(&config::state_path("log"))?;
+    let log = File::options().create(true).append(true).mode(0o600).open(config::state_path("log/daemon.log"));
     let log = log.map_err(|error| Error::failed(format!("cannot write the daemon's log: {error}")))?;
     let own =
         std::env::current_exe().map_err(|error| Error::failed(format!("this program's own path cannot be found: {error}")))?;
@@ -183,25 +183,25 @@ pub fn start() -> Result<()> {
 }
 
 /// Waits until the control plane answers and this server is there.
-pub async fn wait(config: &Config) -> Result<ServerView> {
+pub async fn wait_until_alive(config: &Config) -> Result<ServerView> {
     let client = Client::unix(path::SOCKET);
     let started = base::env::instant();
     loop {
         let answer: Result<ServerView> = client.get(&format!("{}/{}", path::SERVERS, config.name)).await;
         match answer {
             Ok(server) if server.liveness == Liveness::Alive => return Ok(server),
-            answer if started.elapsed() > START => return Err(late(answer.err())),
-            _ => tokio::time::sleep(LOOK).await,
+            answer if started.elapsed() > START_TIMEOUT => return Err(start_timeout_error(answer.err())),
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
 
 /// What the daemon said last, for an error that explains itself.
-fn late(cause: Option<Error>) -> Error {
-    let mut error = Error::new(Kind::Unreachable, format!("Roost did not come up within {} s", START.as_secs()));
+fn start_timeout_error(cause: Option<Error>) -> Error {
+    let mut error = Error::new(Kind::Unreachable, format!("Roost did not come up within {} s", START_TIMEOUT.as_secs()));
     error.details.extend(cause.map(|cause| cause.message));
     for part in ["daemon", "manager", "agent"] {
-        let text = fs::read_to_string(config::state(&format!("log/{part}.log"))).unwrap_or_default();
+        let text = fs::read_to_string(config::state_path(&format!("log/{part}.log"))).unwrap_or_default();
         error.details.extend(text.lines().rev().take(3).map(|line| format!("{part}: {line}")));
     }
     error.hint(format!("logs are in {}/log", path::STATE_DIR))

@@ -1,6 +1,6 @@
 //! What can be asked of the one true state, and what it says.
 
-use crate::entry::{Check, Fired, Node, Pair, Service, Session, Stamp, Status};
+use crate::entry::{Check, Node, Pair, Service, Session, Stamp, Status, UserEvent};
 use api::Error;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ pub enum Command {
     /// Make something known.
     Register(Registration),
     /// Make it known no more.
-    Deregister(Withdrawal),
+    Deregister(Deregistration),
     /// Say how something is.
     Report(Report),
     /// Do something to a key.
@@ -27,7 +27,7 @@ pub enum Command {
     /// Keep the session with this id for another while.
     RenewSession(String),
     /// Call something out.
-    Fire(Fired),
+    Fire(UserEvent),
 }
 
 /// A node, with a service and checks, all or none.
@@ -51,7 +51,7 @@ pub struct Registration {
 /// What goes: a check, else a service with its checks, else the whole node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryWithdrawal")]
-pub struct Withdrawal {
+pub struct Deregistration {
     /// The node.
     pub node: String,
     /// Only this service of it.
@@ -143,7 +143,7 @@ pub enum Answer {
     /// Whether it was done: another was quicker, or holds the key.
     Written(bool),
     /// The keys that a transaction read or wrote.
-    Pairs(Vec<FoundPair>),
+    Pairs(Vec<KeyResult>),
     /// Why a transaction was not done.
     Errors(Vec<TransactionError>),
 }
@@ -151,7 +151,7 @@ pub enum Answer {
 /// A key as a transaction found or left it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryFoundPair")]
-pub struct FoundPair {
+pub struct KeyResult {
     /// The key.
     pub key: String,
     /// Its value, and who holds it.
@@ -173,7 +173,7 @@ pub struct TransactionError {
 /// An answer, and the index at which it is true.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryAnswered")]
-pub struct Answered {
+pub struct IndexedAnswer {
     /// Whoever has seen this index sees what was done.
     pub index: u64,
     /// What came of it.
@@ -186,12 +186,12 @@ pub struct Answered {
 #[schemars(rename = "DiscoveryOutcome")]
 pub enum Outcome {
     /// It was decided, and is on the disk.
-    Answered(Answered),
+    Answered(IndexedAnswer),
     /// Nothing has changed.
     Refused(Error),
 }
 
-impl From<Outcome> for Result<Answered, Error> {
+impl From<Outcome> for Result<IndexedAnswer, Error> {
     fn from(outcome: Outcome) -> Self {
         match outcome {
             Outcome::Answered(answered) => Ok(answered),

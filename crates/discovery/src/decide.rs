@@ -38,36 +38,36 @@ impl State {
     pub fn decide(&self, command: &Command, now: u64) -> Result<Decision> {
         let decision = match command {
             Command::Register(wish) => self.register(wish, now).map(|changes| Decision::done(self.touch_checks(changes))),
-            Command::Deregister(wish) => self.withdraw(wish).map(Decision::done),
+            Command::Deregister(wish) => self.deregister(wish).map(Decision::done),
             Command::Report(report) => self.report(report, now).map(Decision::done),
-            Command::Key(wish) => self.key(wish, now),
+            Command::Key(wish) => self.decide_key(wish, now),
             Command::Transaction(wishes) => self.transaction(wishes, now),
             Command::CreateSession(session) => self.create_session(session, now).map(Decision::done),
             Command::DestroySession(id) => Ok(Decision::done(self.end_session(id, now))),
             Command::RenewSession(id) => self.renew_session(id, now).map(Decision::done),
             Command::Fire(fired) => self.fire(fired).map(Decision::done),
         }?;
-        Ok(Decision { changes: self.consequences(decision.changes, now), answer: decision.answer })
+        Ok(Decision { changes: self.with_session_invalidation(decision.changes, now), answer: decision.answer })
     }
 
     /// What happens by itself at this time: reports that did not come, sessions that nobody renewed, locks that may be taken again.
-    pub fn due(&self, now: u64) -> Vec<Change> {
+    pub fn expire_deadlines(&self, now: u64) -> Vec<Change> {
         let due = self.deadlines.iter().filter(|(_, at)| at.value <= now);
         let changes = due.flat_map(|(name, _)| {
             let mut changes = vec![Change::delete(format!("deadline/{name}"))];
             match name.split_once('/') {
-                Some(("ttl", check)) => changes.extend(self.unreported(check, now)),
-                Some(("withdraw", check)) => changes.extend(self.given_up(check)),
+                Some(("ttl", check)) => changes.extend(self.expire_ttl(check, now)),
+                Some(("withdraw", check)) => changes.extend(self.deregister_critical_service(check)),
                 Some(("session", id)) => changes.extend(self.end_session(id, now)),
                 _ => {}
             }
             changes
         });
-        self.consequences(changes.collect(), now)
+        self.with_session_invalidation(changes.collect(), now)
     }
 
     /// After a time in which nobody could report or renew, all are given their whole time again.
-    pub fn renewed(&self, now: u64) -> Vec<Change> {
+    pub fn extend_deadlines(&self, now: u64) -> Vec<Change> {
         let whole = |name: &str| match name.split_once('/')? {
             ("ttl", check) => self.checks.get(check).map(|check| check.ttl),
             ("session", id) => self.sessions.get(id).map(|session| session.lifetime()),
@@ -83,7 +83,7 @@ impl State {
     /// What has to change so that the cluster's own entries are these and no others.
     pub fn derive(&self, entries: Vec<Entry>, now: u64) -> Vec<Change> {
         let wanted: BTreeMap<String, Entry> =
-            entries.into_iter().filter_map(|entry| Some((entry.key()?, owned(entry)))).collect();
+            entries.into_iter().filter_map(|entry| Some((entry.key()?, mark_derived(entry)))).collect();
         let gone = self.derived().filter(|key| !wanted.contains_key(key)).map(Change::delete);
         let mut changes: Vec<_> = gone.collect();
         let is_other = |key: &str, entry: &Entry| self.entry(key).and_then(|there| there.entry).as_ref() != Some(entry);
@@ -91,32 +91,32 @@ impl State {
         // Nodes before what is on them.
         let (nodes, rest): (Vec<_>, Vec<_>) = fresh.partition(|(key, _)| key.starts_with("node/"));
         changes.extend(nodes.into_iter().chain(rest).map(|(key, entry)| Change::put(key, entry)));
-        self.end_unsound_sessions(self.touch_checks(changes), now, |_| true)
+        self.end_invalid_sessions(self.touch_checks(changes), now, |_| true)
     }
 
     /// Adds the end of the sessions whose node or check these changes remove or make critical.
     ///
     /// Derived nodes and checks are not stored, so they are absent after a restart of the manager. Sessions that depend on them
     /// keep their locks until [`Self::derive`] has said whether they still exist.
-    fn consequences(&self, changes: Vec<Change>, now: u64) -> Vec<Change> {
-        self.end_unsound_sessions(changes, now, |session| self.is_sound(session))
+    fn with_session_invalidation(&self, changes: Vec<Change>, now: u64) -> Vec<Change> {
+        self.end_invalid_sessions(changes, now, |session| self.is_session_valid(session))
     }
 
     /// Adds the end of each candidate session that has no node or a critical check after these changes.
-    fn end_unsound_sessions(&self, mut changes: Vec<Change>, now: u64, is_candidate: impl Fn(&Session) -> bool) -> Vec<Change> {
+    fn end_invalid_sessions(&self, mut changes: Vec<Change>, now: u64, is_candidate: impl Fn(&Session) -> bool) -> Vec<Change> {
         let concerns = |change: &Change| change.key.starts_with("node/") || change.key.starts_with("check/");
         if self.sessions.is_empty() || !changes.iter().any(concerns) {
             return changes;
         }
         let mut next = self.clone();
         next.apply(self.index() + 1, &changes);
-        let ended = next.sessions.iter().filter(|(_, session)| !next.is_sound(session) && is_candidate(session));
+        let ended = next.sessions.iter().filter(|(_, session)| !next.is_session_valid(session) && is_candidate(session));
         changes.extend(ended.flat_map(|(id, _)| next.end_session(id, now)));
         changes
     }
 
-    fn fire(&self, fired: &crate::entry::Fired) -> Result<Vec<Change>> {
-        is_name("event", &fired.name)?;
+    fn fire(&self, fired: &crate::entry::UserEvent) -> Result<Vec<Change>> {
+        validate_name("event", &fired.name)?;
         let key = |index: u64| format!("event/{index:016}");
         let old = self.events.keys().take((self.events.len() + 1).saturating_sub(EVENTS_MAX));
         let gone = old.map(|name| Change::delete(format!("event/{name}")));
@@ -125,7 +125,7 @@ impl State {
 }
 
 /// As an entry of the cluster's own.
-fn owned(mut entry: Entry) -> Entry {
+fn mark_derived(mut entry: Entry) -> Entry {
     match &mut entry {
         Entry::Node(node) => node.origin = Origin::Cluster,
         Entry::Service(service) => service.origin = Origin::Cluster,
@@ -136,13 +136,13 @@ fn owned(mut entry: Entry) -> Entry {
 }
 
 /// A change, unless all is so already.
-fn unless_same(state: &State, entry: Entry) -> Option<Change> {
+fn put_if_changed(state: &State, entry: Entry) -> Option<Change> {
     let key = entry.key()?;
     let same = state.entry(&key).and_then(|there| there.entry).as_ref() == Some(&entry);
     (!same).then(|| Change::put(key, entry))
 }
 
-fn is_name(what: &str, name: &str) -> Result<()> {
+fn validate_name(what: &str, name: &str) -> Result<()> {
     let wrong = match name {
         "" => "is empty".to_owned(),
         name if name.len() > NAME_MAX => format!("has {} bytes, and at most {NAME_MAX} are possible", name.len()),
@@ -153,8 +153,8 @@ fn is_name(what: &str, name: &str) -> Result<()> {
 }
 
 /// The name of a node is the beginning of keys.
-fn is_node_name(name: &str) -> Result<()> {
-    is_name("node", name)?;
+fn validate_node_name(name: &str) -> Result<()> {
+    validate_name("node", name)?;
     if name.contains('/') {
         return Err(Error::usage(format!("node {name:?} has a slash in its name, which cannot be")));
     }

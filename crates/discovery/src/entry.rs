@@ -35,7 +35,7 @@ pub enum Status {
 
 impl Status {
     /// As it is written in requests and answers.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Passing => "passing",
             Self::Warning => "warning",
@@ -44,8 +44,8 @@ impl Status {
     }
 
     /// The status with this word.
-    pub fn of(word: &str) -> Option<Self> {
-        [Self::Passing, Self::Warning, Self::Critical].into_iter().find(|status| status.word() == word)
+    pub fn parse(word: &str) -> Option<Self> {
+        [Self::Passing, Self::Warning, Self::Critical].into_iter().find(|status| status.as_str() == word)
     }
 }
 
@@ -305,7 +305,7 @@ impl Session {
 /// Something that was called out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "DiscoveryFired")]
-pub struct Fired {
+pub struct UserEvent {
     /// A UUID that whoever called has thought of.
     pub id: String,
     /// What it is about.
@@ -340,7 +340,7 @@ pub enum Entry {
     /// `session/<id>`.
     Session(Session),
     /// `event/<number>`.
-    Fired(Fired),
+    Fired(UserEvent),
     /// `deadline/<of what>`: when something happens by itself, in milliseconds of the cluster's time. Nobody who waits for news is told.
     Deadline(u64),
 }

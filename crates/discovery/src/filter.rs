@@ -5,17 +5,17 @@
 
 mod words;
 
-use api::{Error, Result, error::sentence};
+use api::{Error, Result, error::sanitise_message};
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
-use words::Word;
+use words::Token;
 
 /// Most characters of a filter.
 const LENGTH_MAX: usize = 4096;
 /// Deepest nesting.
 const DEPTH_MAX: usize = 32;
 /// The operators between a selector and a value.
-const VERBS: [&str; 6] = ["==", "!=", "is", "in", "contains", "matches"];
+const OPERATORS: [&str; 6] = ["==", "!=", "is", "in", "contains", "matches"];
 /// Bytes of one compiled regular expression.
 const REGEX_SIZE_MAX: usize = 256 * 1024;
 
@@ -58,8 +58,8 @@ impl Filter {
         if text.len() > LENGTH_MAX {
             return Err(Error::usage(format!("the filter has {} characters, and at most {LENGTH_MAX} are read", text.len())));
         }
-        let mut reader = Reader { words: words::split(text)?, at: 0 };
-        let filter = reader.any(0)?;
+        let mut reader = Parser { tokens: words::tokenise(text)?, position: 0 };
+        let filter = reader.parse_or(0)?;
         match reader.next() {
             None => Ok(filter),
             Some(word) => Err(word.unexpected()),
@@ -67,11 +67,11 @@ impl Filter {
     }
 
     /// Whether it holds for a value.
-    pub fn holds(&self, value: &Value) -> bool {
+    pub fn matches(&self, value: &Value) -> bool {
         match self {
-            Self::All(parts) => parts.iter().all(|part| part.holds(value)),
-            Self::Any(parts) => parts.iter().any(|part| part.holds(value)),
-            Self::Not(part) => !part.holds(value),
+            Self::All(parts) => parts.iter().all(|part| part.matches(value)),
+            Self::Any(parts) => parts.iter().any(|part| part.matches(value)),
+            Self::Not(part) => !part.matches(value),
             Self::Field { path, test, negated } => any_field(Some(value), path, &|found| test.passes(found) != *negated),
         }
     }
@@ -83,7 +83,7 @@ impl Filter {
             Self::All(parts) | Self::Any(parts) => parts.iter().try_for_each(|part| part.validate(sample)),
             Self::Not(part) => part.validate(sample),
             Self::Field { path, test, .. } => match selector_fault(sample, path, test) {
-                Some(why) => Err(Error::usage(sentence(format!("the filter's selector {:?} {why}", path.join("."))))),
+                Some(why) => Err(Error::usage(sanitise_message(format!("the filter's selector {:?} {why}", path.join("."))))),
                 None => Ok(()),
             },
         }
@@ -93,8 +93,8 @@ impl Filter {
 impl Test {
     fn passes(&self, found: Option<&Value>) -> bool {
         match self {
-            Self::Is(wanted) => found.is_some_and(|found| is(found, wanted)),
-            Self::Has(wanted) => found.is_some_and(|found| has(found, wanted)),
+            Self::Is(wanted) => found.is_some_and(|found| equals(found, wanted)),
+            Self::Has(wanted) => found.is_some_and(|found| contains(found, wanted)),
             Self::Matches(regex) => found.and_then(Value::as_str).is_some_and(|text| regex.is_match(text.as_bytes())),
             Self::Empty => found.is_none_or(is_empty),
         }
@@ -126,7 +126,7 @@ fn selector_fault(sample: &Value, path: &[String], test: &Test) -> Option<String
     }
 }
 
-fn is(found: &Value, wanted: &str) -> bool {
+fn equals(found: &Value, wanted: &str) -> bool {
     match found {
         Value::String(text) => text == wanted,
         Value::Number(number) => number.to_string() == wanted,
@@ -135,9 +135,9 @@ fn is(found: &Value, wanted: &str) -> bool {
     }
 }
 
-fn has(found: &Value, wanted: &str) -> bool {
+fn contains(found: &Value, wanted: &str) -> bool {
     match found {
-        Value::Array(elements) => elements.iter().any(|element| is(element, wanted)),
+        Value::Array(elements) => elements.iter().any(|element| equals(element, wanted)),
         Value::Object(fields) => fields.contains_key(wanted),
         Value::String(text) => text.contains(wanted),
         _ => false,
@@ -154,67 +154,67 @@ fn is_empty(found: &Value) -> bool {
     }
 }
 
-struct Reader {
-    words: Vec<Word>,
-    at: usize,
+struct Parser {
+    tokens: Vec<Token>,
+    position: usize,
 }
 
-impl Reader {
-    fn next(&mut self) -> Option<Word> {
-        self.at += 1;
-        self.words.get(self.at - 1).cloned()
+impl Parser {
+    fn next(&mut self) -> Option<Token> {
+        self.position += 1;
+        self.tokens.get(self.position - 1).cloned()
     }
 
     /// Goes on behind this word, if it is the next.
-    fn takes(&mut self, word: &str) -> bool {
-        let is = matches!(self.words.get(self.at), Some(Word::Plain(next)) if next == word);
-        self.at += usize::from(is);
+    fn consume(&mut self, word: &str) -> bool {
+        let is = matches!(self.tokens.get(self.position), Some(Token::Plain(next)) if next == word);
+        self.position += usize::from(is);
         is
     }
 
-    fn any(&mut self, depth: usize) -> Result<Filter> {
-        let mut parts = vec![self.all(depth)?];
-        while self.takes("or") {
-            parts.push(self.all(depth)?);
+    fn parse_or(&mut self, depth: usize) -> Result<Filter> {
+        let mut parts = vec![self.parse_and(depth)?];
+        while self.consume("or") {
+            parts.push(self.parse_and(depth)?);
         }
         Ok(Filter::Any(parts))
     }
 
-    fn all(&mut self, depth: usize) -> Result<Filter> {
-        let mut parts = vec![self.one(depth)?];
-        while self.takes("and") {
-            parts.push(self.one(depth)?);
+    fn parse_and(&mut self, depth: usize) -> Result<Filter> {
+        let mut parts = vec![self.parse_term(depth)?];
+        while self.consume("and") {
+            parts.push(self.parse_term(depth)?);
         }
         Ok(Filter::All(parts))
     }
 
-    fn one(&mut self, depth: usize) -> Result<Filter> {
+    fn parse_term(&mut self, depth: usize) -> Result<Filter> {
         if depth > DEPTH_MAX {
             return Err(Error::usage(format!("the filter is nested deeper than {DEPTH_MAX}")));
         }
-        if self.takes("not") {
-            return Ok(Filter::Not(Box::new(self.one(depth + 1)?)));
+        if self.consume("not") {
+            return Ok(Filter::Not(Box::new(self.parse_term(depth + 1)?)));
         }
-        if self.takes("(") {
-            let inner = self.any(depth + 1)?;
-            return if self.takes(")") { Ok(inner) } else { Err(Error::usage("a parenthesis in the filter is not closed")) };
+        if self.consume("(") {
+            let inner = self.parse_or(depth + 1)?;
+            return if self.consume(")") { Ok(inner) } else { Err(Error::usage("a parenthesis in the filter is not closed")) };
         }
-        self.comparison()
+        self.parse_comparison()
     }
 
     /// A path or a value, what is said of them, and the other of the two.
-    fn comparison(&mut self) -> Result<Filter> {
+    fn parse_comparison(&mut self) -> Result<Filter> {
         let ends = || Error::usage("the filter ends too early");
         let left = self.next().ok_or_else(ends)?;
-        let not = self.takes("not");
+        let not = self.consume("not");
         let verb = match self.next().ok_or_else(ends)? {
-            Word::Plain(verb) if VERBS.contains(&verb.as_str()) => verb,
+            Token::Plain(verb) if OPERATORS.contains(&verb.as_str()) => verb,
             other => return Err(other.unexpected()),
         };
-        let negated = not != (verb == "!=" || verb == "is" && self.takes("not"));
+        let negated = not != (verb == "!=" || verb == "is" && self.consume("not"));
         let right = self.next().ok_or_else(ends)?;
         let (path, test) = match verb.as_str() {
-            "is" if right == Word::Plain("empty".to_owned()) => (left.path(), Test::Empty),
+            "is" if right == Token::Plain("empty".to_owned()) => (left.path(), Test::Empty),
             "is" => return Err(Error::usage("after `is` comes `empty`")),
             "in" => (right.path(), Test::Has(left.text())),
             "contains" => (left.path(), Test::Has(right.text())),
@@ -228,7 +228,9 @@ impl Reader {
 /// Compiles a pattern. Classes such as `\w` cover ASCII, as in Go.
 fn regex(pattern: &str) -> Result<Regex> {
     let regex = RegexBuilder::new(pattern).unicode(false).size_limit(REGEX_SIZE_MAX).build();
-    regex.map_err(|_| Error::usage(sentence(format!("the filter's regular expression {pattern:?} is invalid or too large"))))
+    regex.map_err(|_| {
+        Error::usage(sanitise_message(format!("the filter's regular expression {pattern:?} is invalid or too large")))
+    })
 }
 
 #[cfg(test)]
@@ -237,7 +239,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn usual_filters_hold_or_not() {
+    fn common_filters_evaluate_correctly() {
         let value = json!({
             "Node": {"Node": "n1", "Meta": {"os": "linux", "a.b/c": "d"}},
             "Service": {"Service": "web", "Port": 80, "Tags": ["v1", "eu", "rule=Host(`a`) && H(\"b\")"], "Meta": {}},
@@ -267,7 +269,7 @@ mod tests {
             (r#"Service.Service matches "(?i)^W\w+$" and Node.Node not matches `\d\d`"#, true),
             ("Node.Meta.zone != a", true),
         ] {
-            assert_eq!(Filter::parse(text).unwrap().holds(&value), want, "{text}");
+            assert_eq!(Filter::parse(text).unwrap().matches(&value), want, "{text}");
         }
     }
 
@@ -282,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_said() {
+    fn invalid_filters_are_rejected() {
         for text in
             ["", "a", "a ==", "a == b c", "(a == b", "a is full", "a ~ b", "\"a", "a == b and", "a[b] == c", "a matches `(`"]
         {
@@ -293,7 +295,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_text_makes_it_fall(text in r#"[a-z."`()=! é\[\]\\]{0,60}"#) {
+        fn parsing_never_panics(text in r#"[a-z."`()=! é\[\]\\]{0,60}"#) {
             drop(Filter::parse(&text));
         }
     }

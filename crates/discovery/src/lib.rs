@@ -13,12 +13,12 @@ mod names;
 mod state;
 
 pub use command::{
-    Answer, Answered, Command, FoundPair, KeyCommand, Outcome, Registration, Report, TransactionError, Verb, Withdrawal,
+    Answer, Command, Deregistration, IndexedAnswer, KeyCommand, KeyResult, Outcome, Registration, Report, TransactionError, Verb,
 };
 pub use decide::Decision;
 pub use entry::{
-    Batch, Behavior, Change, Check, Entry, Fired, Labels, Node, Origin, Pair, Probe, Request, Service, Session, Stamp, Status,
-    TaggedAddress, Tls, Weights,
+    Batch, Behavior, Change, Check, Entry, Labels, Node, Origin, Pair, Probe, Request, Service, Session, Stamp, Status,
+    TaggedAddress, Tls, UserEvent, Weights,
 };
-pub use names::{Found, find, has_tag, pointer, spelled};
-pub use state::{Group, Instance, Row, State, Table};
+pub use names::{NameMatch, address_name, has_tag, lookup_name, reverse_lookup};
+pub use state::{Instance, Row, ServiceGroup, State, Table};

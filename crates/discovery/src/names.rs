@@ -9,7 +9,7 @@ use std::{
 
 /// What a name leads to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found<'a> {
+pub enum NameMatch<'a> {
     /// Instances of a service that are well; if a tag is told, only those that have it count.
     Instances(&'a [Arc<Instance>], Option<String>),
     /// A node.
@@ -27,26 +27,26 @@ const KINDS: [&str; 3] = ["service", "node", "addr"];
 
 /// Finds a name in lower case, without the domain: `web`, `web.service`, `v1.web.service`, `_web._tcp.service`, `n1.node`, each also with
 /// the datacenter behind it.
-pub fn find<'a>(state: &'a State, name: &str, datacenter: &str) -> Found<'a> {
+pub fn lookup_name<'a>(state: &'a State, name: &str, datacenter: &str) -> NameMatch<'a> {
     let near = name.strip_suffix(datacenter).and_then(|rest| rest.strip_suffix('.'));
     let name = near.filter(|rest| KINDS.contains(&rest.rsplit('.').next().unwrap_or_default())).unwrap_or(name);
     match name.rsplit_once('.') {
-        Some((rest, "service")) => service(state, rest),
-        Some((rest, "node")) => state.node_named(rest).map_or(Found::Unknown, Found::Node),
-        Some((rest, "addr")) => address(rest).map_or(Found::Unknown, Found::Address),
-        _ => match service(state, name) {
-            Found::Unknown if name.is_empty() || KINDS.contains(&name) || name == datacenter => Found::Empty,
+        Some((rest, "service")) => lookup_service(state, rest),
+        Some((rest, "node")) => state.node_named(rest).map_or(NameMatch::Unknown, NameMatch::Node),
+        Some((rest, "addr")) => parse_hex_address(rest).map_or(NameMatch::Unknown, NameMatch::Address),
+        _ => match lookup_service(state, name) {
+            NameMatch::Unknown if name.is_empty() || KINDS.contains(&name) || name == datacenter => NameMatch::Empty,
             // Only the long form has tags, or a host in the domain could never be told from one.
-            Found::Instances(_, Some(_)) if !name.starts_with('_') => Found::Unknown,
+            NameMatch::Instances(_, Some(_)) if !name.starts_with('_') => NameMatch::Unknown,
             found => found,
         },
     }
 }
 
 /// `web`, `v1.web`, or as in RFC 2782 `_web._tcp` and `_web._v1`.
-fn service<'a>(state: &'a State, name: &str) -> Found<'a> {
+fn lookup_service<'a>(state: &'a State, name: &str) -> NameMatch<'a> {
     if let Some(group) = state.group(name) {
-        return some(group.serving(), None);
+        return instances_or_unknown(group.healthy(), None);
     }
     let parts = match name.strip_prefix('_').and_then(|rest| rest.split_once("._")) {
         Some((name, "tcp" | "udp")) => Some((None, name)),
@@ -54,13 +54,13 @@ fn service<'a>(state: &'a State, name: &str) -> Found<'a> {
         None => name.rsplit_once('.').map(|(tag, name)| (Some(tag), name)),
     };
     let found = parts.and_then(|(tag, name)| Some((tag, state.group(name)?)));
-    found.map_or(Found::Unknown, |(tag, group)| some(group.serving(), tag.map(str::to_owned)))
+    found.map_or(NameMatch::Unknown, |(tag, group)| instances_or_unknown(group.healthy(), tag.map(str::to_owned)))
 }
 
 /// A service of which nothing is well does not exist, and so nobody keeps an empty answer.
-fn some(instances: &[Arc<Instance>], tag: Option<String>) -> Found<'_> {
+fn instances_or_unknown(instances: &[Arc<Instance>], tag: Option<String>) -> NameMatch<'_> {
     let counts = |one: &Arc<Instance>| tag.as_ref().is_none_or(|tag| has_tag(one, tag));
-    if instances.iter().any(counts) { Found::Instances(instances, tag) } else { Found::Unknown }
+    if instances.iter().any(counts) { NameMatch::Instances(instances, tag) } else { NameMatch::Unknown }
 }
 
 /// Whether an instance has a tag, whatever its case.
@@ -74,7 +74,7 @@ pub fn has_tag(instance: &Instance, tag: &str) -> bool {
 }
 
 /// `0a000401` is 10.0.4.1; 32 digits are an address of IPv6.
-fn address(hex: &str) -> Option<IpAddr> {
+fn parse_hex_address(hex: &str) -> Option<IpAddr> {
     let digits = hex.bytes().all(|byte| byte.is_ascii_hexdigit());
     match hex.len() {
         8 if digits => u32::from_str_radix(hex, 16).ok().map(|bits| Ipv4Addr::from(bits).into()),
@@ -84,7 +84,7 @@ fn address(hex: &str) -> Option<IpAddr> {
 }
 
 /// The name that [`find`] reads as this address, without the domain.
-pub fn spelled(address: IpAddr) -> String {
+pub fn address_name(address: IpAddr) -> String {
     match address {
         IpAddr::V4(address) => format!("{:08x}.addr", address.to_bits()),
         IpAddr::V6(address) => format!("{:032x}.addr", address.to_bits()),
@@ -92,8 +92,8 @@ pub fn spelled(address: IpAddr) -> String {
 }
 
 /// The name of an address, without the domain.
-pub fn pointer(state: &State, address: IpAddr) -> Option<String> {
-    let (kind, name) = state.at_address(&address.to_string())?.split_once('/')?;
+pub fn reverse_lookup(state: &State, address: IpAddr) -> Option<String> {
+    let (kind, name) = state.address_owner(&address.to_string())?.split_once('/')?;
     Some(format!("{}.{kind}", name.to_ascii_lowercase()))
 }
 
@@ -128,17 +128,17 @@ mod tests {
     }
 
     #[test]
-    fn names_lead_to_what_is_well() {
+    fn names_resolve_to_healthy_instances() {
         let state = state();
-        let said = |name: &str| match find(&state, name, "dc1") {
-            Found::Instances(all, tag) => {
+        let resolve = |name: &str| match lookup_name(&state, name, "dc1") {
+            NameMatch::Instances(all, tag) => {
                 let meant = all.iter().filter(|one| tag.as_ref().is_none_or(|tag| has_tag(one, tag)));
                 meant.map(|one| one.address()).collect::<Vec<_>>().join(" ")
             }
-            Found::Node(node) => node.address.clone(),
-            Found::Address(address) => address.to_string(),
-            Found::Empty => "empty".into(),
-            Found::Unknown => "unknown".into(),
+            NameMatch::Node(node) => node.address.clone(),
+            NameMatch::Address(address) => address.to_string(),
+            NameMatch::Empty => "empty".into(),
+            NameMatch::Unknown => "unknown".into(),
         };
         for (name, want) in [
             ("web", "10.0.0.1 10.0.0.9"),
@@ -161,14 +161,14 @@ mod tests {
             ("service", "empty"),
             ("dc1", "empty"),
         ] {
-            assert_eq!(said(name), want, "{name}");
+            assert_eq!(resolve(name), want, "{name}");
         }
     }
 
     #[test]
-    fn addresses_lead_back() {
+    fn addresses_resolve_back_to_names() {
         let state = state();
-        let back = |address: &str| pointer(&state, address.parse().unwrap());
+        let back = |address: &str| reverse_lookup(&state, address.parse().unwrap());
         assert_eq!(back("10.0.0.1").as_deref(), Some("n1.node"));
         assert_eq!(back("10.0.0.9").as_deref(), Some("web.service"));
         assert_eq!(back("10.0.0.8"), None);

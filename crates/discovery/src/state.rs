@@ -3,10 +3,10 @@
 mod group;
 mod table;
 
-pub use group::{Group, Instance};
+pub use group::{Instance, ServiceGroup};
 pub use table::{Row, Table};
 
-use crate::entry::{Change, Check, Entry, Fired, Node, Origin, Pair, Service, Session, Stamp, Status};
+use crate::entry::{Change, Check, Entry, Node, Origin, Pair, Service, Session, Stamp, Status, UserEvent};
 use imbl::{HashMap, OrdMap};
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -25,24 +25,24 @@ pub struct State {
     /// By id.
     pub sessions: Table<Session>,
     /// By number, which is as long for each.
-    pub events: Table<Fired>,
+    pub events: Table<UserEvent>,
     /// By what happens then.
     pub deadlines: Table<u64>,
     /// Instances by the service's name in lower case.
-    groups: OrdMap<String, Arc<Group>>,
+    groups: OrdMap<String, Arc<ServiceGroup>>,
     /// Checks of each service, or of a node itself, by `<node>/<service>`.
-    attached: HashMap<String, Few>,
+    attached: HashMap<String, NameList>,
     /// Who has an address: keys of entries.
-    addresses: HashMap<String, Few>,
+    addresses: HashMap<String, NameList>,
     /// Keys that a session holds.
-    held: HashMap<String, Few>,
+    held: HashMap<String, NameList>,
     /// Names of nodes that have capital letters, by what DNS makes of them.
     folded: HashMap<String, String>,
 }
 
 /// Names in order, mostly one or two: a tree for each would be most of an endpoint's memory. One that came twice has to leave twice, as two
 /// instances of a service at one address do.
-type Few = Vec<Arc<str>>;
+type NameList = Vec<Arc<str>>;
 
 /// Instances that a change touches: all of a node, or one.
 #[derive(Default)]
@@ -53,7 +53,7 @@ struct Touched {
 
 impl State {
     /// An empty state that counts on from here.
-    pub fn at(index: u64) -> Self {
+    pub fn with_index(index: u64) -> Self {
         Self { index, ..Self::default() }
     }
 
@@ -71,12 +71,12 @@ impl State {
     pub fn apply(&mut self, index: u64, changes: &[Change]) {
         let mut touched = Touched::default();
         for change in changes {
-            self.take(index, change, &mut touched);
+            self.apply_change(index, change, &mut touched);
         }
         self.index = self.index.max(index);
         for node in &touched.nodes {
             let below = format!("{node}/");
-            let on_it = self.services.below(&below).map(|(key, _)| key.clone());
+            let on_it = self.services.with_prefix(&below).map(|(key, _)| key.clone());
             touched.services.extend(on_it);
         }
         for key in &touched.services {
@@ -84,52 +84,52 @@ impl State {
         }
     }
 
-    fn take(&mut self, index: u64, change: &Change, touched: &mut Touched) {
+    fn apply_change(&mut self, index: u64, change: &Change, touched: &mut Touched) {
         let stamp = change.stamp;
         let Some((kind, name)) = change.key.split_once('/') else { return };
-        self.forget(kind, name, index, touched);
+        self.unindex(kind, name, index, touched);
         match &change.entry {
-            Some(entry) => self.remember(name, entry, stamp.unwrap_or(Stamp { created: 0, modified: index }), touched),
+            Some(entry) => self.insert_entry(name, entry, stamp.unwrap_or(Stamp { created: 0, modified: index }), touched),
             None => self.remove(kind, name, index),
         }
     }
 
     /// Takes what followed from the former entry out of everything but its own table.
-    fn forget(&mut self, kind: &str, name: &str, index: u64, touched: &mut Touched) {
+    fn unindex(&mut self, kind: &str, name: &str, index: u64, touched: &mut Touched) {
         match kind {
             "node" => {
                 touched.nodes.insert(name.to_owned());
                 self.folded.remove(&name.to_ascii_lowercase());
                 if let Some(old) = self.nodes.get(name).cloned() {
-                    leave(&mut self.addresses, &old.address, &format!("node/{name}"));
+                    remove_name(&mut self.addresses, &old.address, &format!("node/{name}"));
                 }
             }
             "service" => {
                 if let Some(old) = self.services.get(name).cloned() {
-                    leave(&mut self.addresses, &old.address, &format!("service/{}", old.name));
+                    remove_name(&mut self.addresses, &old.address, &format!("service/{}", old.name));
                     self.ungroup(&old, index);
                 }
                 touched.services.insert(name.to_owned());
             }
             "check" => {
                 if let Some(old) = self.checks.get(name).cloned() {
-                    leave(&mut self.attached, &format!("{}/{}", old.node, old.service), name);
+                    remove_name(&mut self.attached, &format!("{}/{}", old.node, old.service), name);
                     touched.check(&old);
                 }
             }
             "kv" => {
                 if let Some(session) = self.pairs.get(name).and_then(|pair| pair.session.clone()) {
-                    leave(&mut self.held, &session, name);
+                    remove_name(&mut self.held, &session, name);
                 }
             }
             _ => {}
         }
     }
 
-    fn remember(&mut self, name: &str, entry: &Entry, stamp: Stamp, touched: &mut Touched) {
+    fn insert_entry(&mut self, name: &str, entry: &Entry, stamp: Stamp, touched: &mut Touched) {
         match entry {
             Entry::Node(node) => {
-                enter(&mut self.addresses, &node.address, &format!("node/{name}"));
+                insert_name(&mut self.addresses, &node.address, &format!("node/{name}"));
                 if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
                     self.folded.insert(name.to_ascii_lowercase(), name.to_owned());
                 }
@@ -137,18 +137,18 @@ impl State {
             }
             Entry::Service(service) => {
                 if !service.address.is_empty() {
-                    enter(&mut self.addresses, &service.address, &format!("service/{}", service.name));
+                    insert_name(&mut self.addresses, &service.address, &format!("service/{}", service.name));
                 }
                 self.services.put(name, service.clone(), stamp);
             }
             Entry::Check(check) => {
-                enter(&mut self.attached, &format!("{}/{}", check.node, check.service), name);
+                insert_name(&mut self.attached, &format!("{}/{}", check.node, check.service), name);
                 touched.check(check);
                 self.checks.put(name, check.clone(), stamp);
             }
             Entry::Pair(pair) => {
                 if let Some(session) = &pair.session {
-                    enter(&mut self.held, session, name);
+                    insert_name(&mut self.held, session, name);
                 }
                 self.pairs.put(name, pair.clone(), stamp);
             }
@@ -185,14 +185,13 @@ impl State {
     fn regroup(&mut self, key: &str, index: u64) {
         let Some(service) = self.services.get(key).cloned() else { return };
         let Some(node) = self.nodes.get(&service.node).cloned() else { return self.ungroup(&service, index) };
-        let checks =
-            [String::new(), service.id.clone()].iter().flat_map(|about| self.checks_about(&service.node, about)).collect();
+        let checks = [String::new(), service.id.clone()].iter().flat_map(|about| self.checks_for(&service.node, about)).collect();
         let group = self.groups.entry(service.name.to_ascii_lowercase()).or_default();
         Arc::make_mut(group).put(Instance::new(node, service, checks), index);
     }
 
     /// Checks of a service of a node; of the node itself, when the service is empty.
-    pub fn checks_about(&self, node: &str, service: &str) -> Vec<Arc<Row<Check>>> {
+    pub fn checks_for(&self, node: &str, service: &str) -> Vec<Arc<Row<Check>>> {
         let keys = self.attached.get(&format!("{node}/{service}")).into_iter().flatten();
         keys.filter_map(|key| self.checks.get(key).cloned()).collect()
     }
@@ -203,18 +202,18 @@ impl State {
     }
 
     /// Instances of a service, if there are any. Upper and lower case are one.
-    pub fn group(&self, service: &str) -> Option<&Arc<Group>> {
+    pub fn group(&self, service: &str) -> Option<&Arc<ServiceGroup>> {
         let plain = !service.bytes().any(|byte| byte.is_ascii_uppercase());
         if plain { self.groups.get(service) } else { self.groups.get(&service.to_ascii_lowercase()) }
     }
 
     /// All services that have instances, by name.
-    pub fn groups(&self) -> impl Iterator<Item = (&String, &Arc<Group>)> {
+    pub fn groups(&self) -> impl Iterator<Item = (&String, &Arc<ServiceGroup>)> {
         self.groups.iter()
     }
 
     /// Who has an address: `node/<name>` or `service/<name>`.
-    pub fn at_address(&self, address: &str) -> Option<&str> {
+    pub fn address_owner(&self, address: &str) -> Option<&str> {
         self.addresses.get(address)?.first().map(|who| &**who)
     }
 
@@ -292,24 +291,24 @@ impl Touched {
     }
 }
 
-fn enter(map: &mut HashMap<String, Few>, at: &str, who: &str) {
-    let names = map.entry(at.to_owned()).or_default();
-    let (Ok(place) | Err(place)) = names.binary_search_by(|name| (**name).cmp(who));
-    names.insert(place, who.into());
+fn insert_name(map: &mut HashMap<String, NameList>, key: &str, member: &str) {
+    let names = map.entry(key.to_owned()).or_default();
+    let (Ok(place) | Err(place)) = names.binary_search_by(|name| (**name).cmp(member));
+    names.insert(place, member.into());
 }
 
-fn leave(map: &mut HashMap<String, Few>, at: &str, who: &str) {
-    if let Some(names) = map.get_mut(at) {
-        if let Ok(place) = names.binary_search_by(|name| (**name).cmp(who)) {
+fn remove_name(map: &mut HashMap<String, NameList>, key: &str, member: &str) {
+    if let Some(names) = map.get_mut(key) {
+        if let Ok(place) = names.binary_search_by(|name| (**name).cmp(member)) {
             names.remove(place);
         }
         if names.is_empty() {
-            map.remove(at);
+            map.remove(key);
         }
     }
 }
 
 /// The worst of several; passing when there is none.
-pub(crate) fn worst<'a>(checks: impl IntoIterator<Item = &'a Arc<Row<Check>>>) -> Status {
+pub(crate) fn worst_status<'a>(checks: impl IntoIterator<Item = &'a Arc<Row<Check>>>) -> Status {
     checks.into_iter().map(|check| check.status).max().unwrap_or(Status::Passing)
 }

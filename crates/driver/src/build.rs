@@ -25,9 +25,9 @@ pub trait Layers: Send + Sync {
 }
 
 /// Networks for programs that need the world and that nobody needs to reach.
-pub trait WayOut: Send + Sync {
+pub trait BuildNetworkDriver: Send + Sync {
     /// Makes a namespace; with a way out of it if it is to be `connected`. Constant work. Gives its path and its address.
-    fn open(&self, id: InstanceId, connected: bool) -> Result<Way>;
+    fn open(&self, id: InstanceId, connected: bool) -> Result<BuildNamespace>;
 
     /// Removes it. Nothing there is fine.
     fn close(&self, id: InstanceId) -> Result<()>;
@@ -38,7 +38,7 @@ pub trait WayOut: Send + Sync {
 
 /// A network namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Way {
+pub struct BuildNamespace {
     /// Where it is held.
     pub path: PathBuf,
     /// Its own address.
@@ -48,7 +48,7 @@ pub struct Way {
 }
 
 /// Whoever asked has gone, or the server ends: nothing has to be finished.
-pub type GivenUp<'a> = &'a (dyn Fn() -> bool + Send + Sync);
+pub type IsCancelled<'a> = &'a (dyn Fn() -> bool + Send + Sync);
 
 /// Builds images.
 pub trait Builder: Send + Sync {
@@ -59,7 +59,7 @@ pub trait Builder: Send + Sync {
         archive: &mut (dyn Read + Send),
         source: &dyn BlobSource,
         progress: Progress<'_>,
-        given_up: GivenUp<'_>,
+        is_cancelled: IsCancelled<'_>,
     ) -> api::Result<LocalImage>;
 
     /// Copies the directory that these layers, lowest first, have at a path into an empty one: what is in it, and what it is like

@@ -3,7 +3,7 @@
 use crate::{Result, image::Progress};
 use api::{
     image::HistoryEntry,
-    registry::{HeldManifest, Refusal},
+    registry::{HeldManifest, OciError},
     view::{ArchiveFormat, LoginRequest, PullRequest, PushRequest},
 };
 use std::io::{Read, Write};
@@ -11,29 +11,29 @@ use std::io::{Read, Write};
 /// Blobs on their way in. An upload outlives connections and processes; one that nobody touches for an hour goes.
 pub trait Uploads: Send + Sync {
     /// Begins one; gives its name.
-    fn begin(&self) -> Result<String, Refusal>;
+    fn begin(&self) -> Result<String, OciError>;
 
     /// Bytes of it that have come.
-    fn received(&self, upload: &str) -> Result<u64, Refusal>;
+    fn received(&self, upload: &str) -> Result<u64, OciError>;
 
     /// Takes more. `at` is where it must begin, if whoever sends it says so. What came before a reader fails stays. Gives the
     /// bytes that have come in all.
-    fn append(&self, upload: &str, at: Option<u64>, bytes: &mut dyn Read) -> Result<u64, Refusal>;
+    fn append(&self, upload: &str, at: Option<u64>, bytes: &mut dyn Read) -> Result<u64, OciError>;
 
     /// It is whole, and is content if it has this digest; else it is gone. Content that no manifest needs stays for an hour.
-    fn finish(&self, upload: &str, digest: &str) -> Result<(), Refusal>;
+    fn finish(&self, upload: &str, digest: &str) -> Result<(), OciError>;
 
     /// Forgets those that have come to nothing. Called now and then.
     fn expire(&self) {}
 
     /// Forgets it.
-    fn cancel(&self, upload: &str) -> Result<(), Refusal>;
+    fn cancel(&self, upload: &str) -> Result<(), OciError>;
 }
 
 /// Manifests that are kept as they came, and the ways out.
 pub trait Content: Uploads + Registries {
     /// Keeps a manifest or index, and what it names, which must be here.
-    fn hold(&self, manifest: &[u8], media_type: &str) -> Result<HeldManifest, Refusal>;
+    fn hold(&self, manifest: &[u8], media_type: &str) -> Result<HeldManifest, OciError>;
 
     /// Digests of all that is kept so.
     fn held(&self) -> Vec<String>;
@@ -42,7 +42,7 @@ pub trait Content: Uploads + Registries {
     fn size(&self, digest: &str) -> Option<u64>;
 
     /// Removes a blob, unless a manifest needs it.
-    fn discard(&self, digest: &str) -> Result<(), Refusal>;
+    fn discard(&self, digest: &str) -> Result<(), OciError>;
 
     /// By which steps an image was made, the last one first.
     fn history(&self, digest: &str) -> Result<Vec<HistoryEntry>>;

@@ -22,7 +22,7 @@ use std::{
 };
 
 /// Calls kept for looking at.
-const CALLS_MAX: usize = 100_000;
+const MAX_RECORDED_CALLS: usize = 100_000;
 
 /// What a fake was asked, and what shall go wrong.
 #[derive(Default)]
@@ -74,7 +74,7 @@ impl Faults {
     pub fn enter(&self, verb: &str, argument: impl std::fmt::Display) -> Result<()> {
         let mut state = lock(&self.state);
         let argument = argument.to_string();
-        if state.calls.len() < CALLS_MAX {
+        if state.calls.len() < MAX_RECORDED_CALLS {
             state.calls.push(if argument.is_empty() { verb.to_owned() } else { format!("{verb} {argument}") });
         }
         let pause = state.delay.get(verb).copied();

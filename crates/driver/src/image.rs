@@ -34,9 +34,9 @@ pub struct IdRange {
 }
 
 /// Content that is out of sight and still on the disk. What is dropped is removed as well.
-pub struct Swept(Box<dyn FnOnce() -> Result<u64> + Send>);
+pub struct PrunedContent(Box<dyn FnOnce() -> Result<u64> + Send>);
 
-impl Swept {
+impl PrunedContent {
     /// `remove` says how many bytes went.
     pub fn new(remove: impl FnOnce() -> Result<u64> + Send + 'static) -> Self {
         Self(Box::new(remove))
@@ -50,7 +50,7 @@ impl Swept {
 
 /// An image of an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Loaded {
+pub struct LoadedImage {
     /// What the archive calls it, in full: `web:1.2`.
     pub names: Vec<String>,
     /// It is here now.
@@ -76,7 +76,7 @@ pub trait Archives: Send + Sync {
     fn import(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<LocalImage>;
 
     /// The same with all images of an archive. An image that has no name there is called `name`.
-    fn load(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<Loaded>>;
+    fn load(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<LoadedImage>>;
 }
 
 /// A server's content store. Everything in it is addressed by digest and verified on its way in.
@@ -99,7 +99,7 @@ pub trait Images: Commit + Archives {
     fn bootstrap(&self, request: &BootstrapRequest, progress: Progress<'_>) -> Result<LocalImage>;
 
     /// Takes manifests that are not in `keep`, and content that no manifest left needs, out of sight.
-    fn prune(&self, keep: &[String]) -> Result<Swept>;
+    fn prune(&self, keep: &[String]) -> Result<PrunedContent>;
 
     /// Opens a blob for another server: manifest, configuration or compressed layer.
     fn blob(&self, digest: &str) -> Result<std::fs::File>;

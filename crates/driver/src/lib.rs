@@ -17,7 +17,7 @@ pub mod shared;
 pub mod suite;
 pub mod volume;
 
-pub use build::{Builder, Layers, WayOut};
+pub use build::{BuildNetworkDriver, Builder, Layers};
 pub use content::{Content, Registries, Uploads};
 pub use image::{Archives, Commit, Images};
 pub use network::{LinkKeys, Network, Ports, Reach};

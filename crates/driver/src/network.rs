@@ -5,7 +5,7 @@ use api::{
     InstanceId,
     dataplane::{Dataplane, PodLink},
     mesh::{OwnKeys, Rotation},
-    reach::{Attempt, Outcome},
+    reach::{ConnectivityProbe, Outcome},
     report::HeldPort,
     spec::Protocol,
     wireguard::PublicKey,
@@ -48,7 +48,7 @@ pub trait Network: Send + Sync {
 pub trait Ports: Send + Sync {
     /// Keeps these ports from the server's programs, and lets go of all others. Says which of them somebody has already: where one is
     /// led to pods, its program would hear nothing any more.
-    fn keep(&self, wanted: &BTreeSet<(u16, Protocol)>) -> Vec<HeldPort>;
+    fn reserve(&self, wanted: &BTreeSet<(u16, Protocol)>) -> Vec<HeldPort>;
 
     /// Every port that a program of the server has now.
     fn held(&self) -> Vec<HeldPort>;
@@ -60,7 +60,7 @@ pub trait Ports: Send + Sync {
 /// Finds out whether packets arrive.
 pub trait Reach: Send + Sync {
     /// Tries it, for two seconds at most.
-    fn attempt(&self, attempt: &Attempt) -> Outcome;
+    fn attempt(&self, attempt: &ConnectivityProbe) -> Outcome;
 }
 
 /// The server's WireGuard keys. Private keys stay behind this trait.

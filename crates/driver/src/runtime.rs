@@ -5,7 +5,7 @@ use api::{
     InstanceId, Name,
     quantity::{Bytes, Span, Timestamp},
     report::InstanceStats,
-    spec::{After, ContainerKind, Limits, Logging, Rights, Shared, Tuning},
+    spec::{ContainerKind, HostNamespaces, Limits, Logging, Privileges, StartDependency, Tuning},
     stream::ExecRequest,
     system::SystemRules,
 };
@@ -36,11 +36,11 @@ pub struct PodRun {
     /// Content of `/etc/resolv.conf`.
     pub resolv_conf: String,
     /// Further lines of `/etc/hosts`: a name and where it leads.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub hosts: Vec<(String, IpAddr)>,
     /// Namespaces of the server that it is in.
-    #[serde(default, skip_serializing_if = "unsaid")]
-    pub shared: Shared,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub shared: HostNamespaces,
     /// One or more, all of the same kind.
     pub containers: Vec<ContainerRun>,
 }
@@ -87,22 +87,22 @@ pub struct ContainerRun {
     #[serde(default)]
     pub awaited: bool,
     /// It runs to its end before the next, and after the last of its kind all others start. Never the first of the pod.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub init_container: bool,
     /// Others of the pod that have to be there before it begins.
-    #[serde(default, skip_serializing_if = "unsaid")]
-    pub after: Vec<After>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub after: Vec<StartDependency>,
     /// What it may do beyond its own walls.
-    #[serde(default, skip_serializing_if = "unsaid")]
-    pub rights: Rights,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rights: Privileges,
     /// How the kernel treats its programs.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub tuning: Tuning,
     /// What is kept of what it says.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub logging: Logging,
     /// Fields of its entries in the server's journal. Empty: it has none there.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub journal: Vec<(String, String)>,
     /// For system containers.
     #[serde(default)]
@@ -110,7 +110,7 @@ pub struct ContainerRun {
 }
 
 /// Nothing was said: left out of what is written at each start.
-fn unsaid<T: Default + PartialEq>(value: &T) -> bool {
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -142,7 +142,7 @@ pub struct PodStatus {
     /// Where it stands.
     pub state: PodState,
     /// Where each container stands in the pod's order, while it runs.
-    pub turns: BTreeMap<Name, Turn>,
+    pub turns: BTreeMap<Name, StartState>,
     /// Main process of the first container in the server's numbering, while it runs.
     pub pid: Option<u32>,
     /// When the current or last run began.
@@ -155,30 +155,30 @@ pub struct PodStatus {
 
 impl PodStatus {
     /// Whether a container has begun. One of which nothing is said began with the pod.
-    pub fn has_begun(&self, container: &Name) -> bool {
-        self.turns.get(container).is_none_or(Turn::has_come)
+    pub fn has_started(&self, container: &Name) -> bool {
+        self.turns.get(container).is_none_or(StartState::has_started)
     }
 
     /// Whether all have.
-    pub fn is_complete(&self) -> bool {
-        self.turns.values().all(Turn::has_come)
+    pub fn all_started(&self) -> bool {
+        self.turns.values().all(StartState::has_started)
     }
 }
 
 /// Where a container stands in the order of its pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Turn {
+pub enum StartState {
     /// It waits for another.
-    After(After),
+    After(StartDependency),
     /// It begins now.
     Next,
     /// It has begun, then.
     Begun(Timestamp),
 }
 
-impl Turn {
-    const fn has_come(&self) -> bool {
+impl StartState {
+    const fn has_started(&self) -> bool {
         matches!(self, Self::Begun(_))
     }
 }
@@ -210,22 +210,21 @@ pub struct ExecHandle {
 }
 
 /// Sent to who looks after a command: what it has started and left running ends with it.
-pub const ALONE: u8 = 0;
+pub const KILL_LEFTOVERS: u8 = 0;
 /// Sent to who looks after a command: when nobody is there any more, it goes on.
-pub const LET_GO: u8 = 255;
+pub const DETACH: u8 = 255;
 
 impl ExecHandle {
     /// Blocks until the command has ended: its exit code.
     pub fn wait(&mut self) -> Result<i32> {
         let mut code = [0; 4];
-        let heard = self.control.read_exact(&mut code);
-        heard.map(|()| i32::from_be_bytes(code)).map_err(|_| DriverError::retryable(LOOKED_AFTER_NO_MORE))
+        let received = self.control.read_exact(&mut code);
+        received.map(|()| i32::from_be_bytes(code)).map_err(|_| DriverError::retryable(EXEC_MONITOR_GONE))
     }
 }
 
 /// The sentence about a command whose control was closed from the other side.
-pub const LOOKED_AFTER_NO_MORE: &str =
-    "the process that looked after the command is gone, and how the command ended is not known";
+pub const EXEC_MONITOR_GONE: &str = "the process that looked after the command is gone, and how the command ended is not known";
 
 /// Where and what a runtime can.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -286,10 +285,10 @@ pub trait Adjust {
 
     /// Holds each of these containers to other limits from now on, also in later runs of the same files. A limit below what is
     /// in use, which the kernel does not take, is an error that may pass.
-    fn limit(&self, id: InstanceId, limits: &[(Name, Limits)]) -> Result<()>;
+    fn set_limits(&self, id: InstanceId, limits: &[(Name, Limits)]) -> Result<()>;
 
     /// This container of a pod that runs is healthy: those that wait for that may begin.
-    fn proceed(&self, id: InstanceId, healthy: &Name) -> Result<PodStatus>;
+    fn mark_healthy(&self, id: InstanceId, healthy: &Name) -> Result<PodStatus>;
 }
 
 /// A connection to a container's program. It ends with the program, or when dropped; the program does not notice either.
@@ -315,7 +314,7 @@ pub struct LogPosition {
 
 /// What a pod uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Used {
+pub struct PodUsage {
     /// Memory charged to it, without reclaimable page cache.
     pub memory: Bytes,
     /// Processor time since its start, in microseconds.
@@ -328,10 +327,10 @@ pub trait Inspect: crate::meter::Meter + Send + Sync {
     fn stats(&self, id: InstanceId) -> Result<InstanceStats>;
 
     /// Those of these figures that are looked at all the time, for as little work as they can be had.
-    fn used(&self, id: InstanceId) -> Result<Used>;
+    fn usage(&self, id: InstanceId) -> Result<PodUsage>;
 
     /// How many of its processes were killed for want of memory: the one figure of [`Inspect::stats`] that is looked at all the time.
-    fn starved(&self, id: InstanceId) -> Result<u64>;
+    fn oom_kills(&self, id: InstanceId) -> Result<u64>;
 
     /// The directory that holds `<container>.log` (lines of [`api::stream::LogLine`]) and its rotated predecessors
     /// `<container>.log.1` (newer), `.2` and so on, as many as [`Logging::files`] says.
@@ -347,7 +346,7 @@ pub trait Inspect: crate::meter::Meter + Send + Sync {
     fn writable_layer(&self, id: InstanceId, container: Option<&Name>) -> Result<Option<Upper>>;
 
     /// Who in that directory is root inside: 0, or the first user of a user namespace, whom all others follow.
-    fn first_owner(&self, id: InstanceId, container: Option<&Name>) -> Result<u32>;
+    fn root_host_id(&self, id: InstanceId, container: Option<&Name>) -> Result<u32>;
 }
 
 #[cfg(test)]
@@ -355,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_systems_are_told_from_programs_by_their_first_word() {
+    fn init_systems_are_recognised_by_program_name() {
         let init = |text: &str| is_init(&text.split(' ').map(str::to_owned).collect::<Vec<_>>());
         assert!(init("/sbin/init") && init("init --log-target=console") && init("/lib/systemd/systemd"));
         assert!(!init("/bin/sh -c init") && !init("/usr/bin/initdb") && !is_init(&[]));

@@ -8,13 +8,13 @@ use std::{
 };
 
 /// The volumes, below the agent's state directory.
-pub const DIRECTORY: &str = "volumes";
+pub const VOLUMES_DIR: &str = "volumes";
 /// Beside the volumes, so that it is on their file system. No volume's name begins with a dot.
-pub const STORE: &str = ".store";
+pub const STORE_DIR: &str = ".store";
 
 /// One volume on this server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Site {
+pub struct VolumeLocation {
     /// The directory of all volumes.
     pub volumes: PathBuf,
     /// Its name.
@@ -23,20 +23,20 @@ pub struct Site {
     pub storage: Storage,
 }
 
-impl Site {
+impl VolumeLocation {
     /// Where its data is reached, whatever the driver. It may be a symbolic link.
     pub fn path(&self) -> PathBuf {
         self.volumes.join(&self.name)
     }
 
     /// Everything else that this server keeps of it.
-    pub fn home(&self) -> PathBuf {
-        self.volumes.join(STORE).join(&self.name)
+    pub fn store_dir(&self) -> PathBuf {
+        self.volumes.join(STORE_DIR).join(&self.name)
     }
 
     /// The directory of its trees. A driver may mount a file system here.
     pub fn trees(&self) -> PathBuf {
-        self.home().join("trees")
+        self.store_dir().join("trees")
     }
 
     /// The tree that containers write to. It can be exchanged with any other tree by a rename.
@@ -51,16 +51,16 @@ pub trait Volumes: Send + Sync {
     fn driver(&self) -> Driver;
 
     /// Makes room for a volume, or grows that room to the volume's size.
-    fn create(&self, site: &Site) -> io::Result<()>;
+    fn create(&self, site: &VolumeLocation) -> io::Result<()>;
 
     /// Mounts what has to be mounted. It fails if the data is gone, and never creates any.
-    fn attach(&self, site: &Site) -> io::Result<()>;
+    fn attach(&self, site: &VolumeLocation) -> io::Result<()>;
 
     /// Removes the volume with all its trees.
-    fn destroy(&self, site: &Site) -> io::Result<()>;
+    fn destroy(&self, site: &VolumeLocation) -> io::Result<()>;
 
     /// Makes an empty tree.
-    fn make_tree(&self, _tree: &Path) -> io::Result<()> {
+    fn create_tree(&self, _tree: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

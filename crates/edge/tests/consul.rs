@@ -7,9 +7,9 @@ mod protocol;
 
 use api::{Error, Result};
 use base::supervise::Scope;
-use discovery::{Answered, Batch, Change, Command, Entry, Node, Origin, Outcome, Service, State};
+use discovery::{Batch, Change, Command, Entry, IndexedAnswer, Node, Origin, Outcome, Service, State};
 use edge::{
-    consul::{Options, Outside, Upstream, serve},
+    consul::{ExternalConsul, Options, Upstream, serve},
     dns::Upstreams,
 };
 use futures_util::{
@@ -34,7 +34,7 @@ use tokio::{
 
 const HTTP: u16 = 18_500;
 /// A manager's disk.
-const FLUSH: Duration = Duration::from_millis(20);
+const FLUSH_DELAY: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 struct Manager {
@@ -52,7 +52,7 @@ impl Manager {
                 let index = state.index() + 1;
                 state.apply(index, &decision.changes);
                 batches.push(Batch { index, changes: decision.changes, ..Batch::default() });
-                Outcome::Answered(Answered { index, answer: decision.answer })
+                Outcome::Answered(IndexedAnswer { index, answer: decision.answer })
             }
             Err(error) => Outcome::Refused(error),
         }
@@ -67,21 +67,21 @@ impl Manager {
         self.moved.send_modify(|moved| *moved += 1);
     }
 
-    fn after(&self, seen: u64) -> Vec<Result<Batch>> {
+    fn batches_after(&self, seen: u64) -> Vec<Result<Batch>> {
         self.state.lock().unwrap().1.iter().filter(|batch| batch.index > seen).cloned().map(Ok).collect()
     }
 }
 
-struct Way(Arc<Manager>);
+struct FakeUpstream(Arc<Manager>);
 
-impl Upstream for Way {
+impl Upstream for FakeUpstream {
     fn submit(&self, commands: Vec<Command>) -> BoxFuture<'_, Result<Vec<Outcome>>> {
         Box::pin(async move {
             if self.0.away.load(Ordering::Relaxed) {
                 return Err(Error::unreachable("the manager is away"));
             }
             self.0.submits.fetch_add(1, Ordering::Relaxed);
-            sleep(FLUSH).await;
+            sleep(FLUSH_DELAY).await;
             let outcomes: Vec<_> = commands.iter().map(|command| self.0.decide(command)).collect();
             self.0.moved.send_modify(|moved| *moved += 1);
             Ok(outcomes)
@@ -97,7 +97,7 @@ impl Upstream for Way {
                 if manager.away.load(Ordering::Relaxed) {
                     return None;
                 }
-                let fresh = manager.after(seen);
+                let fresh = manager.batches_after(seen);
                 if let Some(Ok(last)) = fresh.last() {
                     let seen = last.index;
                     return Some((stream::iter(fresh), (manager, moved, seen)));
@@ -115,7 +115,7 @@ async fn endpoint(last: u8, scope: &Scope) -> (Arc<Manager>, IpAddr) {
 }
 
 /// The same, which exchanges services with another.
-async fn endpoint_with(last: u8, outside: Option<Outside>, scope: &Scope) -> (Arc<Manager>, IpAddr) {
+async fn endpoint_with(last: u8, external: Option<ExternalConsul>, scope: &Scope) -> (Arc<Manager>, IpAddr) {
     let address = IpAddr::V4(Ipv4Addr::new(127, 0, 85, last));
     let options = Options {
         address,
@@ -126,14 +126,14 @@ async fn endpoint_with(last: u8, outside: Option<Outside>, scope: &Scope) -> (Ar
         dns: vec![HTTP + 100],
         resolvers: Upstreams::Fixed(Vec::new()),
         clients: Vec::new(),
-        outside,
+        external,
     };
     let manager = Arc::new(Manager::default());
-    serve(options, Arc::new(Way(Arc::clone(&manager))), scope).await.unwrap();
+    serve(options, Arc::new(FakeUpstream(Arc::clone(&manager))), scope).await.unwrap();
     (manager, address)
 }
 
-async fn ask(at: IpAddr, request: &str, body: &str) -> String {
+async fn http_request(at: IpAddr, request: &str, body: &str) -> String {
     let mut stream = TcpStream::connect((at, HTTP)).await.unwrap();
     let head = format!("{request} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     stream.write_all(head.as_bytes()).await.unwrap();
@@ -143,55 +143,57 @@ async fn ask(at: IpAddr, request: &str, body: &str) -> String {
 }
 
 #[tokio::test]
-async fn writes_that_come_together_go_together_and_are_seen_by_who_wrote() {
+async fn concurrent_writes_are_batched_and_visible_to_their_writers() {
     let scope = Scope::new();
     let (manager, at) = endpoint(1, &scope).await;
     let writes = (0..64).map(|n| async move {
-        let wrote = ask(at, &format!("PUT /v1/kv/k{n}"), &n.to_string()).await;
+        let wrote = http_request(at, &format!("PUT /v1/kv/k{n}"), &n.to_string()).await;
         assert!(wrote.ends_with("true"), "{wrote}");
-        let read = ask(at, &format!("GET /v1/kv/k{n}?raw"), "").await;
+        let read = http_request(at, &format!("GET /v1/kv/k{n}?raw"), "").await;
         assert!(read.ends_with(&format!("\r\n\r\n{n}")), "{read}");
     });
     join_all(writes).await;
     let submits = manager.submits.load(Ordering::Relaxed);
     assert!(submits < 32, "{submits} requests for 64 writes");
     scope.stop();
-    scope.ended().await.unwrap();
+    scope.join().await.unwrap();
 }
 
 #[tokio::test]
-async fn without_a_manager_reads_go_on_and_writes_say_why_not() {
+async fn without_a_manager_reads_succeed_and_writes_fail_with_the_reason() {
     let scope = Scope::new();
     let (manager, at) = endpoint(2, &scope).await;
-    assert!(ask(at, "PUT /v1/agent/service/register", r#"{"Name": "web", "Port": 80}"#).await.starts_with("HTTP/1.1 200"));
+    assert!(
+        http_request(at, "PUT /v1/agent/service/register", r#"{"Name": "web", "Port": 80}"#).await.starts_with("HTTP/1.1 200")
+    );
     manager.away.store(true, Ordering::Relaxed);
     manager.moved.send_modify(|moved| *moved += 1);
-    sleep(FLUSH).await;
-    let read = ask(at, "GET /v1/catalog/service/web", "").await;
+    sleep(FLUSH_DELAY).await;
+    let read = http_request(at, "GET /v1/catalog/service/web", "").await;
     assert!(read.contains("x-consul-knownleader: false") && read.contains("\"ServicePort\":80"), "{read}");
-    let write = ask(at, "PUT /v1/agent/service/deregister/web", "").await;
+    let write = http_request(at, "PUT /v1/agent/service/deregister/web", "").await;
     assert!(write.starts_with("HTTP/1.1 500") && write.ends_with("the manager is away"), "{write}");
     manager.away.store(false, Ordering::Relaxed);
     let mut back = String::new();
     for _ in 0..100 {
-        back = ask(at, "PUT /v1/agent/service/deregister/web", "").await;
+        back = http_request(at, "PUT /v1/agent/service/deregister/web", "").await;
         if back.starts_with("HTTP/1.1 200") {
             break;
         }
-        sleep(FLUSH).await;
+        sleep(FLUSH_DELAY).await;
     }
     assert!(back.starts_with("HTTP/1.1 200"), "{back}");
-    assert!(ask(at, "GET /v1/catalog/services?dc=other", "").await.contains("no datacenter other"));
+    assert!(http_request(at, "GET /v1/catalog/services?dc=other", "").await.contains("no datacenter other"));
     scope.stop();
-    scope.ended().await.unwrap();
+    scope.join().await.unwrap();
 }
 
 /// Creates a session as Patroni does, and locks `db/leader` with it. Returns the session's id.
 async fn lock_leader_key(at: IpAddr) -> String {
     let body = r#"{"checks": [], "lockdelay": "0.001s", "behavior": "delete", "ttl": "15.0s"}"#;
-    let created = ask(at, "PUT /v1/session/create", body).await;
+    let created = http_request(at, "PUT /v1/session/create", body).await;
     let session = created.rsplit('"').nth(1).unwrap().to_owned();
-    assert!(ask(at, &format!("PUT /v1/kv/db/leader?acquire={session}"), "one").await.ends_with("true"), "{created}");
+    assert!(http_request(at, &format!("PUT /v1/kv/db/leader?acquire={session}"), "one").await.ends_with("true"), "{created}");
     session
 }
 
@@ -200,21 +202,21 @@ async fn without_a_manager_locks_are_shown_only_to_stale_reads() {
     let scope = Scope::new();
     let (manager, at) = endpoint(5, &scope).await;
     let session = lock_leader_key(at).await;
-    ask(at, "PUT /v1/kv/settings/size", "1").await;
+    http_request(at, "PUT /v1/kv/settings/size", "1").await;
     manager.away.store(true, Ordering::Relaxed);
     manager.moved.send_modify(|moved| *moved += 1);
     let info = format!("session/info/{session}");
     for path in ["kv/db/leader", "kv/db/?recurse", "kv/?keys", info.as_str(), "kv/settings/size?consistent"] {
-        let read = ask(at, &format!("GET /v1/{path}"), "").await;
+        let read = http_request(at, &format!("GET /v1/{path}"), "").await;
         assert!(read.starts_with("HTTP/1.1 500") && read.contains("No cluster leader"), "{path}: {read}");
     }
     for path in ["kv/db/leader?stale", "kv/db/?recurse&stale=1", "session/list?stale", "kv/settings/size", "kv/settings/?recurse"]
     {
-        let read = ask(at, &format!("GET /v1/{path}"), "").await;
+        let read = http_request(at, &format!("GET /v1/{path}"), "").await;
         assert!(read.starts_with("HTTP/1.1 200"), "{path}: {read}");
     }
     scope.stop();
-    scope.ended().await.unwrap();
+    scope.join().await.unwrap();
 }
 
 #[tokio::test]
@@ -222,19 +224,19 @@ async fn a_replica_that_lags_does_not_show_a_lost_lock() {
     let scope = Scope::new();
     let (manager, at) = endpoint(6, &scope).await;
     let session = lock_leader_key(at).await;
-    sleep(FLUSH).await;
+    sleep(FLUSH_DELAY).await;
     // The manager ends the session, and does not wake the endpoint's stream.
     manager.decide(&Command::DestroySession(session));
-    let read = ask(at, "GET /v1/kv/db/?recurse", "").await;
+    let read = http_request(at, "GET /v1/kv/db/?recurse", "").await;
     assert!(read.starts_with("HTTP/1.1 404"), "{read}");
     scope.stop();
-    scope.ended().await.unwrap();
+    scope.join().await.unwrap();
 }
 
 /// Waits until what an endpoint answers about a service has this in it, or has it no more.
-async fn until(at: IpAddr, service: &str, text: &str, is_there: bool) {
+async fn wait_for_text(at: IpAddr, service: &str, text: &str, is_there: bool) {
     for _ in 0..200 {
-        if ask(at, &format!("GET /v1/health/service/{service}?passing"), "").await.contains(text) == is_there {
+        if http_request(at, &format!("GET /v1/health/service/{service}?passing"), "").await.contains(text) == is_there {
             return;
         }
         sleep(Duration::from_millis(50)).await;
@@ -243,12 +245,12 @@ async fn until(at: IpAddr, service: &str, text: &str, is_there: bool) {
 }
 
 #[tokio::test]
-async fn services_are_exchanged_with_a_consul_that_is_there_already() {
+async fn services_are_synchronised_with_an_external_consul() {
     let scope = Scope::new();
     let (_, theirs) = endpoint(3, &scope).await;
     // An endpoint answers when it has heard something.
-    ask(theirs, "PUT /v1/kv/any", "").await;
-    let outside = Outside { agent: format!("{theirs}:{HTTP}"), mark: "home-1".into(), access: Default::default() };
+    http_request(theirs, "PUT /v1/kv/any", "").await;
+    let outside = ExternalConsul { agent: format!("{theirs}:{HTTP}"), cluster_id: "home-1".into(), access: Default::default() };
     let (manager, ours) = endpoint_with(4, Some(outside), &scope).await;
     let node = Node { name: "s1".into(), address: "10.0.1.2".into(), origin: Origin::Cluster, ..Node::default() };
     let web = |tag: &str| {
@@ -264,17 +266,20 @@ async fn services_are_exchanged_with_a_consul_that_is_there_already() {
         }))
     };
     manager.derive(vec![Change::set(Entry::Node(node)), web("v1")]);
-    until(theirs, "web", "10.0.1.2", true).await;
+    wait_for_text(theirs, "web", "10.0.1.2", true).await;
     manager.derive(vec![web("v2")]);
-    until(theirs, "web", "v2", true).await;
+    wait_for_text(theirs, "web", "v2", true).await;
     let db = r#"{"ID": "db1", "Name": "db", "Address": "192.0.2.7", "Port": 5432}"#;
-    assert!(ask(theirs, "PUT /v1/agent/service/register", db).await.starts_with("HTTP/1.1 200"));
-    until(ours, "db", "192.0.2.7", true).await;
-    assert!(ask(ours, "GET /v1/health/service/web", "").await.matches("\"Service\":{").count() == 1, "ours does not come back");
-    assert!(ask(theirs, "PUT /v1/agent/service/deregister/db1", "").await.starts_with("HTTP/1.1 200"));
-    until(ours, "db", "192.0.2.7", false).await;
+    assert!(http_request(theirs, "PUT /v1/agent/service/register", db).await.starts_with("HTTP/1.1 200"));
+    wait_for_text(ours, "db", "192.0.2.7", true).await;
+    assert!(
+        http_request(ours, "GET /v1/health/service/web", "").await.matches("\"Service\":{").count() == 1,
+        "ours does not come back"
+    );
+    assert!(http_request(theirs, "PUT /v1/agent/service/deregister/db1", "").await.starts_with("HTTP/1.1 200"));
+    wait_for_text(ours, "db", "192.0.2.7", false).await;
     manager.derive(vec![Change::delete(web("v2").key)]);
-    until(theirs, "web", "10.0.1.2", false).await;
+    wait_for_text(theirs, "web", "10.0.1.2", false).await;
     scope.stop();
-    scope.ended().await.unwrap();
+    scope.join().await.unwrap();
 }

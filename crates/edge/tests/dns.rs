@@ -45,7 +45,7 @@ fn question(name: &str, kind: RecordType) -> Message {
 }
 
 /// Asks by UDP. Whatever the reply says, the question is in it: the C library waits on for one that has it.
-async fn ask(at: SocketAddr, message: &Message) -> Message {
+async fn send_query(at: SocketAddr, message: &Message) -> Message {
     let (bytes, asked) = (message.to_vec().unwrap(), message.queries.clone());
     let reply = Scope::blocking(move || {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -78,13 +78,13 @@ async fn dig(at: SocketAddr, arguments: &'static [&'static str]) -> String {
 }
 
 #[tokio::test]
-async fn all_addresses_are_answered_each_time_beginning_with_another() {
+async fn all_addresses_are_returned_in_round_robin_order() {
     let scope = Scope::new();
     let names = table(&[("web", &[[10, 88, 1, 2], [10, 88, 2, 2], [10, 88, 3, 2]]), ("c1", &[[10, 88, 1, 9]])]);
     let (server, at) = serve(&scope, "internal", Upstreams::Fixed(vec![]), names).await;
     let mut firsts = BTreeSet::new();
     for _ in 0..3 {
-        let answer = ask(at, &question("WEB.internal.", RecordType::A)).await;
+        let answer = send_query(at, &question("WEB.internal.", RecordType::A)).await;
         let all = addresses(&answer);
         assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), 3);
         assert!(answer.metadata.id == 4711 && answer.metadata.authoritative && answer.answers.iter().all(|r| r.ttl == 1));
@@ -93,14 +93,14 @@ async fn all_addresses_are_answered_each_time_beginning_with_another() {
     assert_eq!(firsts.len(), 3);
     // A table is replaced as a whole: what is gone is not answered any more.
     server.set_names(table(&[("c2", &[[10, 88, 1, 10]])]));
-    assert_eq!(ask(at, &question("c1.internal.", RecordType::A)).await.metadata.response_code, ResponseCode::NXDomain);
-    assert_eq!(addresses(&ask(at, &question("c2.internal.", RecordType::A)).await), [Ipv4Addr::new(10, 88, 1, 10)]);
+    assert_eq!(send_query(at, &question("c1.internal.", RecordType::A)).await.metadata.response_code, ResponseCode::NXDomain);
+    assert_eq!(addresses(&send_query(at, &question("c2.internal.", RecordType::A)).await), [Ipv4Addr::new(10, 88, 1, 10)]);
     scope.stop();
-    scope.ended().await.unwrap();
+    scope.join().await.unwrap();
 }
 
 #[tokio::test]
-async fn dig_finds_names_pointers_and_nothing_where_nothing_is() {
+async fn dig_gets_address_pointer_and_negative_answers() {
     let scope = Scope::new();
     let names = table(&[("web", &[[10, 88, 1, 2], [10, 88, 2, 2]]), ("web-1.web", &[[10, 88, 1, 2]])]);
     let (_server, at) = serve(&scope, "internal", Upstreams::Fixed(vec![]), names).await;
@@ -121,15 +121,15 @@ async fn dig_finds_names_pointers_and_nothing_where_nothing_is() {
 }
 
 #[tokio::test]
-async fn a_hundred_addresses_are_cut_by_udp_and_whole_by_tcp() {
+async fn a_hundred_addresses_are_truncated_over_udp_and_complete_over_tcp() {
     let scope = Scope::new();
     let many: Vec<[u8; 4]> = (0..100).map(|i| [10, 88, 1, i]).collect();
     let (_server, at) = serve(&scope, "internal", Upstreams::Fixed(vec![]), table(&[("web", &many)])).await;
-    let cut = ask(at, &question("web.internal.", RecordType::A)).await;
+    let cut = send_query(at, &question("web.internal.", RecordType::A)).await;
     assert!(cut.metadata.truncation && (20..100).contains(&cut.answers.len()));
     let mut with_edns = question("web.internal.", RecordType::A);
     with_edns.set_edns(Edns::new().set_max_payload(4096).clone());
-    let longer = ask(at, &with_edns).await;
+    let longer = send_query(at, &with_edns).await;
     assert!(longer.metadata.truncation && longer.answers.len() > cut.answers.len() && longer.edns.is_some());
     // dig tries TCP when it is told that there is more.
     let whole = dig(at, &["+short", "web.internal"]).await;
@@ -139,7 +139,7 @@ async fn a_hundred_addresses_are_cut_by_udp_and_whole_by_tcp() {
 }
 
 #[tokio::test]
-async fn the_rest_is_asked_of_others_in_turn() {
+async fn other_names_are_forwarded_to_each_resolver_in_turn() {
     let scope = Scope::new();
     let many: Vec<[u8; 4]> = (0..100).map(|i| [192, 0, 2, i]).collect();
     let (_other, other) =
@@ -149,17 +149,17 @@ async fn the_rest_is_asked_of_others_in_turn() {
     let (_refusing, refusing) = serve(&scope, "elsewhere", Upstreams::Fixed(vec![]), table(&[])).await;
     let (_server, at) =
         serve(&scope, "internal", Upstreams::Fixed(vec![silent, refusing, other]), table(&[("c1", &[[10, 88, 1, 2]])])).await;
-    let answer = ask(at, &question("www.example.", RecordType::A)).await;
+    let answer = send_query(at, &question("www.example.", RecordType::A)).await;
     assert_eq!((addresses(&answer), answer.metadata.id), (vec![Ipv4Addr::new(192, 0, 2, 1)], 4711));
-    assert_eq!(addresses(&ask(at, &question("c1.internal.", RecordType::A)).await), [Ipv4Addr::new(10, 88, 1, 2)]);
+    assert_eq!(addresses(&send_query(at, &question("c1.internal.", RecordType::A)).await), [Ipv4Addr::new(10, 88, 1, 2)]);
     assert!(dig(at, &["nobody.example"]).await.contains("status: NXDOMAIN"));
     assert_eq!(dig(at, &["+short", "many.example"]).await.lines().count(), 100);
-    assert_eq!(ask(at, &question("www.unknown.", RecordType::A)).await.metadata.response_code, ResponseCode::Refused);
+    assert_eq!(send_query(at, &question("www.unknown.", RecordType::A)).await.metadata.response_code, ResponseCode::Refused);
     scope.stop();
 }
 
 #[tokio::test]
-async fn a_silent_resolver_costs_a_moment_and_silent_ones_little() {
+async fn unresponsive_resolvers_cause_only_short_delays() {
     let scope = Scope::new();
     // They take questions, and never answer.
     let [first, second] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
@@ -168,10 +168,11 @@ async fn a_silent_resolver_costs_a_moment_and_silent_ones_little() {
     let (_other, other) = serve(&scope, "example", Upstreams::Fixed(vec![]), Arc::clone(&names)).await;
     let (_server, at) = serve(&scope, "internal", Upstreams::Fixed(vec![silent[0], silent[1], other]), Arc::clone(&names)).await;
     for name in ["www.example.", "WWW.Example."] {
-        assert_eq!(addresses(&ask(at, &question(name, RecordType::A)).await), [Ipv4Addr::new(192, 0, 2, 1)]);
+        assert_eq!(addresses(&send_query(at, &question(name, RecordType::A)).await), [Ipv4Addr::new(192, 0, 2, 1)]);
     }
     let (_alone, alone) = serve(&scope, "internal", Upstreams::Fixed(silent.to_vec()), names).await;
-    let code = |name: &'static str| async move { ask(alone, &question(name, RecordType::AAAA)).await.metadata.response_code };
+    let code =
+        |name: &'static str| async move { send_query(alone, &question(name, RecordType::AAAA)).await.metadata.response_code };
     for _ in 0..3 {
         assert_eq!(code("www.example.").await, ResponseCode::ServFail);
     }
@@ -187,7 +188,7 @@ async fn a_silent_resolver_costs_a_moment_and_silent_ones_little() {
 }
 
 #[tokio::test]
-async fn resolvers_are_read_again_when_their_file_changes_and_never_ourselves() {
+async fn the_resolver_file_is_reloaded_and_own_addresses_are_skipped() {
     let scope = Scope::new();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("resolv.conf");
@@ -204,10 +205,10 @@ async fn resolvers_are_read_again_when_their_file_changes_and_never_ourselves() 
     let other = DnsServer::bind(other, &scope).await.unwrap();
     other.set_names(table(&[("www", &[[192, 0, 2, 1]])]));
     let at = server.addresses()[0];
-    let code = || async { ask(at, &question("www.example.", RecordType::A)).await.metadata.response_code };
+    let code = || async { send_query(at, &question("www.example.", RecordType::A)).await.metadata.response_code };
     assert_eq!(code().await, ResponseCode::Refused);
     // Before names are known nothing is said not to exist.
-    assert_eq!(ask(at, &question("c1.internal.", RecordType::A)).await.metadata.response_code, ResponseCode::ServFail);
+    assert_eq!(send_query(at, &question("c1.internal.", RecordType::A)).await.metadata.response_code, ResponseCode::ServFail);
     fs::write(&file, "nameserver 127.0.77.1\n").unwrap();
     tokio::time::sleep(Duration::from_millis(1100)).await;
     assert_eq!(code().await, ResponseCode::Refused);
@@ -218,7 +219,7 @@ async fn resolvers_are_read_again_when_their_file_changes_and_never_ourselves() 
 }
 
 #[tokio::test]
-async fn an_address_may_appear_later_but_not_be_taken() {
+async fn binding_accepts_an_unassigned_address_but_not_one_in_use() {
     let scope = Scope::new();
     let options = |addresses: Vec<SocketAddr>, domain: &str| Options {
         addresses,
@@ -234,13 +235,13 @@ async fn an_address_may_appear_later_but_not_be_taken() {
     assert!(error.to_string().starts_with(&format!("cannot serve names at {}: ", first.addresses()[0])), "{error}");
     assert!(DnsServer::bind(options(vec![], "in..ternal"), &scope).await.is_err());
     scope.stop();
-    scope.clone().ended().await.unwrap();
+    scope.clone().join().await.unwrap();
     // The sockets end with the scope.
     bind(&first.addresses()[0].to_string()).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_slow_resolver_holds_up_nobody_who_asks_for_what_we_know() {
+async fn a_slow_resolver_does_not_delay_local_answers() {
     let scope = Scope::new();
     let slow = UdpSocket::bind("127.0.0.1:0").unwrap();
     let upstreams = Upstreams::Fixed(vec![slow.local_addr().unwrap()]);

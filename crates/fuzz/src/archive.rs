@@ -10,11 +10,11 @@ use std::{
 };
 
 /// As it is, and with check sums that are right: what is behind them would else be hardly ever reached.
-pub fn holds(bytes: &[u8]) {
-    walked(bytes);
+pub fn check(bytes: &[u8]) {
+    check_archive(bytes);
     let repaired = with_check_sums(bytes);
     if repaired != bytes {
-        walked(&repaired);
+        check_archive(&repaired);
     }
 }
 
@@ -35,27 +35,27 @@ fn with_check_sums(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// An entry, its data, its header blocks and its padding.
-type Walked = (Entry, Vec<u8>, Vec<u8>, u64);
+type ReadEntry = (Entry, Vec<u8>, Vec<u8>, u64);
 
-fn walked(bytes: &[u8]) {
+fn check_archive(bytes: &[u8]) {
     let whole = walk(bytes, bytes.len());
-    let in_bits = walk(OneByOne(bytes), bytes.len());
+    let in_bits = walk(OneByteReader(bytes), bytes.len());
     match (&whole, &in_bits) {
-        (Ok(whole), Ok(in_bits)) => same(whole, in_bits),
+        (Ok(whole), Ok(in_bits)) => assert_same_entries(whole, in_bits),
         (Err(_), Err(_)) => {}
         _ => panic!("an archive is taken in one piece and not byte by byte, or the other way round"),
     }
     match whole {
         Ok(entries) => {
-            entries.iter().for_each(entry_holds);
-            skipping_changes_nothing(bytes, &entries);
-            put_together_it_is_the_same(&entries);
+            entries.iter().for_each(check_entry);
+            check_skipping_data(bytes, &entries);
+            check_reassembly(&entries);
         }
-        Err(error) => crate::sentence(&error),
+        Err(error) => crate::check_message(&error),
     }
 }
 
-fn walk(archive: impl Read, size: usize) -> Result<Vec<Walked>, TarError> {
+fn walk(archive: impl Read, size: usize) -> Result<Vec<ReadEntry>, TarError> {
     let mut walker = Walker::new(archive);
     let mut entries = Vec::new();
     while let Some(entry) = walker.advance()? {
@@ -71,7 +71,7 @@ fn walk(archive: impl Read, size: usize) -> Result<Vec<Walked>, TarError> {
 }
 
 /// Entries have no equality of their own: a file that says `stored` otherwise is not the same, and one with another name is not.
-fn same(left: &[Walked], right: &[Walked]) {
+fn assert_same_entries(left: &[ReadEntry], right: &[ReadEntry]) {
     assert_eq!(left.len(), right.len());
     for ((left, left_data, ..), (right, right_data, ..)) in left.iter().zip(right) {
         assert_eq!(format!("{left:?}"), format!("{right:?}"));
@@ -79,14 +79,14 @@ fn same(left: &[Walked], right: &[Walked]) {
     }
 }
 
-fn entry_holds((entry, ..): &Walked) {
+fn check_entry((entry, ..): &ReadEntry) {
     assert_eq!(entry.mode & !0o7777, 0, "mode {:o}", entry.mode);
     assert!(entry.mtime.nanos < 1_000_000_000, "{} nanoseconds", entry.mtime.nanos);
     assert!(entry.kind == Kind::File || entry.stored == 0, "{:?} with data", entry.kind);
-    pieces_hold(entry);
+    check_sparse_pieces(entry);
     let clean = match name::clean(&entry.path) {
         Ok(clean) => clean,
-        Err(why) => return crate::sentence(&why),
+        Err(why) => return crate::check_message(&why),
     };
     let path = String::from_utf8_lossy(&clean);
     assert!(Path::new(&*path).components().all(|part| matches!(part, Component::Normal(_))), "{path:?} climbs out");
@@ -95,11 +95,11 @@ fn entry_holds((entry, ..): &Walked) {
     match name::role(last) {
         Ok(Role::Whiteout(hidden)) => assert!(!matches!(hidden, b"" | b"." | b"..") && !hidden.contains(&b'/')),
         Ok(_) => {}
-        Err(why) => crate::sentence(&why),
+        Err(why) => crate::check_message(&why),
     }
 }
 
-fn pieces_hold(entry: &Entry) {
+fn check_sparse_pieces(entry: &Entry) {
     let mut end = 0;
     for (offset, length) in &entry.pieces {
         assert!(*offset >= end, "pieces overlap");
@@ -111,7 +111,7 @@ fn pieces_hold(entry: &Entry) {
     }
 }
 
-fn skipping_changes_nothing(bytes: &[u8], entries: &[Walked]) {
+fn check_skipping_data(bytes: &[u8], entries: &[ReadEntry]) {
     let mut walker = Walker::new(bytes);
     for (entry, ..) in entries {
         match walker.advance() {
@@ -123,7 +123,7 @@ fn skipping_changes_nothing(bytes: &[u8], entries: &[Walked]) {
 }
 
 /// Header blocks, data and padding of each entry are the archive again: images are made from them (`bootstrap`).
-fn put_together_it_is_the_same(entries: &[Walked]) {
+fn check_reassembly(entries: &[ReadEntry]) {
     let mut again = Vec::new();
     for (_, data, blocks, padding) in entries {
         again.extend_from_slice(blocks);
@@ -131,15 +131,15 @@ fn put_together_it_is_the_same(entries: &[Walked]) {
         again.resize(again.len() + usize::try_from(*padding).unwrap_or_default(), 0);
     }
     match walk(&again[..], again.len()) {
-        Ok(found) => same(&found, entries),
+        Ok(found) => assert_same_entries(&found, entries),
         Err(error) => panic!("an archive put together from its own blocks is refused: {error}"),
     }
 }
 
 /// A reader that is never in a hurry.
-struct OneByOne<'a>(&'a [u8]);
+struct OneByteReader<'a>(&'a [u8]);
 
-impl Read for OneByOne<'_> {
+impl Read for OneByteReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
         let most = into.len().min(1);
         self.0.read(&mut into[..most])

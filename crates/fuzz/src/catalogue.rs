@@ -4,24 +4,24 @@ use ::catalogue::{App, Catalogue, DatabaseAccess, Request, Source, instantiate, 
 use std::collections::BTreeMap;
 
 /// Reads; then asks for an instance with everything that must be given.
-pub fn holds(bytes: &[u8]) {
-    let Some(text) = crate::text(bytes) else { return };
+pub fn check(bytes: &[u8]) {
+    let Some(text) = crate::as_text(bytes) else { return };
     match parse("fuzzed", text) {
         Ok(app) => {
-            instance_of(&app);
-            alone(&app, text);
+            check_instantiation(&app);
+            check_single_app_catalogue(&app, text);
         }
         Err(problems) => {
             assert!(!problems.0.is_empty(), "refused without a reason");
             for complaint in &problems.0 {
                 assert_eq!(complaint.file, "apps/fuzzed.toml");
-                crate::sentence(complaint);
+                crate::check_message(complaint);
             }
         }
     }
 }
 
-fn instance_of(app: &App) {
+fn check_instantiation(app: &App) {
     let instance = match instantiate(app, &request(app), &mut |length| "s".repeat(length)) {
         Ok(instance) => instance,
         Err(problem) => panic!("an app that was let through cannot be made: {problem}"),
@@ -30,7 +30,7 @@ fn instance_of(app: &App) {
     assert!(instance.secrets.iter().all(|name| instance.env.contains_key(name)), "a secret that is no variable");
     assert_eq!(api::image::normalise(&instance.image).ok().as_ref(), Some(&instance.image), "an image without a version");
     if let Err(problem) = instantiate(app, &Request { name: "x".to_owned(), ..Request::default() }, &mut |n| "s".repeat(n)) {
-        crate::sentence(&problem);
+        crate::check_message(&problem);
     }
 }
 
@@ -56,12 +56,12 @@ fn request(app: &App) -> Request {
 }
 
 /// A catalogue of this one file is one, unless something that it needs is not in it.
-fn alone(app: &App, text: &str) {
+fn check_single_app_catalogue(app: &App, text: &str) {
     match Catalogue::default().extended([("fuzzed", text)]) {
         Ok(catalogue) => assert_eq!(catalogue.find("fuzzed").ok(), Some(app)),
         Err(problems) => {
             assert!(!app.needs.is_empty(), "refused though it needs nothing: {problems}");
-            problems.0.iter().for_each(crate::sentence);
+            problems.0.iter().for_each(crate::check_message);
         }
     }
 }

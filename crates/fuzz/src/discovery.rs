@@ -1,29 +1,29 @@
 //! Filters of lists, as clients of an endpoint write them, and names that they ask for.
 
-use discovery::{Change, Entry, Found, Node, Service, State, filter::Filter, find};
+use discovery::{Change, Entry, NameMatch, Node, Service, State, filter::Filter, lookup_name};
 use serde_json::json;
 
 /// A filter holds or its opposite does; a name leads to something that is there, or to nothing.
-pub fn holds(bytes: &[u8]) {
-    let Some(text) = crate::text(bytes) else { return };
-    filter_holds(text);
+pub fn check(bytes: &[u8]) {
+    let Some(text) = crate::as_text(bytes) else { return };
+    check_filter(text);
     let state = state();
-    if let Found::Instances(all, _) = find(&state, &text.to_lowercase(), "dc1") {
+    if let NameMatch::Instances(all, _) = lookup_name(&state, &text.to_lowercase(), "dc1") {
         assert!(!all.is_empty(), "{text:?} leads to nobody");
     }
 }
 
-fn filter_holds(text: &str) {
+fn check_filter(text: &str) {
     let value =
         json!({"Service": {"Tags": ["a", "b"], "Port": 80, "Meta": {"a": "b"}}, "Checks": [{"Status": "passing"}], "a": ""});
     match Filter::parse(text) {
         Ok(filter) => {
             // It may have been the longest or deepest there can be.
             if let Ok(opposite) = Filter::parse(&format!("not ({text})")) {
-                assert_ne!(filter.holds(&value), opposite.holds(&value), "{text:?} and its opposite say the same");
+                assert_ne!(filter.matches(&value), opposite.matches(&value), "{text:?} and its opposite say the same");
             }
         }
-        Err(error) => crate::sentence(&error.message),
+        Err(error) => crate::check_message(&error.message),
     }
 }
 

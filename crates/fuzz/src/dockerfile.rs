@@ -4,25 +4,25 @@ use ::recipe::{Base, Config, Dockerfile, Error, Kind, Options, Plan, Platform, S
 use std::collections::BTreeMap;
 
 /// Reads, prints, reads again; then builds as far as values go.
-pub fn holds(bytes: &[u8]) {
-    let Some(text) = crate::text(bytes) else { return };
+pub fn check(bytes: &[u8]) {
+    let Some(text) = crate::as_text(bytes) else { return };
     match ::recipe::parse(text) {
         Ok(file) => {
-            printed_is_read_again(&file);
-            builds(&file);
+            check_round_trip(&file);
+            check_evaluation(&file);
         }
-        Err(error) => crate::sentence(&error),
+        Err(error) => crate::check_message(&error),
     }
 }
 
 /// What is read from what was printed is the same, but for where it stands.
-pub fn printed_is_read_again(file: &Dockerfile) {
+pub fn check_round_trip(file: &Dockerfile) {
     let printed = file.to_string();
-    if printed.lines().any(|line| continues(line, file.escape)) || ends_in_a_blank(file) {
+    if printed.lines().any(|line| continues(line, file.escape)) || has_trailing_whitespace(file) {
         return;
     }
     match ::recipe::parse(&printed) {
-        Ok(again) => assert_eq!(bare(again), bare(file.clone()), "printed as {printed:?}"),
+        Ok(again) => assert_eq!(without_positions(again), without_positions(file.clone()), "printed as {printed:?}"),
         Err(error) => panic!("what was printed is refused: {error}\n{printed:?}"),
     }
 }
@@ -34,7 +34,7 @@ fn continues(line: &str, escape: char) -> bool {
 
 /// Before a lone escape character that ends an instruction a value may end in a blank. Without it the blank is a part of the line's
 /// end, quotes would be a part of the value, and on a line of its own the escape character would continue it.
-fn ends_in_a_blank(file: &Dockerfile) -> bool {
+fn has_trailing_whitespace(file: &Dockerfile) -> bool {
     let instructions = file.sections.iter().flat_map(|section| &section.instructions).chain(&file.globals);
     let mut last = instructions.filter_map(|one| match &one.verb {
         Verb::Env(pairs) | Verb::Label(pairs) => pairs.last().map(|pair| pair.value.as_str()),
@@ -45,7 +45,7 @@ fn ends_in_a_blank(file: &Dockerfile) -> bool {
 }
 
 /// Without where everything stands, and in which of the two languages.
-fn bare(mut file: Dockerfile) -> Dockerfile {
+fn without_positions(mut file: Dockerfile) -> Dockerfile {
     file.kind = Kind::Dockerfile;
     for section in &mut file.sections {
         (section.first, section.last, section.text) = (0, 0, String::new());
@@ -58,24 +58,24 @@ fn bare(mut file: Dockerfile) -> Dockerfile {
 }
 
 /// Plans a file and goes through all its steps; what is refused is refused in a sentence.
-pub fn builds(file: &Dockerfile) {
-    if let Err(error) = configuration(file) {
-        crate::sentence(&error);
+pub fn check_evaluation(file: &Dockerfile) {
+    if let Err(error) = evaluate_stages(file) {
+        crate::check_message(&error);
     }
 }
 
-fn configuration(file: &Dockerfile) -> Result<(), Error> {
+fn evaluate_stages(file: &Dockerfile) -> Result<(), Error> {
     let mut options = Options::new(Platform::linux("amd64"));
     options.build_args.insert("VERSION".to_owned(), "1 \"2\" $3 \\".to_owned());
-    let plan = Plan::of(file, &options)?;
+    let plan = Plan::new(file, &options)?;
     let mut complete: BTreeMap<StageId, StageState> = BTreeMap::new();
     for stage in &plan.stages {
         assert!(stage.needs.iter().all(|need| complete.contains_key(need)), "stage {} comes before what it needs", stage.id);
         let mut state = match &stage.base {
-            Base::Image(_) => StageState::begin(&plan, stage, pulled())?,
-            Base::Scratch => StageState::begin(&plan, stage, Config::default())?,
+            Base::Image(_) => StageState::from_config(&plan, stage, base_config())?,
+            Base::Scratch => StageState::from_config(&plan, stage, Config::default())?,
             Base::Stage(base) => match complete.get(base) {
-                Some(below) => StageState::begin_on(&plan, stage, below)?,
+                Some(below) => StageState::from_stage(&plan, stage, below)?,
                 None => panic!("stage {} comes before its base {base}", stage.id),
             },
         };
@@ -90,7 +90,7 @@ fn configuration(file: &Dockerfile) -> Result<(), Error> {
 }
 
 /// The configuration of any image, with a trigger.
-fn pulled() -> Config {
+fn base_config() -> Config {
     let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
     Config {
         env: words(&["PATH=/bin", "A=b"]),

@@ -6,11 +6,11 @@ use ::recipe::Ignore;
 const PATHS: [&str; 6] = ["a", "a/b", "a/b/c.md", "node_modules/x", "é", "a b"];
 
 /// The first line is a path to ask about, the others are the file.
-pub fn holds(bytes: &[u8]) {
-    let Some((path, text)) = crate::text(bytes).and_then(|text| text.split_once('\n')) else { return };
+pub fn check(bytes: &[u8]) {
+    let Some((path, text)) = crate::as_text(bytes).and_then(|text| text.split_once('\n')) else { return };
     let ignore = match Ignore::parse(text) {
         Ok(ignore) => ignore,
-        Err(error) => return crate::sentence(&error),
+        Err(error) => return crate::check_message(&error),
     };
     assert!(!ignore.ignores("") && !ignore.ignores("."), "the root is ignored");
     for path in PATHS.into_iter().chain([path]) {
@@ -21,10 +21,10 @@ pub fn holds(bytes: &[u8]) {
         }
         assert_eq!(ignore.ignores(path), ignore.ignores(&format!("/{path}")), "{path:?} and the same from the root");
     }
-    last_line_decides(text, path);
+    check_last_line_wins(text, path);
 }
 
-fn last_line_decides(text: &str, path: &str) {
+fn check_last_line_wins(text: &str, path: &str) {
     let paths = || PATHS.into_iter().chain(Some(path).filter(|path| is_plain(path)));
     if let Ok(all) = Ignore::parse(&format!("{text}\n**")) {
         assert!(paths().all(|path| all.ignores(path)), "** does not ignore everything");

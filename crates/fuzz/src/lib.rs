@@ -16,17 +16,17 @@ pub mod reference;
 pub mod seeds;
 
 /// The bytes as text, as whoever reads a file takes them.
-fn text(bytes: &[u8]) -> Option<&str> {
+fn as_text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok()
 }
 
 /// A refusal is one sentence, on one line, and holds nothing that a terminal would act on.
-fn sentence(says: &impl std::fmt::Display) {
-    let says = says.to_string();
+fn check_message(error: &impl std::fmt::Display) {
+    let says = error.to_string();
     assert!(!says.trim().is_empty(), "a refusal says nothing");
     assert!(!says.contains(char::is_control), "a refusal has control characters in it: {says:?}");
-    assert!(says.chars().count() <= LONGEST_SENTENCE, "a refusal has {} characters: {says}", says.chars().count());
+    assert!(says.chars().count() <= MAX_MESSAGE_CHARS, "a refusal has {} characters: {says}", says.chars().count());
 }
 
 /// Most characters of a refusal: those of a sentence (`api::error::sentence`), and where it is about.
-const LONGEST_SENTENCE: usize = 1024;
+const MAX_MESSAGE_CHARS: usize = 1024;

@@ -4,56 +4,58 @@ use image::manifest::{self, Configuration, Document, MAX_LAYERS};
 use serde::{Serialize, de::DeserializeOwned};
 use std::fmt::Debug;
 
-const WHAT: &str = "the document";
+const DOCUMENT_DESCRIPTION: &str = "the document";
 
 /// The same bytes as each of them.
-pub fn holds(bytes: &[u8]) {
-    match Document::parse(bytes, WHAT) {
-        Ok(document) => document_holds(document),
-        Err(error) => crate::sentence(&error),
+pub fn check(bytes: &[u8]) {
+    match Document::parse(bytes, DOCUMENT_DESCRIPTION) {
+        Ok(document) => check_document(document),
+        Err(error) => crate::check_message(&error),
     }
-    match manifest::parse::<Configuration>(bytes, WHAT) {
-        Ok(configuration) => configuration_holds(bytes, &configuration),
-        Err(error) => crate::sentence(&error),
+    match manifest::parse::<Configuration>(bytes, DOCUMENT_DESCRIPTION) {
+        Ok(configuration) => check_configuration(bytes, &configuration),
+        Err(error) => crate::check_message(&error),
     }
 }
 
-fn document_holds(document: Document) {
-    written_is_read_again(&document);
+fn check_document(document: Document) {
+    check_round_trip(&document);
     for descriptor in document.descriptors() {
         let hex = descriptor.digest.hex();
         assert!(hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_hexdigit()), "{hex:?} is no file name");
     }
-    match manifest::choose(&document.manifests, WHAT) {
+    match manifest::choose(&document.manifests, DOCUMENT_DESCRIPTION) {
         Ok(chosen) => assert!(document.manifests.contains(chosen)),
-        Err(error) => crate::sentence(&error),
+        Err(error) => crate::check_message(&error),
     }
-    match document.manifest(WHAT) {
+    match document.manifest(DOCUMENT_DESCRIPTION) {
         Ok(image) => {
             assert!((1..=MAX_LAYERS).contains(&image.layers.len()));
-            match Document::write(image.config.clone(), image.layers.clone()).map(|bytes| Document::parse(&bytes, WHAT)) {
-                Ok(Ok(again)) => assert_eq!(again.manifest(WHAT).ok(), Some(image)),
+            match Document::write(image.config.clone(), image.layers.clone())
+                .map(|bytes| Document::parse(&bytes, DOCUMENT_DESCRIPTION))
+            {
+                Ok(Ok(again)) => assert_eq!(again.manifest(DOCUMENT_DESCRIPTION).ok(), Some(image)),
                 other => panic!("a manifest of the same parts is refused: {other:?}"),
             }
         }
-        Err(error) => crate::sentence(&error),
+        Err(error) => crate::check_message(&error),
     }
 }
 
-fn configuration_holds(bytes: &[u8], configuration: &Configuration) {
-    written_is_read_again(configuration);
+fn check_configuration(bytes: &[u8], configuration: &Configuration) {
+    check_round_trip(configuration);
     let layers = configuration.rootfs.diff_ids.len();
     assert!(Configuration::parse(bytes, layers).is_ok_and(|again| again == *configuration));
     assert!(Configuration::parse(bytes, layers + 1).is_err(), "a configuration fits two numbers of layers");
-    if let Err(error) = configuration.fits(WHAT) {
-        crate::sentence(&error);
+    if let Err(error) = configuration.check_platform(DOCUMENT_DESCRIPTION) {
+        crate::check_message(&error);
     }
     let summary = configuration.summary();
-    written_is_read_again(&summary);
+    check_round_trip(&summary);
 }
 
-fn written_is_read_again<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
-    match manifest::write(value).map(|bytes| manifest::parse::<T>(&bytes, WHAT)) {
+fn check_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
+    match manifest::write(value).map(|bytes| manifest::parse::<T>(&bytes, DOCUMENT_DESCRIPTION)) {
         Ok(Ok(again)) => assert_eq!(&again, value),
         other => panic!("what was written is refused: {other:?}"),
     }

@@ -3,14 +3,14 @@
 use crate::dockerfile;
 
 /// Reads; what it compiles to holds what Dockerfiles hold.
-pub fn holds(bytes: &[u8]) {
-    let Some(text) = crate::text(bytes) else { return };
+pub fn check(bytes: &[u8]) {
+    let Some(text) = crate::as_text(bytes) else { return };
     match ::recipe::parse_recipe(text) {
         Ok(recipe) => {
-            dockerfile::printed_is_read_again(&recipe.build);
-            dockerfile::builds(&recipe.build);
+            dockerfile::check_round_trip(&recipe.build);
+            dockerfile::check_evaluation(&recipe.build);
             assert!(recipe.services.iter().all(|service| service.port > 0), "a service at port 0");
         }
-        Err(error) => crate::sentence(&error),
+        Err(error) => crate::check_message(&error),
     }
 }

@@ -8,12 +8,12 @@ use std::{env, fs, io, io::Write as _, path::PathBuf};
 use tar::{Builder, EntryType, Header};
 
 /// The directory that seeds are written to, if it is set.
-const DIRECTORY: &str = "FUZZ_SEEDS";
+const SEEDS_DIR_VARIABLE: &str = "FUZZ_SEEDS";
 
 /// Writes the seeds that `made` makes, one file each, named by their number. Before libFuzzer looks into the directory.
-pub fn write(made: fn() -> io::Result<Vec<Vec<u8>>>) {
-    let Some(directory) = env::var_os(DIRECTORY).map(PathBuf::from) else { return };
-    let written = made().and_then(|seeds| {
+pub fn write(generate: fn() -> io::Result<Vec<Vec<u8>>>) {
+    let Some(directory) = env::var_os(SEEDS_DIR_VARIABLE).map(PathBuf::from) else { return };
+    let written = generate().and_then(|seeds| {
         fs::create_dir_all(&directory)?;
         seeds.iter().enumerate().try_for_each(|(number, seed)| fs::write(directory.join(number.to_string()), seed))
     });
@@ -24,7 +24,7 @@ pub fn write(made: fn() -> io::Result<Vec<Vec<u8>>>) {
 
 /// Every form that the walker knows, and what must be refused.
 pub fn archives() -> io::Result<Vec<Vec<u8>>> {
-    Ok(vec![plain()?, long_names()?, pax()?, links()?, whiteouts()?, devices()?, sparse(), climbing()?, Vec::new()])
+    Ok(vec![plain()?, long_names()?, pax()?, links()?, whiteouts()?, devices()?, sparse(), escaping_names()?, Vec::new()])
 }
 
 /// The same archives, compressed each way; some of them twice, which is no archive.
@@ -114,9 +114,9 @@ fn header(kind: EntryType, size: u64) -> Header {
 
 type Archive = Builder<Vec<u8>>;
 
-fn made(make: impl FnOnce(&mut Archive) -> io::Result<()>) -> io::Result<Vec<u8>> {
+fn build_archive(fill: impl FnOnce(&mut Archive) -> io::Result<()>) -> io::Result<Vec<u8>> {
     let mut archive = Builder::new(Vec::new());
-    make(&mut archive)?;
+    fill(&mut archive)?;
     archive.into_inner()
 }
 
@@ -125,7 +125,7 @@ fn file(archive: &mut Archive, path: &str, data: &[u8]) -> io::Result<()> {
 }
 
 fn plain() -> io::Result<Vec<u8>> {
-    made(|archive| {
+    build_archive(|archive| {
         archive.append_data(&mut header(EntryType::Directory, 0), "bin/", &b""[..])?;
         file(archive, "bin/tool", b"hello")?;
         file(archive, "bin/more", &[7; 600])?;
@@ -134,7 +134,7 @@ fn plain() -> io::Result<Vec<u8>> {
 }
 
 fn long_names() -> io::Result<Vec<u8>> {
-    made(|archive| {
+    build_archive(|archive| {
         let long = format!("{}/end", "d".repeat(120));
         file(archive, &long, b"x")?;
         archive.append_link(&mut header(EntryType::Symlink, 0), "link", &long)
@@ -142,7 +142,7 @@ fn long_names() -> io::Result<Vec<u8>> {
 }
 
 fn pax() -> io::Result<Vec<u8>> {
-    made(|archive| {
+    build_archive(|archive| {
         let value = &b"\x01\0\0\x02\n"[..];
         archive.append_pax_extensions([
             ("mtime", &b"-12.5"[..]),
@@ -159,7 +159,7 @@ fn pax() -> io::Result<Vec<u8>> {
 }
 
 fn links() -> io::Result<Vec<u8>> {
-    made(|archive| {
+    build_archive(|archive| {
         file(archive, "usr/a", b"a")?;
         archive.append_link(&mut header(EntryType::Symlink, 0), "lib", "usr/lib")?;
         archive.append_link(&mut header(EntryType::Link, 0), "b", "usr/a")
@@ -167,11 +167,13 @@ fn links() -> io::Result<Vec<u8>> {
 }
 
 fn whiteouts() -> io::Result<Vec<u8>> {
-    made(|archive| ["etc/.wh.passwd", "var/.wh..wh..opq", ".wh..wh.plnk"].iter().try_for_each(|name| file(archive, name, b"")))
+    build_archive(|archive| {
+        ["etc/.wh.passwd", "var/.wh..wh..opq", ".wh..wh.plnk"].iter().try_for_each(|name| file(archive, name, b""))
+    })
 }
 
 fn devices() -> io::Result<Vec<u8>> {
-    made(|archive| {
+    build_archive(|archive| {
         let mut null = header(EntryType::Char, 0);
         null.set_device_major(1)?;
         null.set_device_minor(3)?;
@@ -181,8 +183,8 @@ fn devices() -> io::Result<Vec<u8>> {
 }
 
 /// Names that the builder would not write.
-fn climbing() -> io::Result<Vec<u8>> {
-    made(|archive| {
+fn escaping_names() -> io::Result<Vec<u8>> {
+    build_archive(|archive| {
         for name in [&b"../../etc/passwd"[..], b"/etc/passwd", b"a/./../..", b"./"] {
             let mut raw = header(EntryType::Regular, 1);
             for (to, from) in raw.as_old_mut().name.iter_mut().zip(name) {

@@ -9,40 +9,40 @@ const PATH: &str = "/grpc.health.v1.Health/Check";
 /// `SERVING` (grpc.health.v1, `ServingStatus`).
 const SERVING: u8 = 1;
 /// Longest answer that is read: it holds one number.
-const ANSWER_MAX: usize = 1024;
+const MAX_RESPONSE_BYTES: usize = 1024;
 
 /// Asks whether a service is served; an empty name means the whole server. `origin` is a URL without a path.
-pub async fn ask(stream: impl Stream, origin: &str, service: &str) -> Result<(), String> {
+pub async fn check(stream: impl Stream, origin: &str, service: &str) -> Result<(), String> {
     let (sender, connection) = h2::client::handshake(stream).await.map_err(|error| error.to_string())?;
     tokio::select! {
-        answer = question(sender, origin, service) => answer,
+        answer = send_check(sender, origin, service) => answer,
         ended = connection => Err(ended.err().map_or_else(|| "hung up without an answer".to_owned(), |error| error.to_string())),
     }
 }
 
-async fn question(sender: SendRequest<Bytes>, origin: &str, service: &str) -> Result<(), String> {
+async fn send_check(sender: SendRequest<Bytes>, origin: &str, service: &str) -> Result<(), String> {
     let failed = |error: h2::Error| error.to_string();
     let request = Request::post(format!("{origin}{PATH}")).header(CONTENT_TYPE, "application/grpc").header("te", "trailers");
     let request = request.body(()).map_err(|error| error.to_string())?;
     let (answer, mut body) = sender.ready().await.map_err(failed)?.send_request(request, false).map_err(failed)?;
-    body.send_data(message(service), true).map_err(failed)?;
+    body.send_data(encode_request(service), true).map_err(failed)?;
     let (head, mut body) = answer.await.map_err(failed)?.into_parts();
     if !head.status.is_success() {
         return Err(format!("status {}", head.status.as_u16()));
     }
-    refusal(&head.headers, service)?;
-    let text = read(&mut body).await?;
+    check_grpc_status(&head.headers, service)?;
+    let text = read_body(&mut body).await?;
     let trailers = body.trailers().await.map_err(failed)?.unwrap_or_default();
-    refusal(&trailers, service)?;
-    status(&text)
+    check_grpc_status(&trailers, service)?;
+    parse_response(&text)
 }
 
-async fn read(body: &mut RecvStream) -> Result<Vec<u8>, String> {
+async fn read_body(body: &mut RecvStream) -> Result<Vec<u8>, String> {
     let mut text = Vec::new();
     while let Some(chunk) = body.data().await {
         let chunk = chunk.map_err(|error| error.to_string())?;
         text.extend_from_slice(&chunk);
-        if text.len() > ANSWER_MAX {
+        if text.len() > MAX_RESPONSE_BYTES {
             return Err("answered more than a status".to_owned());
         }
         body.flow_control().release_capacity(chunk.len()).map_err(|error| error.to_string())?;
@@ -51,7 +51,7 @@ async fn read(body: &mut RecvStream) -> Result<Vec<u8>, String> {
 }
 
 /// `HealthCheckRequest` with its one field, behind the five bytes that each message of gRPC begins with.
-fn message(service: &str) -> Bytes {
+fn encode_request(service: &str) -> Bytes {
     let mut field = BytesMut::new();
     if !service.is_empty() {
         field.put_u8(1 << 3 | 2);
@@ -71,7 +71,7 @@ fn message(service: &str) -> Bytes {
 }
 
 /// What the server says instead of an answer: 5 and 12 are `NOT_FOUND` and `UNIMPLEMENTED`.
-fn refusal(headers: &HeaderMap, service: &str) -> Result<(), String> {
+fn check_grpc_status(headers: &HeaderMap, service: &str) -> Result<(), String> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     match text("grpc-status") {
         None | Some("0") => Ok(()),
@@ -82,7 +82,7 @@ fn refusal(headers: &HeaderMap, service: &str) -> Result<(), String> {
 }
 
 /// `HealthCheckResponse`: its one field is absent when it is 0, `UNKNOWN`.
-fn status(message: &[u8]) -> Result<(), String> {
+fn parse_response(message: &[u8]) -> Result<(), String> {
     match message {
         [0, _, _, _, _, 0x08, SERVING] => Ok(()),
         [0, _, _, _, _, 0x08, other] => Err(format!("says that it does not serve (status {other})")),
@@ -105,8 +105,8 @@ mod tests {
         assert_eq!((request.uri().path(), &request.headers()["content-type"]), (PATH, &"application/grpc".parse().unwrap()));
         let mut body = request.into_body();
         let respond = async {
-            let asked = read(&mut body).await.unwrap();
-            assert_eq!(asked, message(service));
+            let asked = read_body(&mut body).await.unwrap();
+            assert_eq!(asked, encode_request(service));
             let mut sender = answer.send_response(Response::new(()), false).unwrap();
             sender.send_data(Bytes::copy_from_slice(&[0, 0, 0, 0, 2, 8, number]), false).unwrap();
             sender.send_trailers(HeaderMap::from_iter([("grpc-status".parse().unwrap(), trailer.parse().unwrap())])).unwrap();
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_is_asked_and_its_answer_understood() {
+    async fn serving_statuses_and_grpc_errors_are_interpreted() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let long = "a".repeat(300);
@@ -128,13 +128,13 @@ mod tests {
             ("shop.Cart", 1, "5", Err("it knows no service \"shop.Cart\"".to_owned())),
         ] {
             let stream = TcpStream::connect(address).await.unwrap();
-            let (got, ()) = tokio::join!(ask(stream, "http://web", service), serve(&listener, service, number, trailer));
+            let (got, ()) = tokio::join!(check(stream, "http://web", service), serve(&listener, service, number, trailer));
             assert_eq!(got, want, "{service} {number}");
         }
     }
 
     #[tokio::test]
-    async fn who_does_not_speak_it_is_a_sentence() {
+    async fn a_server_without_grpc_yields_an_error_message() {
         use tokio::io::AsyncWriteExt as _;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -142,14 +142,14 @@ mod tests {
             let (mut stream, _) = listener.accept().await.unwrap();
             stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
         };
-        let (got, ()) = tokio::join!(async { ask(TcpStream::connect(address).await.unwrap(), "http://web", "").await }, other);
+        let (got, ()) = tokio::join!(async { check(TcpStream::connect(address).await.unwrap(), "http://web", "").await }, other);
         assert!(!got.unwrap_err().is_empty());
     }
 
     #[test]
-    fn messages_are_written_as_protobuf_has_them() {
-        assert_eq!(message("")[..], [0, 0, 0, 0, 0]);
-        assert_eq!(message("ab")[..], [0, 0, 0, 0, 4, 0x0a, 2, b'a', b'b']);
-        assert_eq!(message(&"a".repeat(300))[..8], [0, 0, 0, 1, 47, 0x0a, 0xac, 0x02]);
+    fn requests_are_encoded_as_protobuf() {
+        assert_eq!(encode_request("")[..], [0, 0, 0, 0, 0]);
+        assert_eq!(encode_request("ab")[..], [0, 0, 0, 0, 4, 0x0a, 2, b'a', b'b']);
+        assert_eq!(encode_request(&"a".repeat(300))[..8], [0, 0, 0, 1, 47, 0x0a, 0xac, 0x02]);
     }
 }

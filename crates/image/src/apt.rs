@@ -10,7 +10,7 @@ mod probe;
 mod select;
 mod sources;
 
-use crate::error::{Error, Result, on};
+use crate::error::{Error, Result, io_error};
 use access::Access;
 use api::view::BootstrapRequest;
 use probe::Prober;
@@ -52,7 +52,7 @@ pub struct Setup {
 pub fn prepare(apt_dir: &Path, network: Option<&Path>, request: &BootstrapRequest, work: &Path) -> Result<Setup> {
     let all = sources::read(apt_dir)?;
     let settings = Access::read(apt_dir, &all, work)?.write_for_server(work)?;
-    let keyring = keys::of_distribution(&request.distribution, &work.join("keyring"), network);
+    let keyring = keys::distribution_keyring(&request.distribution, &work.join("keyring"), network);
     let prober = Prober { apt_dir, work, settings: &settings, network, keyring: keyring.as_deref().ok() };
     // Managed services name no packages here, so a third party never decides the version of a database.
     let wants_extras = !request.include.is_empty();
@@ -67,7 +67,7 @@ pub fn prepare(apt_dir: &Path, network: Option<&Path>, request: &BootstrapReques
         Err(_) => {}
     }
     if let Some(private) = chosen.private {
-        let own = keys::of_source(private, apt_dir);
+        let own = keys::source_keyrings(private, apt_dir);
         keys::write_all(&trusted, &own)?;
         keys::write_all(&files.join("etc/apt/trusted.gpg.d"), &own)?;
     }
@@ -86,7 +86,7 @@ pub fn prepare(apt_dir: &Path, network: Option<&Path>, request: &BootstrapReques
 /// The lines of third-party sources. Each is limited to its own keys.
 fn extra_lines(extras: &[&Source], apt_dir: &Path, work: &Path) -> Result<String> {
     let line = |source: &&Source| -> Result<String> {
-        Ok(source.line(&keys::write_all(&work.join("extra-keys"), &keys::of_source(source, apt_dir))?))
+        Ok(source.line(&keys::write_all(&work.join("extra-keys"), &keys::source_keyrings(source, apt_dir))?))
     };
     extras.iter().map(line).collect()
 }
@@ -132,7 +132,7 @@ pub fn command(program: &str, network: Option<&Path>) -> Command {
 }
 
 /// The same for a program that is killed, with its children, after so many seconds.
-fn limited(seconds: u32, network: Option<&Path>) -> Command {
+fn command_with_timeout(seconds: u32, network: Option<&Path>) -> Command {
     let mut command = command("timeout", network);
     command.args(["--signal=KILL", &seconds.to_string()]);
     command
@@ -140,24 +140,24 @@ fn limited(seconds: u32, network: Option<&Path>) -> Command {
 
 /// Runs a command and returns its output. The error is the first line in which apt names a cause.
 fn output(command: &mut Command) -> Result<String> {
-    let ended = command.output().map_err(on("start", Path::new(command.get_program())))?;
+    let ended = command.output().map_err(io_error("start", Path::new(command.get_program())))?;
     if ended.status.success() {
         return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
     }
     let errors = String::from_utf8_lossy(&ended.stderr);
     let cause = errors.lines().find_map(|line| line.strip_prefix("E: ")).or(errors.lines().last());
-    Err(Error::Elsewhere(cause.map_or_else(|| format!("apt ended with {}", ended.status), str::to_owned)))
+    Err(Error::Remote(cause.map_or_else(|| format!("apt ended with {}", ended.status), str::to_owned)))
 }
 
 fn make_dir(path: &Path) -> Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o755).create(path).map_err(on("make directory", path))
+    fs::DirBuilder::new().recursive(true).mode(0o755).create(path).map_err(io_error("make directory", path))
 }
 
 /// Writes a file and the directories above it, and returns its path.
 fn write(path: &Path, content: impl AsRef<[u8]>, mode: u32) -> Result<PathBuf> {
     path.parent().map_or(Ok(()), make_dir)?;
     let file = fs::File::options().create(true).write(true).truncate(true).mode(mode).open(path);
-    file.and_then(|mut file| file.write_all(content.as_ref())).map_err(on("write", path))?;
+    file.and_then(|mut file| file.write_all(content.as_ref())).map_err(io_error("write", path))?;
     Ok(path.to_owned())
 }
 

@@ -2,9 +2,9 @@
 
 use crate::{
     apt::{self, Setup},
-    error::{Error, Result, on},
+    error::{Error, Result, io_error},
     import::root,
-    layer::Keep,
+    layer::BlobMode,
     name,
     store::{ContentStore, Work},
     tarball::{BLOCK, TarError, Walker},
@@ -29,7 +29,7 @@ use std::{
 /// Most further packages in one request.
 const MAX_PACKAGES: usize = 200;
 /// Lines of the program's messages kept for when it fails.
-const KEPT_LINES: usize = 8;
+const ERROR_TAIL_LINES: usize = 8;
 /// Longest line of its messages read.
 const MAX_LINE: u64 = 4096;
 /// Tables of releases by distribution, from Debian's package distro-info-data; consulted when they are there.
@@ -40,45 +40,45 @@ const GRACE_STEP: Duration = Duration::from_millis(50);
 const DISTRIBUTIONS: [&str; 2] = ["debian", "ubuntu"];
 
 /// What makes packages a system that can be logged into and looked at from inside.
-const SYSTEM: [&str; 4] = ["iproute2", "iputils-ping", "netbase", "procps"];
+const SYSTEM_PACKAGES: [&str; 4] = ["iproute2", "iputils-ping", "netbase", "procps"];
 /// The init of a system for which none was asked, and the bus that its tools speak on.
-const INIT: [&str; 2] = ["systemd-sysv", "dbus"];
+const DEFAULT_INIT_PACKAGES: [&str; 2] = ["systemd-sysv", "dbus"];
 /// The package that apt in the image needs for an HTTPS mirror.
-const AUTHORITIES: &str = "ca-certificates";
+const CA_PACKAGE: &str = "ca-certificates";
 /// Packages that bring an init.
-const INITS: [&str; 5] = ["systemd-sysv", "sysvinit-core", "runit-init", "openrc", "finit-sysv"];
+const INIT_PROVIDERS: [&str; 5] = ["systemd-sysv", "sysvinit-core", "runit-init", "openrc", "finit-sysv"];
 
 /// Left out of the image: what describes this machine or the making of the image.
-const LEFT_OUT: [&[u8]; 4] =
+const EXCLUDED_FILES: [&[u8]; 4] =
     [b"etc/hostname", b"etc/resolv.conf", b"etc/apt/apt.conf.d/99mmdebstrap", apt::EXTRA_SOURCES.as_bytes()];
 /// Directories whose content is left out.
-const EMPTIED: [&[u8]; 5] = [b"dev/", b"var/lib/apt/lists/", b"var/cache/apt/", b"var/log/apt/", b"tmp/"];
+const EMPTIED_DIRS: [&[u8]; 5] = [b"dev/", b"var/lib/apt/lists/", b"var/cache/apt/", b"var/log/apt/", b"tmp/"];
 
 /// Makes a base system.
 pub fn bootstrap(store: &ContentStore, request: &BootstrapRequest, progress: Progress<'_>) -> Result<LocalImage> {
     validate(request, Path::new(RELEASE_TABLES))?;
-    let work = store.work(progress)?;
+    let work = store.start_work(progress)?;
     let what = format!("{}/{}", request.distribution, request.release);
     progress(ImageProgress::Working { message: format!("making {what} from packages") });
     let setup = apt::prepare(&store.apt_dir(), store.options().network.as_deref(), request, &work.staging.path())?;
     progress(ImageProgress::Working { message: setup.note.clone() });
-    let mut making = Making::start(&work, request, &setup)?;
-    let (output, errors) = making.streams()?;
+    let mut process = Mmdebstrap::start(&work, request, &setup)?;
+    let (output, errors) = process.streams()?;
     let mut last = VecDeque::new();
     let layer = std::thread::scope(|scope| {
         let reader = scope.spawn(|| relay(errors, progress));
-        let layer = root::layer(&work, Filter::new(output), &what, Keep::Compressed);
+        let layer = root::import_layer(&work, Filter::new(output), &what, BlobMode::Compressed);
         if layer.is_err() {
-            making.stop();
+            process.stop();
         }
         last = reader.join().unwrap_or_default();
         layer
     });
     // That it failed by itself explains why its archive is not whole; that it was killed does not.
-    match (making.succeeded(&last, &what), layer) {
-        (Ok(()), layer) => root::finish(&work, layer?, &request.command),
-        (Err(_), Err(error)) if making.killed => Err(error),
-        (Err(Error::Elsewhere(why)), _) => Err(Error::Elsewhere(explained(&why, &setup.note, &request.distribution))),
+    match (process.wait_for_success(&last, &what), layer) {
+        (Ok(()), layer) => root::create_image(&work, layer?, &request.command),
+        (Err(_), Err(error)) if process.killed => Err(error),
+        (Err(Error::Remote(why)), _) => Err(Error::Remote(explain_failure(&why, &setup.note, &request.distribution))),
         (Err(error), _) => Err(error),
     }
 }
@@ -92,7 +92,7 @@ impl ContentStore {
 }
 
 /// Adds the origin of the packages to mmdebstrap's error, and the remedy for a keyring that is older than the release.
-fn explained(why: &str, note: &str, distribution: &str) -> String {
+fn explain_failure(why: &str, note: &str, distribution: &str) -> String {
     let remedy = format!("; this server's keyring may be older than the release: install a newer {distribution}-archive-keyring");
     format!("{why}; {note}{}", if why.contains("is not signed") { remedy.as_str() } else { "" })
 }
@@ -108,8 +108,9 @@ fn validate(request: &BootstrapRequest, tables: &Path) -> Result<()> {
     if !name::is_release(release) {
         return Err(Error::request(format!("{release:?} is not the code name of a release, as bookworm is")));
     }
-    if known(tables, distribution, release) == Some(false)
-        && let Some(other) = DISTRIBUTIONS.iter().find(|d| **d != distribution && known(tables, d, release) == Some(true))
+    if is_known_release(tables, distribution, release) == Some(false)
+        && let Some(other) =
+            DISTRIBUTIONS.iter().find(|d| **d != distribution && is_known_release(tables, d, release) == Some(true))
     {
         return Err(Error::request(format!("{release} is a release of {other}, not of {distribution}")));
     }
@@ -126,7 +127,7 @@ fn validate(request: &BootstrapRequest, tables: &Path) -> Result<()> {
 }
 
 /// Whether the machine's table of the distribution lists the release; nothing when there is no table.
-fn known(tables: &Path, distribution: &str, release: &str) -> Option<bool> {
+fn is_known_release(tables: &Path, distribution: &str, release: &str) -> Option<bool> {
     let table = fs::read_to_string(tables.join(format!("{distribution}.csv"))).ok()?;
     // version,codename,series,…
     Some(table.lines().any(|line| line.split(',').nth(2) == Some(release)))
@@ -136,9 +137,9 @@ fn known(tables: &Path, distribution: &str, release: &str) -> Option<bool> {
 fn packages(request: &BootstrapRequest) -> Vec<&str> {
     let mut all: Vec<&str> = request.include.iter().map(String::as_str).collect();
     if request.command.is_empty() {
-        let has_init = all.iter().any(|package| INITS.contains(package));
-        let init = INIT.iter().filter(|_| !has_init);
-        let missing: Vec<&str> = init.chain(&SYSTEM).copied().filter(|package| !all.contains(package)).collect();
+        let has_init = all.iter().any(|package| INIT_PROVIDERS.contains(package));
+        let init = DEFAULT_INIT_PACKAGES.iter().filter(|_| !has_init);
+        let missing: Vec<&str> = init.chain(&SYSTEM_PACKAGES).copied().filter(|package| !all.contains(package)).collect();
         all.extend(missing);
     }
     all
@@ -164,8 +165,8 @@ fn arguments(request: &BootstrapRequest, setup: &Setup) -> Vec<OsString> {
     .into();
     args.extend([OsString::from("--aptopt"), setup.settings.clone().into(), "--keyring".into(), setup.keys.clone().into()]);
     let mut packages = packages(request);
-    if setup.https && !packages.contains(&AUTHORITIES) {
-        packages.push(AUTHORITIES);
+    if setup.https && !packages.contains(&CA_PACKAGE) {
+        packages.push(CA_PACKAGE);
     }
     if !packages.is_empty() {
         args.push(format!("--include={}", packages.join(",")).into());
@@ -177,19 +178,19 @@ fn arguments(request: &BootstrapRequest, setup: &Setup) -> Vec<OsString> {
 }
 
 /// The running program. Ended, with everything it started, when dropped.
-struct Making {
+struct Mmdebstrap {
     child: Child,
     /// By us.
     killed: bool,
 }
 
-impl Making {
+impl Mmdebstrap {
     /// Starts it in namespaces of its own: what it mounts is never seen outside, and when the first process in them ends,
     /// the kernel ends the rest. It ends when this process does.
     fn start(work: &Work<'_>, request: &BootstrapRequest, setup: &Setup) -> Result<Self> {
         let program = &work.store.options().mmdebstrap;
         let temporary = work.staging.path();
-        fs::create_dir(&temporary).map_err(on("make directory", &temporary))?;
+        fs::create_dir(&temporary).map_err(io_error("make directory", &temporary))?;
         let mut command = apt::command("unshare", work.store.options().network.as_deref());
         // SAFETY: one system call, which takes a number, between fork and exec.
         unsafe { command.pre_exec(|| prctl::set_pdeathsig(Signal::SIGKILL).map_err(io::Error::from)) };
@@ -203,7 +204,7 @@ impl Making {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .map_err(on("start", Path::new("unshare")))?;
+            .map_err(io_error("start", Path::new("unshare")))?;
         Ok(Self { child, killed: false })
     }
 
@@ -225,7 +226,7 @@ impl Making {
         self.killed = self.child.kill().is_ok();
     }
 
-    fn succeeded(&mut self, last: &VecDeque<String>, what: &str) -> Result<()> {
+    fn wait_for_success(&mut self, last: &VecDeque<String>, what: &str) -> Result<()> {
         let status = self.child.wait().map_err(|source| Error::Io { what: "cannot wait for mmdebstrap".to_owned(), source })?;
         if status.success() {
             return Ok(());
@@ -237,11 +238,11 @@ impl Making {
             last.iter().map(String::as_str).filter(|l| l.starts_with("E: ") || l.starts_with("Err:")).collect();
         let why =
             if errors.is_empty() { last.back().map_or("it said nothing", String::as_str).to_owned() } else { errors.join("; ") };
-        Err(Error::Elsewhere(format!("mmdebstrap could not make {what} ({status}): {why}")))
+        Err(Error::Remote(format!("mmdebstrap could not make {what} ({status}): {why}")))
     }
 }
 
-impl Drop for Making {
+impl Drop for Mmdebstrap {
     fn drop(&mut self) {
         if let Ok(None) = self.child.try_wait() {
             // It may have ended in between; then there is nothing to kill, and waiting is right all the same.
@@ -267,7 +268,7 @@ fn relay(errors: ChildStderr, progress: Progress<'_>) -> VecDeque<String> {
         let text = String::from_utf8_lossy(&line);
         let Some(text) = text.split('\r').map(str::trim).rfind(|part| !part.is_empty()) else { continue };
         progress(ImageProgress::Working { message: text.strip_prefix("I: ").unwrap_or(text).to_owned() });
-        if last.len() == KEPT_LINES {
+        if last.len() == ERROR_TAIL_LINES {
             last.pop_front();
         }
         last.push_back(text.to_owned());
@@ -279,7 +280,7 @@ struct Filter<R> {
     walker: Walker<R>,
     /// Headers or padding to be handed on.
     pending: Vec<u8>,
-    given: usize,
+    pending_offset: usize,
     /// Padding after the current entry's data, once that is through.
     padding: u64,
     ended: bool,
@@ -287,11 +288,11 @@ struct Filter<R> {
 
 impl<R: Read> Filter<R> {
     fn new(archive: R) -> Self {
-        Self { walker: Walker::new(archive), pending: Vec::new(), given: 0, padding: 0, ended: false }
+        Self { walker: Walker::new(archive), pending: Vec::new(), pending_offset: 0, padding: 0, ended: false }
     }
 
     fn refill(&mut self) -> io::Result<()> {
-        self.given = 0;
+        self.pending_offset = 0;
         self.pending.clear();
         if self.padding > 0 {
             self.pending.resize(usize::try_from(self.padding).unwrap_or_default(), 0);
@@ -303,10 +304,10 @@ impl<R: Read> Filter<R> {
                 None => {
                     self.ended = true;
                     // The end marker is two blocks of zeros; without one the archive was cut short, and stays so.
-                    self.pending.resize(if self.walker.marked_end() { 2 * BLOCK } else { 0 }, 0);
+                    self.pending.resize(if self.walker.has_end_marker() { 2 * BLOCK } else { 0 }, 0);
                     return Ok(());
                 }
-                Some(entry) if is_left_out(&entry.path) => {}
+                Some(entry) if is_excluded(&entry.path) => {}
                 Some(_) => {
                     self.pending.extend_from_slice(self.walker.blocks());
                     self.padding = self.walker.padding();
@@ -324,19 +325,19 @@ fn tar_error(error: TarError) -> io::Error {
     }
 }
 
-fn is_left_out(path: &[u8]) -> bool {
+fn is_excluded(path: &[u8]) -> bool {
     let Ok(path) = name::clean(path) else { return false };
-    LEFT_OUT.contains(&&path[..]) || EMPTIED.iter().any(|dir| path.starts_with(dir))
+    EXCLUDED_FILES.contains(&&path[..]) || EMPTIED_DIRS.iter().any(|dir| path.starts_with(dir))
 }
 
 impl<R: Read> Read for Filter<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         loop {
-            let rest = self.pending.get(self.given..).unwrap_or_default();
+            let rest = self.pending.get(self.pending_offset..).unwrap_or_default();
             if !rest.is_empty() {
                 let n = rest.len().min(into.len());
                 into.get_mut(..n).unwrap_or_default().copy_from_slice(rest.get(..n).unwrap_or_default());
-                self.given += n;
+                self.pending_offset += n;
                 return Ok(n);
             }
             if self.ended || into.is_empty() {

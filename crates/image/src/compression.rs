@@ -15,7 +15,8 @@ pub enum Compression {
 }
 
 /// First bytes of formats that are known and not taken, with their names.
-const OTHERS: [(&[u8], &str); 4] = [(b"\xfd7zXZ\0", "xz"), (b"BZh", "bzip2"), (b"PK\x03\x04", "zip"), (b"hsqs", "squashfs")];
+const UNSUPPORTED_FORMATS: [(&[u8], &str); 4] =
+    [(b"\xfd7zXZ\0", "xz"), (b"BZh", "bzip2"), (b"PK\x03\x04", "zip"), (b"hsqs", "squashfs")];
 
 impl Compression {
     /// From the first bytes (at least six, when there are so many).
@@ -27,7 +28,7 @@ impl Compression {
         if head.starts_with(&[0x28, 0xb5, 0x2f, 0xfd]) || matches!(head, [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..]) {
             return Ok(Self::Zstd);
         }
-        match OTHERS.iter().find(|(magic, _)| head.starts_with(magic)) {
+        match UNSUPPORTED_FORMATS.iter().find(|(magic, _)| head.starts_with(magic)) {
             Some((_, name)) => {
                 Err(Error::content(format!("the archive is in {name} form: give it as tar, plain or compressed by gzip or zstd")))
             }
@@ -109,19 +110,19 @@ pub(crate) fn read_full(from: &mut (impl Read + ?Sized), into: &mut [u8]) -> io:
 }
 
 /// Below this many unpacked bytes no ratio is suspicious.
-const SMALL: u64 = 1 << 30;
+const RATIO_CHECK_THRESHOLD: u64 = 1 << 30;
 /// Beyond that, most unpacked bytes for each compressed byte. File systems compress 2 to 10 times; gzip cannot exceed 1,032.
 const MAX_RATIO: u64 = 200;
 
 /// Refuses what unpacks to more than `limit`, or to far more than it was.
-pub fn bounded(unpacked: u64, compressed: u64, limit: u64) -> Result<()> {
+pub fn check_unpacked_size(unpacked: u64, compressed: u64, limit: u64) -> Result<()> {
     if unpacked > limit {
         let limit = api::Bytes(limit);
         return Err(Error::content(format!(
             "the archive unpacks to more than {limit}, the most that is allowed or fits on the disk"
         )));
     }
-    if unpacked > SMALL && unpacked / MAX_RATIO > compressed {
+    if unpacked > RATIO_CHECK_THRESHOLD && unpacked / MAX_RATIO > compressed {
         let (from, to) = (api::Bytes(compressed), api::Bytes(unpacked));
         return Err(Error::content(format!("the archive is a decompression bomb: {from} became {to} and more was to come")));
     }
@@ -133,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn forms_are_told_apart() {
+    fn formats_are_detected_by_magic_bytes() {
         assert_eq!(Compression::sniff(&[0x1f, 0x8b, 8]).unwrap(), Compression::Gzip);
         assert_eq!(Compression::sniff(&[0x28, 0xb5, 0x2f, 0xfd, 0]).unwrap(), Compression::Zstd);
         for skipped in [0x50, 0x5a, 0x5f] {
@@ -144,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_that_are_to_be_skipped_are_wherever_they_stand() {
+    fn skippable_frames_are_ignored_at_any_position() {
         let skipped = |size: u8| [&[0x51, 0x2a, 0x4d, 0x18, size, 0, 0, 0][..], &vec![7; size.into()]].concat();
         let frame = |text: &[u8]| zstd::encode_all(text, 1).unwrap();
         let whole = [skipped(9), skipped(0), frame(b"one "), skipped(200), frame(b"two"), skipped(1)].concat();
@@ -155,9 +156,9 @@ mod tests {
 
     #[test]
     fn bombs_are_refused_and_base_systems_are_not() {
-        assert!(bounded(500 << 20, 1000, 64 << 30).is_ok(), "a small file of zeros");
-        assert!(bounded(2 << 30, 200 << 20, 64 << 30).is_ok(), "a big base system");
-        assert!(bounded(2 << 30, 2 << 20, 64 << 30).unwrap_err().to_string().contains("bomb"));
-        assert!(bounded(2 << 30, 1 << 30, 1 << 30).unwrap_err().to_string().contains("more than 1G"));
+        assert!(check_unpacked_size(500 << 20, 1000, 64 << 30).is_ok(), "a small file of zeros");
+        assert!(check_unpacked_size(2 << 30, 200 << 20, 64 << 30).is_ok(), "a big base system");
+        assert!(check_unpacked_size(2 << 30, 2 << 20, 64 << 30).unwrap_err().to_string().contains("bomb"));
+        assert!(check_unpacked_size(2 << 30, 1 << 30, 1 << 30).unwrap_err().to_string().contains("more than 1G"));
     }
 }

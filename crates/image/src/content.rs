@@ -2,15 +2,15 @@
 
 use crate::{
     digest::Digest,
-    error::on,
-    export::{self, Named},
+    error::io_error,
+    export::{self, NamedImage},
     held, history, pull, push, registry,
     store::ContentStore,
-    uploads::{room, wanted},
+    uploads::{check_quota, parse_digest},
 };
 use api::{
     image::HistoryEntry,
-    registry::{Code, HeldManifest, Refusal},
+    registry::{Code, HeldManifest, OciError},
     view::{ArchiveFormat, LoginRequest, PullRequest, PushRequest},
 };
 use driver::{Content, Registries, Uploads, image::Progress};
@@ -20,19 +20,19 @@ use std::{
 };
 
 impl Uploads for ContentStore {
-    fn begin(&self) -> Result<String, Refusal> {
+    fn begin(&self) -> Result<String, OciError> {
         if let Err(error) = self.sweep_when_due() {
             tracing::warn!(%error, "content that nobody needs stays");
         }
         self.uploads().begin(self.layout())
     }
 
-    fn received(&self, upload: &str) -> Result<u64, Refusal> {
+    fn received(&self, upload: &str) -> Result<u64, OciError> {
         self.uploads().with(self.layout(), upload, |upload| Ok(upload.received()))
     }
 
-    fn append(&self, upload: &str, at: Option<u64>, bytes: &mut dyn Read) -> Result<u64, Refusal> {
-        self.uploads().with(self.layout(), upload, |upload| upload.append(at, bytes, |path| room(self.layout(), path)))
+    fn append(&self, upload: &str, at: Option<u64>, bytes: &mut dyn Read) -> Result<u64, OciError> {
+        self.uploads().with(self.layout(), upload, |upload| upload.append(at, bytes, |path| check_quota(self.layout(), path)))
     }
 
     fn expire(&self) {
@@ -41,20 +41,22 @@ impl Uploads for ContentStore {
         }
     }
 
-    fn finish(&self, upload: &str, digest: &str) -> Result<(), Refusal> {
-        let digest = wanted(digest)?;
+    fn finish(&self, upload: &str, digest: &str) -> Result<(), OciError> {
+        let digest = parse_digest(digest)?;
         self.uploads().with(self.layout(), upload, |upload| {
-            upload.finish(&digest, |file| self.put_blob(&digest, |blob| fs::rename(file, blob).map_err(on("put in place", blob))))
+            upload.finish(&digest, |file| {
+                self.put_blob(&digest, |blob| fs::rename(file, blob).map_err(io_error("put in place", blob)))
+            })
         })
     }
 
-    fn cancel(&self, upload: &str) -> Result<(), Refusal> {
+    fn cancel(&self, upload: &str) -> Result<(), OciError> {
         self.uploads().with(self.layout(), upload, super::uploads::Upload::cancel)
     }
 }
 
 impl Content for ContentStore {
-    fn hold(&self, manifest: &[u8], media_type: &str) -> Result<HeldManifest, Refusal> {
+    fn hold(&self, manifest: &[u8], media_type: &str) -> Result<HeldManifest, OciError> {
         held::hold(self, manifest, media_type)
     }
 
@@ -63,14 +65,14 @@ impl Content for ContentStore {
     }
 
     fn size(&self, digest: &str) -> Option<u64> {
-        self.counted_on(&digest.parse().ok()?)
+        self.touch_blob(&digest.parse().ok()?)
     }
 
-    fn discard(&self, digest: &str) -> Result<(), Refusal> {
-        let digest = wanted(digest)?;
+    fn discard(&self, digest: &str) -> Result<(), OciError> {
+        let digest = parse_digest(digest)?;
         self.remove_blob(&digest)?.ok_or_else(|| {
             let message = format!("{digest} is needed by a manifest: delete that first");
-            Refusal::new(Code::Denied, message)
+            OciError::new(Code::Denied, message)
         })
     }
 
@@ -79,7 +81,7 @@ impl Content for ContentStore {
     }
 
     fn export(&self, digest: &str, name: &str, format: ArchiveFormat, to: &mut dyn Write) -> driver::Result<()> {
-        Ok(export::export(self, &Named { digest: &digest.parse()?, name }, format, to)?)
+        Ok(export::export(self, &NamedImage { digest: &digest.parse()?, name }, format, to)?)
     }
 }
 
@@ -93,7 +95,7 @@ impl Registries for ContentStore {
     }
 
     fn changed(&self, request: &PullRequest, known: &str) -> driver::Result<Option<String>> {
-        Ok(pull::changed(self, request, known)?)
+        Ok(pull::check_for_update(self, request, known)?)
     }
 
     fn tags(&self, request: &PullRequest) -> driver::Result<Vec<String>> {

@@ -25,7 +25,7 @@ impl Digest {
     }
 
     /// Of bytes in memory.
-    pub fn of(bytes: &[u8]) -> Self {
+    pub fn compute(bytes: &[u8]) -> Self {
         let mut hash = Hasher::default();
         hash.update(bytes);
         hash.finish()
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn known_answer_and_form() {
         // FIPS 180-2, appendix B.1.
-        let abc = Digest::of(b"abc");
+        let abc = Digest::compute(b"abc");
         assert_eq!(abc.hex(), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
         assert_eq!(abc.as_str().parse::<Digest>().unwrap(), abc);
         for bad in ["", "sha256:", "sha512:00", "sha256:../../../etc/passwd", &abc.as_str().to_uppercase(), abc.hex()] {

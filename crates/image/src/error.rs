@@ -1,8 +1,8 @@
 //! What can go wrong with images, as sentences, and which of it may pass by itself.
 
 use api::{
-    error::{printable, sentence},
-    registry::{Code, Refusal},
+    error::{printable, sanitise_message},
+    registry::{Code, OciError},
 };
 use driver::DriverError;
 use std::{io, path::Path};
@@ -21,7 +21,7 @@ pub enum Error {
     Request(String),
     /// Somebody else did not answer, or broke off: trying again may help.
     #[error("{0}")]
-    Elsewhere(String),
+    Remote(String),
     /// This server has no way to a registry: its name does not resolve, or no packet gets there.
     #[error("{0}")]
     Unreachable(String),
@@ -41,12 +41,12 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 impl Error {
     /// The content is at fault. The sentence may quote it.
     pub fn content(message: impl Into<String>) -> Self {
-        Self::Content(sentence(message))
+        Self::Content(sanitise_message(message))
     }
 
     /// What was asked for is at fault.
     pub fn request(message: impl Into<String>) -> Self {
-        Self::Request(sentence(message))
+        Self::Request(sanitise_message(message))
     }
 }
 
@@ -56,7 +56,7 @@ pub fn is_full(error: &io::Error) -> bool {
 }
 
 /// Turns an error of a call on `path` into a sentence: `doing`, the path, the reason.
-pub fn on<'a>(doing: &'a str, path: &'a Path) -> impl Fn(io::Error) -> Error + 'a {
+pub fn io_error<'a>(doing: &'a str, path: &'a Path) -> impl Fn(io::Error) -> Error + 'a {
     move |source| match is_full(&source) {
         true => Error::NoSpace(path.display().to_string()),
         false => Error::Io { what: format!("cannot {doing} {}", path.display()), source },
@@ -65,13 +65,13 @@ pub fn on<'a>(doing: &'a str, path: &'a Path) -> impl Fn(io::Error) -> Error + '
 
 impl From<Error> for DriverError {
     fn from(error: Error) -> Self {
-        let retryable = matches!(error, Error::NoSpace(_) | Error::Elsewhere(_) | Error::Io { .. });
+        let retryable = matches!(error, Error::NoSpace(_) | Error::Remote(_) | Error::Io { .. });
         Self { retryable, ..Self::fatal(printable(error.to_string())) }
     }
 }
 
 /// As clients of the registry see it.
-impl From<Error> for Refusal {
+impl From<Error> for OciError {
     fn from(error: Error) -> Self {
         let code = match &error {
             Error::NoSpace(_) => Code::SizeInvalid,

@@ -3,7 +3,7 @@
 use crate::{
     compression::{Compression, Decoder, read_full},
     digest::Digest,
-    error::{Error, Result, on},
+    error::{Error, Result, io_error},
     manifest::{self, Configuration, Descriptor, Document, INDEX_TYPE, MANIFEST_TYPE, MAX_CONFIG, MAX_MANIFEST, Manifest},
     store::{ContentStore, Work},
 };
@@ -18,11 +18,11 @@ use tar::{Builder, EntryType, Header};
 /// Annotation that names an image in a layout (OCI image specification, annotations).
 pub const REF_NAME: &str = "org.opencontainers.image.ref.name";
 /// Nothing is nested deeper: an index, its manifests, their layers.
-const NESTING_MAX: usize = 4;
-const PIECE: usize = 256 << 10;
+const MAX_NESTING: usize = 4;
+const BUFFER_BYTES: usize = 256 << 10;
 
 /// An image, and what it is called in the archive.
-pub struct Named<'a> {
+pub struct NamedImage<'a> {
     /// Of its manifest.
     pub digest: &'a Digest,
     /// With a tag as a rule.
@@ -30,34 +30,34 @@ pub struct Named<'a> {
 }
 
 /// Writes it.
-pub fn export(store: &ContentStore, image: &Named<'_>, format: ArchiveFormat, to: &mut dyn Write) -> Result<()> {
-    let work = store.work(&|_| {})?;
+pub fn export(store: &ContentStore, image: &NamedImage<'_>, format: ArchiveFormat, to: &mut dyn Write) -> Result<()> {
+    let work = store.start_work(&|_| {})?;
     let mut tar = Builder::new(to);
     match format {
-        ArchiveFormat::Oci => layout(&work, image, &mut tar)?,
-        ArchiveFormat::DockerArchive => docker(&work, image, &mut tar)?,
+        ArchiveFormat::Oci => write_oci_layout(&work, image, &mut tar)?,
+        ArchiveFormat::DockerArchive => write_docker_archive(&work, image, &mut tar)?,
     }
-    tar.into_inner().and_then(Write::flush).map_err(written)
+    tar.into_inner().and_then(Write::flush).map_err(write_error)
 }
 
-fn written(error: io::Error) -> Error {
-    Error::Elsewhere(format!("the archive cannot be written: {error}"))
+fn write_error(error: io::Error) -> Error {
+    Error::Remote(format!("the archive cannot be written: {error}"))
 }
 
 /// The manifest, everything it names, and what that names. None when some of it is not here.
-fn everything(work: &Work<'_>, digest: &Digest) -> Result<Option<Vec<Digest>>> {
+fn referenced_blobs(work: &Work<'_>, digest: &Digest) -> Result<Option<Vec<Digest>>> {
     let mut all = BTreeSet::from([digest.clone()]);
     let mut level = vec![digest.clone()];
-    for _ in 0..NESTING_MAX {
+    for _ in 0..MAX_NESTING {
         let mut next = Vec::new();
         for digest in level {
-            if work.blob(&digest).is_none() {
+            if work.pin_blob(&digest).is_none() {
                 return Ok(None);
             }
             let document = Document::parse(&work.store.read(&digest, MAX_MANIFEST)?, "the manifest")?;
             let inner: BTreeSet<&Digest> = document.manifests.iter().map(|inner| &inner.digest).collect();
             for descriptor in document.descriptors() {
-                if work.blob(&descriptor.digest).is_none() {
+                if work.pin_blob(&descriptor.digest).is_none() {
                     return Ok(None);
                 }
                 all.insert(descriptor.digest.clone());
@@ -70,34 +70,34 @@ fn everything(work: &Work<'_>, digest: &Digest) -> Result<Option<Vec<Digest>>> {
 }
 
 /// The digest with everything it names; of an index some of whose images are not here, this machine's image.
-pub fn complete(work: &Work<'_>, digest: &Digest) -> Result<(Digest, Vec<Digest>)> {
-    work.blob(digest).ok_or_else(|| missing(digest))?;
-    if let Some(all) = everything(work, digest)? {
+pub fn resolve_exportable(work: &Work<'_>, digest: &Digest) -> Result<(Digest, Vec<Digest>)> {
+    work.pin_blob(digest).ok_or_else(|| incomplete_error(digest))?;
+    if let Some(all) = referenced_blobs(work, digest)? {
         return Ok((digest.clone(), all));
     }
     let document = Document::parse(&work.store.read(digest, MAX_MANIFEST)?, "the index")?;
-    let chosen = manifest::choose(&document.manifests, "the image").map_err(|_| missing(digest))?.digest.clone();
-    let all = everything(work, &chosen)?.ok_or_else(|| missing(&chosen))?;
+    let chosen = manifest::choose(&document.manifests, "the image").map_err(|_| incomplete_error(digest))?.digest.clone();
+    let all = referenced_blobs(work, &chosen)?.ok_or_else(|| incomplete_error(&chosen))?;
     Ok((chosen, all))
 }
 
-fn missing(digest: &Digest) -> Error {
+fn incomplete_error(digest: &Digest) -> Error {
     Error::request(format!("{digest} is not complete in this server's image store"))
 }
 
-fn layout(work: &Work<'_>, image: &Named<'_>, tar: &mut Builder<&mut dyn Write>) -> Result<()> {
-    let (digest, blobs) = complete(work, image.digest)?;
+fn write_oci_layout(work: &Work<'_>, image: &NamedImage<'_>, tar: &mut Builder<&mut dyn Write>) -> Result<()> {
+    let (digest, blobs) = resolve_exportable(work, image.digest)?;
     let bytes = work.store.read(&digest, MAX_MANIFEST)?;
     let mut top = Descriptor::new(&media_type(&bytes)?, digest, bytes.len() as u64);
     top.annotations.insert(REF_NAME.to_owned(), image.name.to_owned());
     let index = Document { manifests: vec![top], ..Document::new(INDEX_TYPE) };
-    put(tar, "oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#)?;
-    put(tar, "index.json", &manifest::write(&index)?)?;
+    append_bytes(tar, "oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#)?;
+    append_bytes(tar, "index.json", &manifest::write(&index)?)?;
     for blob in blobs {
-        let path = work.blob(&blob).ok_or_else(|| missing(&blob))?;
-        let file = File::open(&path).map_err(on("open", &path))?;
-        let size = file.metadata().map_err(on("read", &path))?.len();
-        stream(tar, &format!("blobs/sha256/{}", blob.hex()), size, file)?;
+        let path = work.pin_blob(&blob).ok_or_else(|| incomplete_error(&blob))?;
+        let file = File::open(&path).map_err(io_error("open", &path))?;
+        let size = file.metadata().map_err(io_error("read", &path))?.len();
+        append_stream(tar, &format!("blobs/sha256/{}", blob.hex()), size, file)?;
     }
     Ok(())
 }
@@ -109,8 +109,12 @@ pub fn media_type(bytes: &[u8]) -> Result<String> {
     Ok(document.media_type.unwrap_or_else(|| guess.to_owned()))
 }
 
-fn docker(work: &Work<'_>, Named { digest, name }: &Named<'_>, tar: &mut Builder<&mut dyn Write>) -> Result<()> {
-    let here = |digest: &Digest| work.blob(digest).ok_or_else(|| missing(digest));
+fn write_docker_archive(
+    work: &Work<'_>,
+    NamedImage { digest, name }: &NamedImage<'_>,
+    tar: &mut Builder<&mut dyn Write>,
+) -> Result<()> {
+    let here = |digest: &Digest| work.pin_blob(digest).ok_or_else(|| incomplete_error(digest));
     here(digest)?;
     let mut document = Document::parse(&work.store.read(digest, MAX_MANIFEST)?, "the manifest")?;
     if !document.manifests.is_empty() {
@@ -127,25 +131,25 @@ fn docker(work: &Work<'_>, Named { digest, name }: &Named<'_>, tar: &mut Builder
     // A digest is no tag, and docker takes no archive that says so.
     let tags: Vec<&str> = Some(*name).filter(|name| !name.contains('@')).into_iter().collect();
     let list = serde_json::json!([{"Config": configuration, "RepoTags": tags, "Layers": names}]);
-    put(tar, "manifest.json", &manifest::write(&list)?)?;
-    put(tar, &configuration, &bytes)?;
+    append_bytes(tar, "manifest.json", &manifest::write(&list)?)?;
+    append_bytes(tar, &configuration, &bytes)?;
     let mut done = BTreeSet::new();
     for (layer, name) in layers.iter().zip(&names) {
         if done.insert(name) {
             here(&layer.digest)?;
             // Twice: the archive wants to know the size before the content, and a disk may have no room for the whole.
-            let size = io::copy(&mut plain(work, &layer.digest)?, &mut io::sink()).map_err(written)?;
-            stream(tar, name, size, plain(work, &layer.digest)?)?;
+            let size = io::copy(&mut open_decompressed(work, &layer.digest)?, &mut io::sink()).map_err(write_error)?;
+            append_stream(tar, name, size, open_decompressed(work, &layer.digest)?)?;
         }
     }
     Ok(())
 }
 
-fn plain(work: &Work<'_>, blob: &Digest) -> Result<impl Read + use<>> {
-    let path = work.blob(blob).ok_or_else(|| missing(blob))?;
-    let mut reader = BufReader::with_capacity(PIECE, File::open(&path).map_err(on("open", &path))?);
-    let compression = Compression::sniff(reader.fill_buf().map_err(on("read", &path))?)?;
-    Decoder::new(reader, compression).map_err(on("read", &path))
+fn open_decompressed(work: &Work<'_>, blob: &Digest) -> Result<impl Read + use<>> {
+    let path = work.pin_blob(blob).ok_or_else(|| incomplete_error(blob))?;
+    let mut reader = BufReader::with_capacity(BUFFER_BYTES, File::open(&path).map_err(io_error("open", &path))?);
+    let compression = Compression::sniff(reader.fill_buf().map_err(io_error("read", &path))?)?;
+    Decoder::new(reader, compression).map_err(io_error("read", &path))
 }
 
 fn header(size: u64) -> Header {
@@ -159,18 +163,18 @@ fn header(size: u64) -> Header {
     header
 }
 
-fn put(tar: &mut Builder<&mut dyn Write>, name: &str, bytes: &[u8]) -> Result<()> {
-    tar.append_data(&mut header(bytes.len() as u64), name, bytes).map_err(written)
+fn append_bytes(tar: &mut Builder<&mut dyn Write>, name: &str, bytes: &[u8]) -> Result<()> {
+    tar.append_data(&mut header(bytes.len() as u64), name, bytes).map_err(write_error)
 }
 
-fn stream(tar: &mut Builder<&mut dyn Write>, name: &str, size: u64, from: impl Read) -> Result<()> {
-    tar.append_data(&mut header(size), name, Pieces(from.take(size))).map_err(written)
+fn append_stream(tar: &mut Builder<&mut dyn Write>, name: &str, size: u64, from: impl Read) -> Result<()> {
+    tar.append_data(&mut header(size), name, FullReader(from.take(size))).map_err(write_error)
 }
 
 /// Hands on big pieces even when what it reads gives small ones.
-struct Pieces<R>(R);
+struct FullReader<R>(R);
 
-impl<R: Read> Read for Pieces<R> {
+impl<R: Read> Read for FullReader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         read_full(&mut self.0, into)
     }

@@ -2,10 +2,10 @@
 
 use crate::{
     digest::Digest,
-    error::{Error, Result, on},
-    layer::{self, Keep, Wanted},
+    error::{Error, Result, io_error},
+    layer::{self, BlobMode, Expected},
     manifest::{self, Configuration, Descriptor, Document, MAX_CONFIG, MAX_MANIFEST},
-    store::{ContentStore, Part, Turn, Work},
+    store::{ContentStore, ImageClaim, Part, Work},
 };
 use api::image::LocalImage;
 use base::backoff::Backoff;
@@ -23,11 +23,11 @@ use std::{
 };
 
 /// Layers fetched at a time.
-const PARALLEL: usize = 4;
+const MAX_PARALLEL_TRANSFERS: usize = 4;
 /// Times one transfer that breaks off is taken up again without having got any further.
 const MAX_TRIES: u32 = 6;
 /// Further than that counts.
-const PROGRESS: u64 = 1 << 20;
+const MIN_PROGRESS_BYTES: u64 = 1 << 20;
 
 /// Where blobs come from.
 pub trait Source: Sync {
@@ -46,108 +46,108 @@ pub trait Source: Sync {
 }
 
 /// Another server.
-struct Remote<'a> {
+struct PeerSource<'a> {
     source: &'a dyn BlobSource,
     image: &'a Digest,
 }
 
-impl Source for Remote<'_> {
+impl Source for PeerSource<'_> {
     fn open(&self, digest: &Digest, offset: u64) -> Result<Box<dyn Read + Send>> {
         let mut reader = self.source.open(self.image.as_str(), digest.as_str()).map_err(|e| match e.retryable {
-            true => Error::Elsewhere(e.message),
+            true => Error::Remote(e.message),
             false => Error::Request(e.message),
         })?;
         let skipped = io::copy(&mut (&mut reader).take(offset), &mut io::sink());
-        match skipped.map_err(|e| Error::Elsewhere(format!("reading {digest} again: {e}")))? {
+        match skipped.map_err(|e| Error::Remote(format!("reading {digest} again: {e}")))? {
             n if n == offset => Ok(reader),
-            _ => Err(Error::Elsewhere(format!("reading {digest} again: it ended sooner than before"))),
+            _ => Err(Error::Remote(format!("reading {digest} again: it ended sooner than before"))),
         }
     }
 }
 
 /// Makes the image with this manifest be here.
 pub fn ensure(store: &ContentStore, digest: &Digest, source: &dyn BlobSource, progress: Progress<'_>) -> Result<LocalImage> {
-    let _busy = match store.turn(digest) {
-        Turn::Here(image) => return Ok(*image),
-        Turn::Ours(busy) => busy,
+    let _busy = match store.claim_image(digest) {
+        ImageClaim::Stored(image) => return Ok(*image),
+        ImageClaim::Acquired(busy) => busy,
     };
-    let work = store.work(progress)?;
-    let source = Here { work: &work, elsewhere: &Remote { source, image: digest } };
-    let manifest = small(&source, digest, MAX_MANIFEST, "the manifest")?;
-    image(&work, &manifest, &source)
+    let work = store.start_work(progress)?;
+    let source = LocalFirst { work: &work, fallback: &PeerSource { source, image: digest } };
+    let manifest = read_verified(&source, digest, MAX_MANIFEST, "the manifest")?;
+    fetch_image(&work, &manifest, &source)
 }
 
 /// The store itself, and another place for what it lacks: blobs may be here that were pushed, or came with another image.
-pub struct Here<'a> {
+pub struct LocalFirst<'a> {
     /// Keeps what was found here.
     pub work: &'a Work<'a>,
     /// Where the rest is.
-    pub elsewhere: &'a dyn Source,
+    pub fallback: &'a dyn Source,
 }
 
-impl Source for Here<'_> {
+impl Source for LocalFirst<'_> {
     fn open(&self, digest: &Digest, offset: u64) -> Result<Box<dyn Read + Send>> {
-        let Some(path) = self.work.blob(digest) else { return self.elsewhere.open(digest, offset) };
-        let mut file = File::open(&path).map_err(on("open", &path))?;
-        file.seek(SeekFrom::Start(offset)).map_err(on("read", &path))?;
+        let Some(path) = self.work.pin_blob(digest) else { return self.fallback.open(digest, offset) };
+        let mut file = File::open(&path).map_err(io_error("open", &path))?;
+        file.seek(SeekFrom::Start(offset)).map_err(io_error("read", &path))?;
         Ok(Box::new(file))
     }
 
     fn file(&self, digest: &Digest) -> Option<PathBuf> {
-        self.work.blob(digest).or_else(|| self.elsewhere.file(digest))
+        self.work.pin_blob(digest).or_else(|| self.fallback.file(digest))
     }
 
     fn retries(&self) -> bool {
-        self.elsewhere.retries()
+        self.fallback.retries()
     }
 }
 
 /// Makes the image be here from its manifest, which is known to be right. The caller has the turn.
-pub fn image(work: &Work<'_>, bytes: &[u8], source: &dyn Source) -> Result<LocalImage> {
+pub fn fetch_image(work: &Work<'_>, bytes: &[u8], source: &dyn Source) -> Result<LocalImage> {
     let manifest = Document::parse(bytes, "the manifest")?.manifest("the manifest")?;
-    let config = small(source, &manifest.config.digest, MAX_CONFIG, "the configuration")?;
+    let config = read_verified(source, &manifest.config.digest, MAX_CONFIG, "the configuration")?;
     let configuration = Configuration::parse(&config, manifest.layers.len())?;
-    configuration.fits("the image")?;
+    configuration.check_platform("the image")?;
     let diff_ids = configuration.rootfs.diff_ids;
-    let _turns = work.store.layer_turns(&diff_ids);
+    let _turns = work.store.claim_layers(&diff_ids);
     let jobs: Vec<(&Descriptor, &Digest)> = manifest.layers.iter().zip(&diff_ids).collect();
-    let parts = each(&jobs, work, |(descriptor, diff_id)| layer(work, descriptor, diff_id, source))?;
+    let parts = run_parallel(&jobs, work, |(descriptor, diff_id)| fetch_layer(work, descriptor, diff_id, source))?;
     work.commit(bytes, &config, parts)
 }
 
-fn layer(work: &Work<'_>, descriptor: &Descriptor, diff_id: &Digest, source: &dyn Source) -> Result<Part> {
+fn fetch_layer(work: &Work<'_>, descriptor: &Descriptor, diff_id: &Digest, source: &dyn Source) -> Result<Part> {
     let digest = &descriptor.digest;
-    if let Some(present) = work.present(digest, diff_id) {
+    if let Some(present) = work.pin_layer(digest, diff_id) {
         return Ok(Part::Present(present));
     }
     let what = format!("layer {digest}");
-    let wanted = Wanted { what: &what, digest: Some(digest), size: Some(descriptor.size), diff_id: Some(diff_id) };
+    let wanted = Expected { what: &what, digest: Some(digest), size: Some(descriptor.size), diff_id: Some(diff_id) };
     let layer = match source.file(digest) {
         Some(path) => {
-            let file = File::open(&path).map_err(on("open", &path))?;
-            layer::take_in(work, file, &wanted, Keep::InPlace(path))
+            let file = File::open(&path).map_err(io_error("open", &path))?;
+            layer::import_layer(work, file, &wanted, BlobMode::InPlace(path))
         }
-        None => layer::take_in(work, Resuming::open(source, digest, descriptor.size)?, &wanted, Keep::AsItCame),
+        None => layer::import_layer(work, ResumingReader::open(source, digest, descriptor.size)?, &wanted, BlobMode::Verbatim),
     };
     layer.map(|layer| Part::New(Box::new(layer)))
 }
 
 /// A small blob, verified, in memory.
-pub fn small(source: &dyn Source, digest: &Digest, most: u64, what: &str) -> Result<Vec<u8>> {
+pub fn read_verified(source: &dyn Source, digest: &Digest, limit: u64, what: &str) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let reader = Resuming::open(source, digest, 0)?;
-    reader.take(most + 1).read_to_end(&mut bytes).map_err(|e| Error::Elsewhere(format!("reading {what} {digest}: {e}")))?;
-    if bytes.len() as u64 > most {
-        return Err(Error::content(format!("{what} {digest} has more than {most} bytes, the most that is taken")));
+    let reader = ResumingReader::open(source, digest, 0)?;
+    reader.take(limit + 1).read_to_end(&mut bytes).map_err(|e| Error::Remote(format!("reading {what} {digest}: {e}")))?;
+    if bytes.len() as u64 > limit {
+        return Err(Error::content(format!("{what} {digest} has more than {limit} bytes, the most that is taken")));
     }
-    if Digest::of(&bytes) != *digest {
+    if Digest::compute(&bytes) != *digest {
         return Err(Error::content(format!("{what} is damaged: its content has another digest than {digest}")));
     }
     Ok(bytes)
 }
 
 /// Does each job, [`PARALLEL`] at a time. The first error stops the others and is the answer.
-pub fn each<J: Sync, T: Send>(jobs: &[J], work: &Work<'_>, run: impl Fn(&J) -> Result<T> + Sync) -> Result<Vec<T>> {
+pub fn run_parallel<J: Sync, T: Send>(jobs: &[J], work: &Work<'_>, run: impl Fn(&J) -> Result<T> + Sync) -> Result<Vec<T>> {
     let next = AtomicUsize::new(0);
     let done = Mutex::new(Vec::with_capacity(jobs.len()));
     let failed = Mutex::new(None);
@@ -169,7 +169,7 @@ pub fn each<J: Sync, T: Send>(jobs: &[J], work: &Work<'_>, run: impl Fn(&J) -> R
         }
     };
     std::thread::scope(|scope| {
-        for _ in 1..PARALLEL.min(jobs.len()) {
+        for _ in 1..MAX_PARALLEL_TRANSFERS.min(jobs.len()) {
             scope.spawn(worker);
         }
         worker();
@@ -183,56 +183,56 @@ pub fn each<J: Sync, T: Send>(jobs: &[J], work: &Work<'_>, run: impl Fn(&J) -> R
 }
 
 /// A transfer that is taken up again where it broke off, a bounded number of times.
-struct Resuming<'a> {
+struct ResumingReader<'a> {
     source: &'a dyn Source,
     digest: &'a Digest,
     /// Known size; 0 when it is not.
     size: u64,
     done: u64,
     /// How far it was when it broke off last.
-    broken: u64,
+    last_reset_offset: u64,
     reader: Box<dyn Read + Send>,
     backoff: Backoff,
 }
 
-impl<'a> Resuming<'a> {
+impl<'a> ResumingReader<'a> {
     fn open(source: &'a dyn Source, digest: &'a Digest, size: u64) -> Result<Self> {
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
         loop {
             match source.open(digest, 0) {
-                Ok(reader) => return Ok(Self { source, digest, size, done: 0, broken: 0, reader, backoff }),
-                Err(Error::Elsewhere(_)) if !source.retries() && backoff.tries() < MAX_TRIES => {
-                    std::thread::sleep(backoff.pause())
+                Ok(reader) => return Ok(Self { source, digest, size, done: 0, last_reset_offset: 0, reader, backoff }),
+                Err(Error::Remote(_)) if !source.retries() && backoff.tries() < MAX_TRIES => {
+                    std::thread::sleep(backoff.next_delay())
                 }
                 Err(error) => return Err(error),
             }
         }
     }
 
-    fn again(&mut self, why: &io::Error) -> io::Result<()> {
-        if self.done >= self.broken + PROGRESS {
+    fn resume(&mut self, why: &io::Error) -> io::Result<()> {
+        if self.done >= self.last_reset_offset + MIN_PROGRESS_BYTES {
             self.backoff.reset();
-            self.broken = self.done;
+            self.last_reset_offset = self.done;
         }
         loop {
             if self.backoff.tries() >= MAX_TRIES {
                 return Err(io::Error::new(why.kind(), why.to_string()));
             }
             tracing::debug!(digest = %self.digest, done = self.done, %why, "transfer broke off, taking it up again");
-            std::thread::sleep(self.backoff.pause());
+            std::thread::sleep(self.backoff.next_delay());
             match self.source.open(self.digest, self.done) {
                 Ok(reader) => {
                     self.reader = reader;
                     return Ok(());
                 }
-                Err(Error::Elsewhere(_)) if !self.source.retries() => {}
+                Err(Error::Remote(_)) if !self.source.retries() => {}
                 Err(error) => return Err(io::Error::other(error.to_string())),
             }
         }
     }
 }
 
-impl Read for Resuming<'_> {
+impl Read for ResumingReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         loop {
             let error = match self.reader.read(into) {
@@ -244,7 +244,7 @@ impl Read for Resuming<'_> {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
                 Err(e) => e,
             };
-            match self.again(&error) {
+            match self.resume(&error) {
                 Ok(()) => {}
                 // Ending too soon, time and again, is for the reader to judge: it knows what it wanted.
                 Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),

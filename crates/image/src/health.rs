@@ -11,7 +11,7 @@ const DEFAULT_TIME: Span = Span::seconds(30);
 /// Failures in a row that make it unhealthy, likewise.
 const DEFAULT_RETRIES: u32 = 3;
 /// What runs a command that is a text, when the image has no shell of its own.
-const SHELL: [&str; 2] = ["/bin/sh", "-c"];
+const DEFAULT_SHELL: [&str; 2] = ["/bin/sh", "-c"];
 
 /// As it stands in a configuration. Times are nanoseconds; 0, or less, where nothing was said.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -29,11 +29,13 @@ pub struct Healthcheck {
 
 impl Healthcheck {
     /// The check it means. None: there is none, or it turns that of the image below off.
-    pub fn read(&self, shell: &[String]) -> Option<HealthCheck> {
+    pub fn to_health_check(&self, shell: &[String]) -> Option<HealthCheck> {
         let (form, words) = self.test.as_deref()?.split_first()?;
         let command = match form.as_str() {
             "CMD" => words.to_vec(),
-            "CMD-SHELL" if shell.is_empty() => SHELL.into_iter().map(str::to_owned).chain(words.iter().cloned()).collect(),
+            "CMD-SHELL" if shell.is_empty() => {
+                DEFAULT_SHELL.into_iter().map(str::to_owned).chain(words.iter().cloned()).collect()
+            }
             "CMD-SHELL" => shell.iter().chain(words).cloned().collect(),
             _ => return None,
         };
@@ -50,7 +52,7 @@ impl Healthcheck {
 }
 
 /// The check that a recipe of ours wrote into a label, since `Healthcheck` knows commands only: `tcp 80`, `http 80 /path`, `grpc 80 service`.
-pub fn labelled(text: &str) -> Option<HealthCheck> {
+pub fn parse_label(text: &str) -> Option<HealthCheck> {
     let mut words = text.splitn(3, ' ');
     let (form, port, path) = (words.next()?, words.next()?.parse().ok()?, words.next());
     let probe = match (form, path) {
@@ -73,7 +75,7 @@ mod tests {
 
     fn read(json: &str, shell: &[&str]) -> Option<HealthCheck> {
         let shell: Vec<String> = shell.iter().map(|word| (*word).to_owned()).collect();
-        serde_json::from_str::<Healthcheck>(json).unwrap().read(&shell)
+        serde_json::from_str::<Healthcheck>(json).unwrap().to_health_check(&shell)
     }
 
     fn command(json: &str, shell: &[&str]) -> Vec<String> {
@@ -102,11 +104,11 @@ mod tests {
 
     #[test]
     fn labels_of_recipes() {
-        assert_eq!(labelled("tcp 5432").unwrap().probe, Probe::Tcp(5432));
+        assert_eq!(parse_label("tcp 5432").unwrap().probe, Probe::Tcp(5432));
         let http = Probe::http(80, "/a b");
-        assert_eq!(labelled("http 80 /a b").unwrap().probe, http);
+        assert_eq!(parse_label("http 80 /a b").unwrap().probe, http);
         for none in ["", "tcp", "tcp x", "tcp 0", "tcp 80 /", "http 80", "http 80 x", "command [\"x\"]"] {
-            assert_eq!(labelled(none), None, "{none}");
+            assert_eq!(parse_label(none), None, "{none}");
         }
     }
 

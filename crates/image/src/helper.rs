@@ -1,7 +1,7 @@
 //! Starts the confined unpack process, feeds it, and finishes what it must not do itself.
 
 use crate::{
-    error::{Error, Result, on},
+    error::{Error, Result, io_error},
     unpack::{Outcome, Summary},
 };
 use nix::{
@@ -18,9 +18,9 @@ use std::{
 };
 
 /// Longest answer read: a line with the opaque directories.
-const MAX_ANSWER: u64 = 64 << 20;
+const MAX_REPLY_BYTES: u64 = 64 << 20;
 /// Room in the pipe to the helper; the default is 64 KiB. More is refused to the unprivileged only.
-const PIPE: i32 = 1 << 20;
+const PIPE_CAPACITY: i32 = 1 << 20;
 
 /// A running helper. Killed when dropped before its answer was read.
 pub struct Helper {
@@ -41,10 +41,10 @@ impl Helper {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .map_err(on("start the unpack helper", Path::new(program)))?;
+            .map_err(io_error("start the unpack helper", Path::new(program)))?;
         let input = child.stdin.take();
         if let Some(pipe) = &input
-            && let Err(error) = fcntl(pipe, FcntlArg::F_SETPIPE_SZ(PIPE))
+            && let Err(error) = fcntl(pipe, FcntlArg::F_SETPIPE_SZ(PIPE_CAPACITY))
         {
             tracing::debug!(%error, "the pipe keeps its size");
         }
@@ -67,7 +67,7 @@ impl Helper {
         let broken = |source| Error::Io { what: "cannot read the unpack helper's answer".to_owned(), source };
         let mut answer = Vec::new();
         if let Some(output) = self.child.stdout.take() {
-            output.take(MAX_ANSWER).read_to_end(&mut answer).map_err(broken)?;
+            output.take(MAX_REPLY_BYTES).read_to_end(&mut answer).map_err(broken)?;
         }
         let status = self.child.wait().map_err(broken)?;
         serde_json::from_slice(&answer)
@@ -90,7 +90,7 @@ impl Drop for Helper {
 /// Marks the directories the helper named as opaque (overlayfs documentation, "whiteouts and opaque directories"). The
 /// helper is not trusted: its paths are resolved strictly inside `root` and through no link.
 pub fn mark_opaque(root: &Path, summary: &Summary) -> Result<()> {
-    let dir = File::open(root).map_err(on("open", root))?;
+    let dir = File::open(root).map_err(io_error("open", root))?;
     for name in &summary.opaque {
         let path = hex::decode(name).map_err(|_| Error::content("the unpack helper's answer is malformed"))?;
         let path = if path.is_empty() { b".".to_vec() } else { path };
@@ -101,11 +101,11 @@ pub fn mark_opaque(root: &Path, summary: &Summary) -> Result<()> {
             Ok(opened) => opened,
             // A later entry took its place.
             Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP) => continue,
-            Err(e) => return Err(on("open a directory in", root)(e.into())),
+            Err(e) => return Err(io_error("open a directory in", root)(e.into())),
         };
         // SAFETY: name and value outlive the call; the length is the value's.
         let done = unsafe { libc::fsetxattr(opened.as_raw_fd(), c"trusted.overlay.opaque".as_ptr(), c"y".as_ptr().cast(), 1, 0) };
-        Errno::result(done).map_err(|e| on("mark a directory as opaque in", root)(e.into()))?;
+        Errno::result(done).map_err(|e| io_error("mark a directory as opaque in", root)(e.into()))?;
     }
     Ok(())
 }

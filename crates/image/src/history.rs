@@ -13,7 +13,7 @@ use api::{
 use serde::Deserialize;
 
 #[derive(Deserialize)]
-struct Told {
+struct ConfigHistory {
     #[serde(default, deserialize_with = "nullable")]
     history: Vec<Line>,
 }
@@ -34,9 +34,9 @@ struct Line {
 pub fn history(store: &ContentStore, digest: &Digest) -> Result<Vec<HistoryEntry>> {
     let what = "the image";
     let manifest = Document::parse(&store.read(digest, MAX_MANIFEST)?, what)?.manifest(what)?;
-    let told: Told = manifest::parse(&store.read(&manifest.config.digest, MAX_CONFIG)?, "its configuration")?;
+    let config: ConfigHistory = manifest::parse(&store.read(&manifest.config.digest, MAX_CONFIG)?, "its configuration")?;
     let sizes = manifest.layers.iter().map(|layer| layer.size);
-    Ok(steps(told.history, sizes))
+    Ok(steps(config.history, sizes))
 }
 
 /// Each step with the size of its layer. A layer that no step tells of has one of its own.
@@ -63,7 +63,7 @@ mod tests {
     fn layers_belong_to_the_steps_that_made_them() {
         let lines = r#"{"history": [{"created_by": "ADD", "created": "2026-01-02T03:04:05Z"}, {"created_by": "ENV", "empty_layer": true},
             {"created_by": "RUN", "comment": null}]}"#;
-        let told = |text: &str| serde_json::from_str::<Told>(text).unwrap().history;
+        let told = |text: &str| serde_json::from_str::<ConfigHistory>(text).unwrap().history;
         let seen =
             |steps: Vec<HistoryEntry>| -> Vec<_> { steps.into_iter().map(|one| (one.line.created_by, one.size.0)).collect() };
         let named = |names: &[(&str, u64)]| -> Vec<_> { names.iter().map(|(name, size)| ((*name).to_owned(), *size)).collect() };

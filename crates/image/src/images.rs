@@ -3,7 +3,7 @@
 use crate::{
     bootstrap, commit,
     digest::Digest,
-    error::{Error, Result, on},
+    error::{Error, Result, io_error},
     fetch, import, prune, pull,
     store::ContentStore,
 };
@@ -14,7 +14,7 @@ use api::{
 };
 use driver::{
     Archives, Commit, Images, Layers,
-    image::{BlobSource, Loaded, Progress, Swept, Upper},
+    image::{BlobSource, LoadedImage, Progress, PrunedContent, Upper},
 };
 use std::{
     fs::File,
@@ -28,25 +28,25 @@ impl Images for ContentStore {
     }
 
     fn find(&self, digest: &str) -> driver::Result<Option<LocalImage>> {
-        Ok(self.marker(&digest.parse()?).map(|marker| self.local(&marker)))
+        Ok(self.marker(&digest.parse()?).map(|marker| self.local_image(&marker)))
     }
 
     fn ensure(&self, digest: &str, source: &dyn BlobSource, progress: Progress<'_>) -> driver::Result<LocalImage> {
-        fetch::ensure(self, &digest.parse()?, source, progress).map_err(|e| self.told(e))
+        fetch::ensure(self, &digest.parse()?, source, progress).map_err(|e| self.driver_error(e))
     }
 
     fn pull(&self, request: &PullRequest, progress: Progress<'_>) -> driver::Result<LocalImage> {
-        pull::pull(self, request, progress).map_err(|e| self.told(e))
+        pull::pull(self, request, progress).map_err(|e| self.driver_error(e))
     }
 
     fn bootstrap(&self, request: &BootstrapRequest, progress: Progress<'_>) -> driver::Result<LocalImage> {
-        bootstrap::bootstrap(self, request, progress).map_err(|e| self.told(e))
+        bootstrap::bootstrap(self, request, progress).map_err(|e| self.driver_error(e))
     }
 
-    fn prune(&self, keep: &[String]) -> driver::Result<Swept> {
+    fn prune(&self, keep: &[String]) -> driver::Result<PrunedContent> {
         let keep = keep.iter().map(|digest| digest.parse()).collect::<Result<_>>()?;
         let (swept, layout) = (self.keep_only(&keep)?, self.layout().clone());
-        Ok(Swept::new(move || Ok(prune::discard(&layout, swept)?)))
+        Ok(PrunedContent::new(move || Ok(prune::discard(&layout, swept)?)))
     }
 
     fn blob(&self, digest: &str) -> driver::Result<File> {
@@ -55,18 +55,18 @@ impl Images for ContentStore {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 Err(Error::request(format!("{digest} is not in this server's image store")).into())
             }
-            other => Ok(other.map_err(on("open", &path))?),
+            other => Ok(other.map_err(io_error("open", &path))?),
         }
     }
 }
 
 impl Archives for ContentStore {
     fn import(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> driver::Result<LocalImage> {
-        import::import(self, archive, name, progress).map_err(|e| self.told(e))
+        import::import(self, archive, name, progress).map_err(|e| self.driver_error(e))
     }
 
-    fn load(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> driver::Result<Vec<Loaded>> {
-        import::load(self, archive, name, progress).map_err(|e| self.told(e))
+    fn load(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> driver::Result<Vec<LoadedImage>> {
+        import::load(self, archive, name, progress).map_err(|e| self.driver_error(e))
     }
 }
 
@@ -79,23 +79,27 @@ impl Commit for ContentStore {
         progress: Progress<'_>,
     ) -> driver::Result<LocalImage> {
         let base: Digest = base.parse()?;
-        self.work(progress).and_then(|work| commit::commit(&work, &base, upper, change)).map_err(|e| self.told(e))
+        self.start_work(progress).and_then(|work| commit::commit(&work, &base, upper, change)).map_err(|e| self.driver_error(e))
     }
 
-    fn changes(&self, base: &str, upper: &Upper, ours: &[PathBuf]) -> driver::Result<Vec<FileChange>> {
-        Ok(commit::changes::changes(self, &base.parse()?, upper, ours)?)
+    fn changes(&self, base: &str, upper: &Upper, excluded: &[PathBuf]) -> driver::Result<Vec<FileChange>> {
+        Ok(commit::changes::changes(self, &base.parse()?, upper, excluded)?)
     }
 }
 
 impl Layers for ContentStore {
     fn stack(&self, below: Option<&str>, upper: &Upper, progress: Progress<'_>) -> driver::Result<LocalImage> {
         let below: Option<Digest> = below.map(str::parse).transpose()?;
-        self.work(progress).and_then(|work| commit::layers::stack(&work, below.as_ref(), upper)).map_err(|e| self.told(e))
+        self.start_work(progress)
+            .and_then(|work| commit::layers::stack(&work, below.as_ref(), upper))
+            .map_err(|e| self.driver_error(e))
     }
 
     fn configure(&self, image: &str, configuration: &[u8], progress: Progress<'_>) -> driver::Result<LocalImage> {
         let image: Digest = image.parse()?;
-        self.work(progress).and_then(|work| commit::layers::configure(&work, &image, configuration)).map_err(|e| self.told(e))
+        self.start_work(progress)
+            .and_then(|work| commit::layers::configure(&work, &image, configuration))
+            .map_err(|e| self.driver_error(e))
     }
 
     fn is_archive(&self, file: &mut dyn Read) -> bool {
@@ -103,6 +107,6 @@ impl Layers for ContentStore {
     }
 
     fn unpack(&self, archive: &mut dyn Read, into: &Path, what: &str) -> driver::Result<()> {
-        commit::archive::unpack(self, archive, into, what).map_err(|e| self.told(e))
+        commit::archive::unpack(self, archive, into, what).map_err(|e| self.driver_error(e))
     }
 }

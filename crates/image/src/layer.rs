@@ -2,9 +2,9 @@
 //! the confined process.
 
 use crate::{
-    compression::{Compression, Decoder, bounded, read_full},
+    compression::{Compression, Decoder, check_unpacked_size, read_full},
     digest::{Digest, HashWriter, Hasher},
-    error::{Error, Result, on},
+    error::{Error, Result, io_error},
     helper::{Helper, mark_opaque},
     store::{Layer, Work},
     unpack::{Outcome, Reason, Summary},
@@ -19,7 +19,7 @@ use std::{
 };
 
 /// Pieces that are read, hashed and handed on.
-const PIECE: usize = 256 << 10;
+const BUFFER_BYTES: usize = 256 << 10;
 /// Bytes between two lines of progress.
 const PROGRESS_STEP: u64 = 4 << 20;
 /// Level for archives that came uncompressed: the fastest that still halves a base system.
@@ -27,7 +27,7 @@ const ZSTD_LEVEL: i32 = 1;
 
 /// What is known about a layer before it comes.
 #[derive(Clone, Copy, Default)]
-pub struct Wanted<'a> {
+pub struct Expected<'a> {
     /// What it is called in messages and progress.
     pub what: &'a str,
     /// Of the bytes as they come.
@@ -39,9 +39,9 @@ pub struct Wanted<'a> {
 }
 
 /// What becomes the blob.
-pub enum Keep {
+pub enum BlobMode {
     /// The bytes as they come.
-    AsItCame,
+    Verbatim,
     /// They are in this file already.
     InPlace(PathBuf),
     /// They come uncompressed and are compressed.
@@ -49,31 +49,31 @@ pub enum Keep {
 }
 
 /// Takes in a layer.
-pub fn take_in(work: &Work<'_>, input: impl Read, wanted: &Wanted<'_>, keep: Keep) -> Result<Layer> {
-    let (copy, blob) = match &keep {
-        Keep::AsItCame => work.staging.create().map(|(path, file)| (Some(file), path))?,
-        Keep::InPlace(path) => (None, path.clone()),
-        Keep::Compressed => (None, work.staging.path()),
+pub fn import_layer(work: &Work<'_>, input: impl Read, expected: &Expected<'_>, mode: BlobMode) -> Result<Layer> {
+    let (copy, blob) = match &mode {
+        BlobMode::Verbatim => work.staging.create().map(|(path, file)| (Some(file), path))?,
+        BlobMode::InPlace(path) => (None, path.clone()),
+        BlobMode::Compressed => (None, work.staging.path()),
     };
-    let most = wanted.size.map_or(u64::MAX, |size| size.saturating_add(1));
-    let meter = Meter { inner: input.take(most), copy, hash: Hasher::default(), failed: None, work, wanted, told: 0 };
-    let mut raw = BufReader::with_capacity(PIECE, meter);
+    let most = expected.size.map_or(u64::MAX, |size| size.saturating_add(1));
+    let meter = Meter { inner: input.take(most), copy, hash: Hasher::default(), failed: None, work, expected, reported: 0 };
+    let mut raw = BufReader::with_capacity(BUFFER_BYTES, meter);
     let head = raw.fill_buf().map(<[u8]>::to_vec);
     let compression = match head {
         Ok(head) => Compression::sniff(&head)?,
         Err(e) => return Err(raw.into_inner().failure(e)),
     };
-    let mut pass = Pass::start(work, matches!(keep, Keep::Compressed).then_some(blob.as_path()))?;
-    let mut decoder = Decoder::new(raw, compression).map_err(on("read", Path::new(wanted.what)))?;
+    let mut pass = UnpackPass::start(work, matches!(mode, BlobMode::Compressed).then_some(blob.as_path()))?;
+    let mut decoder = Decoder::new(raw, compression).map_err(io_error("read", Path::new(expected.what)))?;
     let stop = pass.pump(&mut decoder);
     let mut meter = decoder.into_inner().into_inner();
-    let judged = pass.judge(stop, &mut meter);
+    let judged = pass.finish(stop, &mut meter);
     let (diff_id, recompressed, summary, dir) = judged?;
     let (size, digest) = match recompressed {
         Some((size, digest)) => (size, digest),
         None => (meter.hash.bytes(), meter.hash.finish()),
     };
-    let compression = if matches!(keep, Keep::Compressed) { Compression::Zstd } else { compression };
+    let compression = if matches!(mode, BlobMode::Compressed) { Compression::Zstd } else { compression };
     mark_opaque(&dir.join("fs"), &summary)?;
     Ok(Layer { digest, size, diff_id, compression, blob, dir, summary })
 }
@@ -85,51 +85,51 @@ struct Meter<'a, R> {
     hash: Hasher,
     failed: Option<Error>,
     work: &'a Work<'a>,
-    wanted: &'a Wanted<'a>,
-    told: u64,
+    expected: &'a Expected<'a>,
+    reported: u64,
 }
 
 impl<R: Read> Meter<'_, R> {
     fn fill(&mut self, into: &mut [u8]) -> Result<usize> {
-        let what = self.wanted.what;
-        let n = read_full(&mut self.inner, into).map_err(|e| Error::Elsewhere(format!("reading {what}: {e}")))?;
+        let what = self.expected.what;
+        let n = read_full(&mut self.inner, into).map_err(|e| Error::Remote(format!("reading {what}: {e}")))?;
         if self.work.cancelled() {
-            return Err(Error::Elsewhere(format!("reading {what} was given up because another layer failed")));
+            return Err(Error::Remote(format!("reading {what} was given up because another layer failed")));
         }
         let piece = into.get(..n).unwrap_or_default();
         self.hash.update(piece);
         if let Some(copy) = &mut self.copy {
-            copy.write_all(piece).map_err(on("write to", &self.work.staging.dir))?;
+            copy.write_all(piece).map_err(io_error("write to", &self.work.staging.dir))?;
         }
-        if self.hash.bytes() >= self.told + PROGRESS_STEP || n == 0 && self.hash.bytes() > self.told {
-            self.told = self.hash.bytes();
-            tell(self.work.progress, what, self.told, self.wanted.size.unwrap_or_default());
+        if self.hash.bytes() >= self.reported + PROGRESS_STEP || n == 0 && self.hash.bytes() > self.reported {
+            self.reported = self.hash.bytes();
+            report_progress(self.work.progress, what, self.reported, self.expected.size.unwrap_or_default());
         }
         Ok(n)
     }
 
     /// Reads what is left, for the digest.
     fn drain(&mut self) -> Result<()> {
-        let mut piece = vec![0; PIECE];
+        let mut piece = vec![0; BUFFER_BYTES];
         while self.fill(&mut piece)? > 0 {}
         Ok(())
     }
 
     fn failure(self, error: io::Error) -> Error {
-        self.failed.unwrap_or_else(|| Error::Elsewhere(error.to_string()))
+        self.failed.unwrap_or_else(|| Error::Remote(error.to_string()))
     }
 
     /// Whether all of it came, unchanged.
     fn verify(&self) -> Result<()> {
-        let (what, came) = (self.wanted.what, self.hash.bytes());
-        match self.wanted.size {
+        let (what, came) = (self.expected.what, self.hash.bytes());
+        match self.expected.size {
             Some(size) if came < size => return Err(Error::content(format!("{what} is truncated: {came} of {size} bytes came"))),
             Some(size) if came > size => {
                 return Err(Error::content(format!("{what} is damaged: it has more than its {size} bytes")));
             }
             _ => {}
         }
-        match self.wanted.digest {
+        match self.expected.digest {
             Some(wanted) if self.hash.peek() != *wanted => {
                 Err(Error::content(format!("{what} is damaged: its content has another digest than {wanted}")))
             }
@@ -149,14 +149,14 @@ impl<R: Read> Read for Meter<'_, R> {
 }
 
 /// Tells how far a transfer is.
-pub fn tell(progress: Progress<'_>, what: &str, done: u64, total: u64) {
+pub fn report_progress(progress: Progress<'_>, what: &str, done: u64, total: u64) {
     progress(ImageProgress::Fetching { what: what.to_owned(), done, total });
 }
 
 type Encoder = zstd::stream::write::Encoder<'static, HashWriter<File>>;
 
 /// The unpacked side of one pass.
-struct Pass<'a> {
+struct UnpackPass<'a> {
     work: &'a Work<'a>,
     helper: Helper,
     encoder: Option<Encoder>,
@@ -178,26 +178,26 @@ enum Stop {
     Refused(Error),
 }
 
-type Judged = (Digest, Option<(u64, Digest)>, Summary, PathBuf);
+type PassOutput = (Digest, Option<(u64, Digest)>, Summary, PathBuf);
 
-impl<'a> Pass<'a> {
+impl<'a> UnpackPass<'a> {
     fn start(work: &'a Work<'a>, compress_to: Option<&Path>) -> Result<Self> {
-        let dir = work.staging.layer()?;
+        let dir = work.staging.create_layer_dir()?;
         let encoder = compress_to.map(encoder).transpose()?;
-        let (limit, by_disk) = work.room()?;
+        let (limit, by_disk) = work.unpack_limit()?;
         let helper = Helper::start(work.unpack_command(), &dir.join("fs"), limit)?;
         Ok(Self { work, helper, encoder, hash: Hasher::default(), dir, limit, by_disk })
     }
 
     fn pump<R: Read>(&mut self, decoder: &mut Decoder<BufReader<Meter<'_, R>>>) -> Stop {
-        let mut piece = vec![0; PIECE];
+        let mut piece = vec![0; BUFFER_BYTES];
         loop {
             let n = match read_full(decoder, &mut piece) {
                 Ok(0) => return Stop::End,
                 Ok(n) => n,
                 Err(e) => return Stop::Undecodable(e),
             };
-            match self.hand_on(piece.get(..n).unwrap_or_default(), decoder.compressed()) {
+            match self.write_chunk(piece.get(..n).unwrap_or_default(), decoder.compressed()) {
                 Ok(true) => {}
                 Ok(false) => return Stop::Helper,
                 Err(e) => return Stop::Refused(e),
@@ -205,24 +205,24 @@ impl<'a> Pass<'a> {
         }
     }
 
-    fn hand_on(&mut self, piece: &[u8], compressed: u64) -> Result<bool> {
+    fn write_chunk(&mut self, piece: &[u8], compressed: u64) -> Result<bool> {
         self.hash.update(piece);
-        if let Err(error) = bounded(self.hash.bytes(), compressed, self.limit.saturating_add(ARCHIVE_OVERHEAD)) {
+        if let Err(error) = check_unpacked_size(self.hash.bytes(), compressed, self.limit.saturating_add(ARCHIVE_OVERHEAD)) {
             let full = self.by_disk && self.hash.bytes() > self.limit;
             return Err(if full { self.work.no_space() } else { error });
         }
         if let Some(encoder) = &mut self.encoder {
-            encoder.write_all(piece).map_err(on("write to", &self.work.staging.dir))?;
+            encoder.write_all(piece).map_err(io_error("write to", &self.work.staging.dir))?;
         }
         self.helper.feed(piece)
     }
 
     /// What came of it: of several reasons for a failure, the one that explains the others.
-    fn judge<R: Read>(self, stop: Stop, meter: &mut Meter<'_, R>) -> Result<Judged> {
+    fn finish<R: Read>(self, stop: Stop, meter: &mut Meter<'_, R>) -> Result<PassOutput> {
         if let Some(error) = meter.failed.take() {
             return Err(error);
         }
-        let what = meter.wanted.what;
+        let what = meter.expected.what;
         if let Stop::Refused(error) = stop {
             return Err(error);
         }
@@ -231,16 +231,16 @@ impl<'a> Pass<'a> {
                 Err(Error::content(format!("{what}: archive is truncated: its compressed data ends too soon")))
             }
             Stop::Undecodable(e) => Err(Error::content(format!("{what} is damaged: it cannot be decompressed: {e}"))),
-            _ => self.helper.finish().and_then(|outcome| accept(outcome, what, self.by_disk, self.work)),
+            _ => self.helper.finish().and_then(|outcome| outcome_to_result(outcome, what, self.by_disk, self.work)),
         };
         // Bytes that are not those that were promised explain whatever else went wrong with them.
-        if outcome.is_ok() || matches!(&outcome, Err(Error::Content(_))) && meter.wanted.digest.is_some() {
+        if outcome.is_ok() || matches!(&outcome, Err(Error::Content(_))) && meter.expected.digest.is_some() {
             meter.drain()?;
             meter.verify()?;
         }
         let summary = outcome?;
         let diff_id = self.hash.finish();
-        if let Some(wanted) = meter.wanted.diff_id.filter(|wanted| **wanted != diff_id) {
+        if let Some(wanted) = meter.expected.diff_id.filter(|wanted| **wanted != diff_id) {
             return Err(Error::content(format!(
                 "{what} is not what the image's configuration says: it unpacks to {diff_id}, not to {wanted}"
             )));
@@ -254,18 +254,18 @@ impl<'a> Pass<'a> {
 const ARCHIVE_OVERHEAD: u64 = 256 << 20;
 
 fn encoder(path: &Path) -> Result<Encoder> {
-    let file = File::options().write(true).create_new(true).mode(0o600).open(path).map_err(on("create", path))?;
-    let mut encoder = Encoder::new(HashWriter::new(file), ZSTD_LEVEL).map_err(on("compress to", path))?;
-    encoder.include_checksum(true).map_err(on("compress to", path))?;
+    let file = File::options().write(true).create_new(true).mode(0o600).open(path).map_err(io_error("create", path))?;
+    let mut encoder = Encoder::new(HashWriter::new(file), ZSTD_LEVEL).map_err(io_error("compress to", path))?;
+    encoder.include_checksum(true).map_err(io_error("compress to", path))?;
     Ok(encoder)
 }
 
 fn finish_encoder(encoder: Encoder, work: &Work<'_>) -> Result<(u64, Digest)> {
-    let writer = encoder.finish().map_err(on("write to", &work.staging.dir))?;
+    let writer = encoder.finish().map_err(io_error("write to", &work.staging.dir))?;
     Ok((writer.hash.bytes(), writer.hash.finish()))
 }
 
-fn accept(outcome: Outcome, what: &str, by_disk: bool, work: &Work<'_>) -> Result<Summary> {
+fn outcome_to_result(outcome: Outcome, what: &str, by_disk: bool, work: &Work<'_>) -> Result<Summary> {
     match outcome {
         Outcome::Done(summary) => Ok(summary),
         Outcome::Failed { reason: Reason::Full, .. } => Err(work.no_space()),

@@ -8,7 +8,7 @@
 
 use crate::{
     digest::Digest,
-    error::{Error, Result, on},
+    error::{Error, Result, io_error},
 };
 use nix::fcntl::{Flock, FlockArg};
 use std::{
@@ -31,43 +31,48 @@ impl Layout {
     /// Makes the directories, takes the lock, and removes what an earlier process left half made.
     pub fn open(dir: &Path) -> Result<(Self, Flock<File>)> {
         make_dir(dir)?;
-        let dir = fs::canonicalize(dir).map_err(on("find", dir))?;
+        let dir = fs::canonicalize(dir).map_err(io_error("find", dir))?;
         let layout = Self { dir };
         let path = layout.dir.join("lock");
-        let file =
-            OpenOptions::new().create(true).write(true).truncate(false).mode(0o600).open(&path).map_err(on("open", &path))?;
+        let file = OpenOptions::new()
+            .create(true)
+            .write(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(&path)
+            .map_err(io_error("open", &path))?;
         let lock = Flock::lock(file, FlockArg::LockExclusiveNonblock)
             .map_err(|_| Error::request(format!("the image store {} is in use by another process", layout.dir.display())))?;
         for part in ["blobs/sha256", "layers", "images", "staging", "held", "uploads", "arrived", "old"] {
             make_dir(&layout.dir.join(part))?;
         }
-        layout.put_aside()?;
+        layout.move_stale_staging()?;
         Ok((layout, lock))
     }
 
     /// What an earlier process left half made is out of the way at once: who opens a store does not wait for the disk.
-    fn put_aside(&self) -> Result<()> {
+    fn move_stale_staging(&self) -> Result<()> {
         let staging = self.dir.join("staging");
         if is_empty(&staging)? {
             return Ok(());
         }
         let name = format!("{}-{}", std::process::id(), base::env::now_millis());
         let aside = self.dir.join("old").join(name);
-        fs::rename(&staging, &aside).map_err(on("put aside", &staging))?;
+        fs::rename(&staging, &aside).map_err(io_error("put aside", &staging))?;
         // Where there is not even room for a directory, there is some as soon as that is gone.
-        make_dir(&staging).or_else(|_| empty(&aside).and_then(|()| make_dir(&staging)))
+        make_dir(&staging).or_else(|_| remove_tree(&aside).and_then(|()| make_dir(&staging)))
     }
 
     /// Nothing is left of what was put aside.
-    pub fn is_tidy(&self) -> Result<bool> {
+    pub fn is_old_empty(&self) -> Result<bool> {
         is_empty(&self.dir.join("old"))
     }
 
     /// Removes what was put aside.
     pub fn empty_old(&self) -> Result<()> {
         let old = self.dir.join("old");
-        for entry in fs::read_dir(&old).map_err(on("list", &old))?.flatten() {
-            empty(&entry.path())?;
+        for entry in fs::read_dir(&old).map_err(io_error("list", &old))?.flatten() {
+            remove_tree(&entry.path())?;
         }
         Ok(())
     }
@@ -98,21 +103,21 @@ impl Layout {
     }
 
     /// Where it is noted that a blob has come for a manifest that is to follow.
-    pub fn arrived(&self, hex: &str) -> PathBuf {
+    pub fn arrival_file(&self, hex: &str) -> PathBuf {
         self.dir.join("arrived").join(hex)
     }
 
     /// Notes that somebody counts on a blob from now on for a while.
-    pub fn arrives(&self, digest: &Digest) -> Result<()> {
-        let path = self.arrived(digest.hex());
+    pub fn record_arrival(&self, digest: &Digest) -> Result<()> {
+        let path = self.arrival_file(digest.hex());
         let open = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&path);
-        open.and_then(|file| file.set_modified(now())).map_err(on("write", &path))
+        open.and_then(|file| file.set_modified(now())).map_err(io_error("write", &path))
     }
 
     /// A manifest needs the blob: it stays without being noted.
-    pub fn settled(&self, digest: &Digest) {
+    pub fn clear_arrival(&self, digest: &Digest) {
         // Usually there is nothing to remove; if it cannot be removed it only stays for an hour.
-        let _ = fs::remove_file(self.arrived(digest.hex()));
+        let _ = fs::remove_file(self.arrival_file(digest.hex()));
     }
 
     /// A new staging directory.
@@ -138,7 +143,7 @@ impl Layout {
             // Somebody died who had it. The disk is full, and that is what is to be said.
             Err(e) if e.kind() == ErrorKind::NotFound => made,
             moved => {
-                moved.map_err(on("remove content by way of", &spare))?;
+                moved.map_err(io_error("remove content by way of", &spare))?;
                 Ok(Staging { dir, next: AtomicU64::new(0), spare: Some(spare) })
             }
         }
@@ -146,8 +151,8 @@ impl Layout {
 
     /// Makes all that was written so far survive a power failure, before a marker promises it.
     pub fn sync(&self) -> Result<()> {
-        let dir = File::open(&self.dir).map_err(on("open", &self.dir))?;
-        nix::unistd::syncfs(&dir).map_err(|e| on("write out", &self.dir)(e.into()))
+        let dir = File::open(&self.dir).map_err(io_error("open", &self.dir))?;
+        nix::unistd::syncfs(&dir).map_err(|e| io_error("write out", &self.dir)(e.into()))
     }
 }
 
@@ -158,25 +163,25 @@ pub fn now() -> SystemTime {
 
 /// Removes what is left in a directory, and it. What an earlier process had started is being ended by the kernel and may
 /// make a last file meanwhile: then it is tried again.
-fn empty(dir: &Path) -> Result<()> {
+fn remove_tree(dir: &Path) -> Result<()> {
     const TRIES: u32 = 20;
     const PAUSE: Duration = Duration::from_millis(50);
     for _ in 0..TRIES {
         match fs::remove_dir_all(dir) {
             Err(e) if e.kind() == ErrorKind::DirectoryNotEmpty => std::thread::sleep(PAUSE),
             Err(e) if e.kind() == ErrorKind::NotFound => return Ok(()),
-            other => return other.map_err(on("empty", dir)),
+            other => return other.map_err(io_error("empty", dir)),
         }
     }
-    fs::remove_dir_all(dir).map_err(on("empty", dir))
+    fs::remove_dir_all(dir).map_err(io_error("empty", dir))
 }
 
 fn is_empty(dir: &Path) -> Result<bool> {
-    Ok(fs::read_dir(dir).map_err(on("list", dir))?.next().is_none())
+    Ok(fs::read_dir(dir).map_err(io_error("list", dir))?.next().is_none())
 }
 
 fn make_dir(path: &Path) -> Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(on("make directory", path))
+    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io_error("make directory", path))
 }
 
 /// A directory for what one call makes. Removed with everything still in it when dropped.
@@ -203,30 +208,30 @@ impl Staging {
     /// A new file.
     pub fn create(&self) -> Result<(PathBuf, File)> {
         let path = self.path();
-        let file = OpenOptions::new().create_new(true).write(true).mode(0o600).open(&path).map_err(on("create", &path))?;
+        let file = OpenOptions::new().create_new(true).write(true).mode(0o600).open(&path).map_err(io_error("create", &path))?;
         Ok((path, file))
     }
 
     /// A new file with this content, on its disk.
-    pub fn file(&self, bytes: &[u8]) -> Result<PathBuf> {
+    pub fn write_synced(&self, bytes: &[u8]) -> Result<PathBuf> {
         let (path, mut file) = self.create()?;
-        file.write_all(bytes).and_then(|()| file.sync_all()).map_err(on("write", &path))?;
+        file.write_all(bytes).and_then(|()| file.sync_all()).map_err(io_error("write", &path))?;
         Ok(path)
     }
 
     /// A new file with this content, on its disk when the kernel gets round to it.
-    pub fn quick_file(&self, bytes: &[u8]) -> Result<PathBuf> {
+    pub fn write_unsynced(&self, bytes: &[u8]) -> Result<PathBuf> {
         let (path, mut file) = self.create()?;
-        file.write_all(bytes).map_err(on("write", &path))?;
+        file.write_all(bytes).map_err(io_error("write", &path))?;
         Ok(path)
     }
 
     /// A new directory for a layer, with an empty `fs` in it: the layer's root, readable by all as a root directory is.
-    pub fn layer(&self) -> Result<PathBuf> {
+    pub fn create_layer_dir(&self) -> Result<PathBuf> {
         let path = self.path();
         let root = path.join("fs");
         make_dir(&root)?;
-        fs::set_permissions(&root, Permissions::from_mode(0o755)).map_err(on("open up", &root))?;
+        fs::set_permissions(&root, Permissions::from_mode(0o755)).map_err(io_error("open up", &root))?;
         Ok(path)
     }
 }

@@ -184,19 +184,19 @@ impl Document {
 }
 
 /// What an attestation of a build is marked with (BuildKit, "Image attestation storage").
-const ABOUT: &str = "vnd.docker.reference.type";
+const ATTESTATION_ANNOTATION: &str = "vnd.docker.reference.type";
 /// Platform of what is no image.
 const UNKNOWN: &str = "unknown";
 
 impl Descriptor {
     /// Whether it is about an image rather than one: where it comes from, what is in it.
-    pub fn is_about(&self) -> bool {
+    pub fn is_attestation(&self) -> bool {
         let nowhere = self.platform.as_ref().is_some_and(|p| p.architecture == UNKNOWN || p.os == UNKNOWN);
-        nowhere || self.annotations.contains_key(ABOUT)
+        nowhere || self.annotations.contains_key(ATTESTATION_ANNOTATION)
     }
 
     /// Whether it says that it is for this machine.
-    pub fn fits(&self) -> bool {
+    pub fn matches_platform(&self) -> bool {
         self.platform.as_ref().is_some_and(|platform| platform.rank(&image::Platform::current()).is_some())
     }
 }
@@ -205,9 +205,9 @@ impl Descriptor {
 /// names there, and attestations beside it.
 pub fn choose<'a>(manifests: &'a [Descriptor], what: &str) -> Result<&'a Descriptor> {
     let mut seen = BTreeSet::new();
-    let images: Vec<&Descriptor> = manifests.iter().filter(|d| !d.is_about() && seen.insert(&d.digest)).collect();
+    let images: Vec<&Descriptor> = manifests.iter().filter(|d| !d.is_attestation() && seen.insert(&d.digest)).collect();
     let machine = image::Platform::current();
-    let ranked = manifests.iter().filter(|d| !d.is_about()).filter_map(|d| Some((d.platform.as_ref()?.rank(&machine)?, d)));
+    let ranked = manifests.iter().filter(|d| !d.is_attestation()).filter_map(|d| Some((d.platform.as_ref()?.rank(&machine)?, d)));
     if let Some((_, found)) = ranked.min_by_key(|(rank, _)| *rank) {
         return Ok(found);
     }
@@ -308,9 +308,9 @@ impl Configuration {
     }
 
     /// Refuses an image for other machines. `what` is for the message.
-    pub fn fits(&self, what: &str) -> Result<()> {
+    pub fn check_platform(&self, what: &str) -> Result<()> {
         let (os, machine, here) = (self.os.as_str(), self.architecture.as_str(), architecture());
-        if is_linux(os) && (machine.is_empty() || image::Platform::current().runs(&image::Platform::new(machine, ""))) {
+        if is_linux(os) && (machine.is_empty() || image::Platform::current().can_run(&image::Platform::new(machine, ""))) {
             return Ok(());
         }
         let os = if os.is_empty() { "linux" } else { os };
@@ -318,7 +318,7 @@ impl Configuration {
     }
 
     /// Of a root file system with one layer: a system that runs its own init, or a program.
-    pub fn of_root(kind: ContainerKind, command: &[String], diff_id: Digest) -> Self {
+    pub fn for_rootfs(kind: ContainerKind, command: &[String], diff_id: Digest) -> Self {
         let labels = match kind {
             ContainerKind::System => BTreeMap::from([(KIND_LABEL.to_owned(), SYSTEM.to_owned())]),
             ContainerKind::App => BTreeMap::new(),
@@ -349,8 +349,8 @@ impl Configuration {
             volumes: e.volumes.keys().cloned().collect(),
             stop_signal: e.stop_signal.clone(),
             health: match &e.healthcheck {
-                Some(check) => check.read(&e.shell),
-                None => e.labels.get(CHECK_LABEL).and_then(|text| health::labelled(text)),
+                Some(check) => check.to_health_check(&e.shell),
+                None => e.labels.get(CHECK_LABEL).and_then(|text| health::parse_label(text)),
             },
             labels: e.labels.clone(),
             architecture: self.architecture.clone(),
@@ -378,16 +378,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_image_of_an_index_has_other_names_and_papers_beside_it() {
-        let one = |content: &[u8]| Descriptor::new(MANIFEST_TYPE, Digest::of(content), 1);
+    fn choose_ignores_duplicate_names_and_attestations() {
+        let one = |content: &[u8]| Descriptor::new(MANIFEST_TYPE, Digest::compute(content), 1);
         let on = |content: &[u8], os: &str, architecture: &str| Descriptor {
             platform: Some(Platform { architecture: architecture.to_owned(), os: os.to_owned(), ..Platform::default() }),
             ..one(content)
         };
         let named =
             |name: &str| Descriptor { annotations: BTreeMap::from([("ref.name".to_owned(), name.to_owned())]), ..one(b"a") };
-        let about =
-            Descriptor { annotations: BTreeMap::from([(ABOUT.to_owned(), "attestation-manifest".to_owned())]), ..one(b"x") };
+        let about = Descriptor {
+            annotations: BTreeMap::from([(ATTESTATION_ANNOTATION.to_owned(), "attestation-manifest".to_owned())]),
+            ..one(b"x")
+        };
         let here = architecture();
         for (index, found) in [
             (vec![named("1.2"), named("latest")], Ok(b"a")),
@@ -403,7 +405,7 @@ mod tests {
         ] {
             let chosen = choose(&index, "it").map(|found| found.digest.clone());
             match found {
-                Ok(content) => assert_eq!(chosen.unwrap(), Digest::of(content)),
+                Ok(content) => assert_eq!(chosen.unwrap(), Digest::compute(content)),
                 Err(says) => assert!(chosen.unwrap_err().to_string().ends_with(says), "{says}"),
             }
         }
@@ -419,7 +421,7 @@ mod tests {
             let [os, architecture, variant]: [String; 3] =
                 name.split('/').map(str::to_owned).collect::<Vec<_>>().try_into().unwrap();
             let platform = Some(Platform { architecture, os, variant, ..Platform::default() });
-            Descriptor { platform, ..Descriptor::new(MANIFEST_TYPE, Digest::of(name.as_bytes()), 1) }
+            Descriptor { platform, ..Descriptor::new(MANIFEST_TYPE, Digest::compute(name.as_bytes()), 1) }
         };
         let chosen =
             |names: &[&str]| choose(&names.iter().map(entry).collect::<Vec<_>>(), "it").map(|found| found.digest.clone());
@@ -430,15 +432,15 @@ mod tests {
             (&[&windows, narrow, alias], alias),
             (&[newer, narrow], narrow),
         ] {
-            assert_eq!(chosen(names).unwrap(), Digest::of(expected.as_bytes()), "{names:?}");
+            assert_eq!(chosen(names).unwrap(), Digest::compute(expected.as_bytes()), "{names:?}");
         }
         let refusal = chosen(&[newer, &windows]).unwrap_err().to_string();
         assert!(refusal.ends_with(&format!("only for {}, windows/{}", &newer[6..], architecture())), "{refusal}");
     }
 
     #[test]
-    fn what_is_quoted_of_an_index_cannot_act_on_a_terminal() {
-        let mut other = Descriptor::new(MANIFEST_TYPE, Digest::of(b"x"), 1);
+    fn errors_escape_control_characters_from_an_index() {
+        let mut other = Descriptor::new(MANIFEST_TYPE, Digest::compute(b"x"), 1);
         other.platform =
             Some(Platform { architecture: "a\rm64\u{1b}[2J".to_owned(), os: "linux".to_owned(), ..Platform::default() });
         let says = choose(&[other], "the index").unwrap_err().to_string();

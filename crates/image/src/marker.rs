@@ -3,7 +3,7 @@
 
 use crate::{
     digest::Digest,
-    error::{Result, on},
+    error::{Result, io_error},
     layout::{Layout, Staging},
     manifest,
 };
@@ -63,23 +63,23 @@ impl Marker {
     /// Everything it promises is there.
     fn is_complete(&self, layout: &Layout) -> bool {
         self.format == FORMAT
-            && self.boot.as_ref().is_none_or(|boot| *boot == this_boot())
+            && self.boot.as_ref().is_none_or(|boot| *boot == boot_id())
             && self.blobs().all(|d| layout.blob(d).is_file())
             && self.layers.iter().all(|l| layout.layer(&l.diff_id).join("fs").is_dir())
     }
 
     /// The markers of all images that are complete. One that is not, or cannot be read, is removed.
-    pub fn all(layout: &Layout) -> Result<Vec<Self>> {
+    pub fn load_all(layout: &Layout) -> Result<Vec<Self>> {
         let dir = layout.dir.join("images");
         let mut found = Vec::new();
-        for entry in fs::read_dir(&dir).map_err(on("list", &dir))? {
-            let path = entry.map_err(on("list", &dir))?.path();
-            let bytes = fs::read(&path).map_err(on("read", &path))?;
+        for entry in fs::read_dir(&dir).map_err(io_error("list", &dir))? {
+            let path = entry.map_err(io_error("list", &dir))?.path();
+            let bytes = fs::read(&path).map_err(io_error("read", &path))?;
             match serde_json::from_slice::<Self>(&bytes) {
                 Ok(marker) if marker.is_complete(layout) && layout.marker(&marker.manifest) == path => found.push(marker),
                 _ => {
                     tracing::warn!(path = %path.display(), "an image is incomplete and is forgotten");
-                    fs::remove_file(&path).map_err(on("remove", &path))?;
+                    fs::remove_file(&path).map_err(io_error("remove", &path))?;
                 }
             }
         }
@@ -90,33 +90,33 @@ impl Marker {
     pub fn write(&self, layout: &Layout, staging: &Staging) -> Result<()> {
         let bytes = manifest::write(self)?;
         // One that holds for this run of the kernel only need not survive it.
-        let temporary = if self.boot.is_some() { staging.quick_file(&bytes)? } else { staging.file(&bytes)? };
+        let temporary = if self.boot.is_some() { staging.write_unsynced(&bytes)? } else { staging.write_synced(&bytes)? };
         let path = layout.marker(&self.manifest);
-        fs::rename(&temporary, &path).map_err(on("write", &path))
+        fs::rename(&temporary, &path).map_err(io_error("write", &path))
     }
 
     /// Its content is on the disk: it holds from now on, if it is still there.
-    pub fn settle(&self, layout: &Layout) -> Result<()> {
+    pub fn mark_durable(&self, layout: &Layout) -> Result<()> {
         let path = layout.marker(&self.manifest);
         let settled = Self { boot: None, ..self.clone() };
         let staging = layout.staging()?;
-        let fresh = staging.file(&manifest::write(&settled)?)?;
+        let fresh = staging.write_synced(&manifest::write(&settled)?)?;
         // Exchanged, not renamed: an image that was removed meanwhile must not come back.
         match renameat2(AT_FDCWD, &fresh, AT_FDCWD, &path, RenameFlags::RENAME_EXCHANGE) {
             Ok(()) | Err(Errno::ENOENT) => Ok(()),
-            Err(e) => Err(on("write", &path)(e.into())),
+            Err(e) => Err(io_error("write", &path)(e.into())),
         }
     }
 }
 
 /// Which run of the kernel this is (random(4), `boot_id`); empty, and so no run at all, when it cannot be told.
-pub fn this_boot() -> String {
+pub fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
 /// Says that a manifest is kept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Held {
+pub struct HeldMarker {
     /// Version of this format.
     format: u32,
     /// Of the manifest.
@@ -125,7 +125,7 @@ pub struct Held {
     pub references: Vec<Digest>,
 }
 
-impl Held {
+impl HeldMarker {
     /// A marker of the current version.
     pub const fn new(digest: Digest, references: Vec<Digest>) -> Self {
         Self { format: FORMAT, digest, references }
@@ -134,21 +134,21 @@ impl Held {
     /// Writes it, whole or not at all.
     pub fn write(&self, layout: &Layout, staging: &Staging) -> Result<()> {
         let path = layout.held(&self.digest);
-        fs::rename(staging.file(&manifest::write(self)?)?, &path).map_err(on("write", &path))
+        fs::rename(staging.write_synced(&manifest::write(self)?)?, &path).map_err(io_error("write", &path))
     }
 
     /// Every one that is complete. One that is not, or cannot be read, is removed.
-    pub fn all(layout: &Layout) -> Result<Vec<Self>> {
+    pub fn load_all(layout: &Layout) -> Result<Vec<Self>> {
         let dir = layout.dir.join("held");
         let mut found = Vec::new();
-        for entry in fs::read_dir(&dir).map_err(on("list", &dir))? {
-            let path = entry.map_err(on("list", &dir))?.path();
-            let bytes = fs::read(&path).map_err(on("read", &path))?;
+        for entry in fs::read_dir(&dir).map_err(io_error("list", &dir))? {
+            let path = entry.map_err(io_error("list", &dir))?.path();
+            let bytes = fs::read(&path).map_err(io_error("read", &path))?;
             match serde_json::from_slice::<Self>(&bytes) {
                 Ok(held) if held.format == FORMAT && held.blobs().all(|d| layout.blob(d).is_file()) => found.push(held),
                 _ => {
                     tracing::warn!(path = %path.display(), "a manifest is incomplete and is forgotten");
-                    fs::remove_file(&path).map_err(on("remove", &path))?;
+                    fs::remove_file(&path).map_err(io_error("remove", &path))?;
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! Names in archives and requests: which are taken, and what whiteouts mean.
 
-use api::error::sentence;
+use api::error::sanitise_message;
 
 /// What the last part of a path in a layer means (OCI image specification, layer, "Whiteouts").
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,9 @@ pub fn role(name: &[u8]) -> Result<Role<'_>, String> {
         None => Ok(Role::Ordinary),
         Some(_) if name == OPAQUE => Ok(Role::Opaque),
         Some(_) if name.starts_with(RESERVED) => Ok(Role::Bookkeeping),
-        Some(b"" | b"." | b"..") => Err(sentence(format!("entry {} hides nothing that can be named", name.escape_ascii()))),
+        Some(b"" | b"." | b"..") => {
+            Err(sanitise_message(format!("entry {} hides nothing that can be named", name.escape_ascii())))
+        }
         Some(hidden) => Ok(Role::Whiteout(hidden)),
     }
 }
@@ -34,13 +36,13 @@ pub fn role(name: &[u8]) -> Result<Role<'_>, String> {
 /// archive's own root. One with `..` climbs out, or could, and is an error.
 pub fn clean(path: &[u8]) -> Result<Vec<u8>, String> {
     if path.contains(&0) {
-        return Err(sentence(format!("entry {} has a name with a zero byte", path.escape_ascii())));
+        return Err(sanitise_message(format!("entry {} has a name with a zero byte", path.escape_ascii())));
     }
     let mut parts = Vec::new();
     for part in path.split(|b| *b == b'/') {
         match part {
             b"" | b"." => {}
-            b".." => return Err(sentence(format!("entry {} climbs out of the archive with '..'", path.escape_ascii()))),
+            b".." => return Err(sanitise_message(format!("entry {} climbs out of the archive with '..'", path.escape_ascii()))),
             part => parts.push(part),
         }
     }
@@ -118,7 +120,7 @@ mod tests {
         }
 
         #[test]
-        fn what_a_whiteout_hides_is_one_name(name in "[.wh]{0,8}[a-z]{0,3}") {
+        fn a_whiteout_hides_exactly_one_name(name in "[.wh]{0,8}[a-z]{0,3}") {
             if let Ok(Role::Whiteout(hidden)) = role(name.as_bytes()) {
                 prop_assert!(!matches!(hidden, b"" | b"." | b".."));
                 prop_assert_eq!([WHITEOUT, hidden].concat(), name.as_bytes());

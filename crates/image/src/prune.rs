@@ -1,13 +1,13 @@
 //! Removes content no image needs: first out of sight in one rename each, then from the disk.
 
 use crate::{
-    error::{Result, on},
+    error::{Result, io_error},
     layout::{Layout, Staging, now},
 };
 use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt as _, path::Path, time::Duration};
 
 /// So long a blob that was pushed waits for its manifest, and an upload for its next piece.
-pub const AN_HOUR: Duration = Duration::from_secs(3600);
+pub const UPLOAD_TTL: Duration = Duration::from_secs(3600);
 
 /// How long ago a file was written, if it is there.
 pub fn age(path: &Path) -> Option<Duration> {
@@ -16,10 +16,10 @@ pub fn age(path: &Path) -> Option<Duration> {
 }
 
 /// Whether a blob still waits for its manifest. A note that is older than that goes.
-fn awaited(layout: &Layout, hex: &str) -> bool {
-    let note = layout.arrived(hex);
+fn is_awaiting_manifest(layout: &Layout, hex: &str) -> bool {
+    let note = layout.arrival_file(hex);
     match age(&note) {
-        Some(age) if age <= AN_HOUR => true,
+        Some(age) if age <= UPLOAD_TTL => true,
         Some(_) => {
             let _ = fs::remove_file(&note);
             false
@@ -33,11 +33,11 @@ pub fn sweep(layout: &Layout, needed: &BTreeSet<String>) -> Result<Staging> {
     let trash = layout.trash()?;
     for part in ["blobs/sha256", "layers"] {
         let dir = layout.dir.join(part);
-        for entry in fs::read_dir(&dir).map_err(on("list", &dir))? {
-            let entry = entry.map_err(on("list", &dir))?;
+        for entry in fs::read_dir(&dir).map_err(io_error("list", &dir))? {
+            let entry = entry.map_err(io_error("list", &dir))?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            if !needed.contains(&name) && !awaited(layout, &name) {
-                fs::rename(entry.path(), trash.path()).map_err(on("remove", &entry.path()))?;
+            if !needed.contains(&name) && !is_awaiting_manifest(layout, &name) {
+                fs::rename(entry.path(), trash.path()).map_err(io_error("remove", &entry.path()))?;
             }
         }
     }
@@ -46,7 +46,7 @@ pub fn sweep(layout: &Layout, needed: &BTreeSet<String>) -> Result<Staging> {
 
 /// Removes what was swept. Says how many bytes that frees.
 pub fn discard(layout: &Layout, trash: Staging) -> Result<u64> {
-    let freed = usage(&trash.dir).map_err(on("measure", &layout.dir))?;
+    let freed = usage(&trash.dir).map_err(io_error("measure", &layout.dir))?;
     drop(trash);
     Ok(freed)
 }

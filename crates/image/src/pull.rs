@@ -3,11 +3,11 @@
 use crate::{
     digest::Digest,
     error::{Error, Result},
-    fetch::{self, Here},
+    fetch::{self, LocalFirst},
     held,
     manifest::Descriptor,
     registry::{Access, Endpoint, Registry, Security},
-    store::{ContentStore, Turn},
+    store::{ContentStore, ImageClaim},
 };
 use api::{
     image::{ImageProgress, LocalImage},
@@ -19,19 +19,19 @@ use oci_client::Reference;
 
 /// Pulls an image: from a mirror if one has it, else from its registry.
 pub fn pull(store: &ContentStore, request: &PullRequest, progress: Progress<'_>) -> Result<LocalImage> {
-    mirrored(request, progress, |endpoint| pull_from(store, request, endpoint, progress))
+    try_mirrors_then_origin(request, progress, |endpoint| pull_from(store, request, endpoint, progress))
 }
 
 /// The digest of the manifest that a pull would bring, unless the tag still leads to `known`. That case takes one HEAD request, which
 /// registries do not count as a pull.
-pub fn changed(store: &ContentStore, request: &PullRequest, known: &str) -> Result<Option<String>> {
-    mirrored(request, &|_| {}, |endpoint| {
+pub fn check_for_update(store: &ContentStore, request: &PullRequest, known: &str) -> Result<Option<String>> {
+    try_mirrors_then_origin(request, &|_| {}, |endpoint| {
         let registry = Registry::connect(&store.options().registry, endpoint, Access::Pull, &|_| {})?;
         if registry.current_digest()?.as_deref() == Some(known) {
             return Ok(None);
         }
         let top = registry.manifest(registry.target())?;
-        if Digest::of(&top).as_str() == known {
+        if Digest::compute(&top).as_str() == known {
             return Ok(None);
         }
         Ok(Some(resolve(&registry, &top, request)?.0.to_string()))
@@ -46,22 +46,26 @@ pub fn tags(store: &ContentStore, request: &PullRequest) -> Result<Vec<String>> 
 /// Asks each mirror once, then the image's own registry.
 ///
 /// If that registry cannot be reached from here, a mirror that was only temporarily down is the last chance, and gets its retries.
-fn mirrored<T>(request: &PullRequest, progress: Progress<'_>, ask: impl Fn(Endpoint<'_>) -> Result<T>) -> Result<T> {
+fn try_mirrors_then_origin<T>(
+    request: &PullRequest,
+    progress: Progress<'_>,
+    ask: impl Fn(Endpoint<'_>) -> Result<T>,
+) -> Result<T> {
     let mut temporarily_down = None;
     for url in &request.mirrors {
         let endpoint = Endpoint { repeats_lookups: false, ..mirror(request, url)? };
         let host = endpoint.reference.registry().to_owned();
         match ask(endpoint) {
-            Err(error @ (Error::Content(_) | Error::Request(_) | Error::Elsewhere(_) | Error::Unreachable(_))) => {
+            Err(error @ (Error::Content(_) | Error::Request(_) | Error::Remote(_) | Error::Unreachable(_))) => {
                 progress(ImageProgress::Working { message: format!("not from mirror {host}: {error}") });
-                temporarily_down = temporarily_down.or(matches!(error, Error::Elsewhere(_)).then_some(url));
+                temporarily_down = temporarily_down.or(matches!(error, Error::Remote(_)).then_some(url));
             }
             done => return done,
         }
     }
     match (ask(origin(request)?), temporarily_down) {
         (Err(Error::Unreachable(unreachable)), Some(url)) => ask(mirror(request, url)?).map_err(|error| match error {
-            Error::Elsewhere(outage) => Error::Elsewhere(format!("{outage}, and {unreachable}")),
+            Error::Remote(outage) => Error::Remote(format!("{outage}, and {unreachable}")),
             error => error,
         }),
         (outcome, _) => outcome,
@@ -76,7 +80,7 @@ fn origin(request: &PullRequest) -> Result<Endpoint<'_>> {
 /// The same image in a mirror. The login is for the registry only, and is not sent there.
 fn mirror<'a>(request: &'a PullRequest, url: &str) -> Result<Endpoint<'a>> {
     let named = reference(&request.image)?;
-    let (host, is_plain) = outside::place(url).map_err(|error| Error::request(error.message))?;
+    let (host, is_plain) = outside::parse_address(url).map_err(|error| Error::request(error.message))?;
     let (host, repository) = (host.to_owned(), named.repository().to_owned());
     let there = match named.digest() {
         Some(digest) => Reference::with_digest(host, repository, digest.to_owned()),
@@ -92,23 +96,23 @@ fn pull_from(store: &ContentStore, request: &PullRequest, endpoint: Endpoint<'_>
     let registry = Registry::connect(&store.options().registry, endpoint, Access::Pull, progress)?;
     let top = registry.manifest(registry.target())?;
     let (digest, manifest) = resolve(&registry, &top, request)?;
-    let image = match store.turn(&digest) {
-        Turn::Here(image) => *image,
-        Turn::Ours(_busy) => {
-            let work = store.work(progress)?;
-            fetch::image(&work, &manifest, &Here { work: &work, elsewhere: &registry })?
+    let image = match store.claim_image(&digest) {
+        ImageClaim::Stored(image) => *image,
+        ImageClaim::Acquired(_busy) => {
+            let work = store.start_work(progress)?;
+            fetch::fetch_image(&work, &manifest, &LocalFirst { work: &work, fallback: &registry })?
         }
     };
-    if Digest::of(&top) == digest {
+    if Digest::compute(&top) == digest {
         return Ok(image);
     }
     held::hold_index(store, &top)?;
-    Ok(LocalImage { index: Some(Digest::of(&top).to_string()), ..image })
+    Ok(LocalImage { index: Some(Digest::compute(&top).to_string()), ..image })
 }
 
 /// Follows indexes from the manifest or index `top` to the manifest for this machine.
 fn resolve(registry: &Registry<'_>, top: &[u8], request: &PullRequest) -> Result<(Digest, Vec<u8>)> {
-    let digest = Digest::of(top);
+    let digest = Digest::compute(top);
     let open = |wanted: &Digest| if *wanted == digest { Ok(top.to_vec()) } else { registry.manifest(wanted.as_str()) };
     fetch::resolve(Descriptor::new("", digest.clone(), top.len() as u64), &open, &format!("image {}", request.image))
 }

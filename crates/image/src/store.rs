@@ -2,14 +2,14 @@
 
 mod work;
 
-pub(crate) use work::{Busy, Layer, Part, Turn, Work, describe};
+pub(crate) use work::{ClaimGuard, ImageClaim, Layer, Part, Work, layer_descriptor};
 
 use crate::{
     apt,
     digest::Digest,
-    error::{Error, Result, on},
+    error::{Error, Result, io_error},
     layout::{Layout, Staging},
-    marker::{Held, Marker},
+    marker::{HeldMarker, Marker},
     prune, uploads,
 };
 use api::{Bytes, image::LocalImage};
@@ -24,7 +24,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{Arc, Condvar, Mutex, MutexGuard},
 };
-use work::Making;
+use work::ClaimKey;
 
 /// How a store is set up.
 #[derive(Clone, Debug)]
@@ -67,10 +67,10 @@ pub struct ContentStore {
     options: Options,
     state: Mutex<State>,
     /// Something stopped being made.
-    free: Condvar,
+    claim_released: Condvar,
     uploads: uploads::Table,
     /// Markers that hold for this run of the kernel only are being made to last.
-    settling: Arc<Mutex<()>>,
+    flush_lock: Arc<Mutex<()>>,
     _lock: Flock<File>,
 }
 
@@ -78,25 +78,25 @@ pub struct ContentStore {
 struct State {
     images: BTreeMap<Digest, Marker>,
     /// What is being made be here.
-    busy: BTreeSet<Making>,
+    claims: BTreeSet<ClaimKey>,
     /// Blobs and layers that work under way found here and counts on.
     pins: BTreeMap<Digest, usize>,
     /// Manifests that are kept as they came.
-    held: BTreeMap<Digest, Held>,
+    held: BTreeMap<Digest, HeldMarker>,
     /// When what nobody needs was looked for last (`base::env::now_millis`).
-    swept: u64,
+    last_sweep: u64,
 }
 
 impl State {
     /// Names of blobs and layers that stay.
     fn needed(&self) -> BTreeSet<String> {
         let images = self.images.values().flat_map(|m| m.blobs().chain(m.layers.iter().map(|l| &l.diff_id)));
-        let held = self.held.values().flat_map(Held::blobs);
+        let held = self.held.values().flat_map(HeldMarker::blobs);
         images.chain(held).chain(self.pins.keys()).map(|d| d.hex().to_owned()).collect()
     }
 
     /// These, and the manifests that kept indexes among them consist of.
-    fn with_parts(&self, keep: &BTreeSet<Digest>) -> BTreeSet<Digest> {
+    fn with_references(&self, keep: &BTreeSet<Digest>) -> BTreeSet<Digest> {
         let mut all = keep.clone();
         let mut next: Vec<&Digest> = keep.iter().collect();
         while let Some(held) = next.pop().and_then(|digest| self.held.get(digest)) {
@@ -123,11 +123,11 @@ impl ContentStore {
     /// Opens the store, or makes an empty one. What an earlier process left half made is removed meanwhile.
     pub fn open(options: Options) -> driver::Result<Self> {
         let (layout, lock) = Layout::open(&options.dir)?;
-        let images = Marker::all(&layout)?.into_iter().map(|m| (m.manifest.clone(), m)).collect();
-        let held = Held::all(&layout)?.into_iter().map(|held| (held.digest.clone(), held)).collect();
-        let state = State { images, held, swept: base::env::now_millis(), ..State::default() };
+        let images = Marker::load_all(&layout)?.into_iter().map(|m| (m.manifest.clone(), m)).collect();
+        let held = HeldMarker::load_all(&layout)?.into_iter().map(|held| (held.digest.clone(), held)).collect();
+        let state = State { images, held, last_sweep: base::env::now_millis(), ..State::default() };
         match prune::sweep(&layout, &state.needed()) {
-            Ok(swept) if swept.is_empty()? && layout.is_tidy()? => {}
+            Ok(swept) if swept.is_empty()? && layout.is_old_empty()? => {}
             Ok(swept) => discard_later(layout.clone(), swept),
             // What nobody needs goes another time; what is here can be run all the same.
             Err(Error::NoSpace(place)) => tracing::warn!(place, "a full disk: what nobody needs stays"),
@@ -137,13 +137,13 @@ impl ContentStore {
             layout,
             options,
             state: Mutex::new(state),
-            free: Condvar::new(),
+            claim_released: Condvar::new(),
             uploads: uploads::Table::default(),
-            settling: Arc::default(),
+            flush_lock: Arc::default(),
             _lock: lock,
         };
         let unsettled: Vec<Marker> = store.state().images.values().filter(|m| m.boot.is_some()).cloned().collect();
-        unsettled.into_iter().for_each(|marker| store.settle(marker));
+        unsettled.into_iter().for_each(|marker| store.flush_in_background(marker));
         Ok(store)
     }
 
@@ -161,7 +161,7 @@ impl ContentStore {
     }
 
     /// Keeps a manifest: `put` puts it in place while nothing can be swept.
-    pub(crate) fn hold_with<E>(&self, held: Held, put: impl FnOnce(&Held) -> Result<(), E>) -> Result<(), E> {
+    pub(crate) fn hold_with<E>(&self, held: HeldMarker, put: impl FnOnce(&HeldMarker) -> Result<(), E>) -> Result<(), E> {
         let mut state = self.state();
         put(&held)?;
         state.held.insert(held.digest.clone(), held);
@@ -171,7 +171,7 @@ impl ContentStore {
     /// Puts a blob in place that a manifest is to follow for.
     pub(crate) fn put_blob(&self, digest: &Digest, put: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
         let _state = self.state();
-        self.layout.arrives(digest)?;
+        self.layout.record_arrival(digest)?;
         put(&self.layout.blob(digest))
     }
 
@@ -181,11 +181,11 @@ impl ContentStore {
     }
 
     /// The same, and it stays for a while: who asks is about to name it in a manifest.
-    pub(crate) fn counted_on(&self, digest: &Digest) -> Option<u64> {
+    pub(crate) fn touch_blob(&self, digest: &Digest) -> Option<u64> {
         let state = self.state();
         let size = self.blob_size(digest)?;
         if !state.held.values().any(|held| held.references.contains(digest))
-            && let Err(error) = self.layout.arrives(digest)
+            && let Err(error) = self.layout.record_arrival(digest)
         {
             tracing::warn!(%digest, %error, "a blob may go before its manifest comes");
         }
@@ -199,10 +199,10 @@ impl ContentStore {
             return Ok(None);
         }
         let path = self.layout.blob(digest);
-        self.layout.settled(digest);
+        self.layout.clear_arrival(digest);
         match fs::remove_file(&path) {
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(Some(())),
-            other => other.map(Some).map_err(on("remove", &path)),
+            other => other.map(Some).map_err(io_error("remove", &path)),
         }
     }
 
@@ -211,10 +211,10 @@ impl ContentStore {
         let trash = {
             let mut state = self.state();
             let now = base::env::now_millis();
-            if now.saturating_sub(state.swept) < u64::try_from(prune::AN_HOUR.as_millis()).unwrap_or(u64::MAX) {
+            if now.saturating_sub(state.last_sweep) < u64::try_from(prune::UPLOAD_TTL.as_millis()).unwrap_or(u64::MAX) {
                 return Ok(());
             }
-            state.swept = now;
+            state.last_sweep = now;
             prune::sweep(&self.layout, &state.needed())?
         };
         prune::discard(&self.layout, trash).map(drop)
@@ -222,12 +222,12 @@ impl ContentStore {
 
     /// Makes a marker last, once its content is on the disk: on a thread, since that takes as long as the disk does. Until
     /// then the marker holds for this run of the kernel, which has the content in memory.
-    fn settle(&self, marker: Marker) {
-        let (layout, settling) = (self.layout.clone(), Arc::clone(&self.settling));
+    fn flush_in_background(&self, marker: Marker) {
+        let (layout, settling) = (self.layout.clone(), Arc::clone(&self.flush_lock));
         let work = move || {
             // One at a time: the second finds little left to write.
             let _one = settling.lock().ignore_poison();
-            let settled = layout.sync().and_then(|()| marker.settle(&layout));
+            let settled = layout.sync().and_then(|()| marker.mark_durable(&layout));
             if let Err(error) = settled {
                 tracing::warn!(manifest = %marker.manifest, %error, "an image may have to be fetched again after a power failure");
             }
@@ -246,7 +246,7 @@ impl ContentStore {
     }
 
     /// An error as callers see it: of a full disk they need to know whose it is, not which file came last.
-    pub(crate) fn told(&self, error: Error) -> driver::DriverError {
+    pub(crate) fn driver_error(&self, error: Error) -> driver::DriverError {
         match error {
             Error::NoSpace(_) => Error::NoSpace(self.layout.dir.display().to_string()).into(),
             other => other.into(),
@@ -265,17 +265,17 @@ impl ContentStore {
 
     /// Every image that is here.
     pub(crate) fn images(&self) -> Vec<LocalImage> {
-        self.state().images.values().map(|marker| self.local(marker)).collect()
+        self.state().images.values().map(|marker| self.local_image(marker)).collect()
     }
 
     /// A small blob that is here.
-    pub(crate) fn read(&self, digest: &Digest, most: u64) -> Result<Vec<u8>> {
+    pub(crate) fn read(&self, digest: &Digest, limit: u64) -> Result<Vec<u8>> {
         let path = self.layout.blob(digest);
         let file = File::open(&path).map_err(|_| Error::request(format!("{digest} is not in this server's image store")))?;
         let mut bytes = Vec::new();
-        file.take(most + 1).read_to_end(&mut bytes).map_err(on("read", &path))?;
-        match bytes.len() as u64 > most {
-            true => Err(Error::content(format!("{digest} has more than {most} bytes"))),
+        file.take(limit + 1).read_to_end(&mut bytes).map_err(io_error("read", &path))?;
+        match bytes.len() as u64 > limit {
+            true => Err(Error::content(format!("{digest} has more than {limit} bytes"))),
             false => Ok(bytes),
         }
     }
@@ -283,66 +283,66 @@ impl ContentStore {
     /// Forgets all images and manifests but these, and moves out of sight what nobody needs then.
     pub(crate) fn keep_only(&self, keep: &BTreeSet<Digest>) -> Result<Staging> {
         let mut state = self.state();
-        let keep = state.with_parts(keep);
+        let keep = state.with_references(keep);
         let gone: Vec<Digest> = state.images.keys().filter(|d| !keep.contains(d)).cloned().collect();
         for digest in gone {
             let path = self.layout.marker(&digest);
-            fs::remove_file(&path).map_err(on("remove", &path))?;
+            fs::remove_file(&path).map_err(io_error("remove", &path))?;
             state.images.remove(&digest);
         }
         let gone: Vec<Digest> = state.held.keys().filter(|d| !keep.contains(d)).cloned().collect();
         for digest in gone {
             let path = self.layout.held(&digest);
-            fs::remove_file(&path).map_err(on("remove", &path))?;
+            fs::remove_file(&path).map_err(io_error("remove", &path))?;
             state.held.remove(&digest);
         }
         prune::sweep(&self.layout, &state.needed())
     }
 
     /// Begins to make something.
-    pub(crate) fn work<'a>(&'a self, progress: Progress<'a>) -> Result<Work<'a>> {
+    pub(crate) fn start_work<'a>(&'a self, progress: Progress<'a>) -> Result<Work<'a>> {
         let staging = self.layout.staging()?;
         Ok(Work::new(self, staging, progress))
     }
 
     /// The image if it is here; else the caller is the one who makes it be, until the turn is dropped.
-    pub(crate) fn turn(&self, digest: &Digest) -> Turn<'_> {
+    pub(crate) fn claim_image(&self, digest: &Digest) -> ImageClaim<'_> {
         let mut state = self.state();
         loop {
             if let Some(marker) = state.images.get(digest) {
-                return Turn::Here(Box::new(self.local(marker)));
+                return ImageClaim::Stored(Box::new(self.local_image(marker)));
             }
-            let making = Making::Image(digest.clone());
-            if state.busy.insert(making.clone()) {
-                return Turn::Ours(Busy { store: self, making });
+            let key = ClaimKey::Image(digest.clone());
+            if state.claims.insert(key.clone()) {
+                return ImageClaim::Acquired(ClaimGuard { store: self, key });
             }
-            state = self.free.wait(state).ignore_poison();
+            state = self.claim_released.wait(state).ignore_poison();
         }
     }
 
     /// The caller is the one who takes in these layers, those that are here excepted, until the turns are dropped: images that have
     /// one in common and come at once bring it once. Taken in order, so that no two wait for each other.
-    pub(crate) fn layer_turns<'d>(&self, diff_ids: impl IntoIterator<Item = &'d Digest>) -> Vec<Busy<'_>> {
+    pub(crate) fn claim_layers<'d>(&self, diff_ids: impl IntoIterator<Item = &'d Digest>) -> Vec<ClaimGuard<'_>> {
         let ordered: BTreeSet<&Digest> = diff_ids.into_iter().collect();
-        ordered.into_iter().filter_map(|diff_id| self.layer_turn(diff_id)).collect()
+        ordered.into_iter().filter_map(|diff_id| self.claim_layer(diff_id)).collect()
     }
 
-    fn layer_turn(&self, diff_id: &Digest) -> Option<Busy<'_>> {
+    fn claim_layer(&self, diff_id: &Digest) -> Option<ClaimGuard<'_>> {
         let mut state = self.state();
         loop {
             if self.layout.layer(diff_id).is_dir() {
                 return None;
             }
-            let making = Making::Layer(diff_id.clone());
-            if state.busy.insert(making.clone()) {
-                return Some(Busy { store: self, making });
+            let key = ClaimKey::Layer(diff_id.clone());
+            if state.claims.insert(key.clone()) {
+                return Some(ClaimGuard { store: self, key });
             }
-            state = self.free.wait(state).ignore_poison();
+            state = self.claim_released.wait(state).ignore_poison();
         }
     }
 
     /// An image that is here, as callers know it.
-    pub(crate) fn local(&self, marker: &Marker) -> LocalImage {
+    pub(crate) fn local_image(&self, marker: &Marker) -> LocalImage {
         let mut layers: Vec<PathBuf> = Vec::new();
         // Overlay refuses one directory twice. Of a layer that occurs twice, what the upper one does is what remains.
         for layer in marker.layers.iter().skip(marker.lowest).rev() {

@@ -5,11 +5,11 @@
 use crate::{
     compression::read_full,
     digest::{Digest, Hasher},
-    error::{Error, Result, on},
+    error::{Error, Result, io_error},
     layout::{Layout, now},
-    prune::{self, AN_HOUR},
+    prune::{self, UPLOAD_TTL},
 };
-use api::registry::{Code, Refusal};
+use api::registry::{Code, OciError};
 use base::sync::IgnorePoison as _;
 use nix::sys::statvfs::statvfs;
 use std::{
@@ -27,15 +27,15 @@ const UPLOADS_MAX: usize = 1024;
 /// Largest blob that is taken.
 const BLOB_MAX: u64 = 64 << 30;
 /// An upload is finished within so long, however slowly it grows.
-const A_DAY: Duration = Duration::from_secs(24 * 3600);
+const MAX_UPLOAD_AGE: Duration = Duration::from_secs(24 * 3600);
 /// Part of the disk that all unfinished uploads may have together: one in so many.
-const SHARE: u64 = 4;
+const DISK_SHARE_DIVISOR: u64 = 4;
 /// Bytes of an upload between two looks at what all of them have.
-const LOOK_EVERY: u64 = 64 << 20;
+const QUOTA_CHECK_BYTES: u64 = 64 << 20;
 /// Pieces that are read, hashed and written.
-const PIECE: usize = 256 << 10;
+const BUFFER_BYTES: usize = 256 << 10;
 /// Bytes in the name of an upload: nobody guesses one.
-const NAME: usize = 16;
+const NAME_BYTES: usize = 16;
 
 /// Every upload that somebody has touched since the process began.
 #[derive(Default)]
@@ -53,32 +53,32 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().ignore_poison()
 }
 
-fn unknown() -> Refusal {
-    Refusal::new(Code::BlobUploadUnknown, "there is no such upload: it was finished, cancelled, or left alone for an hour")
+fn unknown() -> OciError {
+    OciError::new(Code::BlobUploadUnknown, "there is no such upload: it was finished, cancelled, or left alone for an hour")
 }
 
 /// Whether an upload has come to nothing: nobody has touched it for an hour, or it has taken a day.
-fn is_over(idle: Duration, age: Duration) -> bool {
-    idle > AN_HOUR || age > A_DAY
+fn is_expired(idle: Duration, age: Duration) -> bool {
+    idle > UPLOAD_TTL || age > MAX_UPLOAD_AGE
 }
 
 /// Refuses more to an upload when all that are unfinished have their share of the disk, or when it is too old.
-pub fn room(layout: &Layout, path: &Path) -> Result<(), Refusal> {
-    if age(path) > A_DAY {
-        return Err(Refusal::new(Code::BlobUploadInvalid, "the upload has taken more than a day: begin anew"));
+pub fn check_quota(layout: &Layout, path: &Path) -> Result<(), OciError> {
+    if age(path) > MAX_UPLOAD_AGE {
+        return Err(OciError::new(Code::BlobUploadInvalid, "the upload has taken more than a day: begin anew"));
     }
     let dir = layout.dir.join("uploads");
-    let stat = statvfs(&dir).map_err(|e| on("ask for the size of", &dir)(e.into()))?;
-    let most = stat.blocks().saturating_mul(stat.fragment_size()) / SHARE;
+    let stat = statvfs(&dir).map_err(|e| io_error("ask for the size of", &dir)(e.into()))?;
+    let most = stat.blocks().saturating_mul(stat.fragment_size()) / DISK_SHARE_DIVISOR;
     let mut held = 0;
-    for entry in fs::read_dir(&dir).map_err(on("list", &dir))? {
+    for entry in fs::read_dir(&dir).map_err(io_error("list", &dir))? {
         held += entry.and_then(|entry| entry.metadata()).map(|meta| meta.len()).unwrap_or_default();
     }
     if held <= most {
         return Ok(());
     }
     let message = format!("unfinished uploads have {}, the most they may have together: finish or cancel some", api::Bytes(most));
-    Err(Refusal::new(Code::Toomanyrequests, message))
+    Err(OciError::new(Code::Toomanyrequests, message))
 }
 
 /// How long ago a file was made; nothing where the file system does not say.
@@ -89,17 +89,17 @@ fn age(path: &Path) -> Duration {
 
 impl Table {
     /// Begins one.
-    pub fn begin(&self, layout: &Layout) -> Result<String, Refusal> {
+    pub fn begin(&self, layout: &Layout) -> Result<String, OciError> {
         self.expire(layout)?;
         let mut table = lock(&self.0);
         if table.len() >= UPLOADS_MAX {
             let message = format!("{UPLOADS_MAX} uploads are under way: try again when some of them are done");
-            return Err(Refusal::new(Code::Toomanyrequests, message));
+            return Err(OciError::new(Code::Toomanyrequests, message));
         }
-        let name = hex::encode(base::env::random_bytes::<NAME>());
+        let name = hex::encode(base::env::random_bytes::<NAME_BYTES>());
         let path = layout.upload(&name);
         let options = OpenOptions::new().create_new(true).write(true).mode(0o600).open(&path);
-        options.map_err(on("create", &path))?;
+        options.map_err(io_error("create", &path))?;
         let upload = Upload { path, hash: Hasher::default(), ended: false };
         table.insert(name.clone(), Arc::new(Mutex::new(upload)));
         Ok(name)
@@ -109,28 +109,28 @@ impl Table {
     pub fn expire(&self, layout: &Layout) -> Result<()> {
         let mut table = lock(&self.0);
         let dir = layout.dir.join("uploads");
-        for entry in fs::read_dir(&dir).map_err(on("list", &dir))? {
-            let entry = entry.map_err(on("list", &dir))?;
+        for entry in fs::read_dir(&dir).map_err(io_error("list", &dir))? {
+            let entry = entry.map_err(io_error("list", &dir))?;
             let name = entry.file_name().to_string_lossy().into_owned();
             let busy = table.get(&name).is_some_and(|upload| Arc::strong_count(upload) > 1);
-            if !busy && prune::age(&entry.path()).is_some_and(|idle| is_over(idle, age(&entry.path()))) {
+            if !busy && prune::age(&entry.path()).is_some_and(|idle| is_expired(idle, age(&entry.path()))) {
                 table.remove(&name);
-                fs::remove_file(entry.path()).map_err(on("remove", &entry.path()))?;
+                fs::remove_file(entry.path()).map_err(io_error("remove", &entry.path()))?;
             }
         }
         Ok(())
     }
 
     /// The upload of this name, read from the disk when the process was another one when it began.
-    fn find(&self, layout: &Layout, name: &str) -> Result<Arc<Mutex<Upload>>, Refusal> {
-        if name.len() != 2 * NAME || !name.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b)) {
+    fn find(&self, layout: &Layout, name: &str) -> Result<Arc<Mutex<Upload>>, OciError> {
+        if name.len() != 2 * NAME_BYTES || !name.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b)) {
             return Err(unknown());
         }
         let mut table = lock(&self.0);
         if let Some(upload) = table.get(name) {
             return Ok(Arc::clone(upload));
         }
-        let upload = Arc::new(Mutex::new(Upload::again(layout.upload(name))?.ok_or_else(unknown)?));
+        let upload = Arc::new(Mutex::new(Upload::resume(layout.upload(name))?.ok_or_else(unknown)?));
         table.insert(name.to_owned(), Arc::clone(&upload));
         Ok(upload)
     }
@@ -140,8 +140,8 @@ impl Table {
         &self,
         layout: &Layout,
         name: &str,
-        work: impl FnOnce(&mut Upload) -> Result<T, Refusal>,
-    ) -> Result<T, Refusal> {
+        work: impl FnOnce(&mut Upload) -> Result<T, OciError>,
+    ) -> Result<T, OciError> {
         let upload = self.find(layout, name)?;
         let mut upload = lock(&upload);
         let done = if upload.ended { Err(unknown()) } else { work(&mut upload) };
@@ -154,14 +154,14 @@ impl Table {
 
 impl Upload {
     /// Takes up one that an earlier process began.
-    fn again(path: PathBuf) -> Result<Option<Self>> {
+    fn resume(path: PathBuf) -> Result<Option<Self>> {
         let mut file = match File::open(&path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-            other => other.map_err(on("open", &path))?,
+            other => other.map_err(io_error("open", &path))?,
         };
-        let (mut hash, mut piece) = (Hasher::default(), vec![0; PIECE]);
+        let (mut hash, mut piece) = (Hasher::default(), vec![0; BUFFER_BYTES]);
         loop {
-            match read_full(&mut file, &mut piece).map_err(on("read", &path))? {
+            match read_full(&mut file, &mut piece).map_err(io_error("read", &path))? {
                 0 => break,
                 n => hash.update(piece.get(..n).unwrap_or_default()),
             }
@@ -177,22 +177,22 @@ impl Upload {
     /// Takes more, as long as there is room for it.
     pub fn append(
         &mut self,
-        at: Option<u64>,
+        offset: Option<u64>,
         bytes: &mut dyn Read,
-        room: impl Fn(&Path) -> Result<(), Refusal>,
-    ) -> Result<u64, Refusal> {
+        quota_check: impl Fn(&Path) -> Result<(), OciError>,
+    ) -> Result<u64, OciError> {
         let here = self.received();
-        if let Some(at) = at.filter(|at| *at != here) {
+        if let Some(at) = offset.filter(|at| *at != here) {
             let message = format!("the piece begins at byte {at}, but the next one is {here}");
-            return Err(Refusal::new(Code::BlobUploadInvalid, message));
+            return Err(OciError::new(Code::BlobUploadInvalid, message));
         }
         let mut file = self.open()?;
-        let mut piece = vec![0; PIECE];
+        let mut piece = vec![0; BUFFER_BYTES];
         let mut next = here;
         loop {
             if self.received() >= next {
-                next = self.received() + LOOK_EVERY;
-                room(&self.path)?;
+                next = self.received() + QUOTA_CHECK_BYTES;
+                quota_check(&self.path)?;
             }
             let n = match bytes.read(&mut piece) {
                 Ok(0) => return Ok(self.received()),
@@ -200,56 +200,56 @@ impl Upload {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
                 Err(e) => {
                     let here = self.received();
-                    return Err(Refusal::new(Code::BlobUploadInvalid, format!("the piece broke off at byte {here}: {e}")));
+                    return Err(OciError::new(Code::BlobUploadInvalid, format!("the piece broke off at byte {here}: {e}")));
                 }
             };
             if self.received() + n as u64 > BLOB_MAX {
                 self.cancel()?;
-                return Err(Refusal::new(Code::SizeInvalid, format!("a blob has at most {} GiB", BLOB_MAX >> 30)));
+                return Err(OciError::new(Code::SizeInvalid, format!("a blob has at most {} GiB", BLOB_MAX >> 30)));
             }
             self.write(&mut file, piece.get(..n).unwrap_or_default())?;
         }
     }
 
-    fn open(&self) -> Result<File, Refusal> {
-        Ok(OpenOptions::new().append(true).open(&self.path).map_err(on("open", &self.path))?)
+    fn open(&self) -> Result<File, OciError> {
+        Ok(OpenOptions::new().append(true).open(&self.path).map_err(io_error("open", &self.path))?)
     }
 
     fn write(&mut self, file: &mut File, piece: &[u8]) -> Result<()> {
         if let Err(error) = file.write_all(piece) {
             // What is in the file and what was hashed must stay the same.
-            file.set_len(self.received()).map_err(on("write to", &self.path))?;
-            return Err(on("write to", &self.path)(error));
+            file.set_len(self.received()).map_err(io_error("write to", &self.path))?;
+            return Err(io_error("write to", &self.path)(error));
         }
         self.hash.update(piece);
         Ok(())
     }
 
     /// Whether it is what it should be; gone if not. It is on its disk then, and `place` moves it away.
-    pub fn finish(&mut self, wanted: &Digest, place: impl FnOnce(&PathBuf) -> Result<()>) -> Result<(), Refusal> {
+    pub fn finish(&mut self, expected: &Digest, place: impl FnOnce(&PathBuf) -> Result<()>) -> Result<(), OciError> {
         let actual = self.hash.peek();
-        if actual != *wanted {
+        if actual != *expected {
             let bytes = self.received();
             self.cancel()?;
-            let message = format!("the {bytes} bytes that came have another digest than {wanted}: {actual}");
-            return Err(Refusal::new(Code::DigestInvalid, message));
+            let message = format!("the {bytes} bytes that came have another digest than {expected}: {actual}");
+            return Err(OciError::new(Code::DigestInvalid, message));
         }
-        self.open()?.sync_all().map_err(on("write out", &self.path))?;
+        self.open()?.sync_all().map_err(io_error("write out", &self.path))?;
         place(&self.path)?;
         self.ended = true;
         Ok(())
     }
 
     /// Forgets it.
-    pub fn cancel(&mut self) -> Result<(), Refusal> {
+    pub fn cancel(&mut self) -> Result<(), OciError> {
         self.ended = true;
-        Ok(fs::remove_file(&self.path).map_err(on("remove", &self.path))?)
+        Ok(fs::remove_file(&self.path).map_err(io_error("remove", &self.path))?)
     }
 }
 
 /// The digest of an upload that is to be finished.
-pub fn wanted(text: &str) -> Result<Digest, Refusal> {
-    text.parse().map_err(|error: Error| Refusal::new(Code::DigestInvalid, error.to_string()))
+pub fn parse_digest(text: &str) -> Result<Digest, OciError> {
+    text.parse().map_err(|error: Error| OciError::new(Code::DigestInvalid, error.to_string()))
 }
 
 #[cfg(test)]
@@ -257,18 +257,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_upload_is_over_when_it_rests_or_never_ends() {
+    fn an_upload_expires_when_idle_or_too_old() {
         let minutes = |n: u64| Duration::from_secs(n * 60);
         for (idle, age, over) in [(59, 59, false), (61, 61, true), (1, 23 * 60, false), (0, 24 * 60 + 1, true)] {
-            assert_eq!(is_over(minutes(idle), minutes(age)), over, "{idle} {age}");
+            assert_eq!(is_expired(minutes(idle), minutes(age)), over, "{idle} {age}");
         }
     }
 
     #[test]
-    fn an_upload_without_room_keeps_what_it_has() {
+    fn an_upload_over_quota_keeps_its_received_bytes() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut upload = Upload { path: file.path().to_owned(), hash: Hasher::default(), ended: false };
-        let full = |_: &Path| Err(Refusal::new(Code::Toomanyrequests, "full"));
+        let full = |_: &Path| Err(OciError::new(Code::Toomanyrequests, "full"));
         upload.append(None, &mut &b"first"[..], |_| Ok(())).unwrap();
         assert_eq!(upload.append(None, &mut &b"second"[..], full).unwrap_err().code, Code::Toomanyrequests);
         assert_eq!((upload.received(), fs::read(file.path()).unwrap()), (5, b"first".to_vec()));

@@ -1,6 +1,6 @@
 //! A sandbox as a test's own cluster.
 
-use crate::{Output, Process, Root, Typed, eventually_some, packages, place::Place, processes};
+use crate::{Output, Process, RootFs, TestCommand, eventually_some, packages, place::Netns, processes};
 use api::{
     path,
     view::{ContainerView, JobView, ServerView},
@@ -25,9 +25,9 @@ pub const OUTSIDE: &str = "outside";
 /// Names of the lab's sandboxes: this, the number of the test's process, a dash, a number.
 const PREFIX: &str = "lab";
 /// A container that is said to run may still be about to become its program.
-const BEGUN: Duration = Duration::from_secs(20);
+const EXEC_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long making or removing a sandbox may take on a loaded machine.
-const UP_DOWN: Duration = Duration::from_secs(90);
+const SANDBOX_TIMEOUT: Duration = Duration::from_secs(90);
 /// Longest time to remove a sandbox. A disk that discards each freed block takes minutes to delete unpacked database images.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(400);
 
@@ -36,7 +36,7 @@ pub struct Lab {
     name: String,
     servers: u16,
     files: tempfile::TempDir,
-    kept: bool,
+    keep_sandbox: bool,
     resolvers: Mutex<BTreeMap<String, Ipv4Addr>>,
 }
 
@@ -51,13 +51,23 @@ impl Lab {
     #[track_caller]
     pub fn up_with(servers: u16, more: &[&str]) -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(1);
-        sweep();
+        remove_stale_sandboxes();
         let name = format!("{PREFIX}{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let files =
             tempfile::Builder::new().prefix("roost-lab-").tempdir().unwrap_or_else(|error| panic!("a temporary folder: {error}"));
-        let lab = Self { name, servers, files, kept: std::env::var_os("ROOST_LAB_KEEP").is_some(), resolvers: Mutex::default() };
+        let lab = Self {
+            name,
+            servers,
+            files,
+            keep_sandbox: std::env::var_os("ROOST_LAB_KEEP").is_some(),
+            resolvers: Mutex::default(),
+        };
         let path = packages::path().to_string_lossy().into_owned();
-        lab.sandbox(&[&["up", "--servers", &servers.to_string()], more].concat()).env("PATH", &path).limit(UP_DOWN).run().must(0);
+        lab.sandbox(&[&["up", "--servers", &servers.to_string()], more].concat())
+            .env("PATH", &path)
+            .timeout(SANDBOX_TIMEOUT)
+            .run()
+            .assert_code(0);
         lab
     }
 
@@ -65,7 +75,7 @@ impl Lab {
     #[track_caller]
     pub fn with_tiny(servers: u16) -> Self {
         let lab = Self::up(servers);
-        lab.import("tiny", Root::tiny());
+        lab.import("tiny", RootFs::tiny());
         lab
     }
 
@@ -101,50 +111,50 @@ impl Lab {
     }
 
     /// A command of Roost, typed on the machine, to this cluster.
-    pub fn typed(&self, args: &[&str]) -> Typed {
+    pub fn command(&self, args: &[&str]) -> TestCommand {
         let mut command = Command::new(binary());
         command.args(args);
-        Typed::new(command).env("ROOST_SOCKET", &self.socket("s1").display().to_string())
+        TestCommand::new(command).env("ROOST_SOCKET", &self.socket("s1").display().to_string())
     }
 
     /// A command of Roost, typed on a server (or [`OUTSIDE`], where none runs).
-    pub fn typed_on(&self, server: &str, args: &[&str]) -> Typed {
+    pub fn command_on(&self, server: &str, args: &[&str]) -> TestCommand {
         let own = binary();
         let words: Vec<&OsStr> = std::iter::once(own.as_os_str()).chain(args.iter().map(OsStr::new)).collect();
-        self.inside(server, &words)
+        self.exec_on(server, &words)
     }
 
     /// A program with its arguments, run on a server or [`OUTSIDE`].
-    pub fn inside(&self, server: &str, argv: &[impl AsRef<OsStr>]) -> Typed {
+    pub fn exec_on(&self, server: &str, argv: &[impl AsRef<OsStr>]) -> TestCommand {
         let mut command = Command::new(binary());
         command.args(["sandbox", "enter", "--name", &self.name, server, "--"]).args(argv);
-        Typed::new(command)
+        TestCommand::new(command)
     }
 
     /// `roost sandbox <verb> …` for this sandbox: `["kill", "s2"]`.
-    pub fn sandbox(&self, words: &[&str]) -> Typed {
+    pub fn sandbox(&self, words: &[&str]) -> TestCommand {
         let (verb, rest) = words.split_first().unwrap_or_else(|| panic!("a sandbox command has a verb"));
         let mut command = Command::new(binary());
         command.args(["sandbox", verb, "--name", &self.name]).args(rest);
-        Typed::new(command)
+        TestCommand::new(command)
     }
 
     /// Runs a command of Roost, whatever its exit code.
     #[track_caller]
     pub fn roost(&self, args: &[&str]) -> Output {
-        self.typed(args).run()
+        self.command(args).run()
     }
 
     /// Runs a command of Roost that must exit with 0.
     #[track_caller]
     pub fn ok(&self, args: &[&str]) -> Output {
-        self.roost(args).must(0)
+        self.roost(args).assert_code(0)
     }
 
     /// Runs a command of Roost that must exit with this code, having said why in one sentence that begins with `error: `.
     #[track_caller]
-    pub fn refused(&self, args: &[&str], code: i32) -> Output {
-        let out = self.roost(args).must(code);
+    pub fn fails(&self, args: &[&str], code: i32) -> Output {
+        let out = self.roost(args).assert_code(code);
         assert!(out.stderr.lines().any(|line| line.starts_with("error: ") && line.len() > 12), "no sentence\n{out}");
         out
     }
@@ -197,7 +207,7 @@ impl Lab {
 
     /// Takes a root file system in as an image.
     #[track_caller]
-    pub fn import(&self, name: &str, root: Root) {
+    pub fn import(&self, name: &str, root: RootFs) {
         let file = self.files().join(format!("{name}.tar"));
         root.write(&file);
         self.ok(&["image", "import", &file.display().to_string(), "--name", name]);
@@ -214,7 +224,7 @@ impl Lab {
     #[track_caller]
     pub fn dig(&self, server: &str, name: &str) -> Vec<Ipv4Addr> {
         let resolver = format!("@{}", self.resolver(server));
-        let out = self.inside(server, &["dig", &resolver, "+short", "+time=2", "+tries=2", name]).run().must(0);
+        let out = self.exec_on(server, &["dig", &resolver, "+short", "+time=2", "+tries=2", name]).run().assert_code(0);
         out.stdout.lines().filter_map(|line| line.trim().parse().ok()).collect()
     }
 
@@ -231,25 +241,25 @@ impl Lab {
 
     /// One GET from outside with `curl`, the body on standard output: `http://10.200.0.1:8080/`.
     pub fn curl(&self, url: &str) -> Output {
-        self.inside(OUTSIDE, &["curl", "--silent", "--show-error", "--fail", "--max-time", "5", url]).run()
+        self.exec_on(OUTSIDE, &["curl", "--silent", "--show-error", "--fail", "--max-time", "5", url]).run()
     }
 
     /// A server's network (or that of [`OUTSIDE`]) for threads of the test itself.
     #[track_caller]
-    pub fn place(&self, server: &str) -> Place {
-        Place::of(self.holder(server))
+    pub fn netns(&self, server: &str) -> Netns {
+        Netns::from_pid(self.init_pid(server))
     }
 
     /// The network of a container, for threads of the test itself: that of the process which runs this, or soon will.
     #[track_caller]
-    pub fn network_of(&self, server: &str, argv: &[&str]) -> Place {
+    pub fn container_netns(&self, server: &str, argv: &[&str]) -> Netns {
         let find = || self.processes(server).into_iter().find(|process| process.argv.iter().eq(argv));
-        Place::of(eventually_some(BEGUN, &format!("{argv:?} on {server}"), find).pid)
+        Netns::from_pid(eventually_some(EXEC_TIMEOUT, &format!("{argv:?} on {server}"), find).pid)
     }
 
     /// The first process of a server, or the one that holds [`OUTSIDE`]'s network, as the machine numbers it.
     #[track_caller]
-    pub fn holder(&self, server: &str) -> i32 {
+    pub fn init_pid(&self, server: &str) -> i32 {
         let file = Path::new(path::SANDBOX_DIR).join(&self.name).join("state.json");
         let text = std::fs::read(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
         let state: serde_json::Value =
@@ -268,26 +278,26 @@ impl Lab {
     /// Every process of a server, its containers' included, as the machine numbers them.
     #[track_caller]
     pub fn processes(&self, server: &str) -> Vec<Process> {
-        processes::below(self.holder(server))
+        processes::process_tree(self.init_pid(server))
     }
 
     /// The process of Roost's own with this first argument (`agent`, `manager`, `daemon`) on a server, if it runs.
     #[track_caller]
-    pub fn own(&self, server: &str, word: &str) -> Option<Process> {
+    pub fn roost_process(&self, server: &str, word: &str) -> Option<Process> {
         self.processes(server).into_iter().find(|process| process.is_roost(word))
     }
 }
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        if self.kept {
+        if self.keep_sandbox {
             eprintln!("left for looking at: roost sandbox down --name {}", self.name);
             return;
         }
         if std::thread::panicking() {
-            self.last_words();
+            self.print_log_tails();
         }
-        let out = self.sandbox(&["down"]).limit(REMOVAL_TIMEOUT).run();
+        let out = self.sandbox(&["down"]).timeout(REMOVAL_TIMEOUT).run();
         // A panic within a panic would hide the first.
         assert!(out.code == 0 || std::thread::panicking(), "the sandbox does not go\n{out}");
     }
@@ -295,7 +305,7 @@ impl Drop for Lab {
 
 impl Lab {
     /// The ends of the servers' logs, for whoever reads why a test failed.
-    fn last_words(&self) {
+    fn print_log_tails(&self) {
         for server in self.servers() {
             for part in ["manager", "agent"] {
                 let text =
@@ -309,8 +319,8 @@ impl Lab {
 
 /// The binary under test: `ROOST_BIN`, else `roost` two directories above this test.
 pub fn binary() -> PathBuf {
-    if let Some(told) = std::env::var_os("ROOST_BIN") {
-        return told.into();
+    if let Some(path) = std::env::var_os("ROOST_BIN") {
+        return path.into();
     }
     let test = std::env::current_exe().unwrap_or_else(|error| panic!("this test's own path: {error}"));
     let found = test.ancestors().nth(2).map(|dir| dir.join("roost")).filter(|file| file.exists());
@@ -318,7 +328,7 @@ pub fn binary() -> PathBuf {
 }
 
 /// Removes sandboxes of tests that were killed before they could.
-fn sweep() {
+fn remove_stale_sandboxes() {
     let names = std::fs::read_dir(path::SANDBOX_DIR).into_iter().flatten().flatten();
     for name in names.filter_map(|entry| entry.file_name().into_string().ok()) {
         let pid = name.strip_prefix(PREFIX).and_then(|rest| rest.split('-').next()?.parse::<u32>().ok());
@@ -326,7 +336,7 @@ fn sweep() {
             let mut command = Command::new(binary());
             command.args(["sandbox", "down", "--name", &name]);
             // Several tests may sweep at once: the first one does it.
-            Typed::new(command).limit(UP_DOWN).run();
+            TestCommand::new(command).timeout(SANDBOX_TIMEOUT).run();
         }
     }
 }

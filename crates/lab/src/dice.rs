@@ -2,22 +2,22 @@
 
 /// A generator that is nothing but its seed (splitmix64, Steele and others 2014).
 #[derive(Clone, Debug)]
-pub struct Dice(pub u64);
+pub struct Rng(pub u64);
 
-impl Dice {
+impl Rng {
     /// A number below this one.
-    pub fn below(&mut self, most: u64) -> u64 {
+    pub fn next_below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % most
+        (mixed ^ (mixed >> 31)) % bound
     }
 
     /// One of these.
     #[track_caller]
-    pub fn of<'a, T>(&mut self, all: &'a [T]) -> &'a T {
-        &all[usize::try_from(self.below(all.len() as u64)).unwrap_or_default()]
+    pub fn choose<'a, T>(&mut self, all: &'a [T]) -> &'a T {
+        &all[usize::try_from(self.next_below(all.len() as u64)).unwrap_or_default()]
     }
 }
 
@@ -26,11 +26,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_seed_decides_the_same() {
+    fn the_same_seed_gives_the_same_sequence() {
         let row = |seed| {
             std::iter::repeat_with({
-                let mut dice = Dice(seed);
-                move || dice.below(6)
+                let mut rng = Rng(seed);
+                move || rng.next_below(6)
             })
             .take(50)
             .collect::<Vec<_>>()

@@ -11,14 +11,14 @@ use std::{
 };
 
 /// A server starts again within this time, on a loaded machine too.
-const START: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Lab {
     /// Gives servers a disk of this many megabytes and files each, with what was on the old one. They are off for a moment.
     #[track_caller]
-    pub fn small_disks(&self, megabytes: u32, files: u32) {
+    pub fn use_small_disks(&self, megabytes: u32, files: u32) {
         for server in self.servers() {
-            self.sandbox(&["kill", &server]).run().must(0);
+            self.sandbox(&["kill", &server]).run().assert_code(0);
             let (disk, before) = (self.server_dir(&server).join("lib"), self.files().join(format!("{server}-before")));
             copy(&disk, &before);
             let options = format!("size={megabytes}m,nr_inodes={files},mode=711");
@@ -27,9 +27,9 @@ impl Lab {
             copy(&before, &disk);
         }
         for server in self.servers() {
-            self.sandbox(&["start", &server]).run().must(0);
+            self.sandbox(&["start", &server]).run().assert_code(0);
         }
-        eventually(START, "every server is back", || {
+        eventually(START_TIMEOUT, "every server is back", || {
             self.roost(&["ls"]).code == 0 && self.server_views().iter().all(|view| view.liveness == api::server::Liveness::Alive)
         });
     }
@@ -47,12 +47,12 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Everything that was free on a disk, until this is dropped.
-pub struct Full(PathBuf);
+pub struct FullDisk(PathBuf);
 
-impl Full {
+impl FullDisk {
     /// Takes all room: bytes, and files as well.
     #[track_caller]
-    pub fn of(disk: &Path) -> Self {
+    pub fn fill(disk: &Path) -> Self {
         let directory = disk.join("filled by a test");
         fs::create_dir(&directory).unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
         let block = vec![1; 1 << 20];
@@ -65,7 +65,7 @@ impl Full {
     }
 }
 
-impl Drop for Full {
+impl Drop for FullDisk {
     fn drop(&mut self) {
         let gone = fs::remove_dir_all(&self.0);
         assert!(gone.is_ok() || std::thread::panicking(), "{}: {gone:?}", self.0.display());

@@ -1,6 +1,6 @@
 //! Frames on a link, as a program sends and hears them that has all power over its own network, more than any container gives.
 
-use crate::{place::Place, wait::eventually_some};
+use crate::{place::Netns, wait::eventually_some};
 use nix::{
     ifaddrs::getifaddrs,
     sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, bind, recv, send, socket},
@@ -12,9 +12,9 @@ use std::{
 };
 
 /// Longer than a frame takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(20);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// A number for experiments, which no program listens for (RFC 3692).
-const EXPERIMENT: u8 = 253;
+const EXPERIMENTAL_PROTOCOL: u8 = 253;
 
 /// One end of a link.
 pub struct Link {
@@ -26,8 +26,8 @@ pub struct Link {
 impl Link {
     /// The link of this name in a network.
     #[track_caller]
-    pub fn open(place: &Place, name: &str) -> Self {
-        let opened = place.run(|| {
+    pub fn open(netns: &Netns, name: &str) -> Self {
+        let opened = netns.run(|| {
             let all = SockProtocol::EthAll;
             let own = socket(AddressFamily::Packet, SockType::Raw, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, all)?;
             let mut links = getifaddrs()?.filter(|link| link.interface_name == name).filter_map(|link| link.address);
@@ -47,12 +47,12 @@ impl Link {
     }
 
     /// Sends a frame, and says whether the interface's own filter let it out.
-    pub fn takes(&self, frame: &[u8]) -> bool {
+    pub fn try_send(&self, frame: &[u8]) -> bool {
         send(self.socket.as_raw_fd(), frame, MsgFlags::empty()).is_ok()
     }
 
     /// What has come and gone since the last look.
-    pub fn seen(&self) -> Vec<Vec<u8>> {
+    pub fn drain(&self) -> Vec<Vec<u8>> {
         let mut buffer = vec![0; 1 << 16];
         let next = || {
             let length = recv(self.socket.as_raw_fd(), &mut buffer, MsgFlags::empty()).ok()?;
@@ -63,9 +63,9 @@ impl Link {
 
     /// What comes in, up to this frame.
     #[track_caller]
-    pub fn hear(&self, last: &[u8]) -> Vec<Vec<u8>> {
+    pub fn receive_until(&self, last: &[u8]) -> Vec<Vec<u8>> {
         let (mut heard, mut buffer) = (Vec::new(), [0; 2048]);
-        eventually_some(SOON, "the last frame", || {
+        eventually_some(RECEIVE_TIMEOUT, "the last frame", || {
             while let Ok(length) = recv(self.socket.as_raw_fd(), &mut buffer, MsgFlags::empty()) {
                 if &buffer[..length] == last {
                     return Some(());
@@ -98,15 +98,16 @@ pub fn arp(from: Station, to: Station) -> Vec<u8> {
 }
 
 /// An IPv4 packet (RFC 791) that says something to nobody's program.
-pub fn ipv4(from: Ipv4Addr, to: Ipv4Addr, word: &[u8]) -> Vec<u8> {
-    let length = u16::try_from(20 + word.len()).unwrap_or(u16::MAX).to_be_bytes();
+pub fn ipv4(from: Ipv4Addr, to: Ipv4Addr, payload: &[u8]) -> Vec<u8> {
+    let length = u16::try_from(20 + payload.len()).unwrap_or(u16::MAX).to_be_bytes();
     let mut packet =
-        [&[0x45, 0, length[0], length[1], 0, 0, 0, 0, 64, EXPERIMENT, 0, 0][..], &from.octets(), &to.octets()].concat();
+        [&[0x45, 0, length[0], length[1], 0, 0, 0, 0, 64, EXPERIMENTAL_PROTOCOL, 0, 0][..], &from.octets(), &to.octets()]
+            .concat();
     let words = packet.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])));
     let sum = words.sum::<u32>();
     let sum = !((sum & 0xffff) + (sum >> 16)) as u16;
     packet[10..12].copy_from_slice(&sum.to_be_bytes());
-    packet.extend(word);
+    packet.extend(payload);
     packet
 }
 

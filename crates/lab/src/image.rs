@@ -10,11 +10,11 @@ const APPLETS: &[&str] = &[
 ];
 
 /// A root file system being put together.
-pub struct Root {
+pub struct RootFs {
     tar: tar::Builder<Vec<u8>>,
 }
 
-impl Root {
+impl RootFs {
     /// Nothing in it.
     pub fn empty() -> Self {
         Self { tar: tar::Builder::new(Vec::new()) }
@@ -24,8 +24,11 @@ impl Root {
     pub fn tiny() -> Self {
         let busybox = fs::read("/bin/busybox").unwrap_or_else(|error| panic!("/bin/busybox (package busybox-static): {error}"));
         let folders = ["bin", "etc", "www", "srv", "proc", "sys", "dev"];
-        let root =
-            folders.iter().fold(Self::empty(), |root, folder| root.folder(folder)).mode("tmp", tar::EntryType::Directory, 0o1777);
+        let root = folders.iter().fold(Self::empty(), |root, folder| root.dir(folder)).empty_entry(
+            "tmp",
+            tar::EntryType::Directory,
+            0o1777,
+        );
         let root = root.program("bin/busybox", &busybox);
         let root = APPLETS.iter().fold(root, |root, applet| root.link(&format!("bin/{applet}"), "busybox"));
         root.file("etc/passwd", "root:x:0:0::/:/bin/sh\nuser:x:1000:1000::/:/bin/sh\n")
@@ -45,7 +48,7 @@ impl Root {
         header
     }
 
-    fn put(mut self, mut header: tar::Header, path: &str, bytes: &[u8]) -> Self {
+    fn append(mut self, mut header: tar::Header, path: &str, bytes: &[u8]) -> Self {
         header.set_size(bytes.len() as u64);
         match self.tar.append_data(&mut header, path, bytes) {
             Ok(()) => self,
@@ -53,29 +56,29 @@ impl Root {
         }
     }
 
-    fn mode(self, path: &str, kind: tar::EntryType, mode: u32) -> Self {
+    fn empty_entry(self, path: &str, kind: tar::EntryType, mode: u32) -> Self {
         let header = self.header(kind, mode);
-        self.put(header, path, &[])
+        self.append(header, path, &[])
     }
 
     /// A folder anybody may read.
     #[must_use]
-    pub fn folder(self, path: &str) -> Self {
-        self.mode(path, tar::EntryType::Directory, 0o755)
+    pub fn dir(self, path: &str) -> Self {
+        self.empty_entry(path, tar::EntryType::Directory, 0o755)
     }
 
     /// A file anybody may read.
     #[must_use]
     pub fn file(self, path: &str, content: impl AsRef<[u8]>) -> Self {
         let header = self.header(tar::EntryType::Regular, 0o644);
-        self.put(header, path, content.as_ref())
+        self.append(header, path, content.as_ref())
     }
 
     /// A file anybody may run.
     #[must_use]
     pub fn program(self, path: &str, content: &[u8]) -> Self {
         let header = self.header(tar::EntryType::Regular, 0o755);
-        self.put(header, path, content)
+        self.append(header, path, content)
     }
 
     /// A symbolic link.

@@ -15,9 +15,9 @@ pub fn ok(lab: &Lab, line: &str) -> Output {
 
 /// Runs a line that must exit with this code and say this.
 #[track_caller]
-pub fn refused(lab: &Lab, line: &str, code: i32, says: &str) {
-    let out = lab.refused(&words(line), code);
-    assert!(out.stderr.contains(says), "{out}");
+pub fn fails(lab: &Lab, line: &str, code: i32, message: &str) {
+    let out = lab.fails(&words(line), code);
+    assert!(out.stderr.contains(message), "{out}");
 }
 
 /// Runs `run` or `exec` with a shell script as the command. Returns the standard output.

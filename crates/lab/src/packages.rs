@@ -30,14 +30,14 @@ exec zstd --quiet --decompress --stdout "$kept/$key.tar.zst"
 "#;
 
 /// Where archives are kept: `lab-images` beside the directory of the binaries under test.
-pub fn kept() -> Option<PathBuf> {
+pub fn cache_dir() -> Option<PathBuf> {
     Some(std::env::current_exe().ok()?.ancestors().nth(3)?.join("lab-images"))
 }
 
 /// The `PATH` that servers of a lab are to have. Without a place to keep archives it is the test's own.
 pub fn path() -> OsString {
     let own = std::env::var_os("PATH").unwrap_or_else(|| "/usr/sbin:/usr/bin:/sbin:/bin".into());
-    match kept().and_then(|kept| script(&kept).ok()) {
+    match cache_dir().and_then(|kept| install_wrapper(&kept).ok()) {
         Some(mut path) => {
             path.push(":");
             path.push(own);
@@ -48,11 +48,11 @@ pub fn path() -> OsString {
 }
 
 /// Writes the script; gives its directory.
-fn script(kept: &Path) -> std::io::Result<OsString> {
-    let programs = kept.join("bin");
+fn install_wrapper(cache: &Path) -> std::io::Result<OsString> {
+    let programs = cache.join("bin");
     fs::create_dir_all(&programs)?;
     let new = programs.join(format!("mmdebstrap.{}", std::process::id()));
-    fs::write(&new, SCRIPT.replace("@KEPT@", &kept.display().to_string()))?;
+    fs::write(&new, SCRIPT.replace("@KEPT@", &cache.display().to_string()))?;
     fs::set_permissions(&new, fs::Permissions::from_mode(0o755))?;
     // Other tests may be running it.
     fs::rename(&new, programs.join("mmdebstrap"))?;

@@ -5,14 +5,14 @@ use std::{fs::File, sync::Arc};
 
 /// A network namespace that stays usable while this lives.
 #[derive(Clone)]
-pub struct Place {
+pub struct Netns {
     namespace: Arc<File>,
 }
 
-impl Place {
+impl Netns {
     /// The network of this process.
     #[track_caller]
-    pub(crate) fn of(pid: i32) -> Self {
+    pub(crate) fn from_pid(pid: i32) -> Self {
         let path = format!("/proc/{pid}/ns/net");
         Self { namespace: Arc::new(File::open(&path).unwrap_or_else(|error| panic!("{path}: {error}"))) }
     }

@@ -25,13 +25,13 @@ impl Process {
     }
 
     /// Whether it still runs.
-    pub fn alive(&self) -> bool {
+    pub fn is_alive(&self) -> bool {
         start_time(self.pid) == Some(self.start)
     }
 
     /// Sends a signal, unless it has ended.
     pub fn try_signal(&self, signal: Signal) {
-        if self.alive() {
+        if self.is_alive() {
             // It may end at this very moment, which is as good.
             let _ = kill(Pid::from_raw(self.pid), signal);
         }
@@ -40,7 +40,7 @@ impl Process {
     /// Sends a signal.
     #[track_caller]
     pub fn signal(&self, signal: Signal) {
-        assert!(self.alive(), "process {} ended before it could be sent {signal}", self.pid);
+        assert!(self.is_alive(), "process {} ended before it could be sent {signal}", self.pid);
         kill(Pid::from_raw(self.pid), signal).unwrap_or_else(|error| panic!("send {signal} to {}: {error}", self.pid));
     }
 }
@@ -60,15 +60,15 @@ fn parent(pid: i32) -> Option<i32> {
 }
 
 /// All processes below this one, and itself.
-pub fn below(top: i32) -> Vec<Process> {
+pub fn process_tree(top: i32) -> Vec<Process> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     let parents: BTreeMap<i32, i32> = pids.filter_map(|pid| Some((pid, parent(pid)?))).collect();
     let is_below = |pid: i32| std::iter::successors(Some(pid), |pid| parents.get(pid).copied()).take(64).any(|pid| pid == top);
-    parents.keys().filter(|pid| is_below(**pid)).filter_map(|pid| look(*pid)).collect()
+    parents.keys().filter(|pid| is_below(**pid)).filter_map(|pid| read_process(*pid)).collect()
 }
 
-fn look(pid: i32) -> Option<Process> {
+fn read_process(pid: i32) -> Option<Process> {
     let argv = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let argv = argv.split(|byte| *byte == 0).filter(|word| !word.is_empty());
     let argv = argv.map(|word| String::from_utf8_lossy(word).into_owned()).collect();
@@ -80,14 +80,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_itself_and_what_is_below() {
+    fn the_process_tree_includes_the_root_and_its_children() {
         let own = i32::try_from(std::process::id()).unwrap();
         let mut child = std::process::Command::new("/bin/sleep").arg("60").spawn().unwrap();
-        let found = below(own);
+        let found = process_tree(own);
         let sleeping = found.iter().find(|process| process.pid == i32::try_from(child.id()).unwrap()).unwrap().clone();
-        assert!(found.iter().any(|process| process.pid == own) && sleeping.alive());
+        assert!(found.iter().any(|process| process.pid == own) && sleeping.is_alive());
         sleeping.signal(Signal::SIGKILL);
         child.wait().unwrap();
-        assert!(!sleeping.alive());
+        assert!(!sleeping.is_alive());
     }
 }

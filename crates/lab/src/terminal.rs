@@ -21,7 +21,7 @@ use std::{
 };
 
 /// Longest wait for something on the screen, on a loaded machine.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Runs the command as a shell would, in front of the terminal, and notes how the terminal is before and afterwards.
 const SHELL: &str = r#"trap : INT; stty -g >"$0/before"; "$@"; code=$?; stty -g >"$0/after"; exit $code"#;
 
@@ -42,8 +42,8 @@ pub struct Terminal {
     /// Open as long as this: a terminal that nobody has open is no more.
     device: Option<OwnedFd>,
     collector: Option<JoinHandle<()>>,
-    notes: tempfile::TempDir,
-    typed: String,
+    settings_dir: tempfile::TempDir,
+    command_line: String,
 }
 
 impl Terminal {
@@ -52,12 +52,12 @@ impl Terminal {
     pub(crate) fn new(command: &Command, window: Window) -> Self {
         let size = Winsize { ws_row: window.rows, ws_col: window.columns, ws_xpixel: 0, ws_ypixel: 0 };
         let pair = openpty(Some(&size), None).unwrap_or_else(|error| panic!("a pseudo-terminal: {error}"));
-        let notes = tempfile::tempdir().unwrap_or_else(|error| panic!("a temporary folder: {error}"));
+        let settings_dir = tempfile::tempdir().unwrap_or_else(|error| panic!("a temporary folder: {error}"));
         let words: Vec<_> = std::iter::once(command.get_program()).chain(command.get_args()).collect();
-        let typed = words.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
+        let command_line = words.iter().map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
         let end = || Stdio::from(pair.slave.try_clone().unwrap_or_else(|error| panic!("a pseudo-terminal: {error}")));
         let mut shell = Command::new("setsid");
-        shell.args(["--ctty", "/bin/sh", "-c", SHELL]).arg(notes.path()).args(words);
+        shell.args(["--ctty", "/bin/sh", "-c", SHELL]).arg(settings_dir.path()).args(words);
         for (key, value) in command.get_envs() {
             match value {
                 Some(value) => shell.env(key, value),
@@ -68,17 +68,17 @@ impl Terminal {
             shell.current_dir(folder);
         }
         let spawned = shell.env("TERM", "xterm").stdin(end()).stdout(end()).stderr(end()).spawn();
-        let child = spawned.unwrap_or_else(|error| panic!("{typed}: {error}"));
+        let child = spawned.unwrap_or_else(|error| panic!("{command_line}: {error}"));
         let screen = Arc::new(Mutex::new(Vec::new()));
         let (keys, into) = (File::from(pair.master), Arc::clone(&screen));
         let shown = keys.try_clone().unwrap_or_else(|error| panic!("a pseudo-terminal: {error}"));
         let collector = Some(std::thread::spawn(move || collect(shown, &into)));
-        Self { child, keys, screen, device: Some(pair.slave), collector, notes, typed }
+        Self { child, keys, screen, device: Some(pair.slave), collector, settings_dir, command_line }
     }
 
     /// Types.
     #[track_caller]
-    pub fn keys(&mut self, text: &str) {
+    pub fn send_keys(&mut self, text: &str) {
         self.keys.write_all(text.as_bytes()).unwrap_or_else(|error| panic!("type {text:?}: {error}"));
     }
 
@@ -89,10 +89,10 @@ impl Terminal {
 
     /// Waits until this is shown.
     #[track_caller]
-    pub fn until(&self, text: &str) {
+    pub fn wait_for(&self, text: &str) {
         let began = base::env::instant();
         while !self.screen().contains(text) {
-            assert!(began.elapsed() < LIMIT, "{text:?} is not shown\n$ {}\n{}", self.typed, self.screen());
+            assert!(began.elapsed() < TIMEOUT, "{text:?} is not shown\n$ {}\n{}", self.command_line, self.screen());
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -115,16 +115,16 @@ impl Terminal {
 
     /// Waits until the command has the terminal in its hands.
     #[track_caller]
-    pub fn until_raw(&self) {
-        eventually(LIMIT, &format!("raw: {}\n{}", self.typed, self.screen()), || self.is_raw());
+    pub fn wait_until_raw(&self) {
+        eventually(TIMEOUT, &format!("raw: {}\n{}", self.command_line, self.screen()), || self.is_raw());
     }
 
     /// Sends the command itself a signal.
     #[track_caller]
     pub fn signal(&self, signal: Signal) {
         let shell = i32::try_from(self.child.id()).unwrap_or_default();
-        let own = processes::below(shell).into_iter().find(|process| process.pid != shell);
-        let own = own.unwrap_or_else(|| panic!("{} has ended", self.typed));
+        let own = processes::process_tree(shell).into_iter().find(|process| process.pid != shell);
+        let own = own.unwrap_or_else(|| panic!("{} has ended", self.command_line));
         own.signal(signal);
     }
 
@@ -135,18 +135,22 @@ impl Terminal {
         let status = loop {
             match self.child.try_wait() {
                 Ok(Some(status)) => break status,
-                Ok(None) if began.elapsed() < LIMIT => std::thread::sleep(Duration::from_millis(10)),
-                other => panic!("does not end: {other:?}\n$ {}\n{}", self.typed, self.screen()),
+                Ok(None) if began.elapsed() < TIMEOUT => std::thread::sleep(Duration::from_millis(10)),
+                other => panic!("does not end: {other:?}\n$ {}\n{}", self.command_line, self.screen()),
             }
         };
         // Nobody has it open any more, so what it shows has an end.
         drop(self.device.take());
         self.collector.take().map(JoinHandle::join);
         let found = status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0));
-        assert!(found == code, "exit code {found}, {code} was expected\n$ {}\n{}", self.typed, self.screen());
-        let noted = |name: &str| std::fs::read_to_string(self.notes.path().join(name)).unwrap_or_default();
+        assert!(found == code, "exit code {found}, {code} was expected\n$ {}\n{}", self.command_line, self.screen());
+        let noted = |name: &str| std::fs::read_to_string(self.settings_dir.path().join(name)).unwrap_or_default();
         let (before, after) = (noted("before"), noted("after"));
-        assert!(!before.is_empty() && before == after, "the terminal is not as it was: {before} {after}\n$ {}", self.typed);
+        assert!(
+            !before.is_empty() && before == after,
+            "the terminal is not as it was: {before} {after}\n$ {}",
+            self.command_line
+        );
         self.screen()
     }
 }
@@ -172,21 +176,21 @@ fn collect(mut shown: File, into: &Mutex<Vec<u8>>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Typed;
+    use crate::TestCommand;
 
     fn at_terminal(script: &str) -> Terminal {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", script]);
-        Typed::new(command).at_terminal(Window { columns: 91, rows: 27 })
+        TestCommand::new(command).on_terminal(Window { columns: 91, rows: 27 })
     }
 
     #[test]
-    fn it_is_a_terminal_with_a_size_keys_and_an_end() {
+    fn size_input_and_exit_code_work() {
         let mut terminal = at_terminal("stty size; read word; echo got $word; stty size; exit 3");
-        terminal.until("27 91");
+        terminal.wait_for("27 91");
         terminal.resize(Window { columns: 100, rows: 30 });
-        terminal.keys("it\n");
-        terminal.until("got it");
+        terminal.send_keys("it\n");
+        terminal.wait_for("got it");
         assert!(terminal.wait(3).contains("30 100"));
     }
 
@@ -199,7 +203,7 @@ mod tests {
     #[test]
     fn a_signal_reaches_the_command() {
         let terminal = at_terminal("trap 'exit 9' TERM; echo ready; while :; do sleep 0.02; done");
-        terminal.until("ready");
+        terminal.wait_for("ready");
         terminal.signal(Signal::SIGTERM);
         terminal.wait(9);
     }

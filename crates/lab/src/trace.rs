@@ -4,19 +4,19 @@ use crate::Lab;
 use std::{collections::BTreeSet, time::Duration};
 
 /// Time between two looks, each of which runs some programs.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Everything on a server that containers can leave something in, each thing in words.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Traces {
-    found: BTreeSet<String>,
+pub struct Inventory {
+    items: BTreeSet<String>,
 }
 
 /// Roost's own processes of a server: what may be there without any container.
-const OWN: [&str; 4] = ["sandbox-init", "daemon", "manager", "agent"];
+const ROOST_PROCESSES: [&str; 4] = ["sandbox-init", "daemon", "manager", "agent"];
 /// Looks at links, addresses, forwarding entries, rules, mounts, control groups and folders, a line for each thing. Of mounts those
 /// below our own directories: a server that was off has the machine's mounts of when it began again, those of other sandboxes and tests among them.
-const LOOK: &str = "
+const INVENTORY_SCRIPT: &str = "
 ip -brief link | sed 's/[@ ].*//'
 ip -oneline -4 address | awk '{print $2, $4}'
 bridge fdb show
@@ -29,33 +29,34 @@ find /run/roost /var/lib/roost/builds/work /var/lib/roost/builds/pods /var/lib/r
 impl Lab {
     /// What is on a server, to be compared with what was there before.
     #[track_caller]
-    pub fn traces(&self, server: &str) -> Traces {
-        let others = self.processes(server).into_iter().filter(|process| !OWN.iter().any(|word| process.is_roost(word)));
-        let mut found: BTreeSet<String> =
+    pub fn inventory(&self, server: &str) -> Inventory {
+        let others =
+            self.processes(server).into_iter().filter(|process| !ROOST_PROCESSES.iter().any(|word| process.is_roost(word)));
+        let mut items: BTreeSet<String> =
             others.map(|process| format!("process {} {}", process.pid, process.argv.join(" "))).collect();
-        let out = self.inside(server, &["/bin/sh", "-c", LOOK]).run();
-        found.extend(out.stdout.lines().map(|line| line.trim().to_owned()));
-        Traces { found }
+        let out = self.exec_on(server, &["/bin/sh", "-c", INVENTORY_SCRIPT]).run();
+        items.extend(out.stdout.lines().map(|line| line.trim().to_owned()));
+        Inventory { items }
     }
 }
 
-impl Traces {
+impl Inventory {
     /// What is there now and was not then.
-    pub fn since(&self, before: &Self) -> Vec<String> {
-        self.found.difference(&before.found).cloned().collect()
+    pub fn added_since(&self, before: &Self) -> Vec<String> {
+        self.items.difference(&before.items).cloned().collect()
     }
 
     /// Waits until a server has nothing that it did not have before; panics with what is left.
     #[track_caller]
-    pub fn gone(&self, lab: &Lab, server: &str, deadline: Duration) {
+    pub fn assert_no_leaks(&self, lab: &Lab, server: &str, deadline: Duration) {
         let began = base::env::instant();
         loop {
-            let left = lab.traces(server).since(self);
+            let left = lab.inventory(server).added_since(self);
             if left.is_empty() {
                 return;
             }
             assert!(began.elapsed() < deadline, "left on {server} after {deadline:?}: {left:#?}");
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }

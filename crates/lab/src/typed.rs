@@ -16,15 +16,15 @@ use std::{
 };
 
 /// A command that takes longer hangs: the longest wait of any test's command is a minute.
-const LIMIT: Duration = Duration::from_secs(90);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(90);
 /// Shortest time between two looks whether a command has ended.
-const LOOK: Duration = Duration::from_millis(2);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What a command came to.
 #[derive(Clone, Debug)]
 pub struct Output {
     /// What was typed.
-    pub typed: String,
+    pub command_line: String,
     /// Its exit code; 128 and the signal's number when one ended it, as a shell says it.
     pub code: i32,
     /// Data.
@@ -32,13 +32,13 @@ pub struct Output {
     /// Talk.
     pub stderr: String,
     /// How long it took.
-    pub took: Duration,
+    pub elapsed: Duration,
 }
 
 impl Output {
     /// Panics unless it exited with this code; itself, for more questions.
     #[track_caller]
-    pub fn must(self, code: i32) -> Self {
+    pub fn assert_code(self, code: i32) -> Self {
         assert!(self.code == code, "exit code {code} was expected\n{self}");
         self
     }
@@ -54,23 +54,23 @@ impl fmt::Display for Output {
         write!(
             f,
             "$ {}\nexit {} after {:?}\n--- stdout\n{}\n--- stderr\n{}",
-            self.typed, self.code, self.took, self.stdout, self.stderr
+            self.command_line, self.code, self.elapsed, self.stdout, self.stderr
         )
     }
 }
 
 /// A command about to be run.
-pub struct Typed {
+pub struct TestCommand {
     command: Command,
     stdin: Option<Vec<u8>>,
-    limit: Duration,
+    timeout: Duration,
 }
 
-impl Typed {
+impl TestCommand {
     /// A command with nothing on standard input. It knows of no other cluster than the one it is told of.
     pub fn new(mut command: Command) -> Self {
         command.env_remove("ROOST_SOCKET").env("ROOST_CONTEXT", "local").env("NO_COLOR", "1");
-        Self { command, stdin: None, limit: LIMIT }
+        Self { command, stdin: None, timeout: DEFAULT_TIMEOUT }
     }
 
     /// What it reads.
@@ -89,21 +89,21 @@ impl Typed {
 
     /// How long it may take at most before it counts as hanging.
     #[must_use]
-    pub fn limit(mut self, limit: Duration) -> Self {
-        self.limit = limit;
+    pub fn timeout(mut self, limit: Duration) -> Self {
+        self.timeout = limit;
         self
     }
 
     /// Runs it to its end.
     #[track_caller]
     pub fn run(self) -> Output {
-        let limit = self.limit;
+        let limit = self.timeout;
         self.start().wait(limit)
     }
 
     /// Starts it at a terminal of this size.
     #[track_caller]
-    pub fn at_terminal(self, window: Window) -> Terminal {
+    pub fn on_terminal(self, window: Window) -> Terminal {
         Terminal::new(&self.command, window)
     }
 
@@ -111,31 +111,31 @@ impl Typed {
     #[track_caller]
     pub fn start(mut self) -> Background {
         let words = std::iter::once(self.command.get_program()).chain(self.command.get_args());
-        let typed = words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
+        let command_line = words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
         let stdin = if self.stdin.is_some() { Stdio::piped() } else { Stdio::null() };
-        let began = base::env::instant();
+        let started = base::env::instant();
         let mut child = match self.command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn() {
             Ok(child) => child,
-            Err(error) => panic!("{typed}: {error}"),
+            Err(error) => panic!("{command_line}: {error}"),
         };
         if let (Some(bytes), Some(mut pipe)) = (self.stdin, child.stdin.take()) {
             // A command that does not read its input is none of ours to judge.
             std::thread::spawn(move || drop(pipe.write_all(&bytes)));
         }
-        let out = Collected::of(child.stdout.take());
-        let err = Collected::of(child.stderr.take());
-        Background { child, typed, out, err, began }
+        let out = PipeBuffer::new(child.stdout.take());
+        let err = PipeBuffer::new(child.stderr.take());
+        Background { child, command_line, out, err, started }
     }
 }
 
 /// What a pipe has brought so far.
-struct Collected {
+struct PipeBuffer {
     bytes: Arc<Mutex<Vec<u8>>>,
     reader: Option<JoinHandle<()>>,
 }
 
-impl Collected {
-    fn of(pipe: Option<impl Read + Send + 'static>) -> Self {
+impl PipeBuffer {
+    fn new(pipe: Option<impl Read + Send + 'static>) -> Self {
         let bytes = Arc::new(Mutex::new(Vec::new()));
         let into = Arc::clone(&bytes);
         let reader = pipe.map(|pipe| std::thread::spawn(move || collect(pipe, &into)));
@@ -146,7 +146,7 @@ impl Collected {
         String::from_utf8_lossy(&self.bytes.lock().ignore_poison()).into_owned()
     }
 
-    fn whole(&mut self) -> String {
+    fn finish(&mut self) -> String {
         if let Some(reader) = self.reader.take() {
             let _ = reader.join();
         }
@@ -167,10 +167,10 @@ fn collect(mut pipe: impl Read, into: &Mutex<Vec<u8>>) {
 /// A command that runs.
 pub struct Background {
     child: Child,
-    typed: String,
-    out: Collected,
-    err: Collected,
-    began: std::time::Instant,
+    command_line: String,
+    out: PipeBuffer,
+    err: PipeBuffer,
+    started: std::time::Instant,
 }
 
 impl Background {
@@ -185,12 +185,12 @@ impl Background {
     }
 
     /// Whether it still runs.
-    pub fn runs(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
     /// Whether the command has said what it does on this signal, instead of just ending.
-    pub fn hears(&self, signal: Signal) -> bool {
+    pub fn catches(&self, signal: Signal) -> bool {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
         let mask = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).map(str::trim);
         mask.and_then(|mask| u64::from_str_radix(mask, 16).ok()).is_some_and(|mask| mask >> (signal as i32 - 1) & 1 == 1)
@@ -201,7 +201,7 @@ impl Background {
     pub fn signal(&self, signal: Signal) {
         // Its number is its own until it is waited for.
         let sent = kill(Pid::from_raw(i32::try_from(self.child.id()).unwrap_or_default()), signal);
-        sent.unwrap_or_else(|error| panic!("send {signal} to {}: {error}", self.typed));
+        sent.unwrap_or_else(|error| panic!("send {signal} to {}: {error}", self.command_line));
     }
 
     /// Its end; panics if it does not end in time.
@@ -211,13 +211,21 @@ impl Background {
         let status = loop {
             match self.child.try_wait() {
                 Ok(Some(status)) => break status,
-                Ok(None) if began.elapsed() < limit => std::thread::sleep((began.elapsed() / 50).clamp(LOOK, LOOK * 10)),
-                Ok(None) => panic!("hangs for {limit:?}: {}\n{}\n{}", self.typed, self.stdout(), self.stderr()),
-                Err(error) => panic!("{}: {error}", self.typed),
+                Ok(None) if began.elapsed() < limit => {
+                    std::thread::sleep((began.elapsed() / 50).clamp(MIN_POLL_INTERVAL, MIN_POLL_INTERVAL * 10))
+                }
+                Ok(None) => panic!("hangs for {limit:?}: {}\n{}\n{}", self.command_line, self.stdout(), self.stderr()),
+                Err(error) => panic!("{}: {error}", self.command_line),
             }
         };
-        let took = self.began.elapsed();
-        Output { typed: self.typed.clone(), code: code(status), stdout: self.out.whole(), stderr: self.err.whole(), took }
+        let elapsed = self.started.elapsed();
+        Output {
+            command_line: self.command_line.clone(),
+            code: exit_code(status),
+            stdout: self.out.finish(),
+            stderr: self.err.finish(),
+            elapsed,
+        }
     }
 }
 
@@ -228,7 +236,7 @@ impl Drop for Background {
     }
 }
 
-fn code(status: ExitStatus) -> i32 {
+fn exit_code(status: ExitStatus) -> i32 {
     use std::os::unix::process::ExitStatusExt;
     status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0))
 }
@@ -237,14 +245,14 @@ fn code(status: ExitStatus) -> i32 {
 mod tests {
     use super::*;
 
-    fn sh(script: &str) -> Typed {
+    fn sh(script: &str) -> TestCommand {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", script]);
-        Typed::new(command)
+        TestCommand::new(command)
     }
 
     #[test]
-    fn everything_it_said_and_its_code() {
+    fn output_and_exit_code_are_captured() {
         let out = sh("cat; echo no >&2; exit 3").stdin("in").run();
         assert_eq!((out.code, out.stdout.as_str(), out.stderr.as_str()), (3, "in", "no\n"));
         assert_eq!(sh("kill -9 $$").run().code, 137);
@@ -252,7 +260,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "hangs for")]
-    fn a_hanging_one_is_ended() {
-        sh("exec sleep 60").limit(Duration::from_millis(50)).run();
+    fn a_hanging_command_times_out() {
+        sh("exec sleep 60").timeout(Duration::from_millis(50)).run();
     }
 }

@@ -1,6 +1,6 @@
 //! Debian packages that a test needs and the machine should not install, or has only in an older version.
 
-use crate::{Typed, packages::kept};
+use crate::{TestCommand, packages::cache_dir};
 use std::{path::PathBuf, process::Command, time::Duration};
 
 /// Longest time to download and unpack the packages.
@@ -10,11 +10,11 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(600);
 ///
 /// The release `host` is the machine's own, and includes the dependencies that the machine lacks.
 #[track_caller]
-pub fn unpacked(release: &str, packages: &[&str]) -> PathBuf {
-    let kept = kept().unwrap_or_else(|| panic!("the test does not run from a target directory"));
+pub fn unpack_debs(release: &str, packages: &[&str]) -> PathBuf {
+    let kept = cache_dir().unwrap_or_else(|| panic!("the test does not run from a target directory"));
     let folder = kept.join(format!("{release}-{}", packages.join("-")));
     let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/unpack"));
     command.arg(&folder).arg(release).args(packages);
-    Typed::new(command).limit(DOWNLOAD_TIMEOUT).run().must(0);
+    TestCommand::new(command).timeout(DOWNLOAD_TIMEOUT).run().assert_code(0);
     folder.join("root")
 }

@@ -3,7 +3,7 @@
 //! It sees this machine's files, read-only and with a layer of memory above them, so the very test program that runs here runs
 //! there as well. Software emulation: some twenty times slower, and the same everywhere. `.ci/vm` fetches what it is made of.
 
-use crate::{Output, Typed};
+use crate::{Output, TestCommand};
 use std::{
     ffi::OsStr,
     os::unix::ffi::OsStrExt,
@@ -13,12 +13,12 @@ use std::{
 };
 
 /// Set within the machine, so that a test knows where it runs.
-pub const INSIDE: &str = "ROOST_LAB_VM";
+pub const IN_VM_ENV: &str = "ROOST_LAB_VM";
 /// Before the exit code of what ran there, on the console.
-const ENDED: &str = "the virtual machine's program ended with ";
+const EXIT_MARKER: &str = "the virtual machine's program ended with ";
 /// What the machine's shell does: runs the words in the file beside this script, each ended by a zero byte, says how that ended as
 /// [`ENDED`] has it, and powers off.
-const RUN: &str = "\
+const GUEST_SCRIPT: &str = "\
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root
 ip link set lo up
 hostname vm
@@ -29,7 +29,7 @@ busybox poweroff -f
 ";
 
 /// Longest run. nextest ends the test of cgroups v2 after 900 s, and the console's output would be lost with it.
-const LIMIT: Duration = Duration::from_secs(840);
+const TIMEOUT: Duration = Duration::from_secs(840);
 
 /// A virtual machine that is about to run one program.
 pub struct Vm {
@@ -42,17 +42,17 @@ impl Vm {
     /// One with two processors and 3 GiB of memory. Panics when its parts are not there.
     #[track_caller]
     pub fn new() -> Self {
-        let parts = std::env::var_os("ROOST_VM").map(PathBuf::from).or_else(beside_this_test);
+        let parts = std::env::var_os("ROOST_VM").map(PathBuf::from).or_else(default_vm_dir);
         let parts = parts.unwrap_or_else(|| panic!("no folder for the virtual machine: set ROOST_VM"));
         assert!(parts.join("ready").exists(), "{} is not ready: run .ci/vm {0}", parts.display());
-        Self { parts, memory: "3072", limit: LIMIT }
+        Self { parts, memory: "3072", limit: TIMEOUT }
     }
 
     /// Runs a program there, to its end: what it printed, and its exit code. 255 when the machine ended without it.
     #[track_caller]
     pub fn run(&self, words: &[impl AsRef<OsStr>]) -> Output {
         let folder = tempfile::tempdir().unwrap_or_else(|error| panic!("a temporary folder: {error}"));
-        let mut list = format!("{INSIDE}=1\0").into_bytes();
+        let mut list = format!("{IN_VM_ENV}=1\0").into_bytes();
         for word in words {
             list.extend_from_slice(word.as_ref().as_bytes());
             list.push(0);
@@ -61,11 +61,11 @@ impl Vm {
             std::fs::write(folder.path().join(name), bytes).unwrap_or_else(|error| panic!("{name}: {error}"));
         };
         write("words", &list);
-        write("run.sh", RUN.as_bytes());
-        let mut out = Typed::new(self.emulator(folder.path())).limit(self.limit).run();
+        write("run.sh", GUEST_SCRIPT.as_bytes());
+        let mut out = TestCommand::new(self.emulator(folder.path())).timeout(self.limit).run();
         // The machine's console ends lines as terminals do.
         out.stdout = out.stdout.replace('\r', "");
-        let code = out.stdout.rsplit_once(ENDED).and_then(|(_, rest)| rest.lines().next()?.trim().parse().ok());
+        let code = out.stdout.rsplit_once(EXIT_MARKER).and_then(|(_, rest)| rest.lines().next()?.trim().parse().ok());
         out.code = code.unwrap_or(255);
         out
     }
@@ -111,7 +111,7 @@ impl Default for Vm {
 }
 
 /// `target/vm`, for a test in `target/debug/deps`.
-fn beside_this_test() -> Option<PathBuf> {
+fn default_vm_dir() -> Option<PathBuf> {
     let test = std::env::current_exe().ok()?;
     test.ancestors().nth(3).map(|target| target.join("vm"))
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 /// Shortest and longest time between two looks. It is a tenth of the wait so far: a look often runs a command, and other tests need
 /// the processors.
-const LOOK_MIN: Duration = Duration::from_millis(20);
-const LOOK_MAX: Duration = Duration::from_millis(200);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Shall tests last as long as what is promised, and try all there is (`ROOST_LONG=1`)? Otherwise they have a short form.
 pub fn is_long() -> bool {
@@ -14,20 +14,20 @@ pub fn is_long() -> bool {
 
 /// Looks again and again until `look` is true; panics with `what` after `deadline`.
 #[track_caller]
-pub fn eventually(deadline: Duration, what: &str, mut look: impl FnMut() -> bool) {
-    eventually_some(deadline, what, || look().then_some(()));
+pub fn eventually(deadline: Duration, what: &str, mut check: impl FnMut() -> bool) {
+    eventually_some(deadline, what, || check().then_some(()));
 }
 
 /// Looks again and again until `look` finds something; panics with `what` after `deadline`.
 #[track_caller]
-pub fn eventually_some<T>(deadline: Duration, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+pub fn eventually_some<T>(deadline: Duration, what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let began = base::env::instant();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = check() {
             return found;
         }
         assert!(began.elapsed() < deadline, "not within {deadline:?}: {what}");
-        std::thread::sleep((began.elapsed() / 10).clamp(LOOK_MIN, LOOK_MAX));
+        std::thread::sleep((began.elapsed() / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL));
     }
 }
 
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stops_at_the_first_yes() {
+    fn stops_at_the_first_success() {
         let mut looks = 0;
         eventually(Duration::from_secs(5), "three looks", || {
             looks += 1;

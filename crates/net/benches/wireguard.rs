@@ -23,7 +23,7 @@ use std::{
     time::Duration,
 };
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn main() {
     // `cargo test --benches` wants to know that it runs, and no figures.
@@ -33,16 +33,16 @@ fn main() {
     let rounds = setting("ROUNDS", 5);
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for round in 1..=rounds {
-        ours.push(with_ours());
-        theirs.push(with_wireguard_go());
+        ours.push(measure_roost());
+        theirs.push(measure_wireguard_go());
         println!("round {round}: roost {:.2} Gbit/s, wireguard-go {:.2} Gbit/s", ours[round - 1], theirs[round - 1]);
     }
     let (ours, theirs) = (median(ours), median(theirs));
     println!("median: roost {ours:.2} Gbit/s, wireguard-go {theirs:.2} Gbit/s, so {:.1} times as fast", ours / theirs);
 }
 
-fn setting(name: &str, usual: usize) -> usize {
-    std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(usual)
+fn setting(name: &str, default: usize) -> usize {
+    std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }
 
 fn median(mut figures: Vec<f64>) -> f64 {
@@ -50,9 +50,9 @@ fn median(mut figures: Vec<f64>) -> f64 {
     figures[figures.len() / 2]
 }
 
-fn with_ours() -> f64 {
+fn measure_roost() -> f64 {
     let servers = Servers::connected(2);
-    eventually(PATIENCE, || servers.reaches(1, 2));
+    eventually(WAIT_TIMEOUT, || servers.reaches(1, 2));
     measure(servers.host(1), servers.host(2))
 }
 
@@ -60,7 +60,9 @@ fn with_ours() -> f64 {
 fn measure(from: &Host, to: &Host) -> f64 {
     let mut server = to.inside(|| start(&["iperf3", "--server", "--one-off"]));
     // A client that is too early ends with 0 nevertheless, and the server waits for another.
-    eventually(PATIENCE, || to.command(&["ss", "-ltnH"]).and_then(|all| if all.contains(":5201") { Ok(()) } else { Err(all) }));
+    eventually(WAIT_TIMEOUT, || {
+        to.command(&["ss", "-ltnH"]).and_then(|all| if all.contains(":5201") { Ok(()) } else { Err(all) })
+    });
     let seconds = setting("SECONDS_EACH", 5).to_string();
     let client = ["iperf3", "--client", "10.66.0.2", "--time", &seconds, "--json"];
     let report = from.command(&client).unwrap();
@@ -75,20 +77,20 @@ fn start(argv: &[&str]) -> Child {
     command.spawn().unwrap_or_else(|error| panic!("{}: {error}", argv[0]))
 }
 
-fn with_wireguard_go() -> f64 {
+fn measure_wireguard_go() -> f64 {
     let lab = Lab::new(2);
     let keys = [1, 2].map(|_| StaticSecret::from(base::env::random_bytes()));
     let mut daemons = [1, 2].map(|number: u16| {
         // Their sockets are in one directory, whichever namespace they are in.
         let link = format!("go{}-{number}", std::process::id());
         let daemon = lab.server(number).inside(|| start(&["wireguard-go", "--foreground", &link]));
-        eventually(PATIENCE, || configure(&link, number, &keys));
+        eventually(WAIT_TIMEOUT, || configure(&link, number, &keys));
         let host = lab.server(number);
         host.command(&["ip", "address", "add", &format!("10.66.0.{number}/24"), "dev", &link]).unwrap();
         host.command(&["ip", "link", "set", &link, "mtu", "1420", "up"]).unwrap();
         daemon
     });
-    eventually(PATIENCE, || lab.server(1).command(&["ping", "-c", "1", "-W", "1", "10.66.0.2"]));
+    eventually(WAIT_TIMEOUT, || lab.server(1).command(&["ping", "-c", "1", "-W", "1", "10.66.0.2"]));
     let figure = measure(lab.server(1), lab.server(2));
     for daemon in &mut daemons {
         // Asked to, it removes its socket.
@@ -111,7 +113,7 @@ fn configure(link: &str, number: u16, keys: &[StaticSecret; 2]) -> Result<(), St
         hex(PublicKey::from(other).as_bytes()),
     );
     let mut socket = UnixStream::connect(format!("/run/wireguard/{link}.sock")).map_err(|error| error.to_string())?;
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     socket.write_all(told.as_bytes()).unwrap();
     let mut answer = [0; 64];
     let length = socket.read(&mut answer).unwrap();

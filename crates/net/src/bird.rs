@@ -15,13 +15,13 @@ use std::{
 };
 
 /// Files in its directory. It is told them as they stand here: it gives up root's rights, and could not pass the directories above.
-const CONFIG: &str = "bird.conf";
-const SOCKET: &str = "bird.ctl";
-const PID: &str = "bird.pid";
+const CONFIG_FILE: &str = "bird.conf";
+const SOCKET_FILE: &str = "bird.ctl";
+const PID_FILE: &str = "bird.pid";
 /// Who it runs as, as its package has it.
 const USER: &str = "bird";
 /// It answers within a millisecond. One that does not is none.
-const PATIENCE: Duration = Duration::from_secs(5);
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One server's BIRD.
 pub struct Bird {
@@ -34,7 +34,7 @@ pub struct Bird {
 impl Bird {
     /// Has it run with this configuration, and says whether that took a change.
     pub fn ensure(&self, config: &str) -> Result<usize> {
-        let path = self.directory.join(CONFIG);
+        let path = self.directory.join(CONFIG_FILE);
         let is_known = fs::read_to_string(&path).is_ok_and(|known| known == config);
         let is_there = self.connect().is_ok();
         if is_known && is_there {
@@ -43,34 +43,34 @@ impl Bird {
         fs::DirBuilder::new().recursive(true).mode(0o755).create(&self.directory).map_err(failed("make a place for bird"))?;
         write(&path, config).map_err(failed("write what bird is told"))?;
         // One that was told the same before has ended by itself: the routes that it left are good until the others have spoken.
-        let told = if is_there { self.ask("configure") } else { self.start(is_known) };
-        if told.is_err() {
+        let applied = if is_there { self.send_command("configure") } else { self.start(is_known) };
+        if applied.is_err() {
             // It is told again at the next look.
             let _ = fs::remove_file(&path);
         }
-        told.map(|()| 1)
+        applied.map(|()| 1)
     }
 
     /// Ends it, and with it the routes that it made. None there is fine. Says whether there was one.
-    pub fn end(&self) -> Result<usize> {
+    pub fn stop(&self) -> Result<usize> {
         if !self.directory.exists() {
             return Ok(0);
         }
         if self.connect().is_ok() {
-            self.ask("down")?;
+            self.send_command("down")?;
         }
         fs::remove_dir_all(&self.directory).map_err(failed("remove the files of bird"))?;
         Ok(1)
     }
 
     fn connect(&self) -> io::Result<UnixStream> {
-        let stream = UnixStream::connect(self.directory.join(SOCKET))?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        let stream = UnixStream::connect(self.directory.join(SOCKET_FILE))?;
+        stream.set_read_timeout(Some(SOCKET_TIMEOUT))?;
+        stream.set_write_timeout(Some(SOCKET_TIMEOUT))?;
         Ok(stream)
     }
 
-    fn ask(&self, command: &str) -> Result<()> {
+    fn send_command(&self, command: &str) -> Result<()> {
         let mut stream = self.connect().map_err(failed("speak with bird"))?;
         let mut lines = BufReader::new(stream.try_clone().map_err(failed("speak with bird"))?).lines();
         let mut answer = || -> io::Result<String> {
@@ -85,19 +85,22 @@ impl Bird {
             }
             Err(io::ErrorKind::UnexpectedEof.into())
         };
-        let mut spoken = || -> io::Result<String> {
+        let mut exchange = || -> io::Result<String> {
             answer()?;
             writeln!(stream, "{command}")?;
             answer()
         };
-        let said = spoken().map_err(failed("speak with bird"))?;
-        if is_refusal(&said) { Err(Error::BadRoutes(said)) } else { Ok(()) }
+        let said = exchange().map_err(failed("speak with bird"))?;
+        if is_error_reply(&said) { Err(Error::BadRoutes(said)) } else { Ok(()) }
     }
 
     /// It leaves a process of nobody behind, and ends when that has its socket.
-    fn start(&self, again: bool) -> Result<()> {
+    fn start(&self, graceful: bool) -> Result<()> {
         let mut command = Command::new(&self.program);
-        command.current_dir(&self.directory).args(["-c", CONFIG, "-s", SOCKET, "-P", PID]).args(again.then_some("-R"));
+        command
+            .current_dir(&self.directory)
+            .args(["-c", CONFIG_FILE, "-s", SOCKET_FILE, "-P", PID_FILE])
+            .args(graceful.then_some("-R"));
         if let Ok(Some(user)) = User::from_name(USER) {
             chown(&self.directory, Some(user.uid.as_raw()), Some(user.gid.as_raw())).map_err(failed("make a place for bird"))?;
             command.args(["-u", USER, "-g", USER]);
@@ -130,7 +133,7 @@ fn is_last(line: &str) -> bool {
 }
 
 /// Numbers of errors begin with 8 (while it ran) and 9 (what it was told is no command).
-fn is_refusal(answer: &str) -> bool {
+fn is_error_reply(answer: &str) -> bool {
     answer.split("; ").any(|line| line.starts_with(['8', '9']))
 }
 
@@ -141,6 +144,9 @@ mod tests {
     #[test]
     fn answers_end_with_their_last_number() {
         assert!(!is_last("0002-Reading configuration from bird.conf") && !is_last(" more") && is_last("0003 Reconfigured"));
-        assert!(is_refusal("0002-Reading configuration; 8002 bird.conf:3:1 syntax error") && !is_refusal("0004 Reconfiguration"));
+        assert!(
+            is_error_reply("0002-Reading configuration; 8002 bird.conf:3:1 syntax error")
+                && !is_error_reply("0004 Reconfiguration")
+        );
     }
 }

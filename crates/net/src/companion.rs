@@ -4,7 +4,7 @@ use crate::error::Result;
 
 /// What is known of one from one look to the next.
 #[derive(Default)]
-pub struct Companion {
+pub struct OptionalFeature {
     /// There is none, and none was made since.
     is_gone: bool,
     /// Why it is not as it should be.
@@ -12,26 +12,26 @@ pub struct Companion {
 }
 
 /// What can be done about one. Both say how many changes that took.
-pub struct Ways<M, E> {
+pub struct FeatureActions<M, E> {
     /// Makes it as it should be.
-    pub make: M,
+    pub ensure: M,
     /// Ends it.
-    pub end: E,
+    pub remove: E,
 }
 
-impl Companion {
+impl OptionalFeature {
     /// Makes it if it is wanted, and ends it if not. One that cannot be made keeps nothing else from being made, and is told with the
     /// problems, as of `what`.
-    pub fn keep(
+    pub fn reconcile(
         &mut self,
         what: &str,
         is_wanted: bool,
-        ways: Ways<impl FnOnce() -> Result<usize>, impl FnOnce() -> Result<usize>>,
+        actions: FeatureActions<impl FnOnce() -> Result<usize>, impl FnOnce() -> Result<usize>>,
     ) -> usize {
         let done = match is_wanted {
-            true => (ways.make)(),
+            true => (actions.ensure)(),
             false if self.is_gone => Ok(0),
-            false => (ways.end)(),
+            false => (actions.remove)(),
         };
         let problem = done.as_ref().err().map(|error| format!("{what}: {error}"));
         if let Some(problem) = problem.as_ref().filter(|problem| self.problem.as_ref() != Some(problem)) {

@@ -6,7 +6,7 @@
 
 use crate::{
     error::{Error, Result},
-    wires::Wire,
+    wires::PodInterface,
 };
 use api::system::{MAPPED_ID_COUNT, MAPPED_ID_FIRST};
 use nix::{
@@ -103,9 +103,9 @@ pub fn is_delegated(namespace: &File) -> Result<bool> {
 /// `ifdown` do that. Other changes, such as a VPN's routes, do not count. The calling thread must be in the container's namespace.
 ///
 /// Connecting a UDP socket only looks up the route. Unlike a netlink dump, it is fast however many routes the container has added.
-pub fn has_lost_link(wires: &[Wire<'_>]) -> bool {
-    let is_lost = |wire: &Wire<'_>| {
-        let routed = UdpSocket::bind((wire.address, 0)).and_then(|socket| socket.connect(ROUTE_PROBE));
+pub fn has_lost_link(wires: &[PodInterface<'_>]) -> bool {
+    let is_lost = |interface: &PodInterface<'_>| {
+        let routed = UdpSocket::bind((interface.address, 0)).and_then(|socket| socket.connect(ROUTE_PROBE));
         routed.is_err_and(|error| matches!(error.raw_os_error(), Some(libc::EADDRNOTAVAIL | libc::ENETUNREACH)))
     };
     wires.iter().any(is_lost)

@@ -70,7 +70,7 @@ impl Error {
     }
 
     /// Whether the same call may work later: the kernel was short of something, or a part comes from another call.
-    fn may_pass(&self) -> bool {
+    fn is_retryable(&self) -> bool {
         match self {
             Self::Kernel { source, .. } => source.raw_os_error().map(Errno::from_raw).is_some_and(|errno| {
                 matches!(
@@ -91,6 +91,6 @@ impl Error {
 
 impl From<Error> for DriverError {
     fn from(error: Error) -> Self {
-        Self { retryable: error.may_pass(), ..Self::fatal(error.to_string()) }
+        Self { retryable: error.is_retryable(), ..Self::fatal(error.to_string()) }
     }
 }

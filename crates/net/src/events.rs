@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 /// settings of links, such as whether they forward.
 const GROUPS: u32 = 1 | 1 << 2 | 1 << 4 | 1 << 6 | 1 << 7 | 1 << 23;
 /// Of each message only counts that there is one.
-const ENOUGH: usize = 64;
+const BUFFER_BYTES: usize = 64;
 
 /// Hears of changes to links, addresses, neighbours, routes and settings.
 pub struct Events(Socket);
@@ -26,8 +26,8 @@ impl Events {
     }
 
     /// Whether there were any since the last call, our own included. Yes when it cannot be known.
-    pub fn any(&self) -> bool {
-        let (mut message, mut any) = (Vec::with_capacity(ENOUGH), false);
+    pub fn take_changed(&self) -> bool {
+        let (mut message, mut any) = (Vec::with_capacity(BUFFER_BYTES), false);
         loop {
             message.clear();
             match self.0.recv(&mut message, 0) {

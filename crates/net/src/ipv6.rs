@@ -12,11 +12,11 @@ use crate::{
     },
     netlink::Netlink,
     repairs::changes,
-    segments::number_of,
+    segments::parse_network_number,
 };
 use api::{
     dataplane::{BRIDGE, Dataplane, TUNNEL},
-    ipv6::{LEAST_MTU, LINK_LOCAL, TRANSIT},
+    ipv6::{LINK_LOCAL, MIN_IPV6_MTU, TRANSIT},
 };
 use ipnet::Ipv6Net;
 use std::{
@@ -38,14 +38,14 @@ pub fn ensure(netlink: &Netlink, dataplane: &Dataplane) -> Result<usize> {
     };
     let seen = observe(netlink, &links)?;
     let mut wanted = BTreeSet::new();
-    for (interface, items) in wanted::of_server(dataplane) {
+    for (interface, items) in wanted::server_items(dataplane) {
         let link = find(&interface)?;
         if items.iter().any(|item| !seen.contains(&(link.index, *item))) {
             enable(link)?;
         }
         wanted.extend(items.into_iter().map(|item| (link.index, item)));
     }
-    Ok(settings::forward(&links)? + apply(netlink, &seen, &wanted)?)
+    Ok(settings::enable_forwarding(&links)? + apply(netlink, &seen, &wanted)?)
 }
 
 /// Removes our addresses, neighbours and routes. Settings stay.
@@ -60,14 +60,14 @@ fn enable(link: &Link) -> Result<()> {
     if !settings::is_supported() {
         return Err(Error::BadLink("this server's kernel has no IPv6: boot it without ipv6.disable=1".to_owned()));
     }
-    if link.mtu < LEAST_MTU {
-        return Err(Error::BadLink(format!("interface {} has an MTU of {}, and IPv6 needs {LEAST_MTU}", link.name, link.mtu)));
+    if link.mtu < MIN_IPV6_MTU {
+        return Err(Error::BadLink(format!("interface {} has an MTU of {}, and IPv6 needs {MIN_IPV6_MTU}", link.name, link.mtu)));
     }
     settings::enable(&link.name, is_ours(link))
 }
 
 fn is_ours(link: &Link) -> bool {
-    [BRIDGE, TUNNEL].contains(&link.name.as_str()) || number_of(&link.name).is_some()
+    [BRIDGE, TUNNEL].contains(&link.name.as_str()) || parse_network_number(&link.name).is_some()
 }
 
 fn apply(netlink: &Netlink, seen: &BTreeSet<(u32, Item)>, wanted: &BTreeSet<(u32, Item)>) -> Result<usize> {

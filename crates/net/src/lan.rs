@@ -16,7 +16,7 @@ use crate::{
     paths::MAIN_TABLE,
     repairs::{ensure_settings, link_repairs},
     sysctl,
-    wires::Wire,
+    wires::PodInterface,
 };
 use ipnet::Ipv4Net;
 use rtnetlink::{
@@ -44,7 +44,7 @@ pub struct Port<'a> {
     /// The namespace that holds the macvlan if the pod's is delegated. See [`relay`].
     pub relay: Option<&'a Namespace>,
     /// What is wanted.
-    pub wire: &'a Wire<'a>,
+    pub interface: &'a PodInterface<'a>,
     /// The server's interface.
     pub parent: &'a Link,
 }
@@ -52,7 +52,7 @@ pub struct Port<'a> {
 impl Port<'_> {
     /// The interface's MTU, or less if that was asked for.
     pub fn mtu(&self) -> u32 {
-        self.wire.lan.and_then(|lan| lan.mtu).map_or(self.parent.mtu, |asked| asked.min(self.parent.mtu))
+        self.interface.lan.and_then(|lan| lan.mtu).map_or(self.parent.mtu, |asked| asked.min(self.parent.mtu))
     }
 
     /// The server's addresses on the LAN.
@@ -66,7 +66,7 @@ impl Port<'_> {
 
     /// Fails if the pod cannot be there.
     fn check(&self) -> Result<()> {
-        let (name, address) = (&self.parent.name, self.wire.address);
+        let (name, address) = (&self.parent.name, self.interface.address);
         if self.server_addresses()?.contains(&address) {
             return Err(Error::BadLink(format!("address {address} is this server's own: give the container another with --ip")));
         }
@@ -78,93 +78,93 @@ impl Port<'_> {
 
     /// Makes the macvlan and the veth pair, unless they are there.
     pub fn connect(&self) -> Result<()> {
-        let Self { netlink, namespace, relay, wire, parent } = *self;
+        let Self { netlink, namespace, relay, interface, parent } = *self;
         let kind = if relay.is_some() { VETH } else { MACVLAN };
-        let is_right = |link: Link| link.kind == kind && link.mac == address_mac(wire.address);
-        let has_pair =
-            netlink.link(&wire.host)?.is_some_and(|host| is_on(&host, parent)) && namespace.netlink.link(&self.peer())?.is_some();
+        let is_right = |link: Link| link.kind == kind && link.mac == address_mac(interface.address);
+        let has_pair = netlink.link(&interface.host)?.is_some_and(|host| has_parent(&host, parent))
+            && namespace.netlink.link(&self.peer())?.is_some();
         let has_relay = relay.map_or(Ok(true), |relay| relay::is_connected(self, relay))?;
-        if has_pair && has_relay && namespace.netlink.link(&wire.inside)?.is_some_and(is_right) {
+        if has_pair && has_relay && namespace.netlink.link(&interface.inside)?.is_some_and(is_right) {
             return Ok(());
         }
         self.check()?;
-        namespace.netlink.batch(vec![remove_link_request(&wire.inside)])?;
-        netlink.batch(vec![remove_link_request(&wire.host)])?;
+        namespace.netlink.batch(vec![remove_link_request(&interface.inside)])?;
+        netlink.batch(vec![remove_link_request(&interface.host)])?;
         relay.map_or_else(|| self.add_macvlan_to_pod(), |relay| relay::connect(self, relay))?;
         netlink.batch(vec![self.pair()])?;
-        let index = existing(&namespace.netlink, &wire.inside)?.index;
-        namespace.netlink.batch(vec![address_request(Change::Add, index, wire.address, wire.prefix)])?;
-        namespace::inside(&namespace.file, || {
+        let index = existing(&namespace.netlink, &interface.inside)?.index;
+        namespace.netlink.batch(vec![address_request(Change::Add, index, interface.address, interface.prefix)])?;
+        namespace::run_inside(&namespace.file, || {
             // Its rules pass no IPv6, so the LAN's router must not give it a route. A kernel without IPv6 has no such setting.
-            let _ = sysctl::ensure(&format!("net/ipv6/conf/{}/disable_ipv6", wire.inside), 1);
+            let _ = sysctl::ensure(&format!("net/ipv6/conf/{}/disable_ipv6", interface.inside), 1);
             // A gratuitous ARP tells switches and neighbours where the address is now.
-            sysctl::ensure(&format!("net/ipv4/conf/{}/arp_notify", wire.inside), 1).map(drop)
+            sysctl::ensure(&format!("net/ipv4/conf/{}/arp_notify", interface.inside), 1).map(drop)
         })
     }
 
     /// Creates the macvlan under another name and renames it. Older kernels check a new name in the caller's namespace, where `eth0`
     /// is taken.
     fn add_macvlan_to_pod(&self) -> Result<()> {
-        let Self { netlink, namespace, wire, .. } = *self;
+        let Self { netlink, namespace, interface, .. } = *self;
         netlink.batch(vec![self.macvlan(namespace)])?;
         let mut rename = LinkMessage::default();
-        rename.header.index = existing(&namespace.netlink, &wire.host)?.index;
-        rename.attributes.push(LinkAttribute::IfName(wire.inside.clone()));
-        namespace.netlink.batch(vec![link_request(format!("name link {}", wire.inside), rename, 0)])
+        rename.header.index = existing(&namespace.netlink, &interface.host)?.index;
+        rename.attributes.push(LinkAttribute::IfName(interface.inside.clone()));
+        namespace.netlink.batch(vec![link_request(format!("name link {}", interface.inside), rename, 0)])
     }
 
     /// Routes between the pod and its server: to `gateway`, where DNS answers, and to the server's addresses on the LAN.
-    pub fn lead_to_server(&self, gateway: Ipv4Addr) -> Result<()> {
-        let Self { netlink, namespace, wire, parent, .. } = *self;
-        let (host, peer) = (existing(netlink, &wire.host)?, existing(&namespace.netlink, &self.peer())?);
+    pub fn route_to_server(&self, gateway: Ipv4Addr) -> Result<()> {
+        let Self { netlink, namespace, interface, parent, .. } = *self;
+        let (host, peer) = (existing(netlink, &interface.host)?, existing(&namespace.netlink, &self.peer())?);
         let (mut outside, _) = link_repairs(&host, host_mac(parent), self.mtu());
-        outside.push(neighbour_request(Change::Add, host.index, (wire.address, address_mac(wire.address))));
-        outside.push(route(host.index, wire.address.into(), MAIN_TABLE));
+        outside.push(neighbour_request(Change::Add, host.index, (interface.address, address_mac(interface.address))));
+        outside.push(route(host.index, interface.address.into(), MAIN_TABLE));
         netlink.batch(outside)?;
-        ensure_settings(&wire.host)?;
-        let (mut inside, _) = link_repairs(&peer, address_mac(wire.address), self.mtu());
-        inside.push(address_request(Change::Add, peer.index, wire.address, 32));
+        ensure_settings(&interface.host)?;
+        let (mut inside, _) = link_repairs(&peer, address_mac(interface.address), self.mtu());
+        inside.push(address_request(Change::Add, peer.index, interface.address, 32));
         for server in self.server_addresses()?.iter().chain([&gateway]) {
             inside.push(neighbour_request(Change::Add, peer.index, (*server, host_mac(parent))));
-            inside.push(route(peer.index, (*server).into(), wire.table()));
+            inside.push(route(peer.index, (*server).into(), interface.table()));
             // Where another interface has the default route, that one leads to DNS.
-            if *server != gateway || wire.source().is_none() {
+            if *server != gateway || interface.source_rule().is_none() {
                 inside.push(route(peer.index, (*server).into(), MAIN_TABLE));
             }
         }
-        inside.push(route(existing(&namespace.netlink, &wire.inside)?.index, self.subnet(), wire.table()));
+        inside.push(route(existing(&namespace.netlink, &interface.inside)?.index, self.subnet(), interface.table()));
         namespace.netlink.batch(inside)
     }
 
     fn subnet(&self) -> Ipv4Net {
-        Ipv4Net::new_assert(self.wire.address, self.wire.prefix).trunc()
+        Ipv4Net::new_assert(self.interface.address, self.interface.prefix).trunc()
     }
 
     /// The pod's end of the veth pair.
     fn peer(&self) -> String {
-        format!("host{}", self.wire.number)
+        format!("host{}", self.interface.number)
     }
 
     /// Attributes that give a new interface the pod's MAC address and put it into a namespace.
-    fn placed_in(&self, namespace: &Namespace) -> [LinkAttribute; 2] {
-        [LinkAttribute::Address(address_mac(self.wire.address).to_vec()), LinkAttribute::NetNsFd(namespace.file.as_raw_fd())]
+    fn placement_attributes(&self, namespace: &Namespace) -> [LinkAttribute; 2] {
+        [LinkAttribute::Address(address_mac(self.interface.address).to_vec()), LinkAttribute::NetNsFd(namespace.file.as_raw_fd())]
     }
 
     fn macvlan(&self, namespace: &Namespace) -> Request {
         let mode = InfoData::MacVlan(vec![InfoMacVlan::Mode(MacVlanMode::Bridge)]);
-        let mut message = new_link(&self.wire.host, InfoKind::MacVlan, Some(mode));
+        let mut message = new_link(&self.interface.host, InfoKind::MacVlan, Some(mode));
         message.attributes.push(LinkAttribute::Link(self.parent.index));
-        message.attributes.extend(self.placed_in(namespace));
+        message.attributes.extend(self.placement_attributes(namespace));
         link_request(format!("add a macvlan to interface {}", self.parent.name), message, NLM_F_CREATE | NLM_F_EXCL)
     }
 
     fn pair(&self) -> Request {
         let mut peer = LinkMessage::default();
         peer.attributes.push(LinkAttribute::IfName(self.peer()));
-        peer.attributes.extend(self.placed_in(self.namespace));
-        let mut message = new_link(&self.wire.host, InfoKind::Veth, Some(InfoData::Veth(InfoVeth::Peer(peer))));
+        peer.attributes.extend(self.placement_attributes(self.namespace));
+        let mut message = new_link(&self.interface.host, InfoKind::Veth, Some(InfoData::Veth(InfoVeth::Peer(peer))));
         message.attributes.push(LinkAttribute::Address(host_mac(self.parent).to_vec()));
-        link_request(format!("add link {}", self.wire.host), message, NLM_F_CREATE | NLM_F_EXCL)
+        link_request(format!("add link {}", self.interface.host), message, NLM_F_CREATE | NLM_F_EXCL)
     }
 }
 
@@ -176,14 +176,14 @@ fn host_mac(parent: &Link) -> [u8; 6] {
 }
 
 /// Whether the server's end of a veth pair was made with a macvlan on this interface.
-pub fn is_on(host: &Link, parent: &Link) -> bool {
+pub fn has_parent(host: &Link, parent: &Link) -> bool {
     host.mac == host_mac(parent)
 }
 
 /// Removes our macvlans that a pod is to have no more, and says whether there were any. `inside` is in the pod's namespace.
-pub fn remove_others(inside: &Netlink, kept: &[Wire<'_>]) -> Result<bool> {
+pub fn remove_others(inside: &Netlink, kept: &[PodInterface<'_>]) -> Result<bool> {
     let is_ours = |link: &Link| link.kind == MACVLAN && link.mac.starts_with(&address_mac(Ipv4Addr::UNSPECIFIED)[..2]);
-    let is_kept = |link: &Link| kept.iter().any(|wire| wire.lan.is_some() && wire.inside == link.name);
+    let is_kept = |link: &Link| kept.iter().any(|interface| interface.lan.is_some() && interface.inside == link.name);
     let others = inside.links()?.into_iter().filter(|link| is_ours(link) && !is_kept(link));
     let requests: Vec<Request> = others.map(|link| remove_link_request(&link.name)).collect();
     let any = !requests.is_empty();

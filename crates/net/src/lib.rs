@@ -59,10 +59,10 @@ use api::{
 };
 use base::sync::IgnorePoison as _;
 use bird::Bird;
-use companion::{Companion, Ways};
+use companion::{FeatureActions, OptionalFeature};
 use error::Result;
 use events::Events;
-use namespace::Mother;
+use namespace::ParentNamespace;
 use netlink::Netlink;
 use pods::Pods;
 use std::{
@@ -74,11 +74,11 @@ use std::{
 use table::Table;
 
 /// Our rules are written anew after so many looks if others have changed rules meanwhile; at once if our table is not there any more.
-const LOOKS: u32 = 30;
+const RULE_REWRITE_INTERVALS: u32 = 30;
 /// For each so many pods and networks, links and routes that somebody has changed are looked at again one pause later.
-const MANY: u32 = 50;
+const ITEMS_PER_INTERVAL: u32 = 50;
 /// Links and routes that nobody has changed are looked at again after so many looks.
-const QUIET: u32 = 60;
+const IDLE_RECHECK_INTERVALS: u32 = 60;
 
 /// How a server's network is driven.
 #[derive(Clone, Debug)]
@@ -90,7 +90,7 @@ pub struct Options {
     /// TCP ports of managers and agents, closed to pods on every server.
     pub control_ports: Vec<u16>,
     /// Links and routes that somebody has changed are looked at again after this long at the earliest. Zero: each time, changed or not.
-    pub look_again: Duration,
+    pub recheck_interval: Duration,
     /// How encrypted links are carried.
     pub wireguard: wireguard::Options,
     /// Files of the program that tells routes: `/run/roost/bird`.
@@ -107,7 +107,7 @@ impl Options {
             bird_dir: run_dir.join("bird"),
             nft: "nft".into(),
             control_ports: vec![7443, 7444],
-            look_again: Duration::from_secs(1),
+            recheck_interval: Duration::from_secs(1),
             wireguard,
         }
     }
@@ -127,7 +127,7 @@ pub struct KernelNetwork {
     options: Options,
     netlink: Netlink,
     events: Events,
-    mother: Mother,
+    parent_ns: ParentNamespace,
     wireguard: wireguard::WireGuard,
     bird: Bird,
     slots: ways::Slots,
@@ -148,29 +148,29 @@ struct State {
     mtu: Option<u32>,
     /// Parts of further networks as they were made, and when all of them were last looked at.
     segments: Option<(Vec<Segment>, Instant)>,
-    encrypted: Companion,
-    announced: Companion,
-    ipv6: Companion,
+    encrypted: OptionalFeature,
+    bgp: OptionalFeature,
+    ipv6: OptionalFeature,
 }
 
 impl KernelNetwork {
     /// Opens its sockets in the calling thread's network namespace. Changes nothing yet.
     pub fn new(options: Options) -> Result<Self> {
         let state = State {
-            table: Table::open(options.nft.clone(), options.look_again * LOOKS)?,
+            table: Table::open(options.nft.clone(), options.recheck_interval * RULE_REWRITE_INTERVALS)?,
             links: None,
             disturbed: false,
             problems: None,
             mtu: None,
             segments: None,
-            encrypted: Companion::default(),
-            announced: Companion::default(),
-            ipv6: Companion::default(),
+            encrypted: OptionalFeature::default(),
+            bgp: OptionalFeature::default(),
+            ipv6: OptionalFeature::default(),
         };
         Ok(Self {
             netlink: Netlink::open()?,
             events: Events::open()?,
-            mother: Mother::new()?,
+            parent_ns: ParentNamespace::new()?,
             wireguard: wireguard::WireGuard::new(options.wireguard.clone())?,
             bird: Bird { directory: options.bird_dir.clone(), program: "bird".into() },
             options,
@@ -185,7 +185,7 @@ impl KernelNetwork {
         let mut state = self.state();
         let links = self.apply_links(&mut state, dataplane)?
             + self.apply_encrypted(&mut state, dataplane)
-            + self.apply_announced(&mut state, dataplane);
+            + self.apply_bgp(&mut state, dataplane);
         let rules = state.table.ensure(Ruleset::new(dataplane, &self.options.control_ports))?;
         Ok(Applied { links, rules })
     }
@@ -195,46 +195,48 @@ impl KernelNetwork {
         let mut wanted = Dataplane { routes: Vec::new(), ..dataplane.clone() };
         // A LAN has no interfaces but those of its pods.
         wanted.segments.retain(|segment| segment.lan().is_none());
-        state.disturbed |= self.events.any() || self.has_lost_links();
+        state.disturbed |= self.events.take_changed() || self.has_lost_links();
         // The more there is to look at, the less often: each start of a pod is a change that somebody has made.
-        let size = u32::try_from(wanted.segments.len() + self.known().len()).unwrap_or(u32::MAX);
-        let pause = self.options.look_again * (1 + size / MANY);
-        let calm = if state.disturbed { pause } else { self.options.look_again * QUIET };
-        if state.links.as_ref().is_some_and(|(applied, at)| *applied == wanted && now.duration_since(*at) < calm) {
+        let size = u32::try_from(wanted.segments.len() + self.pod_links().len()).unwrap_or(u32::MAX);
+        let pause = self.options.recheck_interval * (1 + size / ITEMS_PER_INTERVAL);
+        let max_age = if state.disturbed { pause } else { self.options.recheck_interval * IDLE_RECHECK_INTERVALS };
+        if state.links.as_ref().is_some_and(|(applied, at)| *applied == wanted && now.duration_since(*at) < max_age) {
             return Ok(0);
         }
         // A start may wait for this change. Where there is much to look at, only the change is made, and the rest at the next look.
         let is_hurried = |(applied, at): &&(Dataplane, Instant)| {
-            size >= MANY && *applied != wanted && now.duration_since(*at) < pause + self.options.look_again * QUIET
+            size >= ITEMS_PER_INTERVAL
+                && *applied != wanted
+                && now.duration_since(*at) < pause + self.options.recheck_interval * IDLE_RECHECK_INTERVALS
         };
-        let put_off = state.links.as_ref().filter(is_hurried).map(|(_, at)| *at);
+        let deferred = state.links.as_ref().filter(is_hurried).map(|(_, at)| *at);
         // Unknown until it has worked.
-        (state.links, state.disturbed) = (None, put_off.is_some());
+        (state.links, state.disturbed) = (None, deferred.is_some());
         // None there, and none wanted, is known for as long as it stays so.
         let fresh =
-            |(known, at): &(Vec<Segment>, Instant)| known.is_empty() || put_off.is_some() || now.duration_since(*at) < pause;
+            |(known, at): &(Vec<Segment>, Instant)| known.is_empty() || deferred.is_some() || now.duration_since(*at) < pause;
         let known = state.segments.take().filter(fresh);
         let segments = known.as_ref().map(|(segments, _)| &segments[..]);
-        let changes = links::ensure(&self.netlink, &wanted, segments)? + if put_off.is_some() { 0 } else { self.repair_pods()? };
+        let changes = links::ensure(&self.netlink, &wanted, segments)? + if deferred.is_some() { 0 } else { self.repair_pods()? };
         state.segments = Some((wanted.segments.clone(), known.map_or(now, |(_, at)| at)));
         let mtu = self.netlink.link(&wanted.bridge.name)?.map(|link| link.mtu);
         if let Some(mtu) = mtu.filter(|_| state.mtu != mtu) {
             self.pods().set_mtu(mtu)?;
         }
         state.mtu = mtu;
-        let ways = Ways { make: || ipv6::ensure(&self.netlink, &wanted), end: || ipv6::clear(&self.netlink) };
-        let changes = changes + state.ipv6.keep("IPv6", wanted.prefixes().next().is_some(), ways);
-        state.links = Some((wanted, put_off.unwrap_or(now)));
+        let actions = FeatureActions { ensure: || ipv6::ensure(&self.netlink, &wanted), remove: || ipv6::clear(&self.netlink) };
+        let changes = changes + state.ipv6.reconcile("IPv6", wanted.prefixes().next().is_some(), actions);
+        state.links = Some((wanted, deferred.unwrap_or(now)));
         Ok(changes)
     }
 
     /// Puts the pods' links back on their bridges where somebody else took them off, or removed either. Says how many.
     fn repair_pods(&self) -> Result<usize> {
-        let wanted = self.known().clone();
-        let loose = self.pods().loose(&wanted)?;
+        let wanted = self.pod_links().clone();
+        let loose = self.pods().find_broken(&wanted)?;
         for link in &loose {
             // One that was removed or changed meanwhile is left alone.
-            let known = self.known();
+            let known = self.pod_links();
             let repaired = if known.get(&link.id) == Some(link) { self.pods().ensure(link, None).map(drop) } else { Ok(()) };
             if let Err(error) = repaired {
                 tracing::warn!(%error, pod = %link.id, "a link stays as somebody else has left it");
@@ -245,11 +247,11 @@ impl KernelNetwork {
 
     /// Returns whether a system container has removed one of its addresses. The server's own netlink events do not show that.
     fn has_lost_links(&self) -> bool {
-        let delegated: Vec<PodLink> = self.known().values().filter(|link| link.delegated).cloned().collect();
+        let delegated: Vec<PodLink> = self.pod_links().values().filter(|link| link.delegated).cloned().collect();
         delegated.iter().any(|link| self.pods().has_lost_link(link))
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<InstanceId, PodLink>> {
+    fn pod_links(&self) -> MutexGuard<'_, BTreeMap<InstanceId, PodLink>> {
         self.links.lock().ignore_poison()
     }
 
@@ -263,7 +265,7 @@ impl KernelNetwork {
         let found = known.unwrap_or_else(|| found().unwrap_or_else(|error| vec![error.to_string()]));
         state.problems = generation.map(|generation| (generation, found.clone()));
         let companions =
-            [&state.encrypted, &state.announced, &state.ipv6].into_iter().filter_map(|companion| companion.problem.clone());
+            [&state.encrypted, &state.bgp, &state.ipv6].into_iter().filter_map(|companion| companion.problem.clone());
         state.table.problem().into_iter().chain(companions).chain(found).collect()
     }
 
@@ -271,7 +273,7 @@ impl KernelNetwork {
         Pods {
             directory: &self.options.netns_dir,
             netlink: &self.netlink,
-            mother: &self.mother,
+            parent_ns: &self.parent_ns,
             nft: &self.options.nft,
             control_ports: &self.options.control_ports,
         }
@@ -294,14 +296,14 @@ impl driver::Network for KernelNetwork {
     }
 
     fn ensure_pod(&self, link: &PodLink) -> driver::Result<PathBuf> {
-        let former = self.known().get(&link.id).cloned();
+        let former = self.pod_links().get(&link.id).cloned();
         if former.as_ref().is_some_and(|former| former != link) {
             // A repair at the same time would bring the former links back.
-            self.known().remove(&link.id);
+            self.pod_links().remove(&link.id);
         }
         let made = match link.network {
             NetworkMode::Cluster | NetworkMode::Attached => self.pods().ensure(link, former.as_ref()),
-            NetworkMode::None => self.pods().ensure_alone(link),
+            NetworkMode::None => self.pods().ensure_isolated(link),
             NetworkMode::Host => Ok(PathBuf::from(driver::network::OWN_NAMESPACE)),
         };
         if matches!(made, Err(Error::NoBridge(_))) {
@@ -311,14 +313,14 @@ impl driver::Network for KernelNetwork {
         let path = made?;
         // What has no link by itself must not be given one when links are repaired.
         match link.network {
-            NetworkMode::Cluster | NetworkMode::Attached => self.known().insert(link.id, link.clone()),
-            NetworkMode::None | NetworkMode::Host => self.known().remove(&link.id),
+            NetworkMode::Cluster | NetworkMode::Attached => self.pod_links().insert(link.id, link.clone()),
+            NetworkMode::None | NetworkMode::Host => self.pod_links().remove(&link.id),
         };
         Ok(path)
     }
 
     fn remove_pod(&self, id: InstanceId) -> driver::Result<()> {
-        let former = self.known().remove(&id);
+        let former = self.pod_links().remove(&id);
         Ok(self.pods().remove(id, former.as_ref())?)
     }
 
@@ -331,18 +333,18 @@ impl driver::Network for KernelNetwork {
     }
 
     fn traffic(&self, id: InstanceId) -> driver::Result<(u64, u64)> {
-        let known = self.known().get(&id).cloned();
+        let known = self.pod_links().get(&id).cloned();
         Ok(self.pods().traffic(id, known.as_ref())?)
     }
 
     fn clear(&self) -> driver::Result<()> {
         let mut state = self.state();
         (state.links, state.mtu, state.segments) = (None, None, None);
-        (state.encrypted, state.announced) = (Companion::default(), Companion::default());
-        self.known().clear();
+        (state.encrypted, state.bgp) = (OptionalFeature::default(), OptionalFeature::default());
+        self.pod_links().clear();
         let (pods, links, rules) = (self.pods().clear(), links::clear(&self.netlink), state.table.clear());
         drop(state);
-        let companions = self.close_encrypted().and(self.close_announced()).and(ipv6::clear(&self.netlink)).map(drop);
-        Ok(pods.and(self.clear_ways()).and(links).and(companions).and(rules)?)
+        let companions = self.close_encrypted().and(self.stop_bgp()).and(ipv6::clear(&self.netlink)).map(drop);
+        Ok(pods.and(self.clear_build_networks()).and(links).and(companions).and(rules)?)
     }
 }

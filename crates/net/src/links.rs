@@ -11,12 +11,12 @@ use crate::{
     },
     netlink::{Netlink, Request},
     paths::{DIRECT_TABLE, MAIN_TABLE, Path, Paths, encrypted_mtu, tunnel_mtu},
-    repairs::{USUAL_MTU, address_repairs, changes, ensure_bridge, ensure_settings, link_repairs},
-    segments::{self, Wanted},
+    repairs::{DEFAULT_MTU, address_repairs, changes, ensure_bridge, ensure_settings, link_repairs},
+    segments::{self, DesiredSegments},
     sysctl,
 };
 use api::{
-    dataplane::{Beyond, Dataplane, Overlay, Segment, TUNNEL},
+    dataplane::{Dataplane, Overlay, Segment, TUNNEL, Uplink},
     noun::NetworkType,
 };
 use ipnet::Ipv4Net;
@@ -27,16 +27,16 @@ use rtnetlink::{
 use std::net::{IpAddr, Ipv4Addr};
 
 /// An address outside (RFC 5737, TEST-NET-2), to find out by which interface the server speaks to the world.
-const OUTSIDE: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
+const EXTERNAL_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 /// Every IPv4 host passes packets of 576 bytes (RFC 791); a pod shall too.
-const LEAST_MTU: u32 = 576;
+const MIN_MTU: u32 = 576;
 
 /// Makes bridge, tunnel, ways and settings equal to the value. Says how many changes that took. `known` are the parts of further networks
 /// that were looked at just now.
 pub fn ensure(netlink: &Netlink, dataplane: &Dataplane, known: Option<&[Segment]>) -> Result<usize> {
     let overlay = dataplane.overlay.as_ref();
     check_interface(&dataplane.bridge.name)?;
-    let outer = outer(netlink, overlay)?;
+    let outer = uplinks(netlink, overlay)?;
     let mtu = wanted_mtu(&outer, overlay)?;
     let mut changes = ensure_forwarding(&outer)?;
     changes += ensure_bridge(netlink, &dataplane.bridge, mtu)?;
@@ -50,34 +50,34 @@ pub fn ensure(netlink: &Netlink, dataplane: &Dataplane, known: Option<&[Segment]
     changes += ensure_paths(netlink, overlay, dataplane.range)?;
     changes += ensure_direct(netlink, dataplane, outer.first())?;
     if known != Some(&dataplane.segments[..]) {
-        changes += segments::ensure(netlink, &Wanted { segments: &dataplane.segments, known, underlay: outer.first() })?;
+        changes += segments::ensure(netlink, &DesiredSegments { segments: &dataplane.segments, known, underlay: outer.first() })?;
     }
     Ok(changes)
 }
 
 /// The interfaces by which others reach this server: first that of its address, or while it is alone that of its way out.
-fn outer(netlink: &Netlink, overlay: Option<&Overlay>) -> Result<Vec<Link>> {
+fn uplinks(netlink: &Netlink, overlay: Option<&Overlay>) -> Result<Vec<Link>> {
     let mut found = Vec::new();
     if let Some(Overlay { local, .. }) = overlay {
         let own = netlink.addresses()?.into_iter().find(|(_, address, _)| address == local);
         let (index, _, _) = own.ok_or(Error::NoUnderlay(*local))?;
         found.push(netlink.link_by_index(index)?.ok_or(Error::NoUnderlay(*local))?);
     }
-    if let Some(index) = netlink.way_out(OUTSIDE)?.filter(|index| found.iter().all(|link| link.index != *index)) {
+    if let Some(index) = netlink.egress_link(EXTERNAL_ADDRESS)?.filter(|index| found.iter().all(|link| link.index != *index)) {
         found.extend(netlink.link_by_index(index)?);
     }
     Ok(found)
 }
 
 /// Longest packet that passes between this server and others.
-pub fn way_mtu(netlink: &Netlink, overlay: Option<&Overlay>) -> Result<u32> {
-    Ok(outer(netlink, overlay)?.first().map_or(USUAL_MTU, |link| link.mtu))
+pub fn underlay_mtu(netlink: &Netlink, overlay: Option<&Overlay>) -> Result<u32> {
+    Ok(uplinks(netlink, overlay)?.first().map_or(DEFAULT_MTU, |link| link.mtu))
 }
 
 /// MTU of bridge, tunnel and pods: that of the underlay less the tunnel's overhead. A server alone reckons with a tunnel
 /// too, so that its pods need not be changed when a second one joins.
 fn wanted_mtu(outer: &[Link], overlay: Option<&Overlay>) -> Result<u32> {
-    let underlay = outer.first().map_or(USUAL_MTU, |link| link.mtu);
+    let underlay = outer.first().map_or(DEFAULT_MTU, |link| link.mtu);
     let local = overlay.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |overlay| overlay.local);
     let mtu = match overlay {
         Some(overlay) if overlay.kind == NetworkType::Wireguard => {
@@ -85,7 +85,7 @@ fn wanted_mtu(outer: &[Link], overlay: Option<&Overlay>) -> Result<u32> {
         }
         _ => tunnel_mtu(underlay, local),
     };
-    if mtu < LEAST_MTU { Err(Error::NarrowUnderlay { local, mtu: underlay }) } else { Ok(mtu) }
+    if mtu < MIN_MTU { Err(Error::NarrowUnderlay { local, mtu: underlay }) } else { Ok(mtu) }
 }
 
 /// Forwarding as a whole, and where others reach this server: network services switch it off for single interfaces too.
@@ -155,7 +155,7 @@ fn ensure_paths(netlink: &Netlink, overlay: Option<&Overlay>, range: Ipv4Net) ->
 fn ensure_direct(netlink: &Netlink, dataplane: &Dataplane, underlay: Option<&Link>) -> Result<usize> {
     let Some(index) = underlay.map(|link| link.index) else { return Ok(0) };
     let further = dataplane.segments.iter().filter_map(|segment| match &segment.beyond {
-        Beyond::Routes(routes) => Some(routes.iter().map(|(to, via)| (MAIN_TABLE, *to, *via))),
+        Uplink::Routes(routes) => Some(routes.iter().map(|(to, via)| (MAIN_TABLE, *to, *via))),
         _ => None,
     });
     let own = dataplane.overlay.iter().filter(|overlay| overlay.kind == NetworkType::Routed);

@@ -8,10 +8,10 @@ use std::{
 };
 
 /// The lists (proc(5)): protocol, whether of IPv6, and the state of a socket that waits for whoever comes.
-const LISTS: [(&str, Protocol, &str); 4] =
+const SOCKET_TABLES: [(&str, Protocol, &str); 4] =
     [("tcp", Protocol::Tcp, "0A"), ("tcp6", Protocol::Tcp, "0A"), ("udp", Protocol::Udp, "07"), ("udp6", Protocol::Udp, "07")];
 /// More than this are not told.
-const MOST: usize = 4096;
+const MAX_PORTS: usize = 4096;
 /// Has a socket that no process has, as a tunnel or a file server in the kernel does.
 const KERNEL: &str = "the kernel";
 
@@ -25,14 +25,14 @@ struct Listener {
 
 /// The listeners of last time, and whose they were: to find that out takes a look at every process.
 #[derive(Default)]
-pub struct Known(Vec<Listener>, Vec<HeldPort>);
+pub struct ListenerCache(Vec<Listener>, Vec<HeldPort>);
 
-impl Known {
+impl ListenerCache {
     /// Every port in use in the calling thread's network namespace, other than by this process itself.
     pub fn held(&mut self) -> Vec<HeldPort> {
         let listeners = listeners();
         if self.0 != listeners {
-            self.1 = whose(&listeners);
+            self.1 = resolve_owners(&listeners);
             self.0 = listeners;
         }
         self.1.clone()
@@ -41,15 +41,15 @@ impl Known {
 
 fn listeners() -> Vec<Listener> {
     let mut listeners = Vec::new();
-    for (list, protocol, state) in LISTS {
+    for (list, protocol, state) in SOCKET_TABLES {
         // A kernel without IPv6 has half of them.
         let text = fs::read_to_string(Path::new("/proc/thread-self/net").join(list)).unwrap_or_default();
-        listeners.extend(read(&text, protocol, state));
+        listeners.extend(parse_table(&text, protocol, state));
     }
     listeners
 }
 
-fn whose(listeners: &[Listener]) -> Vec<HeldPort> {
+fn resolve_owners(listeners: &[Listener]) -> Vec<HeldPort> {
     if listeners.is_empty() {
         return Vec::new();
     }
@@ -66,24 +66,24 @@ fn whose(listeners: &[Listener]) -> Vec<HeldPort> {
     }
     all.sort();
     all.dedup_by_key(|held| (held.port, held.protocol));
-    all.truncate(MOST);
+    all.truncate(MAX_PORTS);
     all
 }
 
 /// The listeners of one list.
-fn read(list: &str, protocol: Protocol, waiting: &str) -> Vec<Listener> {
+fn parse_table(list: &str, protocol: Protocol, waiting: &str) -> Vec<Listener> {
     let one = |line: &str| {
         let words: Vec<&str> = line.split_ascii_whitespace().collect();
         let (address, port) = words.get(1)?.split_once(':')?;
         let inode = words.get(9)?.parse().ok()?;
-        (words.get(3) == Some(&waiting) && hears_ipv4(address)).then_some(())?;
+        (words.get(3) == Some(&waiting) && accepts_ipv4(address)).then_some(())?;
         Some(Listener { port: u16::from_str_radix(port, 16).ok()?, protocol, inode })
     };
     list.lines().skip(1).filter_map(one).collect()
 }
 
 /// Addresses are printed as words of four bytes in the machine's order. `::` hears IPv4 as well, and so does `::ffff:0:0/96`.
-fn hears_ipv4(address: &str) -> bool {
+fn accepts_ipv4(address: &str) -> bool {
     let mapped = format!("{:08X}", 0xffffu32.to_be());
     address.len() == 8
         || address.bytes().all(|digit| digit == b'0')
@@ -127,12 +127,13 @@ mod tests {
 
     #[test]
     #[cfg(target_endian = "little")]
-    fn listeners_are_told_from_connections_and_from_other_addresses() {
+    fn only_listeners_that_accept_ipv4_are_parsed() {
         let tcp = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
    0: 00000000:0016 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 11 1 0
    1: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 12 1 0
    2: 0100007F:0016 0100007F:D431 01 00000000:00000000 00:00000000 00000000     0        0 13 1 0\n";
-        let found = |text: &str| read(text, Protocol::Tcp, "0A").into_iter().map(|one| (one.port, one.inode)).collect::<Vec<_>>();
+        let found =
+            |text: &str| parse_table(text, Protocol::Tcp, "0A").into_iter().map(|one| (one.port, one.inode)).collect::<Vec<_>>();
         assert_eq!(found(tcp), [(22, 11), (8080, 12)]);
         let six = "  sl  local_address                         remote_address                        st
    0: 00000000000000000000000000000000:0050 00000000000000000000000000000000:0000 0A 0:0 0:0 0 0 0 21 1

@@ -13,15 +13,15 @@ const PROBE: u16 = 5;
 
 /// The interface as it has to be, given the one of a plain full mesh and the sessions that there are.
 pub fn adapt(link: WireGuardLink, mesh: &Mesh, seen: &LinkState) -> WireGuardLink {
-    let peers = through_nat(link.peers, mesh).into_iter().flat_map(|peer| match mesh.successors.get(&peer.public_key) {
-        Some(new) => rotating(peer, *new, seen),
+    let peers = adapt_for_nat(link.peers, mesh).into_iter().flat_map(|peer| match mesh.successors.get(&peer.public_key) {
+        Some(new) => adapt_for_rotation(peer, *new, seen),
         None => vec![peer],
     });
     WireGuardLink { peers: peers.collect(), ..link }
 }
 
 /// A server behind NAT begins its sessions and keeps them alive. It reaches other servers behind NAT through the relay.
-fn through_nat(peers: Vec<WireGuardPeer>, mesh: &Mesh) -> Vec<WireGuardPeer> {
+fn adapt_for_nat(peers: Vec<WireGuardPeer>, mesh: &Mesh) -> Vec<WireGuardPeer> {
     let (hidden, mut peers): (Vec<_>, Vec<_>) = peers.into_iter().partition(|peer| mesh.behind_nat.contains(&peer.public_key));
     let keep_alive = Some(KEEP_ALIVE);
     let Some(relay) = mesh.relay else {
@@ -41,7 +41,7 @@ fn through_nat(peers: Vec<WireGuardPeer>, mesh: &Mesh) -> Vec<WireGuardPeer> {
 
 /// A subnet belongs to one key, so the new key stands by without any. A handshake with it proves that its server has switched: then it gets
 /// the subnets and keeps them, whether or not the manager can be reached.
-fn rotating(old: WireGuardPeer, new: PublicKey, seen: &LinkState) -> Vec<WireGuardPeer> {
+fn adapt_for_rotation(old: WireGuardPeer, new: PublicKey, seen: &LinkState) -> Vec<WireGuardPeer> {
     if seen.peers.get(&new).is_some_and(|peer| peer.session_seconds.is_some() || !peer.allowed.is_empty()) {
         return vec![WireGuardPeer { public_key: new, ..old }];
     }
@@ -70,7 +70,7 @@ mod tests {
         let peers = servers.iter().map(peer).collect();
         let link =
             adapt(WireGuardLink { name: "wg0".into(), listen_port: PORT, addresses: vec![], mtu: 1420, peers }, mesh, seen);
-        assert_eq!(link.complaint(), None);
+        assert_eq!(link.validate(), None);
         let row = |p: &WireGuardPeer| (p.public_key.0[0], p.endpoint.is_some(), p.allowed.len(), p.keep_alive.unwrap_or(0));
         link.peers.iter().map(row).collect()
     }

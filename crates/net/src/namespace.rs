@@ -49,40 +49,40 @@ const SOCKET_BUCKETS: &str = "16384";
 const GROUPS_MAX: u32 = 2_147_483_647;
 
 /// A namespace that others are made from: only there is it said how large their tables are.
-pub struct Mother {
+pub struct ParentNamespace {
     file: Option<File>,
     /// Directories that hold namespaces and have been seen to be mounts of their own. Locked while one is made one: a second mount
     /// would hide the namespaces that are mounted on the first.
-    held: Mutex<BTreeSet<PathBuf>>,
+    mounted_dirs: Mutex<BTreeSet<PathBuf>>,
 }
 
-impl Mother {
+impl ParentNamespace {
     /// Makes one. A kernel before 6.1 has no such setting; then pods share the machine's table.
     pub fn new() -> Result<Self> {
         let failed = |e: io::Error| Error::kernel("make a network namespace", e);
         on_own_thread(|| {
             unshare(CloneFlags::CLONE_NEWNET).map_err(|e| failed(e.into()))?;
             if fs::write("/proc/sys/net/ipv4/tcp_child_ehash_entries", SOCKET_BUCKETS).is_err() {
-                return Ok(Self { file: None, held: Mutex::default() });
+                return Ok(Self { file: None, mounted_dirs: Mutex::default() });
             }
             let file = File::open("/proc/thread-self/ns/net").map_err(failed)?;
-            Ok(Self { file: Some(file), held: Mutex::default() })
+            Ok(Self { file: Some(file), mounted_dirs: Mutex::default() })
         })
     }
 }
 
 /// The namespace held at `path`, made if it is not there.
-pub fn ensure(path: &Path, mother: &Mother) -> Result<Namespace> {
-    ensure_owned(path, mother, Owner::Server)
+pub fn ensure(path: &Path, parent_ns: &ParentNamespace) -> Result<Namespace> {
+    ensure_owned(path, parent_ns, Owner::Server)
 }
 
 /// Opens the namespace at `path`, or creates it with this owner. An existing namespace keeps its owner.
-pub fn ensure_owned(path: &Path, mother: &Mother, owner: Owner) -> Result<Namespace> {
+pub fn ensure_owned(path: &Path, parent_ns: &ParentNamespace, owner: Owner) -> Result<Namespace> {
     if let Some(file) = open(path)? {
-        let netlink = inside(&file, Netlink::open)?;
+        let netlink = run_inside(&file, Netlink::open)?;
         return Ok(Namespace { file, netlink, new: false });
     }
-    let netlink = create(path, mother, owner)?;
+    let netlink = create(path, parent_ns, owner)?;
     let file = open(path)?.ok_or_else(|| Error::kernel(format!("open {}", path.display()), io::Error::from(Errno::ENOENT)))?;
     Ok(Namespace { file, netlink, new: true })
 }
@@ -99,18 +99,18 @@ pub fn open(path: &Path) -> Result<Option<File>> {
 }
 
 /// Makes a namespace and holds it at `path`.
-fn create(path: &Path, mother: &Mother, owner: Owner) -> Result<Netlink> {
+fn create(path: &Path, parent_ns: &ParentNamespace, owner: Owner) -> Result<Netlink> {
     let failed = |e: io::Error| Error::kernel(format!("make a network namespace at {}", path.display()), e);
     if let Some(directory) = path.parent() {
-        let mut held = mother.held.lock().ignore_poison();
+        let mut held = parent_ns.mounted_dirs.lock().ignore_poison();
         if !held.contains(directory) {
-            fs::create_dir_all(directory).and_then(|()| hold(directory)).map_err(failed)?;
+            fs::create_dir_all(directory).and_then(|()| make_mount_point(directory)).map_err(failed)?;
             held.insert(directory.to_owned());
         }
     }
     File::create(path).map_err(failed)?;
     let made = on_own_thread(|| {
-        if let Some(mother) = &mother.file {
+        if let Some(mother) = &parent_ns.file {
             setns(mother, CloneFlags::CLONE_NEWNET).map_err(|e| failed(e.into()))?;
         }
         let entered = match owner {
@@ -136,7 +136,7 @@ fn create(path: &Path, mother: &Mother, owner: Owner) -> Result<Netlink> {
 
 /// Makes the directory a mount of its own, so that who starts a container can let go of all the namespaces in it at once: else each start
 /// reads and copies the mounts of all pods there are. One with something in it stays as it is.
-fn hold(directory: &Path) -> io::Result<()> {
+fn make_mount_point(directory: &Path) -> io::Result<()> {
     let mounts = fs::read_to_string("/proc/self/mountinfo")?;
     let held = mounts.lines().any(|line| line.split(' ').nth(4).is_some_and(|point| Path::new(point) == directory));
     if held || fs::read_dir(directory)?.next().is_some() {
@@ -160,7 +160,7 @@ pub fn remove(path: &Path) -> Result<()> {
 }
 
 /// Runs `work` on a thread that has entered the namespace.
-pub fn inside<T: Send>(namespace: &File, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+pub fn run_inside<T: Send>(namespace: &File, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     on_own_thread(|| {
         setns(namespace, CloneFlags::CLONE_NEWNET).map_err(|e| Error::kernel("enter a network namespace", e))?;
         work()

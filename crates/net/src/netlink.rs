@@ -23,9 +23,9 @@ use std::{
 /// Messages sent at once: their acknowledgements must fit into the socket's receive buffer.
 const BATCH_MAX: usize = 64;
 /// The kernel fills at most 32 KiB of a dump at a time (`NLMSG_GOODSIZE` limits); one message is never longer than 64 KiB here.
-const BUFFER: usize = 64 * 1024;
+const BUFFER_BYTES: usize = 64 * 1024;
 /// The kernel answers before `send` returns, except in dumps; more than this is a fault.
-const ANSWER_SECONDS: i64 = 10;
+const RECEIVE_TIMEOUT_SECS: i64 = 10;
 
 /// One request of a batch.
 pub struct Request {
@@ -36,13 +36,13 @@ pub struct Request {
     /// `NLM_F_CREATE` and the like.
     pub flags: u16,
     /// Error numbers that mean "was so already".
-    pub forgiven: &'static [i32],
+    pub ignored_errnos: &'static [i32],
 }
 
 /// A route netlink socket. Calls from several threads take turns.
-pub struct Netlink(Mutex<Inner>);
+pub struct Netlink(Mutex<Connection>);
 
-struct Inner {
+struct Connection {
     socket: Socket,
     sequence: u32,
     buffer: Vec<u8>,
@@ -59,11 +59,11 @@ impl Netlink {
             let _ = socket.set_netlink_get_strict_chk(true);
             // SAFETY: the descriptor belongs to `socket`, which outlives this borrow.
             let fd = unsafe { BorrowedFd::borrow_raw(socket.as_raw_fd()) };
-            setsockopt(&fd, sockopt::ReceiveTimeout, &TimeVal::seconds(ANSWER_SECONDS))?;
+            setsockopt(&fd, sockopt::ReceiveTimeout, &TimeVal::seconds(RECEIVE_TIMEOUT_SECS))?;
             Ok(socket)
         };
         let socket = opened().map_err(|e| Error::kernel("open a netlink socket", e))?;
-        Ok(Self(Mutex::new(Inner { socket, sequence: 0, buffer: Vec::with_capacity(BUFFER) })))
+        Ok(Self(Mutex::new(Connection { socket, sequence: 0, buffer: Vec::with_capacity(BUFFER_BYTES) })))
     }
 
     /// Does all requests in order; the first refusal is the error, and later requests have been tried as well.
@@ -92,14 +92,14 @@ impl Netlink {
     }
 }
 
-impl Inner {
+impl Connection {
     fn batch(&mut self, requests: Vec<Request>) -> Result<()> {
         let first = self.sequence.wrapping_add(1);
         let mut bytes = Vec::new();
         let mut open = Vec::with_capacity(requests.len());
-        for Request { what, message, flags, forgiven } in requests {
+        for Request { what, message, flags, ignored_errnos } in requests {
             self.append(&mut bytes, message, NLM_F_REQUEST | NLM_F_ACK | flags);
-            open.push((what, forgiven));
+            open.push((what, ignored_errnos));
         }
         self.socket.send(&bytes, 0).map_err(|e| Error::kernel("send to the kernel", e))?;
         let mut refused = None;
@@ -109,7 +109,7 @@ impl Inner {
                 let Some((what, forgiven)) = open.get(sequence.wrapping_sub(first) as usize) else { continue };
                 let Ok(NetlinkPayload::Error(answer)) = payload else { continue };
                 answered += 1;
-                if let Some(code) = refusal(answer.code).filter(|code| !forgiven.contains(code)) {
+                if let Some(code) = ack_errno(answer.code).filter(|code| !forgiven.contains(code)) {
                     refused.get_or_insert_with(|| Error::kernel(what.clone(), io::Error::from_raw_os_error(code)));
                 }
             }
@@ -118,7 +118,7 @@ impl Inner {
     }
 
     fn dump(&mut self, message: RouteNetlinkMessage) -> io::Result<Vec<RouteNetlinkMessage>> {
-        let sequence = self.ask(message, NLM_F_REQUEST | NLM_F_DUMP)?;
+        let sequence = self.send_query(message, NLM_F_REQUEST | NLM_F_DUMP)?;
         let mut found = Vec::new();
         loop {
             for (answer_to, payload) in self.receive()? {
@@ -135,7 +135,7 @@ impl Inner {
     }
 
     fn get(&mut self, message: RouteNetlinkMessage) -> io::Result<Option<RouteNetlinkMessage>> {
-        let sequence = self.ask(message, NLM_F_REQUEST)?;
+        let sequence = self.send_query(message, NLM_F_REQUEST)?;
         loop {
             for (answer_to, payload) in self.receive()? {
                 match payload {
@@ -149,7 +149,7 @@ impl Inner {
         }
     }
 
-    fn ask(&mut self, message: RouteNetlinkMessage, flags: u16) -> io::Result<u32> {
+    fn send_query(&mut self, message: RouteNetlinkMessage, flags: u16) -> io::Result<u32> {
         let mut bytes = Vec::new();
         self.append(&mut bytes, message, flags);
         self.socket.send(&bytes, 0)?;
@@ -186,7 +186,7 @@ impl Inner {
 
 /// The error number in an answer; none if it says yes. Never by way of "0 means yes": `code.map_or(0, |code| code.get().abs())`
 /// is compiled by rustc 1.95 (LLVM 22) at any optimisation to a number that it then takes for never 0.
-fn refusal(code: Option<NonZeroI32>) -> Option<i32> {
+fn ack_errno(code: Option<NonZeroI32>) -> Option<i32> {
     Some(code?.get().wrapping_neg())
 }
 
@@ -202,8 +202,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_number_is_a_refusal() {
-        assert_eq!(refusal(None), None);
-        assert_eq!(refusal(NonZeroI32::new(-libc::EEXIST)), Some(libc::EEXIST));
+    fn only_a_nonzero_code_is_an_error() {
+        assert_eq!(ack_errno(None), None);
+        assert_eq!(ack_errno(NonZeroI32::new(-libc::EEXIST)), Some(libc::EEXIST));
     }
 }

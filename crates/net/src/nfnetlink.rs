@@ -3,7 +3,7 @@
 
 use crate::{
     error::{Error, Result},
-    plain::{NESTED, NLM_F_ACK, NLM_F_DUMP, NLMSG_ERROR, PlainSocket, attribute, attributes, nested},
+    plain::{NESTED, NLM_F_ACK, NLM_F_DUMP, NLMSG_ERROR, RawSocket, attribute, attributes, nested},
 };
 use rtnetlink::sys::protocols::NETLINK_NETFILTER;
 use std::{collections::BTreeMap, io, net::SocketAddrV4};
@@ -26,18 +26,18 @@ const CTA_FILTER_ORIG_FLAGS: u16 = 1;
 /// The protocol counts (`CTA_FILTER_F_CTA_PROTO_NUM` in the kernel's `nf_internals.h`).
 const PROTOCOL: u32 = 1 << 3;
 /// Bit of the status of a flow that was answered (`IPS_SEEN_REPLY`).
-const ANSWERED: u32 = 1 << 1;
+const IPS_SEEN_REPLY: u32 = 1 << 1;
 const UDP: u8 = 17;
 /// More flows than this are left to end by themselves.
 const FLOWS_MAX: usize = 65_536;
 
 /// A netfilter netlink socket in the namespace in which it was opened.
-pub struct Netfilter(PlainSocket);
+pub struct Netfilter(RawSocket);
 
 impl Netfilter {
     /// Opens a socket in the calling thread's network namespace.
     pub fn open() -> Result<Self> {
-        PlainSocket::open(NETLINK_NETFILTER).map(Self).map_err(|e| Error::kernel("open a netfilter socket", e))
+        RawSocket::open(NETLINK_NETFILTER).map(Self).map_err(|e| Error::kernel("open a netfilter socket", e))
     }
 
     /// Number of the namespace's rule generation: it grows with every transaction of anybody.
@@ -55,7 +55,7 @@ impl Netfilter {
     }
 
     /// The number that the kernel gave to a table of the family `inet`; none if there is no such table.
-    pub fn table(&mut self, name: &str) -> Result<Option<u64>> {
+    pub fn table_handle(&mut self, name: &str) -> Result<Option<u64>> {
         let failed = |e| Error::kernel("look for our rules", e);
         let name = attribute(NFTA_TABLE_NAME, &[name.as_bytes(), &[0]].concat());
         self.0.send(NFT_MSG_GETTABLE, 0, [INET, 0, 0, 0], &name).map_err(failed)?;
@@ -67,15 +67,15 @@ impl Netfilter {
 
     /// Forgets UDP flows to these ports that go elsewhere than where the ports lead now, so that their next packet is led there. Says
     /// how many.
-    pub fn forget_strays(&mut self, ports: &UdpLeads) -> Result<usize> {
+    pub fn delete_stale_flows(&mut self, ports: &UdpTargets) -> Result<usize> {
         if ports.is_empty() {
             return Ok(0);
         }
         let failed = |e| Error::kernel("forget flows that lead nowhere", e);
         // A kernel that cannot filter (before 5.8) tells all.
-        let flows = self.flows(&only_udp()).or_else(|_| self.flows(&[])).map_err(failed)?;
+        let flows = self.flows(&udp_filter()).or_else(|_| self.flows(&[])).map_err(failed)?;
         let mut count = 0;
-        for body in flows.iter().filter(|body| Flow::read(body).is_some_and(|flow| flow.is_stray(ports))) {
+        for body in flows.iter().filter(|body| Flow::read(body).is_some_and(|flow| flow.is_stale(ports))) {
             let Some((_, own)) = attributes(body).find(|(kind, _)| *kind == CTA_TUPLE_ORIG) else { continue };
             self.send(CT_DELETE, NLM_F_ACK, &attribute(CTA_TUPLE_ORIG | NESTED, own)).map_err(failed)?;
             // Gone by itself in between is fine.
@@ -87,7 +87,7 @@ impl Netfilter {
 
     fn flows(&mut self, filter: &[u8]) -> io::Result<Vec<Vec<u8>>> {
         self.send(CT_GET, NLM_F_DUMP, filter)?;
-        self.0.list(FLOWS_MAX)
+        self.0.receive_dump(FLOWS_MAX)
     }
 
     fn send(&mut self, kind: u16, flags: u16, attributes: &[u8]) -> io::Result<()> {
@@ -96,10 +96,10 @@ impl Netfilter {
 }
 
 /// Where UDP ports lead: those of a virtual address, and those of the server.
-pub type UdpLeads = BTreeMap<(Option<std::net::Ipv4Addr>, u16), Vec<SocketAddrV4>>;
+pub type UdpTargets = BTreeMap<(Option<std::net::Ipv4Addr>, u16), Vec<SocketAddrV4>>;
 
 /// A filter for flows of UDP: `CTA_TUPLE_PROTO` with `CTA_PROTO_NUM`.
-fn only_udp() -> Vec<u8> {
+fn udp_filter() -> Vec<u8> {
     let protocol = attribute(2 | NESTED, &attribute(1, &[UDP]));
     let flags = attribute(CTA_FILTER_ORIG_FLAGS, &PROTOCOL.to_ne_bytes());
     [attribute(CTA_TUPLE_ORIG | NESTED, &protocol), attribute(CTA_FILTER | NESTED, &flags)].concat()
@@ -111,7 +111,7 @@ struct Flow {
     /// Where its packets are sent.
     to: SocketAddrV4,
     /// Who is to answer them.
-    led_to: SocketAddrV4,
+    translated_to: SocketAddrV4,
     /// Somebody has.
     answered: bool,
 }
@@ -120,18 +120,19 @@ impl Flow {
     fn read(body: &[u8]) -> Option<Self> {
         let find = |wanted: u16| attributes(body).find(|(kind, _)| *kind == wanted).map(|(_, value)| value);
         let status = u32::from_be_bytes(find(CTA_STATUS)?.try_into().ok()?);
-        let (to, led_to) = (end(find(CTA_TUPLE_ORIG)?, Side::To)?, end(find(CTA_TUPLE_REPLY)?, Side::From)?);
-        Some(Self { to, led_to, answered: status & ANSWERED != 0 })
+        let (to, translated_to) =
+            (tuple_endpoint(find(CTA_TUPLE_ORIG)?, Side::To)?, tuple_endpoint(find(CTA_TUPLE_REPLY)?, Side::From)?);
+        Some(Self { to, translated_to, answered: status & IPS_SEEN_REPLY != 0 })
     }
 
     /// Whether it goes elsewhere than where its port leads: to a pod that is not behind it, or still to the server itself, where nobody
     /// answers. What is answered without being led anywhere is somebody else's.
-    fn is_stray(&self, ports: &UdpLeads) -> bool {
+    fn is_stale(&self, ports: &UdpTargets) -> bool {
         let Some(targets) = ports.get(&(Some(*self.to.ip()), self.to.port())).or_else(|| ports.get(&(None, self.to.port())))
         else {
             return false;
         };
-        if self.led_to == self.to { !self.answered && !targets.is_empty() } else { !targets.contains(&self.led_to) }
+        if self.translated_to == self.to { !self.answered && !targets.is_empty() } else { !targets.contains(&self.translated_to) }
     }
 }
 
@@ -143,7 +144,7 @@ enum Side {
 }
 
 /// Address (`CTA_TUPLE_IP`) and port (`CTA_TUPLE_PROTO`, if it is of UDP) of one end.
-fn end(tuple: &[u8], side: Side) -> Option<SocketAddrV4> {
+fn tuple_endpoint(tuple: &[u8], side: Side) -> Option<SocketAddrV4> {
     let find = |outer: u16, inner: u16| {
         let (_, group) = nested(tuple).find(|(kind, _)| *kind == outer)?;
         nested(group).find(|(kind, _)| *kind == inner).map(|(_, value)| value)
@@ -167,7 +168,7 @@ mod tests {
 
     fn flow(to: &str, led_to: &str, answered: bool) -> Flow {
         let client = "192.0.2.9:4000";
-        let status = if answered { ANSWERED | 8 } else { 8 };
+        let status = if answered { IPS_SEEN_REPLY | 8 } else { 8 };
         let parts = [
             attribute(CTA_TUPLE_ORIG | NESTED, &tuple(client, to, UDP)),
             attribute(CTA_TUPLE_REPLY | NESTED, &tuple(led_to, client, UDP)),
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn flows_that_go_elsewhere_than_their_port_are_strays() {
+    fn flows_to_outdated_backends_are_stale() {
         let ports = [
             ((None, 53), vec!["10.88.1.5:53".parse().unwrap()]),
             ((None, 54), vec![]),
@@ -194,9 +195,9 @@ mod tests {
             ("10.0.0.1:55", "10.88.1.6:53", true, false),
             ("10.88.0.9:55", "10.88.1.6:53", true, true),
         ] {
-            assert_eq!(flow(to, led_to, answered).is_stray(&ports), stray, "{to} to {led_to}");
+            assert_eq!(flow(to, led_to, answered).is_stale(&ports), stray, "{to} to {led_to}");
         }
-        assert_eq!(end(&tuple("1.2.3.4:5", "1.2.3.4:6", 6), Side::To), None, "of TCP");
+        assert_eq!(tuple_endpoint(&tuple("1.2.3.4:5", "1.2.3.4:6", 6), Side::To), None, "of TCP");
         assert_eq!(Flow::read(&[9, 0, 1]), None);
     }
 }

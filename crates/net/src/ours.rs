@@ -16,9 +16,9 @@ pub const fn mark(number: u16) -> u32 {
 }
 
 /// The server's ends of links to builds begin so.
-pub const WAY_PREFIX: &str = "rb";
+pub const BUILD_PREFIX: &str = "rb";
 /// Addresses of all of them: link-local (RFC 3927), so that they are nobody's elsewhere.
-pub const WAY_RANGE: &str = "169.254.192.0/20";
+pub const BUILD_RANGE: &str = "169.254.192.0/20";
 
 /// Link address of whoever has this address on the bridge: the bridge itself, whose own would change as pods come and go, so that pods
 /// would send to the old one for a while; and pods, so that rules know beforehand who may say what.

@@ -15,7 +15,7 @@ use std::{
 /// The main routing table (`RT_TABLE_MAIN`).
 pub const MAIN_TABLE: u32 = 254;
 /// Bytes of the longest IPv4 packet (RFC 791), the outer one of a tunnel included.
-pub const LONGEST: u32 = 65_535;
+pub const MAX_PACKET_BYTES: u32 = 65_535;
 /// Leads to containers on other servers by these themselves.
 pub const DIRECT_TABLE: u32 = 9_999;
 /// Table 10000 + n leads back through server n.
@@ -85,14 +85,14 @@ impl Paths {
     /// What an overlay needs; without one, nothing. `range` are all containers.
     pub fn wanted(overlay: Option<&Overlay>, range: Ipv4Net) -> Self {
         let Some(overlay) = overlay.filter(|overlay| !overlay.remotes.is_empty()) else { return Self::default() };
-        let mut paths = Self { policies: BTreeSet::from([skip(), end()]), ..Self::default() };
+        let mut paths = Self { policies: BTreeSet::from([skip_rule(), end_rule()]), ..Self::default() };
         if matches!(overlay.kind, NetworkType::Routed | NetworkType::Bgp) {
-            paths.policies.insert(direct(range));
+            paths.policies.insert(direct_rule(range));
         }
         for remote in &overlay.remotes {
             let table = RETURN_TABLES + u32::from(remote.number);
             paths.neighbours.insert((remote.address, remote.mac));
-            paths.forwarding.insert((remote.mac, overlay.end(remote)));
+            paths.forwarding.insert((remote.mac, overlay.destination(remote)));
             paths.routes.insert(Path { table: MAIN_TABLE, to: remote.subnet.trunc(), via: remote.address });
             paths.routes.insert(Path { table, to: Ipv4Net::default(), via: remote.address });
             paths.policies.insert(Policy {
@@ -108,13 +108,13 @@ impl Paths {
 }
 
 /// What containers send each other needs no tunnel. All else does: where a client's packets came in would not be known otherwise.
-fn direct(range: Ipv4Net) -> Policy {
+fn direct_rule(range: Ipv4Net) -> Policy {
     let action = PolicyAction::Table(DIRECT_TABLE);
     Policy { priority: PRIORITY_DIRECT, from: Some(range.trunc()), mark: None, invert: false, action }
 }
 
 /// Packets without a mark of ours pass over the rules of all the servers at once, however many there are.
-const fn skip() -> Policy {
+const fn skip_rule() -> Policy {
     Policy {
         priority: PRIORITY_SKIP,
         from: None,
@@ -125,7 +125,7 @@ const fn skip() -> Policy {
 }
 
 /// Where they go on.
-const fn end() -> Policy {
+const fn end_rule() -> Policy {
     Policy { priority: PRIORITY_END, from: None, mark: None, invert: false, action: PolicyAction::Nop }
 }
 
@@ -146,13 +146,13 @@ pub fn difference<T: Ord + Copy>(seen: &BTreeSet<T>, wanted: &BTreeSet<T>) -> Di
 /// Longest packet that passes an encrypted link, where `outer` bytes pass between the servers.
 pub fn encrypted_mtu(outer: u32, mut others: impl Iterator<Item = IpAddr>) -> u32 {
     let overhead = if others.any(|other| other.is_ipv6()) { OVERHEAD_V6 } else { OVERHEAD_V4 };
-    outer.min(LONGEST).saturating_sub(overhead)
+    outer.min(MAX_PACKET_BYTES).saturating_sub(overhead)
 }
 
 /// MTU of a device whose packets travel in VXLAN over an underlay with `underlay` bytes.
 pub fn tunnel_mtu(underlay: u32, local: IpAddr) -> u32 {
     let overhead = if local.is_ipv4() { api::dataplane::VXLAN_OVERHEAD_V4 } else { api::dataplane::VXLAN_OVERHEAD_V6 };
-    underlay.min(LONGEST).saturating_sub(overhead)
+    underlay.min(MAX_PACKET_BYTES).saturating_sub(overhead)
 }
 
 /// `rp_filter` for bridge and tunnel, given `net.ipv4.conf.all.rp_filter`. The kernel takes the greater of the two. Clients'
@@ -289,7 +289,7 @@ mod tests {
         let kind = |kind| Paths::wanted(Some(&Overlay { kind, ..overlay(vec![remote(2)]) }), range());
         let plain = kind(NetworkType::Vxlan);
         let routed = kind(NetworkType::Routed);
-        assert_eq!(routed.policies.difference(&plain.policies).collect::<Vec<_>>(), [&direct(range())]);
+        assert_eq!(routed.policies.difference(&plain.policies).collect::<Vec<_>>(), [&direct_rule(range())]);
         assert_eq!(routed.routes, plain.routes, "for clients outside");
         let forwarding = kind(NetworkType::Wireguard).forwarding;
         assert_eq!(forwarding.into_iter().collect::<Vec<_>>(), [(tunnel_mac(2), IpAddr::from([198, 18, 0, 2]))]);

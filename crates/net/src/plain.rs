@@ -26,24 +26,24 @@ const HEADER: usize = 16;
 /// What follows the header, by protocol: `struct nfgenmsg` or `struct genlmsghdr`.
 pub const SECOND_HEADER: usize = 4;
 /// As for route netlink: a datagram of the kernel is never longer.
-const BUFFER: usize = 64 * 1024;
+const BUFFER_BYTES: usize = 64 * 1024;
 /// The kernel answers before `send` returns, except in dumps; more than this is a fault.
-const ANSWER_SECONDS: i64 = 10;
+const RECEIVE_TIMEOUT_SECS: i64 = 10;
 
 /// A netlink socket in the namespace in which it was opened.
-pub struct PlainSocket {
+pub struct RawSocket {
     socket: Socket,
     sequence: u32,
 }
 
-impl PlainSocket {
+impl RawSocket {
     /// Opens a socket of a protocol in the calling thread's network namespace.
     pub fn open(protocol: isize) -> io::Result<Self> {
         let mut socket = Socket::new(protocol)?;
         socket.bind_auto()?;
         // SAFETY: the descriptor belongs to `socket`, which outlives this borrow.
         let fd = unsafe { BorrowedFd::borrow_raw(socket.as_raw_fd()) };
-        setsockopt(&fd, sockopt::ReceiveTimeout, &TimeVal::seconds(ANSWER_SECONDS))?;
+        setsockopt(&fd, sockopt::ReceiveTimeout, &TimeVal::seconds(RECEIVE_TIMEOUT_SECS))?;
         Ok(Self { socket, sequence: 0 })
     }
 
@@ -63,7 +63,7 @@ impl PlainSocket {
 
     /// One datagram's messages: type and what follows the header. Answers to older requests are left out.
     pub fn receive(&mut self) -> io::Result<Vec<(u16, Vec<u8>)>> {
-        let mut buffer = Vec::with_capacity(BUFFER);
+        let mut buffer = Vec::with_capacity(BUFFER_BYTES);
         self.socket.recv(&mut buffer, 0)?;
         let (mut rest, mut messages) = (&buffer[..], Vec::new());
         while let Some((length, kind, sequence)) = header(rest) {
@@ -76,14 +76,14 @@ impl PlainSocket {
     }
 
     /// All that a list has, `most` at most. The rest of a longer one is read and left out.
-    pub fn list(&mut self, most: usize) -> io::Result<Vec<Vec<u8>>> {
+    pub fn receive_dump(&mut self, limit: usize) -> io::Result<Vec<Vec<u8>>> {
         let mut found = Vec::new();
         loop {
             for (kind, body) in self.receive()? {
                 match kind {
                     NLMSG_DONE => return Ok(found),
-                    NLMSG_ERROR => return Err(error_of(&body)),
-                    _ if found.len() < most => found.push(body),
+                    NLMSG_ERROR => return Err(parse_error(&body)),
+                    _ if found.len() < limit => found.push(body),
                     _ => {}
                 }
             }
@@ -99,7 +99,7 @@ fn header(bytes: &[u8]) -> Option<(usize, u16, u32)> {
 }
 
 /// What an answer of the kind [`NLMSG_ERROR`] says.
-pub fn error_of(body: &[u8]) -> io::Error {
+pub fn parse_error(body: &[u8]) -> io::Error {
     let code = body.get(..4).and_then(|code| code.try_into().ok()).map_or(0, i32::from_ne_bytes);
     io::Error::from_raw_os_error(code.saturating_abs())
 }

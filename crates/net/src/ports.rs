@@ -5,9 +5,9 @@
 
 use crate::{
     error::{Error, Result},
-    listeners::Known,
+    listeners::ListenerCache,
 };
-use api::{dataplane::own_port, report::HeldPort, spec::Protocol};
+use api::{dataplane::reserved_port_purpose, report::HeldPort, spec::Protocol};
 use base::sync::IgnorePoison as _;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, bind, socket};
 use std::{
@@ -20,38 +20,38 @@ use std::{
 /// its way.
 const DNS: u16 = 53;
 /// Who has a port of ours.
-const OURS: &str = "roost";
+const OWN_PROGRAM: &str = "roost";
 
 /// The ports of the server that this process is on. Call from threads of its network namespace.
 #[derive(Default)]
 pub struct ServerPorts {
-    kept: Mutex<BTreeMap<(u16, Protocol), OwnedFd>>,
-    known: Mutex<Known>,
+    reserved: Mutex<BTreeMap<(u16, Protocol), OwnedFd>>,
+    listeners: Mutex<ListenerCache>,
 }
 
 impl driver::Ports for ServerPorts {
-    fn keep(&self, wanted: &BTreeSet<(u16, Protocol)>) -> Vec<HeldPort> {
-        let mut kept = self.kept.lock().ignore_poison();
+    fn reserve(&self, wanted: &BTreeSet<(u16, Protocol)>) -> Vec<HeldPort> {
+        let mut kept = self.reserved.lock().ignore_poison();
         kept.retain(|port, _| wanted.contains(port));
         let (own, others): (BTreeSet<_>, BTreeSet<_>) = wanted
             .iter()
             .filter(|port| !kept.contains_key(port))
-            .partition(|(port, protocol)| own_port(*port, *protocol).is_some());
+            .partition(|(port, protocol)| reserved_port_purpose(*port, *protocol).is_some());
         let mut open = BTreeSet::new();
         for (port, protocol) in others {
-            match take(port, protocol) {
+            match reserve_port(port, protocol) {
                 Ok(socket) => drop(kept.insert((port, protocol), socket)),
                 Err(_) => drop(open.insert((port, protocol))),
             }
         }
-        let ours = own.into_iter().map(|(port, protocol)| HeldPort { port, protocol, program: OURS.to_owned() });
+        let ours = own.into_iter().map(|(port, protocol)| HeldPort { port, protocol, program: OWN_PROGRAM.to_owned() });
         // One that cannot be bound may just as well be the local end of some connection, which is in nobody's way.
         let theirs = if open.is_empty() { Vec::new() } else { self.held() };
         ours.chain(theirs.into_iter().filter(|held| open.contains(&(held.port, held.protocol)))).collect()
     }
 
     fn held(&self) -> Vec<HeldPort> {
-        self.known.lock().ignore_poison().held()
+        self.listeners.lock().ignore_poison().held()
     }
 
     fn connections(&self, pid: u32) -> u32 {
@@ -59,7 +59,7 @@ impl driver::Ports for ServerPorts {
     }
 }
 
-fn take(port: u16, protocol: Protocol) -> Result<OwnedFd> {
+fn reserve_port(port: u16, protocol: Protocol) -> Result<OwnedFd> {
     let failed = |source: nix::Error| Error::kernel(format!("keep port {port}"), source);
     if port == DNS {
         return Err(failed(nix::Error::EADDRINUSE));

@@ -9,7 +9,7 @@ use crate::{
     error::{Error, Result},
     namespace,
 };
-use api::reach::{Attempt, Outcome, Trial};
+use api::reach::{ConnectivityProbe, Outcome, ProbeKind};
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, getsockopt, socket, sockopt};
 use std::{
     io::{self, ErrorKind},
@@ -18,35 +18,35 @@ use std::{
 };
 
 /// An answer within one data centre takes a millisecond, around the world a third of a second.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A lost packet is no broken link.
-const TRIES: u16 = 2;
+const PING_ATTEMPTS: u16 = 2;
 /// Bytes of an IPv4 header without options, and of an ICMP header (RFC 791, RFC 792).
-const HEADERS: usize = 20 + 8;
+const HEADER_BYTES: usize = 20 + 8;
 /// Bytes of a short ping's text, as ping(8) has them.
-const SHORT: usize = 56;
+const DEFAULT_PAYLOAD_BYTES: usize = 56;
 /// ICMP types of an echo and its answer.
-const ECHO: u8 = 8;
-const ANSWER: u8 = 0;
+const ECHO_REQUEST: u8 = 8;
+const ECHO_REPLY: u8 = 0;
 
 impl driver::Reach for KernelNetwork {
-    fn attempt(&self, attempt: &Attempt) -> Outcome {
+    fn attempt(&self, attempt: &ConnectivityProbe) -> Outcome {
         let tried = match attempt.from {
-            None => carry_out(&attempt.what),
+            None => run_probe(&attempt.what),
             Some(id) => namespace::open(&self.pods().path(id))
                 .and_then(|file| file.ok_or(Error::NoPod(id)))
-                .and_then(|file| namespace::inside(&file, || carry_out(&attempt.what))),
+                .and_then(|file| namespace::run_inside(&file, || run_probe(&attempt.what))),
         };
         tried.unwrap_or_else(|error| Outcome::Refused(error.to_string()))
     }
 }
 
-fn carry_out(trial: &Trial) -> Result<Outcome> {
+fn run_probe(trial: &ProbeKind) -> Result<Outcome> {
     let done = match trial {
-        Trial::Ping { to, whole } => ping(*to, *whole),
-        Trial::Connect(to) => connect(*to),
-        Trial::Neighbour(address) => neighbour::ask(*address),
-        Trial::Resolve { at, name } => resolve(*at, name),
+        ProbeKind::Ping { to, whole } => ping(*to, *whole),
+        ProbeKind::Connect(to) => connect(*to),
+        ProbeKind::Neighbour(address) => neighbour::check_address(*address),
+        ProbeKind::Resolve { at, name } => resolve(*at, name),
     };
     match done {
         Ok(outcome) => Ok(outcome),
@@ -58,7 +58,7 @@ fn carry_out(trial: &Trial) -> Result<Outcome> {
 }
 
 fn connect(to: SocketAddrV4) -> io::Result<Outcome> {
-    match TcpStream::connect_timeout(&to.into(), PATIENCE) {
+    match TcpStream::connect_timeout(&to.into(), PROBE_TIMEOUT) {
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
             Ok(Outcome::Refused(format!("nothing listens on port {}", to.port())))
         }
@@ -71,16 +71,16 @@ fn ping(to: Ipv4Addr, whole: bool) -> io::Result<Outcome> {
     let length = {
         let socket = UdpSocket::from(raw.try_clone()?);
         socket.connect((to, 0))?;
-        let way = getsockopt(&raw, sockopt::IpMtu)?;
-        if whole { usize::try_from(way).unwrap_or_default().saturating_sub(HEADERS) } else { SHORT }
+        let path_mtu = getsockopt(&raw, sockopt::IpMtu)?;
+        if whole { usize::try_from(path_mtu).unwrap_or_default().saturating_sub(HEADER_BYTES) } else { DEFAULT_PAYLOAD_BYTES }
     };
     let socket = UdpSocket::from(raw);
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(PROBE_TIMEOUT))?;
     let id = base::env::random_bytes::<2>();
-    for number in 1..=TRIES {
+    for number in 1..=PING_ATTEMPTS {
         socket.send(&echo(id, number, length))?;
-        match answer(&socket, id) {
-            Err(error) if number < TRIES && error.kind() == ErrorKind::WouldBlock => {}
+        match wait_for_reply(&socket, id) {
+            Err(error) if number < PING_ATTEMPTS && error.kind() == ErrorKind::WouldBlock => {}
             other => return other.map(|()| Outcome::Fine),
         }
     }
@@ -88,20 +88,20 @@ fn ping(to: Ipv4Addr, whole: bool) -> io::Result<Outcome> {
 }
 
 /// Waits for an answer to one of ours: the socket hears others' too.
-fn answer(socket: &UdpSocket, id: [u8; 2]) -> io::Result<()> {
+fn wait_for_reply(socket: &UdpSocket, id: [u8; 2]) -> io::Result<()> {
     let mut packet = [0; 64];
     loop {
         let length = socket.recv(&mut packet)?;
         let header = usize::from(packet[0] & 0x0f) * 4;
         let message = packet.get(header..length.min(packet.len())).unwrap_or_default();
-        if message.first() == Some(&ANSWER) && message.get(4..6) == Some(&id) {
+        if message.first() == Some(&ECHO_REPLY) && message.get(4..6) == Some(&id) {
             return Ok(());
         }
     }
 }
 
 fn echo(id: [u8; 2], number: u16, length: usize) -> Vec<u8> {
-    let mut message = vec![ECHO, 0, 0, 0, id[0], id[1], 0, 0];
+    let mut message = vec![ECHO_REQUEST, 0, 0, 0, id[0], id[1], 0, 0];
     message[6..8].copy_from_slice(&number.to_be_bytes());
     message.resize(8 + length, 0);
     let sum = checksum(&message);
@@ -130,7 +130,7 @@ fn resolve(at: Ipv4Addr, name: &str) -> io::Result<Outcome> {
     question.extend([0, 0, 1, 0, 1]);
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     socket.connect((at, 53))?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(PROBE_TIMEOUT))?;
     socket.send(&question)?;
     let mut reply = [0; 512];
     let length = socket.recv(&mut reply)?;
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_echo_is_whole_when_its_sum_is_nothing() {
+    fn an_echo_request_has_a_valid_checksum() {
         for length in [0, 1, 56, 1422] {
             let message = echo([1, 2], 3, length);
             assert_eq!((message.len(), checksum(&message)), (8 + length, [0, 0]), "{length}");

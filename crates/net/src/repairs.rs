@@ -4,7 +4,7 @@ use crate::{
     error::{Error, Result},
     kernel::{
         observe::Link,
-        order::{Change, address_request, link_request, new_link, switch_on},
+        order::{Change, address_request, link_request, new_link, set_up_flag},
     },
     netlink::{Netlink, Request},
     ours::address_mac,
@@ -22,7 +22,7 @@ use std::{
 };
 
 /// Ethernet's usual MTU (RFC 894), assumed while the server has no way to anywhere.
-pub const USUAL_MTU: u32 = 1500;
+pub const DEFAULT_MTU: u32 = 1500;
 
 /// Makes a bridge, or puts right what differs.
 pub fn ensure_bridge(netlink: &Netlink, bridge: &Bridge, mtu: u32) -> Result<usize> {
@@ -57,7 +57,7 @@ pub fn link_repairs(link: &Link, mac: [u8; 6], mtu: u32) -> (Vec<Request>, usize
     let mut requests = Vec::new();
     if !link.up {
         requests.push(without_ipv6(&link.name, link.index));
-        switch_on(&mut message);
+        set_up_flag(&mut message);
     }
     if !link.up || !message.attributes.is_empty() {
         requests.push(link_request(format!("set link {}", link.name), message, 0));
@@ -74,7 +74,7 @@ pub fn without_ipv6(name: &str, index: u32) -> Request {
     message.attributes.push(LinkAttribute::AfSpecUnspec(vec![AfSpecUnspec::Inet6(vec![mode])]));
     // A kernel without IPv6 does not know the family.
     Request {
-        forgiven: &[libc::EAFNOSUPPORT, libc::EINVAL, libc::EOPNOTSUPP],
+        ignored_errnos: &[libc::EAFNOSUPPORT, libc::EINVAL, libc::EOPNOTSUPP],
         ..link_request(format!("set link {name}"), message, 0)
     }
 }

@@ -20,10 +20,10 @@ mod udp_flows;
 
 pub use bridge::CLEAR as CLEAR_BRIDGE;
 
-use crate::ours::{MARK_BASE, MARK_MASK, WAY_PREFIX, WAY_RANGE, mark};
+use crate::ours::{BUILD_PREFIX, BUILD_RANGE, MARK_BASE, MARK_MASK, mark};
 use api::{
     assignment::{Backend, Route},
-    dataplane::{Crossing, Dataplane, TUNNEL},
+    dataplane::{CrossNetworkRule, Dataplane, TUNNEL},
     noun::NetworkType,
     spec::{Protocol, Spread},
 };
@@ -36,7 +36,7 @@ use std::{
 };
 
 /// Where each published port leads.
-type Routes = BTreeMap<Published, Lead>;
+type Routes = BTreeMap<Published, PortForward>;
 
 /// A published port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +49,7 @@ struct Published {
 
 impl Published {
     /// Names of the map of those that lead somewhere, and of the set of those that are refused.
-    const fn places(self) -> [&'static str; 2] {
+    const fn map_and_set(self) -> [&'static str; 2] {
         if self.vip.is_some() { ["vips", "vacant"] } else { ["routes", "refused"] }
     }
 
@@ -68,7 +68,7 @@ impl Published {
 
 /// Where a published port leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Lead {
+struct PortForward {
     /// Only from this address of the server.
     address: Option<Ipv4Addr>,
     spread: Spread,
@@ -78,7 +78,7 @@ struct Lead {
 /// Everything the table is made from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ruleset {
-    fixed: Fixed,
+    fixed: TableConfig,
     /// Underlay addresses of other servers.
     peers: BTreeSet<Ipv4Addr>,
     peers6: BTreeSet<IpAddr>,
@@ -96,7 +96,7 @@ pub struct Ruleset {
     /// Whole ranges of those to which routers outside lead.
     open: BTreeSet<Ipv4Net>,
     /// Who connects to whom between them.
-    crossings: BTreeSet<Crossing>,
+    crossings: BTreeSet<CrossNetworkRule>,
     /// IPv6 subnets of networks, by their IPv4 ranges.
     ipv6: BTreeMap<Ipv4Net, api::ipv6::Prefix>,
     fences: fences::Fences,
@@ -104,7 +104,7 @@ pub struct Ruleset {
 
 /// What changes only when the server's own place in the cluster does.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Fixed {
+struct TableConfig {
     bridge: String,
     tunnel: String,
     tunnel_port: u16,
@@ -123,7 +123,7 @@ struct Fixed {
     /// A network here is on a physical LAN.
     lan: bool,
     /// Number of the cluster's network, where its tunnel goes by encrypted links.
-    carried: Option<u32>,
+    encrypted_vni: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -146,7 +146,7 @@ impl Ruleset {
     pub fn new(dataplane: &Dataplane, control_ports: &[u16]) -> Self {
         let overlay = dataplane.overlay.as_ref();
         let remotes = overlay.map(|overlay| &overlay.remotes[..]).unwrap_or_default();
-        let fixed = Fixed {
+        let fixed = TableConfig {
             bridge: dataplane.bridge.name.clone(),
             tunnel: overlay.map_or_else(|| TUNNEL.to_owned(), |overlay| overlay.name.clone()),
             tunnel_port: overlay.map_or(api::dataplane::VXLAN_PORT, |overlay| overlay.port),
@@ -159,7 +159,7 @@ impl Ruleset {
             open: dataplane.speaker.as_ref().is_some_and(|speaker| !speaker.routers.is_empty()),
             ipv6: dataplane.prefixes().next().is_some(),
             lan: dataplane.segments.iter().any(|segment| segment.lan().is_some()),
-            carried: overlay.filter(|overlay| overlay.kind == NetworkType::Wireguard).map(|overlay| overlay.vni),
+            encrypted_vni: overlay.filter(|overlay| overlay.kind == NetworkType::Wireguard).map(|overlay| overlay.vni),
         };
         let v4 = |address: IpAddr| match address {
             IpAddr::V4(address) => Some(address),
@@ -177,8 +177,8 @@ impl Ruleset {
                 .filter(|route| route.count == 1)
                 .map(|route| {
                     let protocol = if route.protocol == Protocol::Udp { Proto::Udp } else { Proto::Tcp };
-                    let lead = Lead { address: route.address, spread: route.spread, targets: route.targets.clone() };
-                    (Published { protocol, port: route.port, vip: route.vip }, lead)
+                    let forward = PortForward { address: route.address, spread: route.spread, targets: route.targets.clone() };
+                    (Published { protocol, port: route.port, vip: route.vip }, forward)
                 })
                 .collect(),
             ranges: dataplane.routes.iter().filter(|route| route.count > 1).cloned().collect(),
@@ -216,7 +216,7 @@ impl Ruleset {
     }
 
     /// Whether the server's own place in the cluster is another.
-    pub fn is_elsewhere(&self, other: &Self) -> bool {
+    pub fn needs_rebuild(&self, other: &Self) -> bool {
         self.fixed != other.fixed
     }
 }
@@ -229,8 +229,8 @@ pub fn render_whole(rules: &Ruleset) -> String {
     for (set, elements) in elements(rules) {
         change_set(&mut out, set, &BTreeSet::new(), &elements);
     }
-    for (published, lead) in &rules.routes {
-        change_route(&mut out, *published, None, Some(lead));
+    for (published, forward) in &rules.routes {
+        change_route(&mut out, *published, None, Some(forward));
     }
     out + &ranges::changes(&[], &rules.ranges)
 }
@@ -281,15 +281,15 @@ fn change_set(out: &mut String, set: &str, old: &BTreeSet<String>, new: &BTreeSe
 }
 
 /// A route's state in the table: not there, refused (no targets), or a chain of its own that the map leads to.
-fn change_route(out: &mut String, published: Published, old: Option<&Lead>, new: Option<&Lead>) {
+fn change_route(out: &mut String, published: Published, old: Option<&PortForward>, new: Option<&PortForward>) {
     if old == new {
         return;
     }
     let (protocol, key, chain) = (published.protocol.text(), published.key(), published.chain());
-    let [routes, vacant] = published.places();
+    let [routes, vacant] = published.map_and_set();
     let (refused, served) = (
-        |lead: Option<&Lead>| lead.is_some_and(|lead| lead.targets.is_empty()),
-        |lead: Option<&Lead>| lead.is_some_and(|lead| !lead.targets.is_empty()),
+        |forward: Option<&PortForward>| forward.is_some_and(|forward| forward.targets.is_empty()),
+        |forward: Option<&PortForward>| forward.is_some_and(|forward| !forward.targets.is_empty()),
     );
     let mut line = |text: String| out.push_str(&(text + "\n"));
     if refused(old) {
@@ -303,7 +303,7 @@ fn change_route(out: &mut String, published: Published, old: Option<&Lead>, new:
     } else if served(new) {
         line(format!("add chain inet roost {chain}"));
     }
-    if let Some(Lead { address, spread: how, targets }) = new.filter(|lead| !lead.targets.is_empty()) {
+    if let Some(PortForward { address, spread: how, targets }) = new.filter(|forward| !forward.targets.is_empty()) {
         let address = address.map(|address| format!("ip daddr {address} ")).unwrap_or_default();
         let mut lead = |to: String| line(format!("add rule inet roost {chain} {address}meta l4proto {protocol} {to}"));
         lead(spread(targets, *how));
@@ -324,11 +324,19 @@ fn change_route(out: &mut String, published: Published, old: Option<&Lead>, new:
 }
 
 /// The table without elements of sets and without routes.
-fn render_table(fixed: &Fixed) -> String {
+fn render_table(fixed: &TableConfig) -> String {
     let further = if fixed.further { fixed.segments() } else { String::new() };
-    let chains =
-        [fixed.entrance(), fixed.routing(), fixed.exit(), fixed.admission(), fixed.carried(), fixed.ipv6(), fixed.lan(), further]
-            .concat();
+    let chains = [
+        fixed.ingress_chains(),
+        fixed.dnat_chains(),
+        fixed.egress_chains(),
+        fixed.admission(),
+        fixed.encrypted_tunnel_chains(),
+        fixed.ipv6(),
+        fixed.lan(),
+        further,
+    ]
+    .concat();
     format!(
         "table inet roost {{
   map routes {{ type inet_proto . inet_service : verdict; }}
@@ -347,7 +355,7 @@ fn render_table(fixed: &Fixed) -> String {
 }
 
 /// The chains of the table, by what they are for.
-impl Fixed {
+impl TableConfig {
     /// Links between pods and servers.
     fn links(&self) -> String {
         format!("{{ \"{}\", \"{}\" }}", self.bridge, self.tunnel)
@@ -355,7 +363,7 @@ impl Fixed {
 
     /// `guard` drops what can only be forged. `remember` notes through which server a connection from outside came in, and marks answers so
     /// that policy routing sends them back that way.
-    fn entrance(&self) -> String {
+    fn ingress_chains(&self) -> String {
         let Self { bridge, tunnel, subnet, range, .. } = self;
         let links = self.links();
         let foreign6 = self.foreign6();
@@ -366,9 +374,9 @@ impl Fixed {
     iifname "{bridge}" ip saddr != {subnet} drop
     iifname {links} ip saddr 127.0.0.0/8 drop
     iifname {links} ip daddr 127.0.0.0/8 drop
-    iifname "{WAY_PREFIX}*" meta nfproto ipv6 drop
-    iifname "{WAY_PREFIX}*" ip saddr != {WAY_RANGE} drop
-    iifname "{WAY_PREFIX}*" ip daddr 127.0.0.0/8 drop
+    iifname "{BUILD_PREFIX}*" meta nfproto ipv6 drop
+    iifname "{BUILD_PREFIX}*" ip saddr != {BUILD_RANGE} drop
+    iifname "{BUILD_PREFIX}*" ip daddr 127.0.0.0/8 drop
   }}
   chain remember {{
     type filter hook prerouting priority mangle; policy accept;
@@ -381,7 +389,7 @@ impl Fixed {
 
     /// `arrive` and `depart` lead published ports to pods, but never questions to the bridge's own DNS server. A port of 127.0.0.1
     /// is closed to neighbours that send packets for that address.
-    fn routing(&self) -> String {
+    fn dnat_chains(&self) -> String {
         let to_routes = format!(
             "ip daddr {} meta l4proto {{ tcp, udp }} th dport 53 accept
     ip daddr . meta l4proto . th dport vmap @vips
@@ -407,7 +415,7 @@ impl Fixed {
     /// own pod when the way leads through us (it would not take a packet with its own address from outside); a pod's, and a build's, from
     /// the world. `forget` takes the mark off again before the tunnel wraps the packet, or the wrapped one would be routed into the tunnel
     /// too.
-    fn exit(&self) -> String {
+    fn egress_chains(&self) -> String {
         let Self { bridge, tunnel, subnet, range, .. } = self;
         let links = self.links();
         format!(
@@ -417,7 +425,7 @@ impl Fixed {
     oifname "{bridge}" ip saddr {subnet} ct status dnat masquerade
     oifname "{tunnel}" ct status dnat ip saddr . ip daddr @homes masquerade
     oifname != {links} ip saddr {subnet} ip daddr != {range} ip saddr . ip daddr != @crossed masquerade
-    oifname != "{WAY_PREFIX}*" ip saddr {WAY_RANGE} masquerade
+    oifname != "{BUILD_PREFIX}*" ip saddr {BUILD_RANGE} masquerade
   }}
   chain forget {{
     type filter hook postrouting priority mangle; policy accept;

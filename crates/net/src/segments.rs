@@ -7,14 +7,14 @@ use crate::{
     error::{Error, Result},
     kernel::{
         observe::{Link, Vxlan},
-        order::{forwarding_request, link_request, neighbour_request, new_link, remove_link_request, switch_on},
+        order::{forwarding_request, link_request, neighbour_request, new_link, remove_link_request, set_up_flag},
     },
     netlink::{Netlink, Request},
     ours::address_mac,
-    paths::{Forwarding, LONGEST, Neighbour, encrypted_mtu, tunnel_mtu},
-    repairs::{USUAL_MTU, changes, ensure_bridge, ensure_settings, link_repairs, without_ipv6},
+    paths::{Forwarding, MAX_PACKET_BYTES, Neighbour, encrypted_mtu, tunnel_mtu},
+    repairs::{DEFAULT_MTU, changes, ensure_bridge, ensure_settings, link_repairs, without_ipv6},
 };
-use api::dataplane::{Beyond, SEGMENT_PREFIX, SEGMENT_TUNNEL_PREFIX, Segment, VXLAN_PORT};
+use api::dataplane::{SEGMENT_PREFIX, SEGMENT_TUNNEL_PREFIX, Segment, Uplink, VXLAN_PORT};
 use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_EXCL},
     packet_route::{
@@ -28,7 +28,7 @@ use std::{
 };
 
 /// What is wanted of all further networks.
-pub struct Wanted<'a> {
+pub struct DesiredSegments<'a> {
     /// All of them.
     pub segments: &'a [Segment],
     /// Those that were looked at just now and found or made right. None: everything is to be looked at.
@@ -39,11 +39,11 @@ pub struct Wanted<'a> {
 
 /// Makes the bridges and tunnels of all further networks equal to the value, and removes those of others. Says how many changes that
 /// took. Where there are hundreds, one that comes or goes costs little more than itself.
-pub fn ensure(netlink: &Netlink, wanted: &Wanted<'_>) -> Result<usize> {
-    let Wanted { segments, known, underlay } = *wanted;
+pub fn ensure(netlink: &Netlink, wanted: &DesiredSegments<'_>) -> Result<usize> {
+    let DesiredSegments { segments, known, underlay } = *wanted;
     let mut count = remove_others(netlink, segments, known)?;
     let known: Option<BTreeMap<u32, &Segment>> = known.map(|all| all.iter().map(|one| (one.number, one)).collect());
-    let seen = if known.is_none() && !segments.is_empty() { Some(Seen::of(netlink)?) } else { None };
+    let seen = if known.is_none() && !segments.is_empty() { Some(KernelState::query(netlink)?) } else { None };
     for segment in segments {
         let mtu = mtu(segment, underlay);
         let is_right = match (&known, &seen) {
@@ -63,20 +63,20 @@ pub fn ensure(netlink: &Netlink, wanted: &Wanted<'_>) -> Result<usize> {
 
 fn repair(netlink: &Netlink, segment: &Segment, mtu: u32) -> Result<usize> {
     let count = ensure_bridge(netlink, &segment.bridge(), mtu)?;
-    let Beyond::Tunnel { local, remotes } = &segment.beyond else { return Ok(count) };
+    let Uplink::Tunnel { local, remotes } = &segment.beyond else { return Ok(count) };
     Ok(count + ensure_tunnel(netlink, segment, *local, mtu)? + ensure_remotes(netlink, &segment.tunnel(), remotes)?)
 }
 
 /// What the kernel has, asked for once for all of them.
-struct Seen {
+struct KernelState {
     links: BTreeMap<String, Link>,
     addresses: BTreeMap<u32, BTreeSet<(IpAddr, u8)>>,
     neighbours: BTreeMap<u32, BTreeSet<Neighbour>>,
     forwarding: BTreeMap<u32, BTreeSet<Forwarding>>,
 }
 
-impl Seen {
-    fn of(netlink: &Netlink) -> Result<Self> {
+impl KernelState {
+    fn query(netlink: &Netlink) -> Result<Self> {
         let mut addresses: BTreeMap<u32, BTreeSet<(IpAddr, u8)>> = BTreeMap::new();
         for (index, address, prefix) in netlink.addresses()?.into_iter().filter(|(_, address, _)| address.is_ipv4()) {
             addresses.entry(index).or_default().insert((address, prefix));
@@ -96,7 +96,7 @@ impl Seen {
         let addresses = BTreeSet::from([(IpAddr::V4(bridge.address), bridge.subnet.prefix_len())]);
         let is_right = |link: &Link, mac: [u8; 6]| link.up && link.mtu == mtu && link.mac == mac;
         let bridged = is_right(link, address_mac(bridge.address)) && self.addresses.get(&link.index) == Some(&addresses);
-        let Beyond::Tunnel { local, remotes } = &segment.beyond else { return bridged };
+        let Uplink::Tunnel { local, remotes } = &segment.beyond else { return bridged };
         let Some(tunnel) = self.links.get(&segment.tunnel()) else { return false };
         let (neighbours, forwarding) = entries(remotes);
         bridged
@@ -124,7 +124,7 @@ fn entries(remotes: &BTreeMap<Ipv4Addr, IpAddr>) -> (BTreeSet<Neighbour>, BTreeS
 }
 
 /// The number of the network that a link of ours belongs to.
-pub fn number_of(name: &str) -> Option<u32> {
+pub fn parse_network_number(name: &str) -> Option<u32> {
     let digits = name.strip_prefix(SEGMENT_PREFIX).or_else(|| name.strip_prefix(SEGMENT_TUNNEL_PREFIX))?;
     let number = u32::from_str_radix(digits, 16).ok()?;
     (format!("{number:x}") == digits).then_some(number)
@@ -132,7 +132,7 @@ pub fn number_of(name: &str) -> Option<u32> {
 
 /// Names of the bridges and tunnels of these segments.
 fn names(segments: &[Segment]) -> BTreeSet<String> {
-    let tunnels = segments.iter().filter(|segment| matches!(segment.beyond, Beyond::Tunnel { .. })).map(Segment::tunnel);
+    let tunnels = segments.iter().filter(|segment| matches!(segment.beyond, Uplink::Tunnel { .. })).map(Segment::tunnel);
     segments.iter().map(|segment| segment.bridge().name).chain(tunnels).collect()
 }
 
@@ -140,7 +140,7 @@ fn names(segments: &[Segment]) -> BTreeSet<String> {
 fn remove_others(netlink: &Netlink, segments: &[Segment], known: Option<&[Segment]>) -> Result<usize> {
     let there = match known {
         Some(known) => names(known),
-        None => netlink.links()?.into_iter().map(|link| link.name).filter(|name| number_of(name).is_some()).collect(),
+        None => netlink.links()?.into_iter().map(|link| link.name).filter(|name| parse_network_number(name).is_some()).collect(),
     };
     let requests: Vec<Request> = there.difference(&names(segments)).map(|name| remove_link_request(name)).collect();
     let count = requests.len();
@@ -150,11 +150,11 @@ fn remove_others(netlink: &Netlink, segments: &[Segment], known: Option<&[Segmen
 
 /// As long as packets may be on their way to other servers, unless somebody has said less.
 fn mtu(segment: &Segment, underlay: Option<&Link>) -> u32 {
-    let outer = underlay.map_or(USUAL_MTU, |link| link.mtu);
+    let outer = underlay.map_or(DEFAULT_MTU, |link| link.mtu);
     let most = match &segment.beyond {
-        Beyond::Tunnel { local, .. } => tunnel_mtu(outer, *local),
-        Beyond::Encrypted(others) => encrypted_mtu(outer, others.values().map(|other| other.address)),
-        Beyond::Routes(_) | Beyond::Announced(_) | Beyond::Lan(_) | Beyond::Nowhere => outer.min(LONGEST),
+        Uplink::Tunnel { local, .. } => tunnel_mtu(outer, *local),
+        Uplink::Encrypted(others) => encrypted_mtu(outer, others.values().map(|other| other.address)),
+        Uplink::Routes(_) | Uplink::Announced(_) | Uplink::Lan(_) | Uplink::Nowhere => outer.min(MAX_PACKET_BYTES),
     };
     segment.mtu.map_or(most, |asked| asked.min(most))
 }
@@ -200,7 +200,7 @@ fn new_tunnel(name: &str, wanted: &Vxlan, mtu: u32) -> Request {
 fn attach(name: &str, index: u32, bridge: u32) -> [Request; 3] {
     let mut message = LinkMessage::default();
     message.header.index = index;
-    switch_on(&mut message);
+    set_up_flag(&mut message);
     message.attributes.push(LinkAttribute::Controller(bridge));
     let mut port = LinkMessage::default();
     port.header.index = index;
@@ -210,7 +210,12 @@ fn attach(name: &str, index: u32, bridge: u32) -> [Request; 3] {
     [
         without_ipv6(name, index),
         link_request(format!("attach link {name}"), message, 0),
-        Request { what: format!("set bridge port {name}"), message: RouteNetlinkMessage::NewLink(port), flags: 0, forgiven: &[] },
+        Request {
+            what: format!("set bridge port {name}"),
+            message: RouteNetlinkMessage::NewLink(port),
+            flags: 0,
+            ignored_errnos: &[],
+        },
     ]
 }
 

@@ -13,21 +13,21 @@ use std::{
 };
 
 /// Longest part of nft's complaint that is passed on, in characters.
-const COMPLAINT_MAX: usize = 500;
+const MAX_ERROR_CHARS: usize = 500;
 
 /// The table as we left it.
 pub struct Table {
     nft: PathBuf,
     netfilter: Netfilter,
     /// As we left it. None: unknown, so the whole is put there anew.
-    left: Option<Left>,
+    applied: Option<AppliedRules>,
     /// How long others may change rules until ours are put there anew.
-    calm: Duration,
+    rewrite_delay: Duration,
     /// Why there are no rules of the bridge.
-    no_bridge: Option<String>,
+    bridge_error: Option<String>,
 }
 
-struct Left {
+struct AppliedRules {
     ruleset: Ruleset,
     /// The rules' generation after our last transaction.
     generation: u32,
@@ -38,15 +38,15 @@ struct Left {
 
 impl Table {
     /// Nothing is known of the table yet. `nft` is the program. Where others change rules, ours are put there anew after `calm`.
-    pub fn open(nft: PathBuf, calm: Duration) -> Result<Self> {
-        Ok(Self { nft, netfilter: Netfilter::open()?, left: None, calm, no_bridge: None })
+    pub fn open(nft: PathBuf, rewrite_delay: Duration) -> Result<Self> {
+        Ok(Self { nft, netfilter: Netfilter::open()?, applied: None, rewrite_delay, bridge_error: None })
     }
 
     /// Others have changed rules, but lately, and our table was not removed: many firewalls do that all the time.
-    fn is_spared(&mut self, wanted: &Ruleset) -> Result<bool> {
-        let Some(left) = &self.left else { return Ok(false) };
-        let same = left.ruleset == *wanted && base::env::instant().duration_since(left.at) < self.calm;
-        Ok(same && left.handle.is_some() && self.netfilter.table("roost")? == left.handle)
+    fn can_defer_rewrite(&mut self, wanted: &Ruleset) -> Result<bool> {
+        let Some(applied) = &self.applied else { return Ok(false) };
+        let same = applied.ruleset == *wanted && base::env::instant().duration_since(applied.at) < self.rewrite_delay;
+        Ok(same && applied.handle.is_some() && self.netfilter.table_handle("roost")? == applied.handle)
     }
 
     /// Makes the table equal to `wanted`; says whether that took a transaction.
@@ -55,17 +55,17 @@ impl Table {
     /// route costs the same whatever else is there. Otherwise the whole table is replaced, which no connection notices.
     pub fn ensure(&mut self, wanted: Ruleset) -> Result<bool> {
         let generation = self.netfilter.generation()?;
-        if self.left.as_ref().is_some_and(|left| left.generation != generation) && self.is_spared(&wanted)? {
+        if self.applied.as_ref().is_some_and(|applied| applied.generation != generation) && self.can_defer_rewrite(&wanted)? {
             return Ok(false);
         }
-        let left = self.left.take().filter(|left| left.generation == generation);
-        let text = match &left {
-            Some(left) => render_changes(&left.ruleset, &wanted),
+        let applied = self.applied.take().filter(|applied| applied.generation == generation);
+        let text = match &applied {
+            Some(applied) => render_changes(&applied.ruleset, &wanted),
             None => Some(render_whole(&wanted)),
         };
-        let former = left.as_ref().map(|left| &left.ruleset);
+        let former = applied.as_ref().map(|applied| &applied.ruleset);
         match &text {
-            Some(text) if former.is_none_or(|former| former.is_elsewhere(&wanted)) => {
+            Some(text) if former.is_none_or(|former| former.needs_rebuild(&wanted)) => {
                 self.replace(text, &wanted.render_bridge())?
             }
             Some(text) => match wanted.bridge_changes(former).as_str() {
@@ -74,12 +74,12 @@ impl Table {
             },
             None => {}
         }
-        self.netfilter.forget_strays(&wanted.udp_changes(former))?;
+        self.netfilter.delete_stale_flows(&wanted.udp_changes(former))?;
         let now = self.netfilter.generation()?;
         let steps = u32::from(text.is_some());
         // Another one's transaction in between may have been about our table: then nothing is known.
-        let handle = self.netfilter.table("roost")?;
-        self.left = (now == generation.wrapping_add(steps)).then(|| Left {
+        let handle = self.netfilter.table_handle("roost")?;
+        self.applied = (now == generation.wrapping_add(steps)).then(|| AppliedRules {
             ruleset: wanted,
             generation: now,
             handle,
@@ -91,7 +91,7 @@ impl Table {
     /// Puts everything in place of what was there. Not every kernel can look into a bridge: there the rest goes without.
     fn replace(&mut self, text: &str, bridge: &str) -> Result<()> {
         let whole = apply(&self.nft, &format!("{text}{bridge}"));
-        self.no_bridge = whole.as_ref().err().map(ToString::to_string);
+        self.bridge_error = whole.as_ref().err().map(ToString::to_string);
         whole.or_else(|_| apply(&self.nft, text))
     }
 
@@ -102,13 +102,13 @@ impl Table {
 
     /// What cannot be kept from pods here, as a sentence.
     pub fn problem(&self) -> Option<String> {
-        let why = self.no_bridge.as_ref()?;
+        let why = self.bridge_error.as_ref()?;
         Some(format!("containers of this server can pose as each other, for this kernel has no nftables for bridges: {why}"))
     }
 
     /// Removes the tables.
     pub fn clear(&mut self) -> Result<()> {
-        self.left = None;
+        self.applied = None;
         self.replace("add table inet roost\ndelete table inet roost\n", CLEAR_BRIDGE)
     }
 }
@@ -133,5 +133,5 @@ pub fn run(nft: &Path, arguments: &[&str], input: &str) -> Result<String> {
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    Err(Error::Rules(String::from_utf8_lossy(&output.stderr).trim().chars().take(COMPLAINT_MAX).collect()))
+    Err(Error::Rules(String::from_utf8_lossy(&output.stderr).trim().chars().take(MAX_ERROR_CHARS).collect()))
 }

@@ -30,7 +30,7 @@ use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_EXCL},
     packet_route::link::InfoKind,
 };
-use state::{Known, LinkOrder, handshakes, orders};
+use state::{LinkUpdate, PeerHistory, compute_update, handshakes};
 use std::{collections::BTreeMap, ffi::OsString, path::PathBuf, sync::Mutex};
 
 /// The kind of link that the kernel's own WireGuard has.
@@ -56,8 +56,8 @@ pub struct WireGuard {
     processes: Processes,
     keys: Keys,
     endpoints: Endpoints,
-    takes_kernel: bool,
-    known: Mutex<BTreeMap<String, Known>>,
+    prefers_kernel: bool,
+    known: Mutex<BTreeMap<String, PeerHistory>>,
 }
 
 impl WireGuard {
@@ -69,7 +69,7 @@ impl WireGuard {
             processes: Processes { directory: options.sockets, program: options.program },
             endpoints: Endpoints(options.keys.clone()),
             keys: Keys::new(options.keys),
-            takes_kernel: options.kernel,
+            prefers_kernel: options.kernel,
             known: Mutex::default(),
         })
     }
@@ -83,33 +83,33 @@ impl WireGuard {
     /// namespace in which this was made: what others have changed is put right, and a link's process that has ended is started again.
     pub fn ensure(&self, wanted: &WireGuardLink) -> Result<usize> {
         check_interface(&wanted.name)?;
-        wanted.complaint().map_or(Ok(()), |complaint| Err(Error::BadLink(complaint)))?;
+        wanted.validate().map_or(Ok(()), |complaint| Err(Error::BadLink(complaint)))?;
         let private_key = self.keys.private(&wanted.name)?;
         let in_kernel = self.create(&wanted.name)?;
         let seen = if in_kernel { self.kernel.state(&wanted.name) } else { self.processes.state(&wanted.name) }?;
         let mut all = self.known.lock().ignore_poison();
-        let saved = || Known { places: self.endpoints.load(&wanted.name), ..Known::default() };
+        let saved = || PeerHistory { observed: self.endpoints.load(&wanted.name), ..PeerHistory::default() };
         let known = all.entry(wanted.name.clone()).or_insert_with(saved);
-        let order = orders(wanted, &private_key, &seen, known);
+        let order = compute_update(wanted, &private_key, &seen, known);
         // Addresses first: to say hello to a peer is to send something.
         let changes = link::ensure(&self.netlink, wanted)? + order.len();
-        self.order(&wanted.name, &order, in_kernel)?;
+        self.apply_update(&wanted.name, &order, in_kernel)?;
         if in_kernel && order.private_key.is_some() && seen.public_key.is_some() {
-            self.kernel.order(&wanted.name, &handshakes(wanted))?;
+            self.kernel.update(&wanted.name, &handshakes(wanted))?;
         }
-        let before = known.learnt();
-        known.note(wanted, &seen);
-        if known.learnt() != before {
-            self.endpoints.save(&wanted.name, &known.learnt());
+        let before = known.learnt_endpoints();
+        known.record(wanted, &seen);
+        if known.learnt_endpoints() != before {
+            self.endpoints.save(&wanted.name, &known.learnt_endpoints());
         }
         Ok(changes)
     }
 
-    fn order(&self, name: &str, order: &LinkOrder, in_kernel: bool) -> Result<()> {
+    fn apply_update(&self, name: &str, order: &LinkUpdate, in_kernel: bool) -> Result<()> {
         match order {
             order if order.is_empty() => Ok(()),
-            order if in_kernel => self.kernel.order(name, order),
-            order => self.processes.order(name, order),
+            order if in_kernel => self.kernel.update(name, order),
+            order => self.processes.update(name, order),
         }
     }
 
@@ -118,7 +118,7 @@ impl WireGuard {
         if let Some(link) = self.netlink.link(name)? {
             return Ok(link.kind == KIND);
         }
-        if !self.takes_kernel {
+        if !self.prefers_kernel {
             return Ok(false);
         }
         let message = new_link(name, InfoKind::Wireguard, None);
@@ -135,7 +135,7 @@ impl WireGuard {
         match self.netlink.link(name)? {
             None => Ok(None),
             Some(link) if link.kind == KIND => self.kernel.state(name).map(Some),
-            Some(_) => Ok(self.processes.look(name)),
+            Some(_) => Ok(self.processes.state_if_running(name)),
         }
     }
 
@@ -143,14 +143,14 @@ impl WireGuard {
     pub fn remove(&self, name: &str) -> Result<()> {
         self.close(name)?;
         self.endpoints.save(name, &BTreeMap::new());
-        self.keys.forget(name)
+        self.keys.remove(name)
     }
 
     /// Removes a link and what carries it; made again, it is known by the same key. Says whether it was there.
     pub fn close(&self, name: &str) -> Result<bool> {
         check_interface(name)?;
         let was_there = self.netlink.link(name)?.is_some();
-        self.processes.end(name)?;
+        self.processes.stop(name)?;
         self.netlink.batch(vec![remove_link_request(name)])?;
         self.known.lock().ignore_poison().remove(name);
         Ok(was_there)

@@ -12,7 +12,7 @@ use std::{collections::BTreeSet, net::Ipv4Addr};
 /// Links to further networks are numbered with so many bits.
 const NUMBER_BITS: u32 = 3;
 /// Names of the host's ends of links to further networks begin so.
-pub const FURTHER_PREFIX: &str = "rx";
+pub const ADDITIONAL_PREFIX: &str = "rx";
 
 /// In a pod, rule 1000 + n has what comes from the address of link n routed by table 1000 + n.
 const PRIORITY_SOURCE: u32 = 1_000;
@@ -20,7 +20,7 @@ const SOURCE_TABLES: u32 = 1_000;
 
 /// One link of a pod: its ends, its address, and what is reached by it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wire<'a> {
+pub struct PodInterface<'a> {
     /// Name of the end here.
     pub host: String,
     /// Name of the end in the pod.
@@ -43,15 +43,15 @@ pub struct Wire<'a> {
     pub lan: Option<LinkLan>,
 }
 
-impl Wire<'_> {
+impl PodInterface<'_> {
     /// Whether it is one to a further network, whose number may have been another's before.
-    pub fn is_further(&self) -> bool {
-        self.host.starts_with(FURTHER_PREFIX)
+    pub fn is_additional(&self) -> bool {
+        self.host.starts_with(ADDITIONAL_PREFIX)
     }
 
     /// What comes from its address goes out by it, also where another link leads to the world: who was asked from afar answers the way it
     /// was asked. None: it leads there itself.
-    pub fn source(&self) -> Option<Policy> {
+    pub fn source_rule(&self) -> Option<Policy> {
         let leads_out = self.routes.iter().any(|to| to.prefix_len() == 0);
         let action = PolicyAction::Table(self.table());
         let priority = PRIORITY_SOURCE + u32::from(self.number);
@@ -62,7 +62,7 @@ impl Wire<'_> {
     pub fn paths(&self) -> BTreeSet<Path> {
         let path = |table, to| Path { table, to, via: self.gateway };
         let main = self.routes.iter().filter(|to| to.prefix_len() > 0).map(|to| path(MAIN_TABLE, *to));
-        main.chain(self.source().map(|_| path(self.table(), Ipv4Net::default()))).collect()
+        main.chain(self.source_rule().map(|_| path(self.table(), Ipv4Net::default()))).collect()
     }
 
     /// The routing table for what comes from its address.
@@ -72,8 +72,8 @@ impl Wire<'_> {
 }
 
 /// All links of a pod: that to the cluster's network first, where there is one.
-pub fn wires(pod: &PodLink) -> Vec<Wire<'_>> {
-    let first = (pod.network == NetworkMode::Cluster).then(|| Wire {
+pub fn pod_interfaces(pod: &PodLink) -> Vec<PodInterface<'_>> {
+    let first = (pod.network == NetworkMode::Cluster).then(|| PodInterface {
         host: host_link(pod.id),
         inside: "eth0".to_owned(),
         bridge: &pod.bridge,
@@ -85,8 +85,8 @@ pub fn wires(pod: &PodLink) -> Vec<Wire<'_>> {
         ipv6: pod.ipv6.as_ref(),
         lan: None,
     });
-    let further = pod.further.iter().map(|link| Wire {
-        host: further_link(pod.id, link.number),
+    let further = pod.further.iter().map(|link| PodInterface {
+        host: additional_link(pod.id, link.number),
         inside: format!("eth{}", link.number),
         bridge: &link.bridge,
         address: link.address,
@@ -102,7 +102,7 @@ pub fn wires(pod: &PodLink) -> Vec<Wire<'_>> {
 
 /// Every name that an end here of this pod's links can have.
 pub fn names(id: InstanceId) -> impl Iterator<Item = String> {
-    std::iter::once(host_link(id)).chain((0..=Attachment::MOST as u8).map(move |number| further_link(id, number)))
+    std::iter::once(host_link(id)).chain((0..=Attachment::MAX_PER_POD as u8).map(move |number| additional_link(id, number)))
 }
 
 /// Name of the host's end: `rv` and the id in hex. A name has room for 15 bytes (`IFNAMSIZ`); an id of more than 13 hex
@@ -114,8 +114,8 @@ pub fn host_link(id: InstanceId) -> String {
 
 /// Name of the host's end of a link to a further network: the id and the link's number as one number in base 36, of which the greatest
 /// takes 13 digits too.
-fn further_link(id: InstanceId, number: u8) -> String {
-    format!("{FURTHER_PREFIX}{}", base36(u128::from(id.0) << NUMBER_BITS | u128::from(number)))
+fn additional_link(id: InstanceId, number: u8) -> String {
+    format!("{ADDITIONAL_PREFIX}{}", base36(u128::from(id.0) << NUMBER_BITS | u128::from(number)))
 }
 
 /// The pod a link belongs to.
@@ -123,7 +123,7 @@ pub fn parse_host_link(name: &str) -> Option<InstanceId> {
     let id = match name.split_at_checked(2)? {
         ("rv", hex) => InstanceId(u64::from_str_radix(hex, 16).ok()?),
         ("rw", text) => InstanceId(u64::from_str_radix(text, 36).ok()?),
-        (FURTHER_PREFIX, text) => InstanceId(u64::try_from(u128::from_str_radix(text, 36).ok()? >> NUMBER_BITS).ok()?),
+        (ADDITIONAL_PREFIX, text) => InstanceId(u64::try_from(u128::from_str_radix(text, 36).ok()? >> NUMBER_BITS).ok()?),
         _ => return None,
     };
     names(id).any(|own| own == name).then_some(id)
@@ -144,7 +144,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn link_names_fit_and_tell_the_pod() {
+    fn link_names_fit_and_identify_the_pod() {
         for (id, name) in [(0, "rv0"), (0x1a2b, "rv1a2b"), ((1 << 52) - 1, "rvfffffffffffff"), (u64::MAX, "rw3w5e11264sgsf")] {
             assert_eq!(host_link(InstanceId(id)), name);
         }
@@ -157,7 +157,7 @@ mod tests {
         #[test]
         fn every_link_of_every_id_has_a_name_of_its_own(id: u64) {
             let all: std::collections::BTreeSet<String> = names(InstanceId(id)).collect();
-            prop_assert_eq!(all.len(), Attachment::MOST + 2);
+            prop_assert_eq!(all.len(), Attachment::MAX_PER_POD + 2);
             for name in all {
                 prop_assert!(name.len() <= 15, "{}", name);
                 prop_assert_eq!(parse_host_link(&name), Some(InstanceId(id)));

@@ -7,7 +7,7 @@
 mod lab;
 
 use api::{
-    dataplane::{Beyond, Dataplane, FurtherLink, PodLink, Segment},
+    dataplane::{Dataplane, ExtraLink, PodLink, Segment, Uplink},
     spec::NetworkMode,
 };
 use driver::Network;
@@ -44,12 +44,12 @@ fn segment(number: u32, server: u16, remotes: &[Ipv4Addr]) -> Segment {
     let (range, other) = (net(format!("10.{}.0.0/24", 100 + number)), 3 - server);
     let slice = |server: u16| net(format!("10.102.0.{}/25", (server - 1) * 128));
     let beyond = match number {
-        1 => Beyond::Tunnel {
+        1 => Uplink::Tunnel {
             local: underlay(server),
             remotes: remotes.iter().map(|address| (*address, underlay(other))).collect(),
         },
-        2 => Beyond::Routes(BTreeMap::from([(slice(other), underlay(other))])),
-        _ => Beyond::Nowhere,
+        2 => Uplink::Routes(BTreeMap::from([(slice(other), underlay(other))])),
+        _ => Uplink::Nowhere,
     };
     Segment {
         number,
@@ -62,11 +62,11 @@ fn segment(number: u32, server: u16, remotes: &[Ipv4Addr]) -> Segment {
     }
 }
 
-fn link(number: u8, network: u32, server: u16, host: u16, first: bool) -> FurtherLink {
+fn link(number: u8, network: u32, server: u16, host: u16, first: bool) -> ExtraLink {
     let segment = segment(network, server, &[]);
     let bridge = segment.bridge();
     let beyond = (segment.range != segment.subnet).then_some(segment.range);
-    FurtherLink {
+    ExtraLink {
         lan: None,
         ipv6: None,
         number,
@@ -84,7 +84,7 @@ fn attached(server: u16, host: u16, networks: &[u32]) -> PodLink {
     PodLink { network: NetworkMode::Attached, further: links.collect(), ..pod(server, host) }
 }
 
-fn with(server: u16, segments: Vec<Segment>) -> Dataplane {
+fn dataplane_with(server: u16, segments: Vec<Segment>) -> Dataplane {
     Dataplane { segments, ..dataplane(server, 2, vec![]) }
 }
 
@@ -93,12 +93,12 @@ fn ping(host: &Host, from: u16, to: Ipv4Addr) -> bool {
 }
 
 /// Two servers, each with a pod 2 in network 1, a pod 3 in network 2, a pod 4 in network 3, and a pod 5 in the cluster's own.
-fn two() -> Lab {
+fn two_servers() -> Lab {
     let lab = Lab::new(2);
     for server in [1, 2] {
         lab.server(server).network(move |net| {
             let remotes = [address(1, 3 - server, 2 + 10 * (3 - server))];
-            net.ensure(&with(server, NETWORKS.map(|number| segment(number, server, &remotes)).into())).unwrap();
+            net.ensure(&dataplane_with(server, NETWORKS.map(|number| segment(number, server, &remotes)).into())).unwrap();
             for (host, network) in [(2, 1), (3, 2), (4, 3)] {
                 let mut pod = attached(server, host, &[network]);
                 if network != 2 {
@@ -114,8 +114,8 @@ fn two() -> Lab {
 }
 
 #[test]
-fn who_is_in_a_network_reaches_the_others_in_it_and_nobody_else() {
-    let lab = two();
+fn pods_reach_only_the_members_of_their_network() {
+    let lab = two_servers();
     let one = lab.server(1);
     let (flat, routed, alone, cluster) = (address(1, 2, 22), address(2, 2, 3), address(3, 2, 24), Ipv4Addr::new(10, 88, 2, 5));
     assert!(ping(one, 2, flat), "layer 2");
@@ -148,8 +148,8 @@ fn who_is_in_a_network_reaches_the_others_in_it_and_nobody_else() {
 }
 
 #[test]
-fn packets_are_as_long_as_the_way_takes_them() {
-    let lab = two();
+fn the_mtu_is_the_largest_that_the_path_allows() {
+    let lab = two_servers();
     let size = |from: u16, to: Ipv4Addr, size: &str| {
         lab.server(1).pod_command(from, &["ping", "-c", "1", "-W", "1", "-M", "do", "-s", size, &to.to_string()]).is_ok()
     };
@@ -158,8 +158,8 @@ fn packets_are_as_long_as_the_way_takes_them() {
 }
 
 #[test]
-fn nobody_poses_as_somebody_else() {
-    let lab = two();
+fn pods_cannot_spoof_addresses() {
+    let lab = two_servers();
     let one = lab.server(1);
     one.pod_command(2, &["ip", "address", "add", "10.101.0.77/24", "dev", "eth0"]).unwrap();
     let from = |source: &str| one.pod_command(2, &["ping", "-c", "1", "-W", "1", "-I", source, "10.101.0.1"]).is_ok();
@@ -195,10 +195,10 @@ struct Model {
 }
 
 impl Model {
-    fn plane(&self) -> Dataplane {
+    fn dataplane(&self) -> Dataplane {
         let used: BTreeSet<u32> = self.pods.values().flat_map(|(_, networks)| networks.clone()).collect();
         let remotes: Vec<Ipv4Addr> = self.remotes.iter().copied().collect();
-        with(1, used.into_iter().map(|number| segment(number, 1, &remotes)).collect())
+        dataplane_with(1, used.into_iter().map(|number| segment(number, 1, &remotes)).collect())
     }
 
     /// A link keeps its number as long as it is there, so each network has one of its own here.
@@ -227,8 +227,8 @@ impl Model {
         Some(host)
     }
 
-    fn make(&self, net: &net::KernelNetwork, hosts: impl Iterator<Item = u16>) {
-        net.ensure(&self.plane()).unwrap();
+    fn apply(&self, net: &net::KernelNetwork, hosts: impl Iterator<Item = u16>) {
+        net.ensure(&self.dataplane()).unwrap();
         for host in hosts {
             match self.pods.contains_key(&host) {
                 true => drop(net.ensure_pod(&self.link(host)).unwrap()),
@@ -239,34 +239,34 @@ impl Model {
 }
 
 #[test]
-fn whatever_has_come_and_gone_there_is_what_the_value_names_and_nothing_more() {
+fn any_sequence_of_changes_ends_in_the_same_state_as_a_fresh_server() {
     let long = std::env::var_os("ROOST_LONG").is_some();
     let (cases, steps) = if long { (10, 100) } else { (3, 25) };
     let all = prop::collection::vec((0..6u8, 2..8u16, 1..4u32), steps..=steps);
     let config = Config { cases, failure_persistence: None, max_shrink_iters: 30, ..Config::default() };
-    let law = TestRunner::new(config).run(&all, |steps| {
-        let [lived, fresh] = after(&steps);
+    let property = TestRunner::new(config).run(&all, |steps| {
+        let [lived, fresh] = incremental_and_fresh_state(&steps);
         prop_assert_eq!(lived, fresh);
         Ok(())
     });
-    law.unwrap();
+    property.unwrap();
 }
 
 /// The state of a server that went through these steps, and of one that was given only their result.
-fn after(steps: &[(u8, u16, u32)]) -> [Vec<String>; 2] {
+fn incremental_and_fresh_state(steps: &[(u8, u16, u32)]) -> [Vec<String>; 2] {
     let (lab, fresh, mut model) = (Lab::new(1), Lab::new(1), Model::default());
     lab.server(1).network(|net| {
-        net.ensure(&model.plane()).unwrap();
+        net.ensure(&model.dataplane()).unwrap();
         for step in steps {
             // A stopped pod is gone with all its links before another takes its place.
             if step.0 == 0 && model.pods.remove(&step.1).is_some() {
-                model.make(net, std::iter::once(step.1));
+                model.apply(net, std::iter::once(step.1));
             }
             let changed = model.step(*step);
-            model.make(net, changed.into_iter());
+            model.apply(net, changed.into_iter());
         }
     });
-    fresh.server(1).network(|net| model.make(net, model.pods.keys().copied()));
+    fresh.server(1).network(|net| model.apply(net, model.pods.keys().copied()));
     let pods = model.pods.keys().copied().collect();
     [state(lab.server(1), &pods), state(fresh.server(1), &pods)]
 }
@@ -274,7 +274,7 @@ fn after(steps: &[(u8, u16, u32)]) -> [Vec<String>; 2] {
 #[test]
 fn a_link_that_gets_the_default_route_and_one_that_loses_it_keep_no_old_route() {
     for steps in [&[(0, 2, 2), (2, 2, 1), (4, 2, 1)][..], &[(0, 2, 2), (2, 2, 3), (4, 2, 2)], &[(0, 2, 3), (2, 2, 2)]] {
-        let [lived, fresh] = after(steps);
+        let [lived, fresh] = incremental_and_fresh_state(steps);
         assert_eq!(lived, fresh, "{steps:?}");
     }
 }
@@ -282,7 +282,7 @@ fn a_link_that_gets_the_default_route_and_one_that_loses_it_keep_no_old_route() 
 #[test]
 fn a_route_to_another_network_goes_with_its_rule() {
     let (lab, fresh) = (Lab::new(1), Lab::new(1));
-    let (plane, plain) = (with(1, vec![segment(1, 1, &[])]), attached(1, 2, &[1]));
+    let (plane, plain) = (dataplane_with(1, vec![segment(1, 1, &[])]), attached(1, 2, &[1]));
     let mut crossing = plain.clone();
     crossing.further[0].routes.push(net("10.103.0.0/24".to_owned()));
     for (lab, links) in [(&lab, &[&crossing, &plain][..]), (&fresh, &[&plain])] {

@@ -5,16 +5,16 @@
 mod lab;
 
 use api::{InstanceId, dataplane::PodLink, spec::NetworkMode};
-use driver::{Network, Ports, WayOut, build::Way};
-use lab::{Lab, dataplane, pod, reply_with_peer, route, say};
+use driver::{BuildNetworkDriver, Network, Ports, build::BuildNamespace};
+use lab::{Lab, dataplane, pod, query, reply_with_peer, route};
 use std::{
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
     time::Duration,
 };
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a port that must be closed is tried. Too short for an open one: a new link may lose its first ARP request, which costs a second.
-const BRIEFLY: Duration = Duration::from_millis(400);
+const CLOSED_PORT_TIMEOUT: Duration = Duration::from_millis(400);
 const TCP: api::spec::Protocol = api::spec::Protocol::Tcp;
 const UDP: api::spec::Protocol = api::spec::Protocol::Udp;
 
@@ -40,14 +40,14 @@ fn pods_of_different_servers_reach_each_other_with_whole_packets() {
         std::thread::spawn(move || std::io::copy(&mut listener.accept().unwrap().0, &mut std::io::sink()).unwrap())
     });
     lab.server(1).pod(2, || {
-        let mut stream = TcpStream::connect_timeout(&"10.88.2.2:80".parse().unwrap(), PATIENCE).unwrap();
+        let mut stream = TcpStream::connect_timeout(&"10.88.2.2:80".parse().unwrap(), WAIT_TIMEOUT).unwrap();
         std::io::copy(&mut std::io::Read::take(std::io::repeat(7), 8 << 20), &mut stream).unwrap();
     });
     assert_eq!(received.join().unwrap(), 8 << 20);
 }
 
 #[test]
-fn a_published_port_leads_to_pods_here_and_there_and_keeps_the_clients_address() {
+fn a_published_port_reaches_local_and_remote_pods_and_keeps_the_client_address() {
     let lab = Lab::new(2);
     let routes = || {
         vec![
@@ -72,7 +72,7 @@ fn a_published_port_leads_to_pods_here_and_there_and_keeps_the_clients_address()
             [format!("1 {}", peers[0]), format!("1 {}", peers[0]), format!("2 {}", peers[1]), format!("2 {}", peers[1])]
         );
     };
-    let four = |protocol, to: &'static str| move || (0..4).map(|_| say(protocol, to)).collect::<Vec<_>>();
+    let four = |protocol, to: &'static str| move || (0..4).map(|_| query(protocol, to)).collect::<Vec<_>>();
     for protocol in [TCP, UDP] {
         // From outside, through either server: the client's own address.
         for server in ["10.200.0.1:8080", "10.200.0.2:8080"] {
@@ -89,10 +89,10 @@ fn a_published_port_leads_to_pods_here_and_there_and_keeps_the_clients_address()
         both(lab.server(1).inside(four(protocol, "10.200.0.2:8080")), ["10.88.2.0", "10.200.0.1"]);
     }
     lab.client().inside(|| {
-        let refused = TcpStream::connect_timeout(&"10.200.0.1:9".parse().unwrap(), PATIENCE).unwrap_err();
+        let refused = TcpStream::connect_timeout(&"10.200.0.1:9".parse().unwrap(), WAIT_TIMEOUT).unwrap_err();
         assert_eq!(refused.kind(), std::io::ErrorKind::ConnectionRefused);
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         socket.connect("10.200.0.1:9").unwrap();
         socket.send(b"?").unwrap();
         assert_eq!(socket.recv(&mut [0; 9]).unwrap_err().kind(), std::io::ErrorKind::ConnectionRefused);
@@ -100,8 +100,8 @@ fn a_published_port_leads_to_pods_here_and_there_and_keeps_the_clients_address()
 }
 
 #[test]
-fn no_connection_is_refused_while_a_port_is_led_elsewhere() {
-    const TIME: Duration = Duration::from_secs(4);
+fn no_connection_is_refused_while_the_backends_change() {
+    const TEST_DURATION: Duration = Duration::from_secs(4);
     let lab = Lab::new(1);
     let lead = |first: &str, second: &str| dataplane(1, 1, vec![route(TCP, 8080, &[first, second])]);
     let ways = [lead("10.88.1.2:80", "10.88.1.3:80"), lead("10.88.1.3:80", "10.88.1.2:80")];
@@ -117,13 +117,16 @@ fn no_connection_is_refused_while_a_port_is_led_elsewhere() {
     let begun = base::env::instant();
     let connect = || {
         let address: SocketAddr = "10.200.0.1:8080".parse().unwrap();
-        let tries = std::iter::repeat_with(|| TcpStream::connect_timeout(&address, PATIENCE).map(drop));
-        tries.take_while(|_| begun.elapsed() < TIME).map(|tried| tried.err().map(|error| error.kind())).collect::<Vec<_>>()
+        let tries = std::iter::repeat_with(|| TcpStream::connect_timeout(&address, WAIT_TIMEOUT).map(drop));
+        tries
+            .take_while(|_| begun.elapsed() < TEST_DURATION)
+            .map(|tried| tried.err().map(|error| error.kind()))
+            .collect::<Vec<_>>()
     };
     let (tried, changes) = std::thread::scope(|scope| {
         let clients = [(); 2].map(|()| scope.spawn(|| lab.client().inside(connect)));
         let changes = lab.server(1).network(|net| {
-            let turns = ways.iter().cycle().take_while(|_| begun.elapsed() < TIME);
+            let turns = ways.iter().cycle().take_while(|_| begun.elapsed() < TEST_DURATION);
             turns.map(|way| net.ensure(way).unwrap()).count()
         });
         (clients.map(|client| client.join().unwrap()).concat(), changes)
@@ -134,18 +137,18 @@ fn no_connection_is_refused_while_a_port_is_led_elsewhere() {
 }
 
 #[test]
-fn pods_speak_to_the_world_with_their_servers_address() {
+fn external_traffic_of_pods_has_their_server_s_address() {
     let lab = Lab::new(1);
     lab.server(1).network(|net| {
         net.ensure(&dataplane(1, 1, vec![])).unwrap();
         net.ensure_pod(&pod(1, 2)).unwrap();
     });
     lab.client().inside(|| reply_with_peer(80, 9));
-    assert_eq!(lab.server(1).pod(2, || say(TCP, "10.200.0.100:80")), "9 10.200.0.1");
+    assert_eq!(lab.server(1).pod(2, || query(TCP, "10.200.0.100:80")), "9 10.200.0.1");
 }
 
 #[test]
-fn a_builds_command_reaches_the_world_and_nobody_reaches_it() {
+fn a_build_network_allows_only_outbound_connections() {
     let lab = Lab::new(2);
     for number in [1, 2] {
         lab.server(number).network(move |net| {
@@ -155,12 +158,12 @@ fn a_builds_command_reaches_the_world_and_nobody_reaches_it() {
         lab.server(number).inside(move || [7443, 7444, 7500].map(|port| reply_with_peer(port, number)));
     }
     lab.client().inside(|| reply_with_peer(80, 9));
-    let before = lab.server(1).inside(lab::everything);
+    let before = lab.server(1).inside(lab::network_state);
     let server = lab.server(1);
-    let way = |id, connected| server.network(move |net| WayOut::open(net, InstanceId(id), connected).unwrap());
-    let namespace = |way: &Way| server.inside(|| std::fs::File::open(&way.path).unwrap());
-    let says = |way: &Way, to: &str| lab::in_namespace(&namespace(way), || say(TCP, to));
-    let reaches = |way: &Way, to: &str| lab::in_namespace(&namespace(way), || connects(to, BRIEFLY));
+    let way = |id, connected| server.network(move |net| BuildNetworkDriver::open(net, InstanceId(id), connected).unwrap());
+    let namespace = |way: &BuildNamespace| server.inside(|| std::fs::File::open(&way.path).unwrap());
+    let says = |way: &BuildNamespace, to: &str| lab::in_namespace(&namespace(way), || query(TCP, to));
+    let reaches = |way: &BuildNamespace, to: &str| lab::in_namespace(&namespace(way), || connects(to, CLOSED_PORT_TIMEOUT));
     let (one, two, none) = (way(1, true), way(2, true), way(3, false));
     assert_eq!(says(&one, "10.200.0.100:80"), "9 10.200.0.1", "the world sees the server's address");
     assert_eq!(says(&two, "10.200.0.2:7500"), "2 10.200.0.1");
@@ -170,14 +173,14 @@ fn a_builds_command_reaches_the_world_and_nobody_reaches_it() {
     assert!(!reaches(&none, "10.200.0.100:80"));
     // A listener inside is for nobody outside.
     lab::in_namespace(&namespace(&two), || reply_with_peer(90, 5));
-    let reach = || connects(&format!("{}:90", two.address), BRIEFLY);
+    let reach = || connects(&format!("{}:90", two.address), CLOSED_PORT_TIMEOUT);
     assert!(!server.pod(2, reach) && !lab.client().inside(reach));
-    server.network(|net| [1, 2, 3].map(|id| WayOut::close(net, InstanceId(id)).unwrap()));
-    assert_eq!(server.inside(lab::everything), before, "nothing is left");
+    server.network(|net| [1, 2, 3].map(|id| BuildNetworkDriver::close(net, InstanceId(id)).unwrap()));
+    assert_eq!(server.inside(lab::network_state), before, "nothing is left");
     // What a killed process left goes with the next.
     way(4, true);
-    server.network(|net| WayOut::close_all(net).unwrap());
-    assert_eq!(server.inside(lab::everything), before);
+    server.network(|net| BuildNetworkDriver::close_all(net).unwrap());
+    assert_eq!(server.inside(lab::network_state), before);
 }
 
 fn connects(to: &str, within: Duration) -> bool {
@@ -201,20 +204,23 @@ fn pods_do_not_reach_managers_and_agents_of_any_server() {
     // What is open comes first: a link that is not up yet would make everything look closed.
     let server = lab.server(1);
     for to in ["10.88.1.1:7500", "10.200.0.1:7500", "10.88.2.1:7500", "10.200.0.2:7500"] {
-        assert!(server.pod(2, || connects(to, PATIENCE)), "a pod could not reach {to}");
-        assert!(server.inside(|| connects(to, PATIENCE)));
+        assert!(server.pod(2, || connects(to, WAIT_TIMEOUT)), "a pod could not reach {to}");
+        assert!(server.inside(|| connects(to, WAIT_TIMEOUT)));
     }
     for address in ["10.88.1.1", "10.200.0.1", "10.88.2.1", "10.88.2.0", "10.200.0.2", "127.0.0.1"] {
         for port in [7443, 7444] {
-            assert!(!server.pod(2, || connects(&format!("{address}:{port}"), BRIEFLY)), "a pod reached {address}:{port}");
+            assert!(
+                !server.pod(2, || connects(&format!("{address}:{port}"), CLOSED_PORT_TIMEOUT)),
+                "a pod reached {address}:{port}"
+            );
         }
     }
-    assert!(server.inside(|| connects("10.200.0.2:7443", PATIENCE)));
-    assert!(lab.client().inside(|| connects("10.200.0.2:7443", PATIENCE)));
+    assert!(server.inside(|| connects("10.200.0.2:7443", WAIT_TIMEOUT)));
+    assert!(lab.client().inside(|| connects("10.200.0.2:7443", WAIT_TIMEOUT)));
 }
 
 #[test]
-fn a_pod_speaks_from_its_own_address_only() {
+fn a_pod_can_send_only_from_its_own_address() {
     let lab = Lab::new(1);
     lab.server(1).network(|net| {
         net.ensure(&dataplane(1, 1, vec![])).unwrap();
@@ -232,7 +238,7 @@ fn a_pod_speaks_from_its_own_address_only() {
 }
 
 #[test]
-fn a_second_look_changes_nothing_and_damage_is_repaired() {
+fn a_second_apply_changes_nothing_and_damage_is_repaired() {
     let lab = Lab::new(3);
     lab.server(1).network(|net| {
         let wanted = dataplane(1, 3, vec![route(TCP, 80, &["10.88.1.2:80"])]);
@@ -314,7 +320,7 @@ fn connections_and_bytes_are_counted() {
     });
     let id = pod(1, 2).id;
     let listener = lab.server(1).pod(2, || TcpListener::bind("0.0.0.0:80").unwrap());
-    let stream = lab.server(1).inside(|| TcpStream::connect_timeout(&"10.88.1.2:80".parse().unwrap(), PATIENCE).unwrap());
+    let stream = lab.server(1).inside(|| TcpStream::connect_timeout(&"10.88.1.2:80".parse().unwrap(), WAIT_TIMEOUT).unwrap());
     let mut accepted = listener.accept().unwrap().0;
     assert_eq!(lab.server(1).network(move |net| net.connections(id).unwrap()), 1);
     let before = lab.server(1).network(move |net| net.traffic(id).unwrap());
@@ -346,7 +352,7 @@ fn udp_flows_follow_their_port_whenever_they_began() {
     }
     let socket = lab.client().inside(|| {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         socket.connect("10.200.0.1:53").unwrap();
         socket
     });
@@ -371,13 +377,13 @@ fn udp_flows_follow_their_port_whenever_they_began() {
 }
 
 #[test]
-fn published_ports_are_kept_from_programs_that_have_them_and_the_other_way_round() {
+fn published_ports_are_reserved_and_conflicts_are_reported() {
     let lab = Lab::new(1);
     let ports = lab.server(1).inside(net::ServerPorts::default);
     let keep = |wanted: &[(u16, api::spec::Protocol)]| {
         let wanted = wanted.iter().copied().collect();
-        let taken = lab.server(1).inside(|| ports.keep(&wanted));
-        taken.into_iter().map(|held| format!("{} {}", held.protocol.port(held.port), held.program)).collect::<Vec<_>>()
+        let taken = lab.server(1).inside(|| ports.reserve(&wanted));
+        taken.into_iter().map(|held| format!("{} {}", held.protocol.format_port(held.port), held.program)).collect::<Vec<_>>()
     };
     let serve = |port: &str| {
         let mut server = std::process::Command::new("/bin/busybox");
@@ -386,7 +392,7 @@ fn published_ports_are_kept_from_programs_that_have_them_and_the_other_way_round
     let mut first = serve("8080");
     let held = || lab.server(1).inside(|| ports.held());
     let begun = base::env::instant();
-    while held().is_empty() && begun.elapsed() < PATIENCE {
+    while held().is_empty() && begun.elapsed() < WAIT_TIMEOUT {
         std::thread::sleep(Duration::from_millis(10));
     }
     assert_eq!(keep(&[(8080, TCP), (8080, UDP), (8081, TCP), (7443, TCP)]), ["7443 roost", "8080 busybox"]);
@@ -420,7 +426,7 @@ fn pods_follow_the_underlays_mtu() {
 }
 
 #[test]
-fn repairing_links_connects_nobody_who_has_no_network() {
+fn a_repair_gives_no_link_to_a_pod_without_a_network() {
     let lab = Lab::new(1);
     lab.server(1).network(|net| {
         let wanted = dataplane(1, 1, vec![]);
@@ -484,7 +490,7 @@ fn a_pod_is_repaired_and_removed_without_a_trace() {
 fn a_hundred_pods_come_and_go_and_clear_leaves_nothing() {
     let lab = Lab::new(2);
     lab.server(1).network(|net| {
-        let before = lab::everything();
+        let before = lab::network_state();
         net.ensure(&dataplane(1, 2, vec![route(TCP, 80, &["10.88.1.2:80"])])).unwrap();
         let took = |what: &str, work: &mut dyn FnMut(u16)| {
             let mut each: Vec<_> = (2..102u16)
@@ -515,13 +521,13 @@ fn a_hundred_pods_come_and_go_and_clear_leaves_nothing() {
         assert_eq!(net.observe_pods().unwrap().len(), 50);
         net.clear().unwrap();
         assert_eq!(net.observe_pods().unwrap(), []);
-        assert_eq!(lab::everything(), before);
+        assert_eq!(lab::network_state(), before);
         net.clear().unwrap();
     });
 }
 
 #[test]
-fn what_stands_in_the_way_is_told_and_left_alone() {
+fn a_blocking_firewall_is_reported_and_left_alone() {
     let lab = Lab::new(1);
     lab.server(1).network(|net| {
         net.ensure(&dataplane(1, 1, vec![])).unwrap();
@@ -540,7 +546,7 @@ fn what_stands_in_the_way_is_told_and_left_alone() {
 }
 
 #[test]
-fn what_cannot_be_is_said_in_a_sentence() {
+fn invalid_configurations_give_clear_errors() {
     let lab = Lab::new(1);
     lab.server(1).network(|net| {
         let mut wrong = dataplane(1, 1, vec![]);

@@ -4,7 +4,7 @@
 //! that of the processor, so that other work on the machine does not count.
 
 use api::{
-    Bytes, Cpu, Name, Snapshot, Span, Timestamp,
+    Bytes, ClusterState, Cpu, Name, Span, Timestamp,
     plan::JobPlan,
     report::{Health, InstanceReport, Phase, Report, ServerUsage},
     server::{Liveness, ServerFacts, ServerSpec},
@@ -40,7 +40,7 @@ fn name(text: String) -> Name {
 /// Processor time of this thread in nanoseconds, as the kernel counts it (proc(5), `schedstat`).
 struct ProcessorTime;
 
-fn on_processor() -> u64 {
+fn thread_cpu_nanos() -> u64 {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     text.split_whitespace().next().and_then(|number| number.parse().ok()).unwrap_or(0)
 }
@@ -50,10 +50,10 @@ impl Measurement for ProcessorTime {
     type Value = u64;
 
     fn start(&self) -> u64 {
-        on_processor()
+        thread_cpu_nanos()
     }
     fn end(&self, start: u64) -> u64 {
-        on_processor().saturating_sub(start)
+        thread_cpu_nanos().saturating_sub(start)
     }
     fn add(&self, one: &u64, other: &u64) -> u64 {
         one + other
@@ -146,9 +146,9 @@ fn job(index: usize, (jobs, count): (usize, usize), servers: usize) -> JobSpec {
     }
 }
 
-fn cluster(servers: usize) -> Snapshot {
-    let mut snapshot = Snapshot { next_instance: 1, ..Snapshot::default() };
-    snapshot.cluster = Some(Arc::new(ClusterSpec {
+fn cluster(servers: usize) -> ClusterState {
+    let mut state = ClusterState { next_instance: 1, ..ClusterState::default() };
+    state.cluster = Some(Arc::new(ClusterSpec {
         name: name("bench".to_owned()),
         domain: "internal".to_owned(),
         range: ipnet::Ipv4Net::new(Ipv4Addr::new(10, 0, 0, 0), 8).unwrap_or_default(),
@@ -161,19 +161,19 @@ fn cluster(servers: usize) -> Snapshot {
         bgp: None,
     }));
     for server in (0..servers).map(server) {
-        snapshot.liveness.insert(server.name.clone(), Liveness::Alive);
-        snapshot.servers.insert(server.name.clone(), Arc::new(server));
+        state.liveness.insert(server.name.clone(), Liveness::Alive);
+        state.servers.insert(server.name.clone(), Arc::new(server));
     }
     let jobs = (servers * PER_SERVER / PER_JOB).max(JOBS_MIN);
     let count = servers * PER_SERVER / jobs;
     for job in (0..jobs).map(|index| job(index, (jobs, count), servers)) {
-        snapshot.jobs.insert(job.name.clone(), Arc::new(job));
+        state.jobs.insert(job.name.clone(), Arc::new(job));
     }
-    snapshot
+    state
 }
 
 /// Every instance that is placed answers.
-fn all_serve(mut snapshot: Snapshot) -> Snapshot {
+fn with_all_ready(mut state: ClusterState) -> ClusterState {
     let serving = InstanceReport {
         phase: Phase::Running,
         health: Health::Healthy,
@@ -191,8 +191,8 @@ fn all_serve(mut snapshot: Snapshot) -> Snapshot {
         undelivered: false,
     };
     let mut instances: BTreeMap<Name, BTreeMap<_, _>> =
-        snapshot.servers.keys().map(|name| (name.clone(), BTreeMap::new())).collect();
-    for (_, placement) in snapshot.placements() {
+        state.servers.keys().map(|name| (name.clone(), BTreeMap::new())).collect();
+    for (_, placement) in state.placements() {
         instances.entry(placement.server.clone()).or_default().insert(placement.id, serving.clone());
     }
     for (server, instances) in instances {
@@ -209,16 +209,16 @@ fn all_serve(mut snapshot: Snapshot) -> Snapshot {
             ports: Vec::new(),
             keys: Default::default(),
         };
-        snapshot.reports.insert(server, Arc::new(report));
+        state.reports.insert(server, Arc::new(report));
     }
-    snapshot
+    state
 }
 
 fn placed(plans: &[(Name, Option<JobPlan>)]) -> usize {
     plans.iter().flat_map(|(_, plan)| plan).map(|plan| plan.placements.len()).sum()
 }
 
-fn placing(criterion: &mut Criterion<ProcessorTime>) {
+fn bench_placement(criterion: &mut Criterion<ProcessorTime>) {
     let mut group = criterion.benchmark_group("place");
     group.sample_size(10);
     for servers in [100, 1_000, 10_000] {
@@ -227,13 +227,13 @@ fn placing(criterion: &mut Criterion<ProcessorTime>) {
         let count = placed(&proposal.jobs);
         let asked: u32 = empty.jobs.values().map(|job| job.count).sum();
         let full = plan::apply(&empty, &proposal);
-        let complaints = plan::check(&full);
-        assert!(complaints.is_empty(), "the checker complains: {complaints:#?}");
+        let violations = plan::check(&full);
+        assert!(violations.is_empty(), "the checker complains: {violations:#?}");
         eprintln!(
             "{servers} servers, {} jobs: {count} of {asked} instances placed; the checker finds nothing wrong",
             empty.jobs.len()
         );
-        let clusters: Vec<Snapshot> = (0..SERVERS / servers).map(|_| cluster(servers)).collect();
+        let clusters: Vec<ClusterState> = (0..SERVERS / servers).map(|_| cluster(servers)).collect();
         group.throughput(Throughput::Elements((count * clusters.len()) as u64));
         group.bench_function(format!("{servers}-servers"), |bencher| {
             let all = || clusters.iter().map(|cluster| plan::propose(cluster, NOW, 0)).collect::<Vec<_>>();
@@ -244,24 +244,24 @@ fn placing(criterion: &mut Criterion<ProcessorTime>) {
 }
 
 /// A look at a cluster where nothing changes; and one where a server is lost.
-fn looking(criterion: &mut Criterion<ProcessorTime>) {
+fn bench_steady_state(criterion: &mut Criterion<ProcessorTime>) {
     let mut group = criterion.benchmark_group("look");
     group.sample_size(10);
     let empty = cluster(10_000);
     let full = plan::apply(&empty, &plan::propose(&empty, NOW, 0));
-    let steady = all_serve(full);
+    let steady = with_all_ready(full);
     let later = NOW.after(Span::seconds(60));
     group.bench_function("10000-servers-unchanged", |bencher| bencher.iter(|| black_box(plan::propose(&steady, later, 0))));
     let mut lost = steady.clone();
     lost.liveness.insert(name("s5".to_owned()), Liveness::Lost);
     group.bench_function("10000-servers-one-lost", |bencher| bencher.iter(|| black_box(plan::propose(&lost, later, 0))));
-    group.bench_function("10000-servers-names", |bencher| bencher.iter(|| black_box(plan::names(&steady))));
+    group.bench_function("10000-servers-names", |bencher| bencher.iter(|| black_box(plan::name_table(&steady))));
     group.finish();
 }
 
 criterion_group! {
     name = benches;
     config = Criterion::default().with_measurement(ProcessorTime);
-    targets = placing, looking
+    targets = bench_placement, bench_steady_state
 }
 criterion_main!(benches);

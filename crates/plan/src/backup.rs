@@ -16,13 +16,13 @@ use api::{
 };
 
 /// A failed run is repeated after this time, unless the schedule is sooner.
-const RETRY: Span = Span::seconds(900);
+const RETRY_DELAY: Span = Span::seconds(900);
 
 /// When the next run is due. Runs that were missed are made up for by one.
 pub fn next_run(spec: &Backup, status: &Status) -> Timestamp {
     match &status.run {
         None => Timestamp(0),
-        Some(Outcome { at, took, error: Some(_), .. }) => at.after(*took).after(spec.every.min(RETRY)),
+        Some(Outcome { at, took, error: Some(_), .. }) => at.after(*took).after(spec.every.min(RETRY_DELAY)),
         Some(last) => last.at.after(spec.every),
     }
 }
@@ -48,7 +48,7 @@ mod tests {
         };
         let failed = || Some(Error::failed("no"));
         assert_eq!(next_run(&spec, &status(None, 10)), Timestamp(10).after(spec.every));
-        assert_eq!(next_run(&spec, &status(failed(), 10)), Timestamp(10).after(RETRY));
+        assert_eq!(next_run(&spec, &status(failed(), 10)), Timestamp(10).after(RETRY_DELAY));
         let cases = [status(None, 59), status(None, 60), status(failed(), 9), status(failed(), 11)];
         assert_eq!(cases.map(|status| is_proof_due(&spec, &status)), [false, true, false, true]);
     }

@@ -1,14 +1,14 @@
 //! Which certificates are ordered from a CA, and when.
 
 use api::{
-    Snapshot, Timestamp,
+    ClusterState, Timestamp,
     noun::{Acme, https::Issued},
 };
 use std::collections::BTreeMap;
 
 /// Host names whose certificates come from a CA. Where several sites have one name, the latest request counts.
-pub fn ordered(snapshot: &Snapshot) -> BTreeMap<&str, &Acme> {
-    let fronts = snapshot.records.all().flat_map(|record| record.spec.fronts());
+pub fn acme_hosts(state: &ClusterState) -> BTreeMap<&str, &Acme> {
+    let fronts = state.records.all().flat_map(|record| record.spec.fronts());
     let mut all: Vec<_> = fronts.filter_map(|front| front.host.zip(front.acme)).collect();
     all.sort_by_key(|(_, acme)| acme.attempt);
     all.into_iter().collect()

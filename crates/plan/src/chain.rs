@@ -7,9 +7,12 @@ use crate::noun::{
     instances, network, rule,
 };
 use api::{
-    Name, Snapshot,
+    ClusterState, Name,
     chain::{Chain, Link, Part, Status, Vrrp},
-    noun::{Backend, Db, Record, Runs, Spec, Vip, backend::Place, https::Front, lb::Traffic, webserver::Destination},
+    noun::{
+        Backend, Db, Record, ResourceContainer, Spec, Vip, backend::BackendTarget, https::Frontend, lb::Traffic,
+        webserver::Destination,
+    },
     reach::Outcome,
     server::Liveness,
     spec::NetworkMode,
@@ -21,7 +24,7 @@ use std::{
 
 /// What was found out just now.
 #[derive(Default)]
-pub struct Findings {
+pub struct ProbeResults {
     /// What each container says of itself.
     pub statuses: BTreeMap<Name, Status>,
     /// Whether each backend accepts a connection.
@@ -29,13 +32,13 @@ pub struct Findings {
 }
 
 /// A managed service that is looked at.
-pub struct Picture<'a> {
+pub struct ChainBuilder<'a> {
     /// The cluster.
-    pub snapshot: &'a Snapshot,
+    pub state: &'a ClusterState,
     /// The service.
     pub record: &'a Record,
     /// Its containers.
-    pub runs: &'a [Runs],
+    pub runs: &'a [ResourceContainer],
     /// Only the site of this host name.
     pub host: Option<&'a str>,
 }
@@ -46,47 +49,49 @@ struct Route {
     backends: Vec<Backend>,
 }
 
-impl Picture<'_> {
+impl ChainBuilder<'_> {
     /// Backends to connect to. HAProxy checks its own too, but takes a new one to be up until its checks have failed.
-    pub fn to_probe(&self) -> BTreeSet<SocketAddrV4> {
+    pub fn probe_targets(&self) -> BTreeSet<SocketAddrV4> {
         if matches!(&self.record.spec, Spec::Lb(lb) if lb.protocol == Traffic::Udp) {
             return BTreeSet::new();
         }
-        let resolver = Resolver::new(self.snapshot);
+        let resolver = Resolver::new(self.state);
         let members = self.routes().into_iter().flat_map(|route| resolver.pool(&route.backends));
         members.filter(|member| !member.vacant).filter_map(|member| member.address()).collect()
     }
 
     /// Its containers but those of keepalived.
-    pub fn programs(&self) -> impl Iterator<Item = &Runs> {
+    pub fn main_containers(&self) -> impl Iterator<Item = &ResourceContainer> {
         self.runs.iter().filter(|runs| !self.is_keepalived(runs))
     }
 
-    fn is_keepalived(&self, runs: &Runs) -> bool {
-        self.snapshot.containers.get(&runs.name).is_some_and(|spec| spec.template.network == NetworkMode::Host)
+    fn is_keepalived(&self, runs: &ResourceContainer) -> bool {
+        self.state.containers.get(&runs.name).is_some_and(|spec| spec.template.network == NetworkMode::Host)
     }
 
     /// The chain.
-    pub fn chain(&self, found: &Findings) -> Chain {
-        let mut chain = self.record.spec.floating().map(|vip| self.floating(vip, found)).unwrap_or_default();
+    pub fn build(&self, found: &ProbeResults) -> Chain {
+        let mut chain = self.record.spec.floating_ip().map(|vip| self.floating_ip_chain(vip, found)).unwrap_or_default();
         chain.connections = found.statuses.values().filter_map(|status| status.connections).reduce(|a, b| a + b);
         chain.lag = found.statuses.values().find_map(|status| status.lag);
-        chain.links.extend(instances::departed(self.snapshot, self.record));
-        chain.links.extend(self.ports());
-        chain.links.extend(self.programs().map(|runs| container(runs, found.statuses.get(&runs.name))));
+        chain.links.extend(instances::departed_server_links(self.state, self.record));
+        chain.links.extend(self.port_links());
+        chain.links.extend(self.main_containers().map(|runs| container_link(runs, found.statuses.get(&runs.name))));
         if let Spec::Db(db) = &self.record.spec {
-            chain.links.extend(self.database(db));
+            chain.links.extend(self.database_links(db));
             chain.links.sort_by_key(|link| link.part);
         }
-        let resolver = Resolver::new(self.snapshot);
+        let resolver = Resolver::new(self.state);
         for Route { link, backends } in self.routes() {
             chain.links.push(link);
-            chain.links.extend(backends.iter().flat_map(|backend| self.backend(backend, &resolver.members(backend), found)));
+            chain
+                .links
+                .extend(backends.iter().flat_map(|backend| self.backend_links(backend, &resolver.members(backend), found)));
         }
         chain
     }
 
-    fn floating(&self, vip: &Vip, found: &Findings) -> Chain {
+    fn floating_ip_chain(&self, vip: &Vip, found: &ProbeResults) -> Chain {
         let mut chain = Chain::default();
         for (runs, server) in
             self.runs.iter().filter(|runs| self.is_keepalived(runs)).filter_map(|runs| Some((runs, runs.server.as_ref()?)))
@@ -101,9 +106,9 @@ impl Picture<'_> {
                 }
                 Some(Vrrp::Backup) => link("stands by"),
                 Some(Vrrp::Fault) => {
-                    link("").unless(Some("a checked port accepts no connection, or the interface is down".to_owned()))
+                    link("").with_fault(Some("a checked port accepts no connection, or the interface is down".to_owned()))
                 }
-                None => link("").unless(trouble(runs).or(Some("keepalived has not reported".to_owned()))),
+                None => link("").with_fault(container_fault(runs).or(Some("keepalived has not reported".to_owned()))),
             });
         }
         let fault = match chain.holders.len() {
@@ -111,18 +116,18 @@ impl Picture<'_> {
             1 => None,
             _ => Some("several servers hold it: let VRRP (IP protocol 112) pass between them"),
         };
-        chain.links.insert(0, Link::new(Part::Address, vip.address, "floating").unless(fault.map(str::to_owned)));
+        chain.links.insert(0, Link::new(Part::Address, vip.address, "floating").with_fault(fault.map(str::to_owned)));
         chain
     }
 
-    fn ports(&self) -> Vec<Link> {
+    fn port_links(&self) -> Vec<Link> {
         let (servers, publish) = match &self.record.spec {
             Spec::Lb(lb) => (&lb.servers[..], &lb.publish),
             Spec::Webserver(own) => (own.all_servers(), &own.publish),
             Spec::Db(own) => (std::slice::from_ref(&own.server), &own.publish),
             _ => return Vec::new(),
         };
-        let forward = self.snapshot.forwards.get(&self.record.name).map(|own| (own.route.port, "in the kernel".to_owned()));
+        let forward = self.state.forwards.get(&self.record.name).map(|own| (own.route.port, "in the kernel".to_owned()));
         let ports: Vec<_> =
             publish.iter().map(|port| (port.host, format!("to port {}", port.container))).chain(forward).collect();
         if servers.is_empty() {
@@ -131,20 +136,20 @@ impl Picture<'_> {
                 .map(|(port, to)| Link::new(Part::Port, format!("*:{port}"), format!("on every server, {to}")))
                 .collect();
         }
-        let links = servers.iter().filter_map(|server| self.snapshot.servers.get(server)).flat_map(|server| {
+        let links = servers.iter().filter_map(|server| self.state.servers.get(server)).flat_map(|server| {
             let (name, address) = (&server.name, server.address);
-            let fault = (self.snapshot.liveness(name) == Liveness::Lost).then(|| format!("server {name} does not answer"));
+            let fault = (self.state.liveness(name) == Liveness::Lost).then(|| format!("server {name} does not answer"));
             ports.iter().map(move |(port, to)| {
-                Link::new(Part::Port, format!("{address}:{port}"), format!("on {name}, {to}")).unless(fault.clone())
+                Link::new(Part::Port, format!("{address}:{port}"), format!("on {name}, {to}")).with_fault(fault.clone())
             })
         });
         links.collect()
     }
 
-    fn database(&self, db: &Db) -> Vec<Link> {
-        let domain = self.snapshot.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str());
-        let name = Link::new(Part::Name, format!("{}.{domain}:{}", self.record.name, db.engine.port()), db.engine.word());
-        let ranges = explain::links(self.snapshot, &self.record.name, db);
+    fn database_links(&self, db: &Db) -> Vec<Link> {
+        let domain = self.state.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str());
+        let name = Link::new(Part::Name, format!("{}.{domain}:{}", self.record.name, db.engine.port()), db.engine.as_str());
+        let ranges = explain::links(self.state, &self.record.name, db);
         let databases = db.databases.iter().map(|database| {
             let users: Vec<&str> =
                 db.users.iter().filter(|(_, own)| own.databases.contains(database)).map(|(user, _)| user.as_str()).collect();
@@ -160,7 +165,7 @@ impl Picture<'_> {
     fn routes(&self) -> Vec<Route> {
         match &self.record.spec {
             Spec::Lb(lb) => {
-                let mut link = self.site(lb.front(), "", format!("{}, {}", lb.engine.word(), lb.mode()));
+                let mut link = self.site_link(lb.front(), "", format!("{}, {}", lb.engine.as_str(), lb.mode()));
                 if lb.protocol != Traffic::Http {
                     link.name = format!("port {}", lb.port);
                 }
@@ -168,15 +173,17 @@ impl Picture<'_> {
                 vec![Route { link, backends: lb.backends.clone() }]
             }
             Spec::Webserver(webserver) => {
-                let sites =
-                    webserver.sites.iter().filter(|(host, site)| self.host.is_none_or(|asked| site.front(host).serves(asked)));
+                let sites = webserver
+                    .sites
+                    .iter()
+                    .filter(|(host, site)| self.host.is_none_or(|asked| site.front(host).matches_host(asked)));
                 let paths = sites.flat_map(|(host, site)| site.destinations().map(|(path, to)| (site.front(host), path, to)));
                 let route = |(front, path, to)| match to {
                     Destination::Backend(backend) => {
-                        Route { link: self.site(front, path, String::new()), backends: vec![backend] }
+                        Route { link: self.site_link(front, path, String::new()), backends: vec![backend] }
                     }
                     Destination::Redirect(url) => {
-                        Route { link: self.site(front, path, format!("redirects to {url}")), backends: Vec::new() }
+                        Route { link: self.site_link(front, path, format!("redirects to {url}")), backends: Vec::new() }
                     }
                 };
                 paths.map(route).collect()
@@ -185,53 +192,56 @@ impl Picture<'_> {
         }
     }
 
-    fn site(&self, front: Front<'_>, path: &str, detail: String) -> Link {
-        let scheme = if Https::of(self.snapshot, front).tls.is_some() { "https" } else { "http" };
-        let error = front.acme.and(front.host).and_then(|host| self.snapshot.issued.get(host)?.error.as_ref());
+    fn site_link(&self, front: Frontend<'_>, path: &str, detail: String) -> Link {
+        let scheme = if Https::for_frontend(self.state, front).tls.is_some() { "https" } else { "http" };
+        let error = front.acme.and(front.host).and_then(|host| self.state.issued.get(host)?.error.as_ref());
         let link = Link::new(Part::Site, format!("{scheme}://{}{path}", front.host.unwrap_or("*")), detail);
-        link.unless(error.map(|error| format!("the order of its certificate failed: {error}")))
+        link.with_fault(error.map(|error| format!("the order of its certificate failed: {error}")))
     }
 
-    fn backend(&self, backend: &Backend, members: &[Member], found: &Findings) -> Vec<Link> {
+    fn backend_links(&self, backend: &Backend, members: &[Member], found: &ProbeResults) -> Vec<Link> {
         if members.is_empty() {
             let why = match &backend.place {
-                Place::Job(name, _) if !self.snapshot.jobs.contains_key(name) && !self.snapshot.containers.contains_key(name) => {
+                BackendTarget::Job(name, _)
+                    if !self.state.jobs.contains_key(name) && !self.state.containers.contains_key(name) =>
+                {
                     format!("there is no job {name}")
                 }
                 _ => "it has no healthy instance".to_owned(),
             };
-            return vec![Link::new(Part::Backend, backend, "").unless(Some(why))];
+            return vec![Link::new(Part::Backend, backend, "").with_fault(Some(why))];
         }
         let link = |member: &Member| {
-            let detail = if backend.place.to_string() == member.at { String::new() } else { format!("at {}", member.at) };
-            Link::new(Part::Backend, backend, detail).unless(
-                self.unknown_name(member).or_else(|| fault(member, found).map(|why| self.closed_network(member).unwrap_or(why))),
+            let detail = if backend.place.to_string() == member.target { String::new() } else { format!("at {}", member.target) };
+            Link::new(Part::Backend, backend, detail).with_fault(
+                self.unknown_name_fault(member)
+                    .or_else(|| backend_fault(member, found).map(|why| self.firewall_fault(member).unwrap_or(why))),
             )
         };
         members.iter().map(link).collect()
     }
 
     /// The firewall that keeps the service from a backend: that of a database, or that of a network other than the cluster's own.
-    fn closed_network(&self, member: &Member) -> Option<String> {
+    fn firewall_fault(&self, member: &Member) -> Option<String> {
         let at = member.address()?;
-        if let Some(refusal) = self.programs().find_map(|runs| explain::refusal_at(self.snapshot, *at.ip(), &runs.name)) {
+        if let Some(refusal) = self.main_containers().find_map(|runs| explain::refusal_at(self.state, *at.ip(), &runs.name)) {
             return Some(refusal);
         }
         let (name, _) =
-            network::all(self.snapshot).find(|(_, network)| network.subnet.is_some_and(|subnet| subnet.contains(at.ip())))?;
-        let is_open = rule::allowing(self.snapshot, "default", name.as_str())
+            network::all(self.state).find(|(_, network)| network.subnet.is_some_and(|subnet| subnet.contains(at.ip())))?;
+        let is_open = rule::allowing(self.state, "default", name.as_str())
             .iter()
             .any(|rule| rule.port.is_none_or(|port| port == at.port()));
         (!is_open).then(|| format!("no rule leads into network {name}: roost rule add allow default {name} {}", at.port()))
     }
 
-    fn unknown_name(&self, member: &Member) -> Option<String> {
-        let name = member.at.split_once(':')?.0.strip_suffix(&self.snapshot.cluster.as_ref()?.domain)?.strip_suffix('.')?;
-        (!crate::names(self.snapshot).names.contains_key(name)).then(|| format!("there is no container or job {name}"))
+    fn unknown_name_fault(&self, member: &Member) -> Option<String> {
+        let name = member.target.split_once(':')?.0.strip_suffix(&self.state.cluster.as_ref()?.domain)?.strip_suffix('.')?;
+        (!crate::name_table(self.state).names.contains_key(name)).then(|| format!("there is no container or job {name}"))
     }
 }
 
-fn fault(member: &Member, found: &Findings) -> Option<String> {
+fn backend_fault(member: &Member, found: &ProbeResults) -> Option<String> {
     if member.vacant {
         return Some("no healthy container has this address".to_owned());
     }
@@ -245,11 +255,11 @@ fn fault(member: &Member, found: &Findings) -> Option<String> {
     }
 }
 
-fn trouble(runs: &Runs) -> Option<String> {
+fn container_fault(runs: &ResourceContainer) -> Option<String> {
     runs.message.clone().or_else(|| (!runs.serves).then(|| format!("it does not serve: its state is {}", runs.state)))
 }
 
-fn container(runs: &Runs, status: Option<&Status>) -> Link {
+fn container_link(runs: &ResourceContainer, status: Option<&Status>) -> Link {
     let mut detail =
         runs.server.as_ref().zip(runs.address).map(|(server, address)| format!("on {server} at {address}")).unwrap_or_default();
     detail.extend(status.and_then(|status| status.connections).map(|count| format!(", connections: {count}")));
@@ -258,5 +268,5 @@ fn container(runs: &Runs, status: Option<&Status>) -> Link {
         status.is_some_and(|status| status.replicating == Some(false)).then(|| "it receives nothing from the primary".to_owned());
     let refused = status.is_some_and(|status| status.settings_refused);
     let cut = cut.or_else(|| refused.then(|| "it refused its settings and runs with the last good ones: see its log".to_owned()));
-    Link::new(Part::Container, &runs.name, detail).unless(trouble(runs).or(cut))
+    Link::new(Part::Container, &runs.name, detail).with_fault(container_fault(runs).or(cut))
 }

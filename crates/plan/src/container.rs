@@ -2,11 +2,11 @@
 
 use crate::{
     data,
-    fleet::{Fleet, Room, Servers},
+    fleet::{Fleet, Resources, ServerSet},
     lease,
-    look::{Look, Sight},
+    look::{ClusterView, ObservedState},
     order,
-    schedule::{Crowd, NoPlace, Request, Search, Slot, View, explain},
+    schedule::{PlacementFailure, Request, SchedulingContext, Search, Slot, SlotCounts, explain},
 };
 use api::{
     Name, Timestamp,
@@ -26,12 +26,17 @@ pub(crate) struct Draft<'a> {
     pub notes: Vec<String>,
     pub wake: Option<Timestamp>,
     /// Something else has to come first.
-    awaits: bool,
+    awaits_dependency: bool,
 }
 
 impl<'a> Draft<'a> {
     /// All that follows without placing anything. None when nothing does.
-    pub fn begin(look: &Look<'_>, name: &'a Name, spec: Option<&'a ContainerSpec>, plan: Option<&ContainerPlan>) -> Option<Self> {
+    pub fn prepare(
+        view: &ClusterView<'_>,
+        name: &'a Name,
+        spec: Option<&'a ContainerSpec>,
+        plan: Option<&ContainerPlan>,
+    ) -> Option<Self> {
         let mut draft = Self {
             name,
             spec,
@@ -39,60 +44,60 @@ impl<'a> Draft<'a> {
             remove: false,
             notes: Vec::new(),
             wake: None,
-            awaits: false,
+            awaits_dependency: false,
         };
         if let Some(placement) = draft.plan.placement.take() {
-            draft.plan.placement = draft.step(look, placement);
-            draft.plan.waiting = draft.predecessor();
+            draft.plan.placement = draft.update_placement(view, placement);
+            draft.plan.waiting = draft.predecessor_reasons();
         }
-        draft.keep_order(look);
+        draft.apply_start_order(view);
         let settled = draft.plan.placement.is_some() && draft.plan.waiting.is_empty() && !draft.remove;
         let same = plan.is_some_and(|plan| *plan == draft.plan) && draft.wake.is_none();
         (!settled || !same).then_some(draft)
     }
 
-    fn step(&mut self, look: &Look<'_>, mut placement: Placement) -> Option<Placement> {
+    fn update_placement(&mut self, view: &ClusterView<'_>, mut placement: Placement) -> Option<Placement> {
         let wanted = self.spec.filter(|spec| placement.belongs_to(spec.created));
-        let sight = look.sight(&placement);
+        let observed = view.observe(&placement);
         // What could never be started stays until somebody has seen why.
-        let ended = matches!(sight, Sight::Ended | Sight::Completed)
-            && look.report(&placement).is_some_and(|report| report.phase == Phase::Exited);
+        let ended = matches!(observed, ObservedState::Ended | ObservedState::Completed)
+            && view.report(&placement).is_some_and(|report| report.phase == Phase::Exited);
         if wanted.is_some_and(|spec| spec.remove_on_exit) && ended {
             self.remove = true;
         }
         if wanted.is_none() || self.remove {
             placement.wanted = Wanted::Stop;
         }
-        if sight == Sight::NoServer {
+        if observed == ObservedState::NoServer {
             self.notes.push(format!("its server {} was removed from the cluster, and its files with it", placement.server));
         }
-        if placement.wanted == Wanted::Stop && sight == Sight::Absent && look.may_be_coming(&placement) {
-            self.wake = Some(placement.placed.after(crate::look::UNHEARD));
+        if placement.wanted == Wanted::Stop && observed == ObservedState::Absent && view.may_be_in_transit(&placement) {
+            self.wake = Some(placement.placed.after(crate::look::REPORT_GRACE));
         }
-        (!look.is_gone(&placement, placement.wanted)).then_some(placement)
+        (!view.is_gone(&placement, placement.wanted)).then_some(placement)
     }
 
-    fn keep_order(&mut self, look: &Look<'_>) {
-        let Some(spec) = self.spec.filter(|_| self.needs_place()) else { return };
-        if let Some(after) = order::awaited(look, &spec.template) {
-            (self.awaits, self.plan.waiting) = (true, vec![order::reason(look, after)]);
+    fn apply_start_order(&mut self, view: &ClusterView<'_>) {
+        let Some(spec) = self.spec.filter(|_| self.needs_placement()) else { return };
+        if let Some(after) = order::unmet_dependency(view, &spec.template) {
+            (self.awaits_dependency, self.plan.waiting) = (true, vec![order::waiting_reason(view, after)]);
         }
     }
 
     /// Waits for a place.
-    pub fn needs_place(&self) -> bool {
-        self.spec.is_some() && !self.remove && !self.awaits && self.plan.placement.is_none()
+    pub fn needs_placement(&self) -> bool {
+        self.spec.is_some() && !self.remove && !self.awaits_dependency && self.plan.placement.is_none()
     }
 
     /// Finds a place, if there is one.
-    pub fn place<'f>(&mut self, look: &Look<'f>, fleet: &mut Fleet<'f>) {
-        let Some(spec) = self.spec.filter(|_| self.needs_place()) else { return };
+    pub fn place<'f>(&mut self, view: &ClusterView<'f>, fleet: &mut Fleet<'f>) {
+        let Some(spec) = self.spec.filter(|_| self.needs_placement()) else { return };
         self.plan.waiting.clear();
-        let (rules, crowd, slot) = (PlacementRules::default(), Crowd::default(), slot(look, spec));
-        let request = request(look, spec, &rules);
-        let mut search = Search::begin(fleet, &request, &crowd);
-        let found = search.choose(View { fleet, request: &request, crowd: &crowd }, &slot);
-        let Some((server, (id, address))) = found.and_then(|server| Some((server, fleet.take(server, spec.address)?))) else {
+        let (rules, counts, slot) = (PlacementRules::default(), SlotCounts::default(), slot_constraints(view, spec));
+        let request = request(view, spec, &rules);
+        let mut search = Search::new(fleet, &request, &counts);
+        let found = search.choose(SchedulingContext { fleet, request: &request, slot_counts: &counts }, &slot);
+        let Some((server, (id, address))) = found.and_then(|server| Some((server, fleet.allocate(server, spec.address)?))) else {
             return;
         };
         let reason = match (&spec.server, spec.address) {
@@ -100,8 +105,8 @@ impl<'a> Draft<'a> {
             (None, Some(address)) => format!("address {address} is its"),
             (None, None) => format!("largest free share, {} %", fleet.hosts[server].free_share() / 10_000),
         };
-        let placed = look.now.max(spec.created);
-        let server_name = look.servers[server].spec.name.clone();
+        let placed = view.now.max(spec.created);
+        let server_name = view.servers[server].spec.name.clone();
         self.notes.push(format!("{} → {server_name}", self.name));
         let placement = Placement {
             id,
@@ -114,21 +119,21 @@ impl<'a> Draft<'a> {
             reason,
             leases: Vec::new(),
         };
-        fleet.settle(server, &placement, request.room);
-        fleet.hold_ports(server, self.name.as_str(), &spec.template);
-        fleet.holders.add(self.name, server);
+        fleet.add_placement(server, &placement, request.resources);
+        fleet.reserve_ports(server, self.name.as_str(), &spec.template);
+        fleet.anti_affinity.add(self.name, server);
         self.plan.placement = Some(placement);
     }
 
     /// Says why it waits, once all placing is done.
-    pub fn explain(&mut self, look: &Look<'_>, fleet: &Fleet<'_>) {
-        if let Some(spec) = self.spec.filter(|_| self.needs_place()) {
-            self.plan.waiting = reasons(look, fleet, spec).reasons;
+    pub fn explain(&mut self, view: &ClusterView<'_>, fleet: &Fleet<'_>) {
+        if let Some(spec) = self.spec.filter(|_| self.needs_placement()) {
+            self.plan.waiting = explain_unplaced(view, fleet, spec).reasons;
         }
     }
 
     /// A container made anew waits until the old one of its name is gone.
-    fn predecessor(&self) -> Vec<String> {
+    fn predecessor_reasons(&self) -> Vec<String> {
         let leaving = self.plan.placement.as_ref().filter(|placement| placement.wanted != Wanted::Run);
         match leaving.filter(|_| self.spec.is_some() && !self.remove) {
             Some(old) => vec![format!("its predecessor of the same name is still being removed on {}", old.server)],
@@ -137,62 +142,62 @@ impl<'a> Draft<'a> {
     }
 }
 
-fn request<'r>(look: &Look<'_>, spec: &'r ContainerSpec, rules: &'r PlacementRules) -> Request<'r> {
+fn request<'r>(view: &ClusterView<'_>, spec: &'r ContainerSpec, rules: &'r PlacementRules) -> Request<'r> {
     let mut request = Request {
-        who: &spec.name,
-        room: Room::of(&spec.template),
+        name: &spec.name,
+        resources: Resources::reserved_by(&spec.template),
         volumes: spec.template.volumes().collect(),
-        ties: crate::volume::ties(look.snapshot, &spec.template),
-        platforms: crate::schedule::platform::requirements(look.snapshot, &spec.template),
+        affinities: crate::volume::affinities(view.state, &spec.template),
+        platforms: crate::schedule::platform::requirements(view.state, &spec.template),
         rules,
-        listed: lease::common(listed(look, spec), lease::servers(look, &spec.template)),
+        allowed: lease::intersect(allowed_servers(view, spec), lease::servers_with_networks(view, &spec.template)),
         anchor: None,
         ports: &spec.template.publish,
         address: spec.address,
-        lone: true,
-        instead: false,
+        standalone: true,
+        stops_first: false,
     };
-    if is_free(spec) {
-        request.ties.extend(data::conflicting_ties(look.snapshot, &spec.template));
+    if is_unpinned(spec) {
+        request.affinities.extend(data::conflicting_affinities(view.state, &spec.template));
     }
     request
 }
 
 /// A container goes where volumes of its are, unless a person has said where it shall be.
-fn slot(look: &Look<'_>, spec: &ContainerSpec) -> Slot {
-    let servers = if is_free(spec) { data::complete_servers(look.snapshot, &spec.template) } else { Vec::new() };
-    Slot { homes: look.indexes(&servers), ..Slot::default() }
+fn slot_constraints(view: &ClusterView<'_>, spec: &ContainerSpec) -> Slot {
+    let servers = if is_unpinned(spec) { data::servers_with_all_volumes(view.state, &spec.template) } else { Vec::new() };
+    Slot { homes: view.indexes(&servers), ..Slot::default() }
 }
 
 /// Whether the planner chooses the container's server.
-const fn is_free(spec: &ContainerSpec) -> bool {
+const fn is_unpinned(spec: &ContainerSpec) -> bool {
     spec.server.is_none() && spec.address.is_none()
 }
 
 /// The servers in question: the one asked for, or the one whose address is asked for. None: any.
-fn listed(look: &Look<'_>, spec: &ContainerSpec) -> Option<Servers> {
+fn allowed_servers(view: &ClusterView<'_>, spec: &ContainerSpec) -> Option<ServerSet> {
     if let Some(server) = &spec.server {
-        return Some(look.index(server).into_iter().collect());
+        return Some(view.index(server).into_iter().collect());
     }
     let address = spec.address?;
-    let holders = look.servers.iter().enumerate().filter(|(_, server)| server.spec.subnet.contains(&address));
+    let holders = view.servers.iter().enumerate().filter(|(_, server)| server.spec.subnet.contains(&address));
     Some(holders.map(|(index, _)| index).collect())
 }
 
 /// Why no server takes a container.
-pub(crate) fn reasons(look: &Look<'_>, fleet: &Fleet<'_>, spec: &ContainerSpec) -> NoPlace {
+pub(crate) fn explain_unplaced(view: &ClusterView<'_>, fleet: &Fleet<'_>, spec: &ContainerSpec) -> PlacementFailure {
     match (&spec.server, spec.address) {
-        (Some(server), _) if look.index(server).is_none() => {
+        (Some(server), _) if view.index(server).is_none() => {
             let promotion = format!("use its replica: roost db promote {}", spec.name);
-            let fix = crate::noun::db::has_replica(look.snapshot, &spec.name).then_some(promotion);
-            return NoPlace { reasons: vec![format!("no server {server}")], fix };
+            let fix = crate::noun::db::has_replica(view.state, &spec.name).then_some(promotion);
+            return PlacementFailure { reasons: vec![format!("no server {server}")], fix };
         }
-        (None, Some(address)) if listed(look, spec).is_some_and(|servers| servers.is_empty()) => {
-            return NoPlace { reasons: vec![format!("address {address} is in no server's subnet")], fix: None };
+        (None, Some(address)) if allowed_servers(view, spec).is_some_and(|servers| servers.is_empty()) => {
+            return PlacementFailure { reasons: vec![format!("address {address} is in no server's subnet")], fix: None };
         }
         _ => {}
     }
     let rules = PlacementRules::default();
-    let request = request(look, spec, &rules);
-    explain(View { fleet, request: &request, crowd: &Crowd::default() }, &slot(look, spec))
+    let request = request(view, spec, &rules);
+    explain(SchedulingContext { fleet, request: &request, slot_counts: &SlotCounts::default() }, &slot_constraints(view, spec))
 }

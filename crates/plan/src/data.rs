@@ -12,8 +12,8 @@ mod paths;
 pub mod warnings;
 
 pub(crate) use jobs::{base_container, servers_of_slot};
-pub use jobs::{expired_records, first_homes, record_of_deleted, slot_on};
+pub use jobs::{deleted_job_record, expired_records, initial_homes, slot_with_data_on};
 pub use location::{check_container, holders, share_volumes};
-pub(crate) use location::{complete_servers, conflicting_ties};
+pub(crate) use location::{conflicting_affinities, servers_with_all_volumes};
 pub use paths::{carry_volumes, instance_volumes};
 pub(crate) use paths::{has_data, sources};

@@ -2,7 +2,7 @@
 
 use crate::noun::network;
 use api::{
-    Name, Snapshot,
+    ClusterState, Name,
     noun::network::DEFAULT,
     plan::{Lease, Placement},
     spec::NetworkMode,
@@ -11,15 +11,15 @@ use ipnet::{Ipv4Net, Ipv6Net};
 use std::collections::BTreeMap;
 
 /// The IPv6 addresses of an instance with their prefix lengths, by network.
-pub fn ipv6_addresses(snapshot: &Snapshot, placement: &Placement, mode: NetworkMode) -> BTreeMap<Name, Ipv6Net> {
+pub fn ipv6_addresses(state: &ClusterState, placement: &Placement, mode: NetworkMode) -> BTreeMap<Name, Ipv6Net> {
     let of = |lease: &Lease| {
-        let network = network::of(snapshot, &lease.network)?;
-        let (prefix, part) = (network.subnet6?, network.part(0)?);
+        let network = network::by_name(state, &lease.network)?;
+        let (prefix, part) = (network.subnet6?, network.server_subnet(0)?);
         Some((lease.network.clone(), prefix.subnet(Ipv4Net::new(lease.address, part.prefix_len()).ok()?)))
     };
     let first = || {
-        let prefix = snapshot.cluster.as_ref()?.ipv6.filter(|_| mode == NetworkMode::Cluster)?;
-        let own = Ipv4Net::new(placement.address, snapshot.servers.get(&placement.server)?.subnet.prefix_len()).ok()?;
+        let prefix = state.cluster.as_ref()?.ipv6.filter(|_| mode == NetworkMode::Cluster)?;
+        let own = Ipv4Net::new(placement.address, state.servers.get(&placement.server)?.subnet.prefix_len()).ok()?;
         Some((Name::parse("network", DEFAULT).ok()?, prefix.subnet(own)))
     };
     placement.leases.iter().filter_map(of).chain(first()).collect()

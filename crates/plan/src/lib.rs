@@ -51,39 +51,38 @@ mod workload;
 #[cfg(test)]
 mod tests;
 
-pub use assignment::{assignment, assignments, informed};
-pub use certificates::{order_due, ordered};
-pub use chain::{Findings, Picture};
+pub use assignment::{assignment, assignments, has_all_reports};
+pub use certificates::{acme_hosts, order_due};
+pub use chain::{ChainBuilder, ProbeResults};
 pub use check::check;
-pub use copies::{COPIES, ImageCopy, copied, holders_for, next_copy};
-pub use given::{missing, users};
+pub use copies::{IMAGE_COPIES, ImageCopy, holders_for, is_replicated, next_copy};
+pub use given::{missing_resource, resource_users};
 pub use ipv6::ipv6_addresses;
-pub use lease::attachable;
-pub use mesh::{Origin, nat};
-pub use names::{address, names};
+pub use lease::validate_attachments;
+pub use mesh::{Origin, detect_nat};
+pub use names::{address, name_table};
 pub use noun::backends::missing::{MissingBackend, missing_backend};
 pub use noun::{
-    Expansion, Followed,
-    backends::{followed_services, front_of},
-    db::{advance_upgrade, database_trial, upgrade_helper},
-    db_clients::database_of,
-    expand, expansion,
-    first::set_first_network,
-    followed, inborn,
+    Expansion, ExpansionInputs, admit_record,
+    backends::{backend_services, proxy_for_container},
+    builtin,
+    db::{advance_upgrade, database_validation_files, upgrade_helper},
+    db_clients::database_allowing,
+    expand, expand_record, expansion_inputs,
+    first::set_default_network,
     instances::{renames, with_renames},
-    settle,
 };
-pub use order::{circle, followers, is_stuck};
+pub use order::{dependants, dependency_cycle, is_stuck};
 pub use ports::{choose_ports, port_conflicts, ports_in_use, ports_taken};
 pub use proposal::{Note, Proposal, apply};
 pub use propose::propose;
 pub use routes::routes;
 pub use schedule::platform::{check_platform, runs_image};
-pub use services::{Offering, Open, found, offerings, services};
+pub use services::{Offering, RunningOffer, check_state, offerings, services};
 pub use subnet::next_subnet;
 pub use template::{effective_revision, template_digest, template_of};
 pub use vip::virtual_address;
-pub use ways::{Way, ways};
+pub use ways::{PathCheck, path_checks};
 pub use why::{remedy, why};
 pub use withdrawal::{Withdrawal, withdrawals};
-pub use workload::Reach;
+pub use workload::PortScope;

@@ -2,7 +2,7 @@
 
 use crate::template::template_of;
 use api::{
-    InstanceId, Name, Snapshot, Span, Timestamp,
+    ClusterState, InstanceId, Name, Span, Timestamp,
     plan::{Placement, Wanted},
     report::{Health, InstanceReport, Phase, Report},
     server::{Liveness, ServerSpec},
@@ -12,21 +12,21 @@ use std::collections::{HashMap, HashSet};
 
 /// An instance that its server has not named this long after it was placed was never begun there. Before that, the
 /// assignment that names it may still be under way.
-pub(crate) const UNHEARD: Span = Span::seconds(1);
+pub(crate) const REPORT_GRACE: Span = Span::seconds(1);
 
 /// A snapshot prepared for many questions.
-pub(crate) struct Look<'a> {
-    pub snapshot: &'a Snapshot,
+pub(crate) struct ClusterView<'a> {
+    pub state: &'a ClusterState,
     pub now: Timestamp,
     /// In order of their numbers.
-    pub servers: Vec<Seen<'a>>,
+    pub servers: Vec<ServerView<'a>>,
     by_name: HashMap<&'a str, usize>,
     /// Instances whose work is done when their program ends well.
-    finite: HashSet<InstanceId>,
+    run_to_completion: HashSet<InstanceId>,
 }
 
 /// A server, and what is known of it.
-pub(crate) struct Seen<'a> {
+pub(crate) struct ServerView<'a> {
     pub spec: &'a ServerSpec,
     pub liveness: Liveness,
     pub report: Option<&'a Report>,
@@ -34,7 +34,7 @@ pub(crate) struct Seen<'a> {
 
 /// How an instance looks from here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sight {
+pub(crate) enum ObservedState {
     /// Its server is no longer in the cluster.
     NoServer,
     /// Its server is lost.
@@ -54,26 +54,26 @@ pub(crate) enum Sight {
 }
 
 /// Every server with what is known of it. The three maps are in the same order, so they are gone through side by side.
-fn seen(snapshot: &Snapshot) -> Vec<Seen<'_>> {
-    let mut liveness = snapshot.liveness.iter().peekable();
-    let mut reports = snapshot.reports.iter().peekable();
-    let mut servers = Vec::with_capacity(snapshot.servers.len());
-    for (name, spec) in &snapshot.servers {
+fn server_views(state: &ClusterState) -> Vec<ServerView<'_>> {
+    let mut liveness = state.liveness.iter().peekable();
+    let mut reports = state.reports.iter().peekable();
+    let mut servers = Vec::with_capacity(state.servers.len());
+    for (name, spec) in &state.servers {
         while liveness.next_if(|(other, _)| *other < name).is_some() {}
         while reports.next_if(|(other, _)| *other < name).is_some() {}
         let known = liveness.next_if(|(other, _)| *other == name).map(|(_, liveness)| *liveness);
         let report = reports.next_if(|(other, _)| *other == name).map(|(_, report)| report.as_ref());
-        servers.push(Seen { spec, liveness: known.unwrap_or(Liveness::Unknown), report });
+        servers.push(ServerView { spec, liveness: known.unwrap_or(Liveness::Unknown), report });
     }
     servers
 }
 
 /// Instances of jobs that run to completion, which `on-failure` says. A job made of a container has that container's policy, mostly `no`, and
 /// is to go on all the same.
-fn finite(snapshot: &Snapshot) -> HashSet<InstanceId> {
+fn run_to_completion_instances(state: &ClusterState) -> HashSet<InstanceId> {
     let ends = |template: &PodTemplate| template.containers.first().is_some_and(|main| main.restart == Restart::OnFailure);
     let may_end = |spec: &JobSpec| ends(&spec.template) || spec.history.iter().any(|past| ends(&past.template));
-    let plans = snapshot.job_plans.iter().filter_map(|(job, plan)| Some((snapshot.jobs.get(job)?, plan)));
+    let plans = state.job_plans.iter().filter_map(|(job, plan)| Some((state.jobs.get(job)?, plan)));
     let ones =
         plans.filter(|(spec, _)| may_end(spec)).flat_map(|(spec, plan)| plan.placements.iter().map(move |one| (spec, one)));
     ones.filter(|(spec, one)| template_of(spec, one.revision).is_some_and(|template| ends(template)))
@@ -81,12 +81,12 @@ fn finite(snapshot: &Snapshot) -> HashSet<InstanceId> {
         .collect()
 }
 
-impl<'a> Look<'a> {
-    pub fn new(snapshot: &'a Snapshot, now: Timestamp) -> Self {
-        let mut servers = seen(snapshot);
+impl<'a> ClusterView<'a> {
+    pub fn new(state: &'a ClusterState, now: Timestamp) -> Self {
+        let mut servers = server_views(state);
         servers.sort_by_key(|seen| seen.spec.number);
         let by_name = servers.iter().enumerate().map(|(index, seen)| (seen.spec.name.as_str(), index)).collect();
-        Self { snapshot, now, servers, by_name, finite: finite(snapshot) }
+        Self { state, now, servers, by_name, run_to_completion: run_to_completion_instances(state) }
     }
 
     /// Where a server stands in `servers`.
@@ -100,7 +100,7 @@ impl<'a> Look<'a> {
     }
 
     /// A server by name.
-    pub fn server(&self, name: &Name) -> Option<&Seen<'a>> {
+    pub fn server(&self, name: &Name) -> Option<&ServerView<'a>> {
         self.index(name).map(|index| &self.servers[index])
     }
 
@@ -115,25 +115,27 @@ impl<'a> Look<'a> {
     }
 
     /// How an instance looks.
-    pub fn sight(&self, placement: &Placement) -> Sight {
-        let Some(server) = self.server(&placement.server) else { return Sight::NoServer };
+    pub fn observe(&self, placement: &Placement) -> ObservedState {
+        let Some(server) = self.server(&placement.server) else { return ObservedState::NoServer };
         let report = server.report.and_then(|report| report.instances.get(&placement.id));
         match (server.liveness, report) {
-            (Liveness::Lost, _) => Sight::Lost,
-            (_, Some(report)) if report.serves() => Sight::Serving,
-            (Liveness::Unknown | Liveness::AgentAway, _) => Sight::Pending,
-            (Liveness::Alive, Some(report)) if report.has_completed() && self.finite.contains(&placement.id) => Sight::Completed,
-            (Liveness::Alive, Some(report)) => Self::alive(report),
-            (Liveness::Alive, None) if server.report.is_some() => Sight::Absent,
-            (Liveness::Alive, None) => Sight::Pending,
+            (Liveness::Lost, _) => ObservedState::Lost,
+            (_, Some(report)) if report.is_ready() => ObservedState::Serving,
+            (Liveness::Unknown | Liveness::AgentAway, _) => ObservedState::Pending,
+            (Liveness::Alive, Some(report)) if report.has_completed() && self.run_to_completion.contains(&placement.id) => {
+                ObservedState::Completed
+            }
+            (Liveness::Alive, Some(report)) => Self::observe_on_live_server(report),
+            (Liveness::Alive, None) if server.report.is_some() => ObservedState::Absent,
+            (Liveness::Alive, None) => ObservedState::Pending,
         }
     }
 
-    fn alive(report: &InstanceReport) -> Sight {
+    fn observe_on_live_server(report: &InstanceReport) -> ObservedState {
         match (report.phase, report.health) {
-            (Phase::Failed | Phase::Exited, _) => Sight::Ended,
-            (Phase::Running, Health::Unhealthy) => Sight::Unhealthy,
-            _ => Sight::Pending,
+            (Phase::Failed | Phase::Exited, _) => ObservedState::Ended,
+            (Phase::Running, Health::Unhealthy) => ObservedState::Unhealthy,
+            _ => ObservedState::Pending,
         }
     }
 
@@ -150,16 +152,16 @@ impl<'a> Look<'a> {
     }
 
     /// Whether its server may not have been told of it yet. It was, if it has named it.
-    pub fn may_be_coming(&self, placement: &Placement) -> bool {
-        self.now.since(placement.placed) < UNHEARD && !self.snapshot.departed.contains(&placement.id)
+    pub fn may_be_in_transit(&self, placement: &Placement) -> bool {
+        self.now.since(placement.placed) < REPORT_GRACE && !self.state.departed.contains(&placement.id)
     }
 
     /// Would an instance with this order be gone? Then its placement is dropped.
     pub fn is_gone(&self, placement: &Placement, wanted: Wanted) -> bool {
-        match self.sight(placement) {
-            Sight::NoServer => true,
-            Sight::Lost => wanted != Wanted::Run,
-            Sight::Absent => wanted != Wanted::Run && !self.may_be_coming(placement),
+        match self.observe(placement) {
+            ObservedState::NoServer => true,
+            ObservedState::Lost => wanted != Wanted::Run,
+            ObservedState::Absent => wanted != Wanted::Run && !self.may_be_in_transit(placement),
             _ => false,
         }
     }

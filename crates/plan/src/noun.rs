@@ -18,8 +18,8 @@ mod vip;
 mod webserver;
 
 use api::{
-    Name, Result, Snapshot,
-    assignment::{Given, GivenText},
+    ClusterState, Name, Result,
+    assignment::{ProjectedContent, ProjectedText},
     noun::{Kind, Record, Spec},
     snapshot::Forward,
     spec::{ContainerSpec, JobSpec, Offers, PodTemplate, Power},
@@ -38,24 +38,24 @@ pub struct Expansion {
     /// A port that the kernel forwards.
     pub forward: Option<Forward>,
     /// Files, by name, that a running container of the record can check before they replace its own.
-    pub checked: Vec<(String, GivenText)>,
+    pub checked: Vec<(String, ProjectedText)>,
     /// Texts by what files call them: see [`api::spec::Source::Rendered`].
-    texts: Vec<(String, GivenText)>,
+    texts: Vec<(String, ProjectedText)>,
 }
 
 /// What a record comes to now.
-pub fn expansion(snapshot: &Snapshot, record: &Record) -> Expansion {
-    expansion_by(&Resolver::new(snapshot), record)
+pub fn expand_record(state: &ClusterState, record: &Record) -> Expansion {
+    expand_with_resolver(&Resolver::new(state), record)
 }
 
-fn expansion_by(resolver: &Resolver<'_>, record: &Record) -> Expansion {
-    let snapshot = resolver.snapshot();
+fn expand_with_resolver(resolver: &Resolver<'_>, record: &Record) -> Expansion {
+    let state = resolver.cluster_state();
     match &record.spec {
         Spec::Backup(_) => Expansion::default(),
-        Spec::Db(spec) => db_clients::expand(snapshot, record, spec),
-        Spec::Endpoint(spec) => endpoint::expand(snapshot, record, spec),
+        Spec::Db(spec) => db_clients::expand(state, record, spec),
+        Spec::Endpoint(spec) => endpoint::expand(state, record, spec),
         Spec::Lb(spec) => lb::expand(resolver, record, spec),
-        Spec::Vip(spec) => vip::expand(snapshot, record, spec),
+        Spec::Vip(spec) => vip::expand(state, record, spec),
         Spec::Webserver(spec) => webserver::expand(resolver, record, spec),
         Spec::Config(_)
         | Spec::Pool(_)
@@ -69,7 +69,7 @@ fn expansion_by(resolver: &Resolver<'_>, record: &Record) -> Expansion {
 
 /// All that expansions take from plans and reports. While it, the records, the servers and the certificates stay, so do expansions.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Followed {
+pub struct ExpansionInputs {
     members: Vec<Vec<Member>>,
     replicas: Vec<Option<Ipv4Addr>>,
     db_clients: Vec<db_clients::Access>,
@@ -77,63 +77,65 @@ pub struct Followed {
 }
 
 /// What expansions take from plans and reports now.
-pub fn followed(snapshot: &Snapshot) -> Followed {
-    let resolver = Resolver::new(snapshot);
-    Followed {
-        members: backends::all(snapshot).map(|backend| resolver.members(&backend)).collect(),
-        replicas: snapshot.records.of(Kind::Db).map(|record| db::replica_address(snapshot, &record.name)).collect(),
-        db_clients: db_clients::followed(snapshot),
-        checked_by_keepalived: instances::checked_addresses(snapshot),
+pub fn expansion_inputs(state: &ClusterState) -> ExpansionInputs {
+    let resolver = Resolver::new(state);
+    ExpansionInputs {
+        members: backends::all(state).map(|backend| resolver.members(&backend)).collect(),
+        replicas: state.records.of_kind(Kind::Db).map(|record| db::replica_address(state, &record.name)).collect(),
+        db_clients: db_clients::all_access(state),
+        checked_by_keepalived: instances::checked_addresses(state),
     }
 }
 
 /// A record with all that nobody has asked for, in the place of another; refused when what is there stands against it.
-pub fn settle(snapshot: &Snapshot, record: Record, before: Option<&Record>) -> Result<Record> {
-    instances::check(snapshot, &record, before)?;
+pub fn admit_record(state: &ClusterState, record: Record, before: Option<&Record>) -> Result<Record> {
+    instances::check(state, &record, before)?;
     let before = before.map(|before| &before.spec);
     ports::check(&record.name, &record.spec, before)?;
     let spec = match (record.spec.clone(), before) {
-        (Spec::Db(spec), Some(Spec::Db(before))) => db_clients::settle(snapshot, &record, spec, Some(before))?.into(),
-        (Spec::Db(spec), _) => db_clients::settle(snapshot, &record, spec, None)?.into(),
-        (Spec::Lb(spec), Some(Spec::Lb(before))) => lb::settle(snapshot, &record.name, spec, Some(before))?.into(),
-        (Spec::Lb(spec), _) => lb::settle(snapshot, &record.name, spec, None)?.into(),
-        (Spec::Vip(spec), _) => vip::settle(snapshot, &record.name, spec, before.and_then(Spec::floating))?.into(),
-        (Spec::Webserver(spec), _) => webserver::settle(snapshot, &record.name, spec, before.and_then(Spec::floating))?.into(),
-        (Spec::Network(spec), Some(Spec::Network(before))) => network::settle(snapshot, &record.name, spec, Some(before))?.into(),
-        (Spec::Network(spec), _) => network::settle(snapshot, &record.name, spec, None)?.into(),
-        (Spec::Rule(spec), _) => rule::settle(snapshot, spec)?.into(),
+        (Spec::Db(spec), Some(Spec::Db(before))) => db_clients::admit(state, &record, spec, Some(before))?.into(),
+        (Spec::Db(spec), _) => db_clients::admit(state, &record, spec, None)?.into(),
+        (Spec::Lb(spec), Some(Spec::Lb(before))) => lb::admit(state, &record.name, spec, Some(before))?.into(),
+        (Spec::Lb(spec), _) => lb::admit(state, &record.name, spec, None)?.into(),
+        (Spec::Vip(spec), _) => vip::admit(state, &record.name, spec, before.and_then(Spec::floating_ip))?.into(),
+        (Spec::Webserver(spec), _) => webserver::admit(state, &record.name, spec, before.and_then(Spec::floating_ip))?.into(),
+        (Spec::Network(spec), Some(Spec::Network(before))) => network::admit(state, &record.name, spec, Some(before))?.into(),
+        (Spec::Network(spec), _) => network::admit(state, &record.name, spec, None)?.into(),
+        (Spec::Rule(spec), _) => rule::admit(state, spec)?.into(),
         (spec, _) => spec,
     };
     Ok(Record { spec, ..record })
 }
 
 /// What there is of a kind without anybody having made it.
-pub fn inborn(snapshot: &Snapshot, kind: Kind) -> Option<Record> {
-    if kind == Kind::Network { network::first(snapshot) } else { None }
+pub fn builtin(state: &ClusterState, kind: Kind) -> Option<Record> {
+    if kind == Kind::Network { network::default_network(state) } else { None }
 }
 
 /// Puts into a snapshot what its records come to, in the place of what they came to before.
-pub fn expand(snapshot: &mut Snapshot) {
-    let seen = snapshot.clone();
+pub fn expand(state: &mut ClusterState) {
+    let seen = state.clone();
     let resolver = Resolver::new(&seen);
-    (snapshot.owners, snapshot.rendered, snapshot.forwards) = Default::default();
+    (state.owners, state.rendered, state.forwards) = Default::default();
     for record in seen.records.all() {
-        let Expansion { containers, jobs, forward, texts, .. } = expansion_by(&resolver, record);
+        let Expansion { containers, jobs, forward, texts, .. } = expand_with_resolver(&resolver, record);
         let names = containers.iter().map(|spec| &spec.name).chain(jobs.iter().map(|spec| &spec.name));
-        snapshot.owners.extend(names.map(|name| (name.clone(), (record.spec.kind(), record.name.clone()))));
-        containers.into_iter().for_each(|spec| put(&mut snapshot.containers, spec.name.clone(), spec));
-        jobs.into_iter().for_each(|spec| put(&mut snapshot.jobs, spec.name.clone(), spec));
-        snapshot.forwards.extend(forward.map(|forward| (record.name.clone(), forward)));
-        snapshot.rendered.extend(texts.into_iter().map(|(key, text)| (key, Given { version: version(&text), text })));
+        state.owners.extend(names.map(|name| (name.clone(), (record.spec.kind(), record.name.clone()))));
+        containers.into_iter().for_each(|spec| insert_if_changed(&mut state.containers, spec.name.clone(), spec));
+        jobs.into_iter().for_each(|spec| insert_if_changed(&mut state.jobs, spec.name.clone(), spec));
+        state.forwards.extend(forward.map(|forward| (record.name.clone(), forward)));
+        state
+            .rendered
+            .extend(texts.into_iter().map(|(key, text)| (key, ProjectedContent { version: content_version(&text), text })));
     }
-    for gone in seen.owners.keys().filter(|name| !snapshot.owners.contains_key(*name)) {
-        snapshot.containers.remove(gone);
-        snapshot.jobs.remove(gone);
+    for gone in seen.owners.keys().filter(|name| !state.owners.contains_key(*name)) {
+        state.containers.remove(gone);
+        state.jobs.remove(gone);
     }
 }
 
 /// An equal spec stays the same one in memory.
-fn put<T: PartialEq>(all: &mut OrdMap<Name, Arc<T>>, name: Name, spec: T) {
+fn insert_if_changed<T: PartialEq>(all: &mut OrdMap<Name, Arc<T>>, name: Name, spec: T) {
     if all.get(&name).is_none_or(|known| **known != spec) {
         all.insert(name, Arc::new(spec));
     }
@@ -146,7 +148,7 @@ fn part_name(name: &Name, part: impl std::fmt::Display) -> Result<Name> {
 }
 
 /// The container of a record's own name, which is there as long as the record is.
-fn container_of(record: &Record, template: PodTemplate) -> ContainerSpec {
+fn container_spec(record: &Record, template: PodTemplate) -> ContainerSpec {
     ContainerSpec {
         name: record.name.clone(),
         template: Arc::new(template),
@@ -175,10 +177,10 @@ fn main_name() -> Name {
 const NONCE_DIGITS: usize = 24;
 
 /// A key rotation keeps the nonce of a secret, so it reloads no service.
-fn version(text: &GivenText) -> u64 {
+fn content_version(text: &ProjectedText) -> u64 {
     match text {
-        GivenText::Plain(text) => fingerprint(text.as_bytes()),
-        GivenText::Sealed(text) => fingerprint(text.get(..NONCE_DIGITS).unwrap_or(text).as_bytes()),
+        ProjectedText::Plain(text) => fingerprint(text.as_bytes()),
+        ProjectedText::Sealed(text) => fingerprint(text.get(..NONCE_DIGITS).unwrap_or(text).as_bytes()),
     }
 }
 

@@ -1,27 +1,27 @@
 //! Order: instances are placed when what has to come first is there.
 
 use crate::{
-    look::{Look, Sight},
+    look::{ClusterView, ObservedState},
     template::{effective_revision, is_completed},
 };
 use api::{
-    Name, Snapshot,
+    ClusterState, Name,
     plan::{JobPlan, Placement, Wanted},
     report::{InstanceReport, Phase},
-    spec::{After, Condition, JobSpec, PodTemplate},
+    spec::{Condition, JobSpec, PodTemplate, StartDependency},
 };
 use std::collections::BTreeSet;
 
 /// The first that a template waits for and that is not there yet.
-pub(crate) fn awaited<'t>(look: &Look<'_>, template: &'t PodTemplate) -> Option<&'t After> {
-    template.after.iter().find(|after| !is_met(look, after))
+pub(crate) fn unmet_dependency<'t>(view: &ClusterView<'_>, template: &'t PodTemplate) -> Option<&'t StartDependency> {
+    template.after.iter().find(|after| !is_met(view, after))
 }
 
 /// Why it waits.
-pub(crate) fn reason(look: &Look<'_>, after: &After) -> String {
+pub(crate) fn waiting_reason(view: &ClusterView<'_>, after: &StartDependency) -> String {
     let name = &after.name;
-    let known = look.snapshot.containers.contains_key(name) || look.snapshot.jobs.contains_key(name);
-    if let Some(report) = over(look.snapshot, after) {
+    let known = view.state.containers.contains_key(name) || view.state.jobs.contains_key(name);
+    if let Some(report) = failed_dependency(view.state, after) {
         let how = report.exit_code.map_or_else(|| "failed".to_owned(), |code| format!("has ended with exit code {code}"));
         return format!("it comes after {name}, which {how}");
     }
@@ -29,15 +29,15 @@ pub(crate) fn reason(look: &Look<'_>, after: &After) -> String {
 }
 
 /// Whether something that a template waits for will not come by itself.
-pub fn is_stuck(snapshot: &Snapshot, template: &PodTemplate) -> bool {
-    template.after.iter().any(|after| over(snapshot, after).is_some())
+pub fn is_stuck(state: &ClusterState, template: &PodTemplate) -> bool {
+    template.after.iter().any(|after| failed_dependency(state, after).is_some())
 }
 
 /// How a container ended that is waited for and is not started again. A job replaces what ends.
-fn over<'s>(snapshot: &'s Snapshot, after: &After) -> Option<&'s InstanceReport> {
-    let spec = snapshot.containers.get(&after.name)?;
-    let placement = snapshot.container_plans.get(&after.name)?.placement.as_ref().filter(|one| one.belongs_to(spec.created))?;
-    let report = snapshot.report_of(placement).filter(|report| matches!(report.phase, Phase::Exited | Phase::Failed))?;
+fn failed_dependency<'s>(state: &'s ClusterState, after: &StartDependency) -> Option<&'s InstanceReport> {
+    let spec = state.containers.get(&after.name)?;
+    let placement = state.container_plans.get(&after.name)?.placement.as_ref().filter(|one| one.belongs_to(spec.created))?;
+    let report = state.report_of(placement).filter(|report| matches!(report.phase, Phase::Exited | Phase::Failed))?;
     let is_met = match after.is {
         Condition::Started => report.has_run(),
         Condition::Healthy => false,
@@ -47,10 +47,10 @@ fn over<'s>(snapshot: &'s Snapshot, after: &After) -> Option<&'s InstanceReport>
 }
 
 /// The circle that would close if `name` came after what this template says: `web, db, web`.
-pub fn circle(snapshot: &Snapshot, name: &Name, template: &PodTemplate) -> Option<String> {
+pub fn dependency_cycle(state: &ClusterState, name: &Name, template: &PodTemplate) -> Option<String> {
     let of = |name: &Name| {
-        let job = snapshot.jobs.get(name).map(|spec| &spec.template);
-        job.or_else(|| snapshot.containers.get(name).map(|spec| &spec.template))
+        let job = state.jobs.get(name).map(|spec| &spec.template);
+        job.or_else(|| state.containers.get(name).map(|spec| &spec.template))
     };
     // Each with the way that led to it.
     let mut open: Vec<Vec<&Name>> = template.after.iter().map(|after| vec![&after.name]).collect();
@@ -69,38 +69,38 @@ pub fn circle(snapshot: &Snapshot, name: &Name, template: &PodTemplate) -> Optio
 }
 
 /// Containers and jobs that come after this one.
-pub fn followers(snapshot: &Snapshot, name: &Name) -> Vec<Name> {
+pub fn dependants(state: &ClusterState, name: &Name) -> Vec<Name> {
     let follows = |template: &PodTemplate| template.after.iter().any(|after| after.name == *name);
-    let lone = snapshot.containers.iter().filter(|(_, spec)| follows(&spec.template)).map(|(name, _)| name);
-    let jobs = snapshot.jobs.iter().filter(|(_, spec)| follows(&spec.template)).map(|(name, _)| name);
+    let lone = state.containers.iter().filter(|(_, spec)| follows(&spec.template)).map(|(name, _)| name);
+    let jobs = state.jobs.iter().filter(|(_, spec)| follows(&spec.template)).map(|(name, _)| name);
     lone.chain(jobs).cloned().collect()
 }
 
-fn is_met(look: &Look<'_>, after: &After) -> bool {
-    let (snapshot, name) = (look.snapshot, &after.name);
-    if let Some(spec) = snapshot.containers.get(name) {
-        let placement = snapshot.container_plans.get(name).and_then(|plan| plan.placement.as_ref());
-        return placement.is_some_and(|one| one.belongs_to(spec.created) && is_there(look, one, after.is));
+fn is_met(view: &ClusterView<'_>, after: &StartDependency) -> bool {
+    let (state, name) = (view.state, &after.name);
+    if let Some(spec) = state.containers.get(name) {
+        let placement = state.container_plans.get(name).and_then(|plan| plan.placement.as_ref());
+        return placement.is_some_and(|one| one.belongs_to(spec.created) && meets_condition(view, one, after.is));
     }
-    snapshot.jobs.get(name).is_some_and(|spec| all_are_there(look, spec, after.is))
+    state.jobs.get(name).is_some_and(|spec| all_slots_meet(view, spec, after.is))
 }
 
-fn all_are_there(look: &Look<'_>, spec: &JobSpec, is: Condition) -> bool {
+fn all_slots_meet(view: &ClusterView<'_>, spec: &JobSpec, condition: Condition) -> bool {
     let none = JobPlan::default();
-    let plan = look.snapshot.job_plans.get(&spec.name).map_or(&none, |plan| plan.as_ref());
+    let plan = view.state.job_plans.get(&spec.name).map_or(&none, |plan| plan.as_ref());
     let revision = effective_revision(spec, Some(plan));
     (1..=spec.count).all(|slot| {
         let own = plan.placements.iter().filter(|one| one.slot == slot && one.belongs_to(spec.created));
-        is_completed(plan, slot, revision) || own.into_iter().any(|one| is_there(look, one, is))
+        is_completed(plan, slot, revision) || own.into_iter().any(|one| meets_condition(view, one, condition))
     })
 }
 
-fn is_there(look: &Look<'_>, placement: &Placement, is: Condition) -> bool {
-    let report = look.report(placement);
+fn meets_condition(view: &ClusterView<'_>, placement: &Placement, condition: Condition) -> bool {
+    let report = view.report(placement);
     placement.wanted == Wanted::Run
-        && match is {
+        && match condition {
             Condition::Started => report.is_some_and(InstanceReport::has_run),
-            Condition::Healthy => look.sight(placement) == Sight::Serving,
+            Condition::Healthy => view.observe(placement) == ObservedState::Serving,
             Condition::Completed => report.is_some_and(|report| report.phase == Phase::Exited && report.exit_code == Some(0)),
         }
 }

@@ -1,8 +1,8 @@
 //! What one look came to, as a value: which plans change, and how.
 
 use api::{
-    Name, Snapshot, Span,
-    event::Noun,
+    ClusterState, Name, Span,
+    event::ObjectKind,
     plan::{ContainerPlan, JobPlan},
 };
 use std::sync::Arc;
@@ -21,14 +21,14 @@ pub struct Proposal {
     /// What happens, for people.
     pub notes: Vec<Note>,
     /// Time after which something may be due though nothing was reported: a deadline, a back-off, an interval.
-    pub look_again: Option<Span>,
+    pub requeue_after: Option<Span>,
 }
 
 /// One line for the events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
     /// To what kind of thing.
-    pub noun: Noun,
+    pub kind: ObjectKind,
     /// To which one.
     pub name: String,
     /// What, in words: `web/2 → s1, web/5 → s3: s2 lost`.
@@ -43,8 +43,8 @@ impl Proposal {
 }
 
 /// The snapshot as it will be once the proposal is written: for tests, the checker and dry runs.
-pub fn apply(snapshot: &Snapshot, proposal: &Proposal) -> Snapshot {
-    let mut next = snapshot.clone();
+pub fn apply(state: &ClusterState, proposal: &Proposal) -> ClusterState {
+    let mut next = state.clone();
     for (name, plan) in &proposal.jobs {
         match plan {
             Some(plan) => next.job_plans.insert(name.clone(), Arc::new(plan.clone())),

@@ -1,12 +1,12 @@
 //! Routes: which pods stand behind a server's published ports.
 
 use crate::{
-    look::{Look, Sight},
-    names::{leads_to, serving},
+    look::{ClusterView, ObservedState},
+    names::{is_routable, routable_by_slot},
     template::{effective_revision, template_of},
 };
 use api::{
-    Name, Snapshot, Timestamp,
+    ClusterState, Name, Timestamp,
     assignment::{Backend, Route},
     plan::{Placement, Wanted},
     spec::{PodTemplate, PortRange, Power, Spread, Vip},
@@ -17,7 +17,7 @@ use std::{
 };
 
 /// Ports and the pods behind them, with the name they belong to: the first that claimed a port keeps it.
-type Table<'a> = BTreeMap<Port, Claim<'a>>;
+type RouteTable<'a> = BTreeMap<Port, Claim<'a>>;
 
 /// A port or a range, of the server or of a virtual address.
 type Port = (Option<Ipv4Addr>, PortRange);
@@ -34,53 +34,53 @@ pub(crate) struct Claim<'a> {
 /// Every port of a server that leads to pods: a job's on every server, a lone container's on its own.
 ///
 /// A port whose pods do not serve is there without targets, so that it is refused rather than unknown.
-pub fn routes(snapshot: &Snapshot, server: &Name) -> Vec<Route> {
-    let look = Look::new(snapshot, Timestamp::default());
-    let mut table = of_jobs(&look);
-    for (name, placement) in lone(snapshot).filter(|(_, placement)| placement.server == *server) {
-        add_lone(&look, &mut table, name, placement);
+pub fn routes(state: &ClusterState, server: &Name) -> Vec<Route> {
+    let view = ClusterView::new(state, Timestamp::default());
+    let mut table = job_routes(&view);
+    for (name, placement) in placed_containers(state).filter(|(_, placement)| placement.server == *server) {
+        add_container(&view, &mut table, name, placement);
     }
-    add_forwards(snapshot, &mut table, server);
+    add_forwards(state, &mut table, server);
     finish(table)
 }
 
 /// Adds the ports of a server that its kernel balances.
-pub(crate) fn add_forwards<'a>(snapshot: &'a Snapshot, table: &mut Table<'a>, server: &Name) {
-    for (owner, forward) in snapshot.forwards.iter().filter(|(_, forward)| forward.is_on(server)) {
+pub(crate) fn add_forwards<'a>(state: &'a ClusterState, table: &mut RouteTable<'a>, server: &Name) {
+    for (owner, forward) in state.forwards.iter().filter(|(_, forward)| forward.is_on(server)) {
         let Route { address, vip, spread, targets, .. } = forward.route.clone();
         table.entry((vip, forward.route.ports())).or_insert(Claim { owner, address, spread, targets });
     }
 }
 
 /// Lone containers that shall be somewhere.
-pub(crate) fn lone(snapshot: &Snapshot) -> impl Iterator<Item = (&Name, &Placement)> {
-    let plans = snapshot.container_plans.iter().filter(|(name, _)| snapshot.containers.contains_key(*name));
+pub(crate) fn placed_containers(state: &ClusterState) -> impl Iterator<Item = (&Name, &Placement)> {
+    let plans = state.container_plans.iter().filter(|(name, _)| state.containers.contains_key(*name));
     plans.filter_map(|(name, plan)| Some((name, plan.placement.as_ref()?))).filter(|(_, p)| p.wanted == Wanted::Run)
 }
 
 /// The routes that every server has.
-pub(crate) fn of_jobs<'a>(look: &Look<'a>) -> Table<'a> {
-    let mut table = Table::new();
-    for (job, spec) in &look.snapshot.jobs {
-        let plan = look.snapshot.job_plans.get(job);
+pub(crate) fn job_routes<'a>(view: &ClusterView<'a>) -> RouteTable<'a> {
+    let mut table = RouteTable::new();
+    for (job, spec) in &view.state.jobs {
+        let plan = view.state.job_plans.get(job);
         if let Some(template) = template_of(spec, effective_revision(spec, plan.map(AsRef::as_ref))) {
             claim(&mut table, job, template);
         }
         let mut behind = Vec::new();
-        for placement in plan.iter().flat_map(|plan| serving(look, &plan.placements).into_values()) {
+        for placement in plan.iter().flat_map(|plan| routable_by_slot(view, &plan.placements).into_values()) {
             if let Some(template) = template_of(spec, placement.revision) {
                 claim(&mut table, job, template);
-                aim(&mut table, job, template, placement);
-                behind.extend(placement.own_address(template.network).map(|address| (address, &placement.server)));
+                add_targets(&mut table, job, template, placement);
+                behind.extend(placement.primary_address(template.network).map(|address| (address, &placement.server)));
             }
         }
-        table.extend(spec.vip.iter().flat_map(|vip| of_vip(job, vip, &behind)));
+        table.extend(spec.vip.iter().flat_map(|vip| vip_routes(job, vip, &behind)));
     }
     table
 }
 
 /// Ports of a job's virtual address, each with all instances that serve behind it.
-fn of_vip<'a>(owner: &'a Name, vip: &Vip, behind: &[(Ipv4Addr, &Name)]) -> impl Iterator<Item = (Port, Claim<'a>)> {
+fn vip_routes<'a>(owner: &'a Name, vip: &Vip, behind: &[(Ipv4Addr, &Name)]) -> impl Iterator<Item = (Port, Claim<'a>)> {
     vip.ports.iter().map(|port| {
         let backend =
             |&(address, server)| Backend { address: SocketAddrV4::new(address, port.target), weight: vip.weight(server) };
@@ -93,19 +93,21 @@ fn of_vip<'a>(owner: &'a Name, vip: &Vip, behind: &[(Ipv4Addr, &Name)]) -> impl 
 }
 
 /// Adds a lone container's own ports.
-pub(crate) fn add_lone<'a>(look: &Look<'a>, table: &mut Table<'a>, name: &'a Name, placement: &Placement) {
-    let Some(spec) = look.snapshot.containers.get(name) else { return };
+pub(crate) fn add_container<'a>(view: &ClusterView<'a>, table: &mut RouteTable<'a>, name: &'a Name, placement: &Placement) {
+    let Some(spec) = view.state.containers.get(name) else { return };
     claim(table, name, &spec.template);
     // A port leads to a lone container from the moment it is started, so that it is there once the container is said to run; but not to one
     // that is to say itself when it is ready.
-    let says = spec.template.containers.iter().any(|container| container.probes.readiness.is_some());
-    let begins = !says && spec.power == Power::On && matches!(look.sight(placement), Sight::Absent | Sight::Pending);
-    if begins || leads_to(look, placement) {
-        aim(table, name, &spec.template, placement);
+    let has_readiness_probe = spec.template.containers.iter().any(|container| container.probes.readiness.is_some());
+    let is_starting = !has_readiness_probe
+        && spec.power == Power::On
+        && matches!(view.observe(placement), ObservedState::Absent | ObservedState::Pending);
+    if is_starting || is_routable(view, placement) {
+        add_targets(table, name, &spec.template, placement);
     }
 }
 
-fn claim<'a>(table: &mut Table<'a>, owner: &'a Name, template: &PodTemplate) {
+fn claim<'a>(table: &mut RouteTable<'a>, owner: &'a Name, template: &PodTemplate) {
     for port in &template.publish {
         if let Entry::Vacant(free) = table.entry((None, port.host_ports())) {
             free.insert(Claim { owner, address: port.address, spread: Spread::Turns, targets: Vec::new() });
@@ -113,8 +115,8 @@ fn claim<'a>(table: &mut Table<'a>, owner: &'a Name, template: &PodTemplate) {
     }
 }
 
-fn aim(table: &mut Table<'_>, owner: &Name, template: &PodTemplate, placement: &Placement) {
-    let Some(address) = placement.own_address(template.network) else { return };
+fn add_targets(table: &mut RouteTable<'_>, owner: &Name, template: &PodTemplate, placement: &Placement) {
+    let Some(address) = placement.primary_address(template.network) else { return };
     for port in &template.publish {
         match table.get_mut(&(None, port.host_ports())) {
             Some(claim) if claim.owner == owner => claim.targets.push(SocketAddrV4::new(address, port.container).into()),
@@ -124,7 +126,7 @@ fn aim(table: &mut Table<'_>, owner: &Name, template: &PodTemplate, placement: &
 }
 
 /// The table as an assignment carries it.
-pub(crate) fn finish(table: Table<'_>) -> Vec<Route> {
+pub(crate) fn finish(table: RouteTable<'_>) -> Vec<Route> {
     let route = |((vip, ports), Claim { address, spread, targets, .. }): (Port, Claim<'_>)| Route {
         port: ports.first,
         count: ports.count(),

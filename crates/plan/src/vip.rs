@@ -1,14 +1,14 @@
 //! Virtual addresses: which one a job gets.
 
 use api::{
-    Error, Result, Snapshot,
+    ClusterState, Error, Result,
     spec::{PodTemplate, Vip, VipPort},
 };
 use ipnet::Ipv4Net;
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
 /// What is asked for, with all that was left open: an address of its own, and the ports that the job publishes.
-pub fn virtual_address(snapshot: &Snapshot, mut vip: Vip, template: &PodTemplate) -> Result<Vip> {
+pub fn virtual_address(state: &ClusterState, mut vip: Vip, template: &PodTemplate) -> Result<Vip> {
     if vip.ports.is_empty() {
         let published = template.publish.iter();
         vip.ports = published
@@ -16,11 +16,11 @@ pub fn virtual_address(snapshot: &Snapshot, mut vip: Vip, template: &PodTemplate
             .collect();
     }
     vip.check()?;
-    if let Some(server) = vip.weights.keys().find(|server| !snapshot.servers.contains_key(*server)) {
+    if let Some(server) = vip.weights.keys().find(|server| !state.servers.contains_key(*server)) {
         return Err(Error::not_found(format!("no server {server} to give a weight to")).hint("see: roost server list"));
     }
-    let home = home(snapshot)?;
-    let taken: BTreeSet<Ipv4Addr> = snapshot.jobs.values().filter_map(|job| job.vip.as_ref()?.address).collect();
+    let home = vip_subnet(state)?;
+    let taken: BTreeSet<Ipv4Addr> = state.jobs.values().filter_map(|job| job.vip.as_ref()?.address).collect();
     vip.address = Some(match vip.address {
         Some(address) if !home.contains(&address) => {
             return Err(Error::usage(format!("virtual address {address} is outside of {home}"))
@@ -39,10 +39,10 @@ pub fn virtual_address(snapshot: &Snapshot, mut vip: Vip, template: &PodTemplate
 }
 
 /// The first subnet of the cluster's range: the last that a server would get.
-fn home(snapshot: &Snapshot) -> Result<Ipv4Net> {
-    let cluster = snapshot.cluster.as_ref().ok_or_else(|| Error::failed("the cluster has not been started: run roost up"))?;
+fn vip_subnet(state: &ClusterState) -> Result<Ipv4Net> {
+    let cluster = state.cluster.as_ref().ok_or_else(|| Error::failed("the cluster has not been started: run roost up"))?;
     let first = Ipv4Net::new(cluster.range.network(), cluster.server_prefix).map_err(|error| Error::failed(error.to_string()))?;
-    match snapshot.servers.values().find(|server| server.subnet.contains(&first) || first.contains(&server.subnet)) {
+    match state.servers.values().find(|server| server.subnet.contains(&first) || first.contains(&server.subnet)) {
         Some(server) => Err(Error::conflict(format!("virtual addresses would be in {first}, which server {} has", server.name))
             .hint(format!("give it another: roost server set-subnet {} <subnet>", server.name))),
         None => Ok(first),

@@ -7,7 +7,7 @@ use crate::{
     template::template_of,
 };
 use api::{
-    InstanceId, Name, Snapshot, Span,
+    ClusterState, InstanceId, Name, Span,
     noun::Kind,
     plan::{JobPlan, Placement, Wanted},
     spec::JobSpec,
@@ -41,12 +41,12 @@ pub struct Withdrawal {
 }
 
 /// The withdrawals of all draining instances that are not among the `known` ones.
-pub fn withdrawals(snapshot: &Snapshot, known: &BTreeSet<InstanceId>) -> Vec<Withdrawal> {
+pub fn withdrawals(state: &ClusterState, known: &BTreeSet<InstanceId>) -> Vec<Withdrawal> {
     let of_job = |(name, plan): (&Name, &std::sync::Arc<JobPlan>)| {
         let draining: Vec<_> =
             plan.placements.iter().filter(|one| one.wanted == Wanted::Drain && !known.contains(&one.id)).collect();
-        let spec = snapshot.jobs.get(name).filter(|_| !draining.is_empty())?;
-        let has_frontend = has_frontend(snapshot, spec, plan);
+        let spec = state.jobs.get(name).filter(|_| !draining.is_empty())?;
+        let has_frontend = has_frontend(state, spec, plan);
         // Such a slot is out of service until its old instance has stopped.
         let stops_first = |old: &&Placement| {
             let has_data = plan.homes.iter().any(|home| home.slot == old.slot);
@@ -54,49 +54,49 @@ pub fn withdrawals(snapshot: &Snapshot, known: &BTreeSet<InstanceId>) -> Vec<Wit
                 && old.slot <= spec.count
                 && !plan.placements.iter().any(|one| one.slot == old.slot && one.wanted == Wanted::Run)
         };
-        let others_serve = plan.placements.iter().any(|one| one.wanted == Wanted::Run && snapshot.serves(one));
+        let others_serve = plan.placements.iter().any(|one| one.wanted == Wanted::Run && state.is_ready(one));
         let delay = if !others_serve || !has_frontend && draining.iter().all(stops_first) {
             Span::default()
-        } else if has_watchers(snapshot, spec) {
+        } else if has_watchers(state, spec) {
             WATCHER_DELAY
         } else {
             DNS_DELAY
         };
         Some(Withdrawal {
             instances: draining.iter().map(|one| one.id).collect(),
-            addresses: draining.iter().filter_map(|one| address_of(snapshot, spec, one)).collect(),
+            addresses: draining.iter().filter_map(|one| address_of(state, spec, one)).collect(),
             services: spec.offers.services.keys().cloned().collect(),
             timeout: if has_frontend { FRONTEND_TIMEOUT } else { NAMES_TIMEOUT },
             delay,
         })
     };
-    snapshot.job_plans.iter().filter_map(of_job).collect()
+    state.job_plans.iter().filter_map(of_job).collect()
 }
 
-fn address_of(snapshot: &Snapshot, spec: &JobSpec, placement: &Placement) -> Option<Ipv4Addr> {
-    address(snapshot, template_of(spec, placement.revision)?, placement)
+fn address_of(state: &ClusterState, spec: &JobSpec, placement: &Placement) -> Option<Ipv4Addr> {
+    address(state, template_of(spec, placement.revision)?, placement)
 }
 
 /// Whether more than its DNS name leads to a job: a site, a load balancer, a published port, a virtual address or a service.
-pub(crate) fn has_frontend(snapshot: &Snapshot, spec: &JobSpec, plan: &JobPlan) -> bool {
+pub(crate) fn has_frontend(state: &ClusterState, spec: &JobSpec, plan: &JobPlan) -> bool {
     if !spec.template.publish.is_empty() || spec.vip.is_some() || !spec.offers.services.is_empty() {
         return true;
     }
-    let own: BTreeSet<Ipv4Addr> = plan.placements.iter().filter_map(|one| address_of(snapshot, spec, one)).collect();
-    let resolver = Resolver::new(snapshot);
+    let own: BTreeSet<Ipv4Addr> = plan.placements.iter().filter_map(|one| address_of(state, spec, one)).collect();
+    let resolver = Resolver::new(state);
     // A backend has no members while the job's only instance drains, so its text is compared too.
-    backends::all(snapshot).any(|backend| {
+    backends::all(state).any(|backend| {
         let mut addresses = resolver.members(&backend).into_iter().filter_map(|member| member.address());
         may_name(&backend.to_string(), spec) || addresses.any(|at| own.contains(at.ip()))
     })
 }
 
 /// Whether a balancer may follow the job by itself: through the catalog of an endpoint, or through DNS.
-fn has_watchers(snapshot: &Snapshot, spec: &JobSpec) -> bool {
-    let is_in_catalog = !spec.offers.services.is_empty() && snapshot.records.of(Kind::Endpoint).next().is_some();
-    let resolver = Resolver::new(snapshot);
-    let mut members = backends::all(snapshot).flat_map(|backend| resolver.members(&backend));
-    is_in_catalog || members.any(|member| member.address().is_none() && may_name(&member.at, spec))
+fn has_watchers(state: &ClusterState, spec: &JobSpec) -> bool {
+    let is_in_catalog = !spec.offers.services.is_empty() && state.records.of_kind(Kind::Endpoint).next().is_some();
+    let resolver = Resolver::new(state);
+    let mut members = backends::all(state).flat_map(|backend| resolver.members(&backend));
+    is_in_catalog || members.any(|member| member.address().is_none() && may_name(&member.target, spec))
 }
 
 /// Whether a label of a backend, such as `web.internal:80` or `job:web=2`, is the job's name or one of its aliases. A false match costs only a longer drain.

@@ -3,7 +3,7 @@
 
 use crate::template::template_of;
 use api::{
-    Name, Snapshot, Span,
+    ClusterState, Name, Span,
     plan::{ContainerPlan, JobPlan, Owner, Placement},
     spec::{ContainerSpec, JobSpec, Offers, PodTemplate, Power},
 };
@@ -14,21 +14,21 @@ use std::{net::Ipv4Addr, sync::Arc};
 pub(crate) struct Workload<'a> {
     /// Its own name, which is that of its spec.
     pub name: &'a Name,
-    identity: Identity<'a>,
+    kind: WorkloadKind<'a>,
 }
 
 /// What an instance keeps of the one before it.
 #[derive(Clone, Copy)]
-enum Identity<'a> {
+enum WorkloadKind<'a> {
     /// A container's: everything. There is one, which keeps its place, its address and its files until it is removed.
-    Kept(&'a ContainerSpec, Option<&'a ContainerPlan>),
+    Container(&'a ContainerSpec, Option<&'a ContainerPlan>),
     /// A job's: the number of its slot. Instances are replaced, elsewhere if need be.
-    Replaced(&'a JobSpec, Option<&'a JobPlan>),
+    Job(&'a JobSpec, Option<&'a JobPlan>),
 }
 
 /// What an agent is to do with an instance beside running it.
 #[derive(Clone, Copy)]
-pub(crate) struct Orders {
+pub(crate) struct Lifecycle {
     pub power: Power,
     pub restarts: u32,
     pub grace: Option<Span>,
@@ -36,15 +36,15 @@ pub(crate) struct Orders {
 
 /// Where somebody wants ports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach<'a> {
+pub enum PortScope<'a> {
     /// On every server: a job.
     Everywhere,
     /// On the server of a lone container; none while it is not chosen.
     On(Option<&'a Name>),
 }
 
-impl Reach<'_> {
-    pub(crate) fn meets(self, place: Option<&Name>) -> bool {
+impl PortScope<'_> {
+    pub(crate) fn includes(self, place: Option<&Name>) -> bool {
         match self {
             Self::Everywhere => true,
             Self::On(server) => place.is_some() && place == server,
@@ -53,14 +53,14 @@ impl Reach<'_> {
 }
 
 /// Everything that shall run, jobs first.
-pub(crate) fn expand(snapshot: &Snapshot) -> impl Iterator<Item = Workload<'_>> {
-    let jobs = snapshot.jobs.iter().map(|(name, spec)| {
-        let plan = snapshot.job_plans.get(name).map(AsRef::as_ref);
-        Workload { name, identity: Identity::Replaced(spec, plan) }
+pub(crate) fn workloads(state: &ClusterState) -> impl Iterator<Item = Workload<'_>> {
+    let jobs = state.jobs.iter().map(|(name, spec)| {
+        let plan = state.job_plans.get(name).map(AsRef::as_ref);
+        Workload { name, kind: WorkloadKind::Job(spec, plan) }
     });
-    let containers = snapshot.containers.iter().map(|(name, spec)| {
-        let plan = snapshot.container_plans.get(name).map(AsRef::as_ref);
-        Workload { name, identity: Identity::Kept(spec, plan) }
+    let containers = state.containers.iter().map(|(name, spec)| {
+        let plan = state.container_plans.get(name).map(AsRef::as_ref);
+        Workload { name, kind: WorkloadKind::Container(spec, plan) }
     });
     jobs.chain(containers)
 }
@@ -68,104 +68,104 @@ pub(crate) fn expand(snapshot: &Snapshot) -> impl Iterator<Item = Workload<'_>> 
 impl<'a> Workload<'a> {
     /// Whose its instances are.
     pub fn owner(self) -> Owner<'a> {
-        match self.identity {
-            Identity::Kept(..) => Owner::Container(self.name),
-            Identity::Replaced(..) => Owner::Job(self.name),
+        match self.kind {
+            WorkloadKind::Container(..) => Owner::Container(self.name),
+            WorkloadKind::Job(..) => Owner::Job(self.name),
         }
     }
 
     /// Its instances, also those on their way out.
     pub fn placements(self) -> &'a [Placement] {
-        match self.identity {
-            Identity::Kept(_, plan) => plan.map_or(&[], |plan| plan.placement.as_slice()),
-            Identity::Replaced(_, plan) => plan.map_or(&[], |plan| &plan.placements),
+        match self.kind {
+            WorkloadKind::Container(_, plan) => plan.map_or(&[], |plan| plan.placement.as_slice()),
+            WorkloadKind::Job(_, plan) => plan.map_or(&[], |plan| &plan.placements),
         }
     }
 
     /// How many instances it shall have.
     pub fn count(self) -> u32 {
-        match self.identity {
-            Identity::Kept(..) => 1,
-            Identity::Replaced(spec, _) => spec.count,
+        match self.kind {
+            WorkloadKind::Container(..) => 1,
+            WorkloadKind::Job(spec, _) => spec.count,
         }
     }
 
     /// How many of its instances may be restarted at a time.
-    pub fn at_a_time(self) -> u32 {
-        match self.identity {
-            Identity::Kept(..) => 1,
-            Identity::Replaced(spec, _) => spec.update.at_a_time(spec.count),
+    pub fn batch_size(self) -> u32 {
+        match self.kind {
+            WorkloadKind::Container(..) => 1,
+            WorkloadKind::Job(spec, _) => spec.update.batch_size(spec.count),
         }
     }
 
     /// What its next instance is made of.
     pub fn template(self) -> &'a Arc<PodTemplate> {
-        match self.identity {
-            Identity::Kept(spec, _) => &spec.template,
-            Identity::Replaced(spec, _) => &spec.template,
+        match self.kind {
+            WorkloadKind::Container(spec, _) => &spec.template,
+            WorkloadKind::Job(spec, _) => &spec.template,
         }
     }
 
     /// What this instance was made of; None when that is forgotten.
     pub fn template_of(self, placement: &Placement) -> Option<&'a Arc<PodTemplate>> {
-        match self.identity {
-            Identity::Kept(spec, _) => Some(&spec.template),
-            Identity::Replaced(spec, _) => template_of(spec, placement.revision),
+        match self.kind {
+            WorkloadKind::Container(spec, _) => Some(&spec.template),
+            WorkloadKind::Job(spec, _) => template_of(spec, placement.revision),
         }
     }
 
     /// Whether this is the instance of an earlier container of its name. The planner will stop it. Until then it must not get the
     /// new container's orders, which would start a database's stopped primary again.
-    pub fn has_outlived(self, placement: &Placement) -> bool {
-        matches!(self.identity, Identity::Kept(spec, _) if !placement.belongs_to(spec.created))
+    pub fn is_predecessor(self, placement: &Placement) -> bool {
+        matches!(self.kind, WorkloadKind::Container(spec, _) if !placement.belongs_to(spec.created))
     }
 
     /// What an agent is told of each instance.
-    pub fn orders(self) -> Orders {
-        match self.identity {
-            Identity::Kept(spec, _) => Orders { power: spec.power, restarts: spec.restarts, grace: spec.grace },
-            Identity::Replaced(..) => Orders { power: Power::On, restarts: 0, grace: None },
+    pub fn lifecycle(self) -> Lifecycle {
+        match self.kind {
+            WorkloadKind::Container(spec, _) => Lifecycle { power: spec.power, restarts: spec.restarts, grace: spec.grace },
+            WorkloadKind::Job(..) => Lifecycle { power: Power::On, restarts: 0, grace: None },
         }
     }
 
     /// The one address for all its instances.
     pub fn vip(self) -> Option<Ipv4Addr> {
-        match self.identity {
-            Identity::Kept(..) => None,
-            Identity::Replaced(spec, _) => spec.vip.as_ref()?.address,
+        match self.kind {
+            WorkloadKind::Container(..) => None,
+            WorkloadKind::Job(spec, _) => spec.vip.as_ref()?.address,
         }
     }
 
     /// What its instances offer to others.
     pub fn offers(self) -> &'a Offers {
-        match self.identity {
-            Identity::Kept(spec, _) => &spec.offers,
-            Identity::Replaced(spec, _) => &spec.offers,
+        match self.kind {
+            WorkloadKind::Container(spec, _) => &spec.offers,
+            WorkloadKind::Job(spec, _) => &spec.offers,
         }
     }
 
     /// The name of an instance in DNS beside the workload's; None when it is the only one there can be.
-    pub fn own_name(self, placement: &Placement) -> Option<String> {
+    pub fn instance_dns_name(self, placement: &Placement) -> Option<String> {
         let job = self.name;
-        matches!(self.identity, Identity::Replaced(..)).then(|| format!("{job}-{}.{job}", placement.slot))
+        matches!(self.kind, WorkloadKind::Job(..)).then(|| format!("{job}-{}.{job}", placement.slot))
     }
 
     /// Where its published ports are.
-    pub fn reach(self) -> Reach<'a> {
-        match self.identity {
-            Identity::Kept(spec, plan) => {
+    pub fn port_scope(self) -> PortScope<'a> {
+        match self.kind {
+            WorkloadKind::Container(spec, plan) => {
                 let placed = plan.and_then(|plan| plan.placement.as_ref());
-                Reach::On(placed.map(|placement| &placement.server).or(spec.server.as_ref()))
+                PortScope::On(placed.map(|placement| &placement.server).or(spec.server.as_ref()))
             }
-            Identity::Replaced(..) => Reach::Everywhere,
+            WorkloadKind::Job(..) => PortScope::Everywhere,
         }
     }
 
     /// Those that none of its instances may share a server with.
     pub fn avoids(self) -> &'a [Name] {
-        match self.identity {
-            Identity::Kept(spec, _) => &spec.avoid,
-            Identity::Replaced(spec, _) => &spec.placement.avoid,
+        match self.kind {
+            WorkloadKind::Container(spec, _) => &spec.avoid,
+            WorkloadKind::Job(spec, _) => &spec.placement.avoid,
         }
     }
 }

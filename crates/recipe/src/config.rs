@@ -88,13 +88,13 @@ fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D)
 impl Config {
     /// The value of a variable; of the last, if several have the name.
     pub fn variable(&self, name: &str) -> Option<&str> {
-        self.env.iter().rev().find_map(|entry| value(entry, name))
+        self.env.iter().rev().find_map(|entry| entry_value(entry, name))
     }
 
     /// Sets a variable where it stands, or at the end.
     pub fn set_variable(&mut self, name: &str, new: &str) {
         let mut entry = Some(format!("{name}={new}"));
-        self.env.retain_mut(|old| match (value(old, name), entry.take()) {
+        self.env.retain_mut(|old| match (entry_value(old, name), entry.take()) {
             (None, unset) => {
                 entry = unset;
                 true
@@ -110,7 +110,7 @@ impl Config {
 }
 
 /// The value of a `NAME=value`, if that is its name; of a bare name, nothing.
-fn value<'a>(entry: &'a str, name: &str) -> Option<&'a str> {
+fn entry_value<'a>(entry: &'a str, name: &str) -> Option<&'a str> {
     let (own, value) = entry.split_once('=').unwrap_or((entry, ""));
     (own == name).then_some(value)
 }
@@ -121,14 +121,14 @@ mod keys {
     use serde::Serializer;
 
     #[derive(Serialize, Deserialize)]
-    struct Nothing {}
+    struct EmptyObject {}
 
     pub fn serialize<S: Serializer>(set: &BTreeSet<String>, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_map(set.iter().map(|key| (key, Nothing {})))
+        to.collect_map(set.iter().map(|key| (key, EmptyObject {})))
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeSet<String>, D::Error> {
-        let map: Option<BTreeMap<String, Option<Nothing>>> = Option::deserialize(from)?;
+        let map: Option<BTreeMap<String, Option<EmptyObject>>> = Option::deserialize(from)?;
         Ok(map.unwrap_or_default().into_keys().collect())
     }
 }
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_set_where_they_stand() {
+    fn variables_are_set_in_place() {
         let mut config = Config { env: vec!["A=1".into(), "B".into(), "AB=2".into(), "A=9".into()], ..Config::default() };
         config.set_variable("A", "x=y");
         config.set_variable("B", "b");

@@ -1,10 +1,10 @@
 //! A file as a whole: global arguments, and one section for each `FROM`.
 
 use crate::{
-    error::{Error, Place, Problem},
+    error::{Error, Location, Problem},
     instruction::{Instruction, Verb},
     kind::Kind,
-    parse::{self, Parsed, from::Opening},
+    parse::{self, ParsedLine, from::FromInstruction},
     text::{
         lines::{self, Line},
         words,
@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Most sections of a file: several times what the largest projects have.
-pub const SECTIONS_MAX: usize = 256;
+pub const MAX_SECTIONS: usize = 256;
 
 /// Most instructions of a file; each may become a layer, and kernels stack a few hundred.
-pub const INSTRUCTIONS_MAX: usize = 10_000;
+pub const MAX_INSTRUCTIONS: usize = 10_000;
 
 /// A file, understood; its variables are not yet expanded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ pub struct Section {
     /// Its `FROM`, as written.
     pub text: String,
     /// What it begins from.
-    pub opening: Opening,
+    pub opening: FromInstruction,
     /// What follows.
     pub instructions: Vec<Instruction>,
 }
@@ -56,10 +56,10 @@ pub fn parse(text: &str) -> Result<Dockerfile, Error> {
     let lines = lines::read(Kind::Dockerfile, text)?;
     let mut file = Dockerfile::empty(Kind::Dockerfile, &lines);
     for line in lines.lines {
-        let parsed = parse::line(&line, lines.escape).map_err(|problem| file.at(line.first).problem(problem))?;
-        file.take(line, parsed)?;
+        let parsed = parse::parse_line(&line, lines.escape).map_err(|problem| file.location(line.first).error(problem))?;
+        file.push_line(line, parsed)?;
     }
-    file.checked()
+    file.validate()
 }
 
 impl Dockerfile {
@@ -70,30 +70,30 @@ impl Dockerfile {
     }
 
     /// A place in this file.
-    pub(crate) const fn at(&self, line: u32) -> Place {
-        Place::Line(self.kind, line)
+    pub(crate) const fn location(&self, line: u32) -> Location {
+        Location::Line(self.kind, line)
     }
 
     /// Adds what a line says.
-    pub(crate) fn take(&mut self, line: Line, parsed: Parsed) -> Result<(), Error> {
-        let place = self.at(line.first);
+    pub(crate) fn push_line(&mut self, line: Line, parsed: ParsedLine) -> Result<(), Error> {
+        let location = self.location(line.first);
         let Line { first, last, text, source, .. } = line;
-        let full = self.sections.len() >= SECTIONS_MAX;
-        if self.globals.len() + self.sections.iter().map(|section| section.instructions.len()).sum::<usize>() >= INSTRUCTIONS_MAX
+        let full = self.sections.len() >= MAX_SECTIONS;
+        if self.globals.len() + self.sections.iter().map(|section| section.instructions.len()).sum::<usize>() >= MAX_INSTRUCTIONS
         {
-            return Err(place.problem(Problem::TooManyInstructions { max: INSTRUCTIONS_MAX }));
+            return Err(location.error(Problem::TooManyInstructions { max: MAX_INSTRUCTIONS }));
         }
         match (parsed, self.sections.last_mut()) {
-            (Parsed::From(_), _) if full => return Err(place.problem(Problem::TooManySections { max: SECTIONS_MAX })),
-            (Parsed::From(opening), _) => {
+            (ParsedLine::From(_), _) if full => return Err(location.error(Problem::TooManySections { max: MAX_SECTIONS })),
+            (ParsedLine::From(opening), _) => {
                 self.sections.push(Section { first, last, text: source, opening, instructions: Vec::new() });
             }
-            (Parsed::Verb(verb), Some(section)) => section.instructions.push(Instruction { first, last, text: source, verb }),
-            (Parsed::Verb(verb @ Verb::Arg(_)), None) => self.globals.push(Instruction { first, last, text: source, verb }),
-            (Parsed::Verb(_), None) => {
+            (ParsedLine::Verb(verb), Some(section)) => section.instructions.push(Instruction { first, last, text: source, verb }),
+            (ParsedLine::Verb(verb @ Verb::Arg(_)), None) => self.globals.push(Instruction { first, last, text: source, verb }),
+            (ParsedLine::Verb(_), None) => {
                 let word = words::split(&text, self.escape).name.to_ascii_uppercase();
                 let recipe = self.kind == Kind::Recipe;
-                return Err(place.problem(if recipe {
+                return Err(location.error(if recipe {
                     Problem::RecipeBeforeFrom { word }
                 } else {
                     Problem::BeforeFrom { word }
@@ -104,16 +104,16 @@ impl Dockerfile {
     }
 
     /// Judges the file as a whole.
-    pub(crate) fn checked(self) -> Result<Self, Error> {
+    pub(crate) fn validate(self) -> Result<Self, Error> {
         if self.sections.is_empty() {
-            return Err(Place::Whole(self.kind).problem(Problem::NoFrom));
+            return Err(Location::File(self.kind).error(Problem::NoFrom));
         }
         let mut names: BTreeMap<&str, u32> = BTreeMap::new();
         for section in &self.sections {
             if let Some(name) = section.opening.name.as_deref()
                 && let Some(line) = names.insert(name, section.first)
             {
-                return Err(self.at(section.first).problem(Problem::DuplicateStage { name: name.to_owned(), line }));
+                return Err(self.location(section.first).error(Problem::DuplicateStage { name: name.to_owned(), line }));
             }
         }
         Ok(self)

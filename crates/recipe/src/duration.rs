@@ -13,7 +13,7 @@ const UNITS: [(&str, u64); 8] = [
 ];
 
 /// Nanoseconds; nothing when it is no duration or does not fit.
-pub fn nanoseconds(text: &str) -> Option<u64> {
+pub fn parse_nanoseconds(text: &str) -> Option<u64> {
     if text == "0" {
         return Some(0);
     }
@@ -23,14 +23,14 @@ pub fn nanoseconds(text: &str) -> Option<u64> {
         let number = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
         let (digits, unit) = rest.split_at(number);
         let (name, scale) = UNITS.iter().find(|(name, _)| unit.starts_with(name))?;
-        total = total.checked_add(scaled(digits, *scale)?)?;
+        total = total.checked_add(parse_scaled(digits, *scale)?)?;
         rest = &unit[name.len()..];
     }
     (!text.is_empty()).then_some(total)
 }
 
 /// `digits`, with at most one point, times the scale.
-fn scaled(digits: &str, scale: u64) -> Option<u64> {
+fn parse_scaled(digits: &str, scale: u64) -> Option<u64> {
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     let plain = |part: &str| part.len() <= 18 && part.bytes().all(|b| b.is_ascii_digit());
     if !plain(whole) || !plain(fraction) || (whole.is_empty() && fraction.is_empty()) {
@@ -43,7 +43,7 @@ fn scaled(digits: &str, scale: u64) -> Option<u64> {
 }
 
 /// As a Dockerfile would write it: whole units, largest first.
-pub fn written(nanoseconds: u64) -> String {
+pub fn format_duration(nanoseconds: u64) -> String {
     let units =
         [("h", 3_600_000_000_000), ("m", 60_000_000_000), ("s", 1_000_000_000), ("ms", 1_000_000), ("us", 1_000), ("ns", 1)];
     let mut rest = nanoseconds;
@@ -62,22 +62,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_as_typed() {
-        assert_eq!(nanoseconds("30s"), Some(30_000_000_000));
-        assert_eq!(nanoseconds("1m30s"), Some(90_000_000_000));
-        assert_eq!(nanoseconds("1.5h"), Some(5_400_000_000_000));
-        assert_eq!(nanoseconds("100ms"), Some(100_000_000));
-        assert_eq!(nanoseconds(".5s"), Some(500_000_000));
-        assert_eq!(nanoseconds("0"), Some(0));
+    fn durations_are_parsed() {
+        assert_eq!(parse_nanoseconds("30s"), Some(30_000_000_000));
+        assert_eq!(parse_nanoseconds("1m30s"), Some(90_000_000_000));
+        assert_eq!(parse_nanoseconds("1.5h"), Some(5_400_000_000_000));
+        assert_eq!(parse_nanoseconds("100ms"), Some(100_000_000));
+        assert_eq!(parse_nanoseconds(".5s"), Some(500_000_000));
+        assert_eq!(parse_nanoseconds("0"), Some(0));
         for bad in ["", "5", "s", "1x", "-1s", "1.2.3s", "99999999999h", "1s ", "."] {
-            assert_eq!(nanoseconds(bad), None, "{bad}");
+            assert_eq!(parse_nanoseconds(bad), None, "{bad}");
         }
     }
 
     #[test]
-    fn written_and_read_again() {
+    fn durations_round_trip() {
         for text in ["1h2m3s", "0s", "150ms", "1m1ns"] {
-            assert_eq!(written(nanoseconds(text).unwrap()), text);
+            assert_eq!(format_duration(parse_nanoseconds(text).unwrap()), text);
         }
     }
 }

@@ -10,9 +10,9 @@ pub enum Effect {
     /// A command runs, and its changes become a layer.
     Run(Run),
     /// Files are copied, and become a layer.
-    Copy(Copied),
+    Copy(CopyEffect),
     /// Files are copied or fetched, and become a layer.
-    Add(Added),
+    Add(AddEffect),
     /// A directory is made if it is missing, with its parents, and becomes a layer.
     Workdir(Workdir),
     /// Only the configuration has changed.
@@ -144,7 +144,7 @@ impl Destination {
     /// What is left out. Paths are seen from the directory that is copied; a file that is copied is its name.
     pub fn ignore(&self) -> crate::Ignore {
         // They have been read once already, so none is refused here.
-        crate::Ignore::of(&self.excludes).unwrap_or_default()
+        crate::Ignore::from_patterns(&self.excludes).unwrap_or_default()
     }
 }
 
@@ -162,9 +162,9 @@ impl Source {
     /// `**` reaches over slashes, and directories are kept.
     pub fn matches(&self, path: &str) -> bool {
         let pattern = if self.keep_below.is_some() {
-            crate::glob::Pattern::deep(&self.path)
+            crate::glob::Pattern::parse_recursive(&self.path)
         } else {
-            crate::glob::Pattern::flat(&self.path)
+            crate::glob::Pattern::parse_flat(&self.path)
         };
         pattern.is_ok_and(|pattern| pattern.matches(path))
     }
@@ -177,7 +177,7 @@ impl Source {
 
 /// A file that stands below the instruction, with permissions 644.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Inline {
+pub struct InlineFile {
     /// Its name, without directories.
     pub name: String,
     /// What is in it.
@@ -186,20 +186,20 @@ pub struct Inline {
 
 /// `COPY`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Copied {
+pub struct CopyEffect {
     /// From where.
     pub from: Origin,
     /// What, in order.
     pub sources: Vec<Source>,
     /// Files that stand below the instruction, after the sources.
-    pub inline: Vec<Inline>,
+    pub inline: Vec<InlineFile>,
     /// Where to.
     pub to: Destination,
 }
 
 /// `ADD`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Added {
+pub struct AddEffect {
     /// What of the context, in order.
     pub sources: Vec<Source>,
     /// Whether sources that are archives are unpacked instead of copied.
@@ -209,7 +209,7 @@ pub struct Added {
     /// Repositories that are cloned.
     pub repositories: Vec<Repository>,
     /// Files that stand below the instruction.
-    pub inline: Vec<Inline>,
+    pub inline: Vec<InlineFile>,
     /// Where to.
     pub to: Destination,
 }
@@ -286,8 +286,8 @@ mod tests {
     fn effects(text: &str, passed: &[(&str, &str)]) -> Vec<Effect> {
         let mut options = Options::new(Platform::linux("amd64"));
         options.build_args = passed.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        let plan = Plan::of(&parse(text).unwrap(), &options).unwrap();
-        let mut state = StageState::begin(&plan, plan.stages.last().unwrap(), Config::default()).unwrap();
+        let plan = Plan::new(&parse(text).unwrap(), &options).unwrap();
+        let mut state = StageState::from_config(&plan, plan.stages.last().unwrap(), Config::default()).unwrap();
         state.instructions().iter().map(|instruction| state.step(instruction).unwrap()).collect()
     }
 
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_a_step_another() {
+    fn different_steps_have_different_cache_texts() {
         let run = "FROM x\nARG a\nRUN make";
         assert_ne!(cache_text(run, &[("a", "1")]), cache_text(run, &[("a", "2")]), "an argument is an input of commands");
         assert_ne!(cache_text(run, &[]), cache_text("FROM x\nUSER me\nRUN make", &[]));
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not() {
+    fn irrelevant_changes_keep_the_cache_text() {
         let run = "FROM x\nRUN make";
         assert_eq!(cache_text(run, &[]), cache_text(run, &[("HTTP_PROXY", "http://proxy")]), "proxies");
         assert_eq!(cache_text(run, &[]), cache_text("FROM x\nLABEL a=b\nEXPOSE 80\n  run   make", &[]), "metadata, spelling");

@@ -6,37 +6,37 @@ use thiserror::Error as ThisError;
 
 /// A refusal.
 #[derive(Clone, Debug, PartialEq, Eq, ThisError)]
-#[error("{place}: {}", api::error::sentence(problem.to_string()))]
+#[error("{location}: {}", api::error::sanitise_message(problem.to_string()))]
 pub struct Error {
     /// Where.
-    pub place: Place,
+    pub location: Location,
     /// What, and what would be right.
     pub problem: Problem,
 }
 
 /// Where something is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Location {
     /// In a line, counted from 1, of a file of this kind.
     Line(Kind, u32),
     /// In the file as a whole.
-    Whole(Kind),
+    File(Kind),
     /// In a line of `.dockerignore`.
     Ignore(u32),
 }
 
-impl Place {
+impl Location {
     /// That this is wrong here.
-    pub const fn problem(self, problem: Problem) -> Error {
-        Error { place: self, problem }
+    pub const fn error(self, problem: Problem) -> Error {
+        Error { location: self, problem }
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Line(kind, line) => write!(f, "{kind} line {line}"),
-            Self::Whole(kind) => write!(f, "{kind}"),
+            Self::File(kind) => write!(f, "{kind}"),
             Self::Ignore(line) => write!(f, ".dockerignore line {line}"),
         }
     }
@@ -70,7 +70,7 @@ pub enum Problem {
     #[error("unknown instruction {word}{hint}")]
     UnknownInstruction { word: String, hint: String },
     #[error("{instruction} says nothing: write {example}")]
-    Nothing { instruction: &'static str, example: &'static str },
+    MissingArgument { instruction: &'static str, example: &'static str },
     #[error("{instruction} has no flags, but --{flag} stands here")]
     NoFlags { instruction: &'static str, flag: String },
     #[error("{instruction} has no flag --{flag}{hint}")]
@@ -203,7 +203,7 @@ pub enum Problem {
     #[error("the stage {name} is needed here, but stands below, in line {line}: move it above")]
     StageBelow { name: String, line: u32 },
     #[error("the stage {name} needs itself: {chain}")]
-    Circle { name: String, chain: String },
+    Cycle { name: String, chain: String },
     #[error("there is no stage {name}{hint}")]
     NoTarget { name: String, hint: String },
 
@@ -215,7 +215,7 @@ pub enum Problem {
     #[error("{what} has {size} bytes once its variables are known, and may have {max}")]
     TooLong { what: &'static str, size: usize, max: usize },
     #[error("all texts up to here are longer than {max} bytes once their variables are known: make them shorter")]
-    TogetherTooLong { max: usize },
+    TotalTooLong { max: usize },
     #[error("there are more than {max} variables")]
     TooManyVariables { max: usize },
 
@@ -229,11 +229,11 @@ pub enum Problem {
     #[error("a recipe has one FROM, and another stands in line {line}: remove one")]
     SecondFrom { line: u32 },
     #[error("{word} stands here a second time, first in line {line}: remove one")]
-    Twice { word: &'static str, line: u32 },
+    RepeatedInstruction { word: &'static str, line: u32 },
     #[error("a recipe does not say {word}: write {instead}")]
-    DockerWord { word: String, instead: &'static str },
+    DockerOnlyInstruction { word: String, instead: &'static str },
     #[error("{word} {text} is not understood: write {example}")]
-    RecipeWords { word: &'static str, text: String, example: &'static str },
+    RecipeSyntax { word: &'static str, text: String, example: &'static str },
     #[error("CHECK {text} does not say which port, and there is no PORT: write CHECK http 8080 /path")]
     CheckPort { text: String },
     #[error("a recipe has no stages: remove AS and the name")]

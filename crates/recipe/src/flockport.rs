@@ -87,7 +87,7 @@ pub fn parse_recipe(text: &str) -> Result<Recipe, Error> {
     let build = Dockerfile::empty(Kind::Recipe, &lines);
     let mut compiler = compile::Compiler::new(build);
     for line in lines.lines {
-        compiler.line(line)?;
+        compiler.compile_line(line)?;
     }
     compiler.finish()
 }

@@ -3,7 +3,7 @@
 use crate::error::Problem;
 
 /// Most bytes of a pattern: the longest path Linux knows.
-const PATTERN_MAX: usize = 4096;
+const MAX_PATTERN_BYTES: usize = 4096;
 
 /// A pattern, understood.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,15 +12,15 @@ pub struct Pattern(Vec<Token>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Token {
     /// This character.
-    Is(char),
+    Literal(char),
     /// `?`: one character that is no slash.
-    One,
+    AnyChar,
     /// `*`: any characters that are no slashes.
-    Any,
+    Star,
     /// `**` at the end: any characters.
-    Deep,
+    DoubleStar,
     /// `**/` is either nothing, or the next token, which this one precedes.
-    Perhaps,
+    Optional,
     /// Anything up to a slash.
     Directories,
     /// `[a-z]`, `[^a-z]`: one of these, or none of these, and no slash.
@@ -28,12 +28,12 @@ enum Token {
 }
 
 impl Token {
-    fn takes(&self, c: char) -> bool {
+    fn accepts(&self, c: char) -> bool {
         match self {
-            Self::Is(own) => *own == c,
-            Self::One | Self::Any => c != '/',
-            Self::Deep | Self::Directories => true,
-            Self::Perhaps => false,
+            Self::Literal(own) => *own == c,
+            Self::AnyChar | Self::Star => c != '/',
+            Self::DoubleStar | Self::Directories => true,
+            Self::Optional => false,
             Self::Class(wanted, ranges) => c != '/' && ranges.iter().any(|(low, high)| (*low..=*high).contains(&c)) == *wanted,
         }
     }
@@ -41,18 +41,18 @@ impl Token {
 
 impl Pattern {
     /// A pattern in which `**` is no more than `*`, for sources of `COPY` and `ADD`.
-    pub fn flat(text: &str) -> Result<Self, Problem> {
+    pub fn parse_flat(text: &str) -> Result<Self, Problem> {
         Self::parse(text, false)
     }
 
     /// A pattern in which `**` reaches over slashes.
-    pub fn deep(text: &str) -> Result<Self, Problem> {
+    pub fn parse_recursive(text: &str) -> Result<Self, Problem> {
         Self::parse(text, true)
     }
 
     fn parse(text: &str, deep: bool) -> Result<Self, Problem> {
         let wrong = |why| Problem::Pattern { pattern: text.to_owned(), why };
-        if text.len() > PATTERN_MAX {
+        if text.len() > MAX_PATTERN_BYTES {
             let pattern = text.chars().take(40).chain(['…']).collect();
             return Err(Problem::Pattern { pattern, why: "it has more than 4096 bytes, as no path has" });
         }
@@ -63,20 +63,22 @@ impl Pattern {
                 '*' if deep && letters.next_if_eq(&'*').is_some() => {
                     let slash = letters.next_if_eq(&'/').is_some();
                     match letters.peek() {
-                        None => Token::Deep,
+                        None => Token::DoubleStar,
                         // `**.txt` at the very beginning takes any name with this end, as in Docker, if only plain letters follow.
-                        Some(_) if !slash && tokens.is_empty() && !text[2..].contains(['*', '?', '[', ']', '\\']) => Token::Deep,
+                        Some(_) if !slash && tokens.is_empty() && !text[2..].contains(['*', '?', '[', ']', '\\']) => {
+                            Token::DoubleStar
+                        }
                         Some(_) => {
-                            tokens.push(Token::Perhaps);
+                            tokens.push(Token::Optional);
                             Token::Directories
                         }
                     }
                 }
-                '*' => Token::Any,
-                '?' => Token::One,
-                '[' => class(&mut letters).map_err(wrong)?,
-                '\\' => Token::Is(letters.next().ok_or_else(|| wrong("a \\ at the end escapes nothing"))?),
-                c => Token::Is(c),
+                '*' => Token::Star,
+                '?' => Token::AnyChar,
+                '[' => parse_class(&mut letters).map_err(wrong)?,
+                '\\' => Token::Literal(letters.next().ok_or_else(|| wrong("a \\ at the end escapes nothing"))?),
+                c => Token::Literal(c),
             };
             tokens.push(token);
         }
@@ -85,13 +87,13 @@ impl Pattern {
 
     /// Whether the whole path matches.
     pub fn matches(&self, path: &str) -> bool {
-        let mut walk = Walk::new(&self.0);
+        let mut walk = Matcher::new(&self.0);
         path.chars().all(|c| walk.step(c)) && walk.is_complete()
     }
 
     /// Whether the path matches, or a directory above it does.
-    pub fn matches_or_above(&self, path: &str) -> bool {
-        let mut walk = Walk::new(&self.0);
+    pub fn matches_path_or_parent(&self, path: &str) -> bool {
+        let mut walk = Matcher::new(&self.0);
         for c in path.chars() {
             if c == '/' && walk.is_complete() {
                 return true;
@@ -106,81 +108,81 @@ impl Pattern {
 
 /// A match that is going on: the places in the pattern where it may be. Takes at most as many steps as the pattern has characters
 /// times the path's.
-struct Walk<'a> {
+struct Matcher<'a> {
     tokens: &'a [Token],
-    at: Vec<usize>,
+    current: Vec<usize>,
     next: Vec<usize>,
     /// For each place, the last turn in which it was reached.
     reached: Vec<usize>,
-    turn: usize,
+    round: usize,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> Matcher<'a> {
     fn new(tokens: &'a [Token]) -> Self {
-        let mut walk = Self { tokens, at: Vec::new(), next: Vec::new(), reached: vec![0; tokens.len() + 1], turn: 1 };
-        walk.reach(0);
-        walk.turn_over();
+        let mut walk = Self { tokens, current: Vec::new(), next: Vec::new(), reached: vec![0; tokens.len() + 1], round: 1 };
+        walk.add_position(0);
+        walk.finish_round();
         walk
     }
 
-    fn reach(&mut self, place: usize) {
-        if self.reached.get(place).is_some_and(|turn| *turn != self.turn) {
-            self.reached[place] = self.turn;
+    fn add_position(&mut self, place: usize) {
+        if self.reached.get(place).is_some_and(|turn| *turn != self.round) {
+            self.reached[place] = self.round;
             self.next.push(place);
         }
     }
 
     /// What may be empty, is: the places behind it are reached too.
-    fn turn_over(&mut self) {
+    fn finish_round(&mut self) {
         let mut index = 0;
         while let Some(place) = self.next.get(index).copied() {
             match self.tokens.get(place) {
-                Some(Token::Any | Token::Deep) => self.reach(place + 1),
-                Some(Token::Perhaps) => {
-                    self.reach(place + 1);
-                    self.reach(place + 2);
+                Some(Token::Star | Token::DoubleStar) => self.add_position(place + 1),
+                Some(Token::Optional) => {
+                    self.add_position(place + 1);
+                    self.add_position(place + 2);
                 }
                 _ => {}
             }
             index += 1;
         }
-        std::mem::swap(&mut self.at, &mut self.next);
+        std::mem::swap(&mut self.current, &mut self.next);
         self.next.clear();
-        self.turn += 1;
+        self.round += 1;
     }
 
     /// Takes a character. False when nothing can match any more.
     fn step(&mut self, c: char) -> bool {
-        let (at, tokens) = (std::mem::take(&mut self.at), self.tokens);
+        let (at, tokens) = (std::mem::take(&mut self.current), self.tokens);
         for place in &at {
-            let Some(token) = tokens.get(*place).filter(|token| token.takes(c)) else { continue };
-            let stays = matches!(token, Token::Any | Token::Deep | Token::Directories);
+            let Some(token) = tokens.get(*place).filter(|token| token.accepts(c)) else { continue };
+            let stays = matches!(token, Token::Star | Token::DoubleStar | Token::Directories);
             if stays {
-                self.reach(*place);
+                self.add_position(*place);
             }
             if !stays || (*token == Token::Directories && c == '/') {
-                self.reach(*place + 1);
+                self.add_position(*place + 1);
             }
         }
-        self.at = at;
-        self.turn_over();
-        !self.at.is_empty()
+        self.current = at;
+        self.finish_round();
+        !self.current.is_empty()
     }
 
     fn is_complete(&self) -> bool {
-        self.reached.last().is_some_and(|turn| *turn + 1 == self.turn)
+        self.reached.last().is_some_and(|turn| *turn + 1 == self.round)
     }
 }
 
 /// Behind a `[`.
-fn class(letters: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Token, &'static str> {
-    const OPEN: &str = "a [ is not closed";
+fn parse_class(letters: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Token, &'static str> {
+    const UNCLOSED_MESSAGE: &str = "a [ is not closed";
     let wanted = letters.next_if_eq(&'^').is_none();
     let mut ranges = Vec::new();
     let letter = |letters: &mut std::iter::Peekable<std::str::Chars<'_>>| match letters.next() {
-        Some('\\') => letters.next().ok_or(OPEN),
+        Some('\\') => letters.next().ok_or(UNCLOSED_MESSAGE),
         Some('-' | ']') => Err("a class begins or ends with - or ]: write \\- or \\]"),
-        other => other.ok_or(OPEN),
+        other => other.ok_or(UNCLOSED_MESSAGE),
     };
     loop {
         if !ranges.is_empty() && letters.next_if_eq(&']').is_some() {
@@ -195,7 +197,7 @@ fn class(letters: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Token
 /// Whether a source of `COPY` or `ADD` means this path, both below the same root: Go's `filepath.Match`. False for what is no
 /// pattern.
 pub fn matches(pattern: &str, path: &str) -> bool {
-    Pattern::flat(pattern).is_ok_and(|pattern| pattern.matches(path))
+    Pattern::parse_flat(pattern).is_ok_and(|pattern| pattern.matches(path))
 }
 
 /// Whether a text has anything in it that makes it a pattern.
@@ -219,7 +221,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn as_go_matches() {
+    fn patterns_match_as_in_go() {
         for (pattern, path, expected) in [
             ("*.png", "a.png", true),
             ("*.png", "a/b.png", false),
@@ -251,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn two_stars_reach_over_slashes() {
+    fn a_double_star_matches_slashes() {
         for (pattern, path, expected) in [
             ("**", "a/b/c", true),
             ("**/*.go", "a.go", true),
@@ -269,13 +271,13 @@ mod tests {
             ("a/**b", "a/b", true),
             ("**/a/**/b", "x/a/y/b", true),
         ] {
-            assert_eq!(Pattern::deep(pattern).unwrap().matches(path), expected, "{pattern} {path}");
+            assert_eq!(Pattern::parse_recursive(pattern).unwrap().matches(path), expected, "{pattern} {path}");
         }
     }
 
     #[test]
     fn a_directory_above_matches_too() {
-        let above = |pattern: &str, path: &str| Pattern::deep(pattern).unwrap().matches_or_above(path);
+        let above = |pattern: &str, path: &str| Pattern::parse_recursive(pattern).unwrap().matches_path_or_parent(path);
         assert!(above("a", "a/b/c") && above("a/b", "a/b/c") && above("*/b", "a/b/c") && above("**/b", "x/a/b/c"));
         assert!(!above("b", "a/b/c") && !above("a/b/c/d", "a/b/c") && !above("a", "ab/c"));
     }
@@ -287,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn no_pattern_takes_for_ever() {
+    fn matching_time_is_bounded() {
         let path = "a".repeat(10_000);
         assert!(!matches(&"*a".repeat(100), &format!("{path}b")));
     }
@@ -295,7 +297,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_pattern_panics(pattern in r"[a-c*?/\[\]\\^-]{0,16}", path in "[a-c/]{0,12}") {
-            let _ = (Pattern::flat(&pattern).map(|p| p.matches(&path)), Pattern::deep(&pattern).map(|p| p.matches(&path)));
+            let _ = (Pattern::parse_flat(&pattern).map(|p| p.matches(&path)), Pattern::parse_recursive(&pattern).map(|p| p.matches(&path)));
         }
 
         #[test]

@@ -1,13 +1,13 @@
 //! `.dockerignore`: what of the context is as good as not there. Also `--exclude`, which speaks the same language.
 
 use crate::{
-    error::{Error, Place, Problem},
+    error::{Error, Location, Problem},
     glob::Pattern,
     path,
 };
 
 /// Most patterns: each path is compared with each.
-const PATTERNS_MAX: usize = 10_000;
+const MAX_PATTERNS: usize = 10_000;
 
 /// Patterns, the last that matches decides.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct Ignore {
 struct Rule {
     pattern: Pattern,
     /// `!`: not ignored after all.
-    keeps: bool,
+    is_negated: bool,
 }
 
 impl Ignore {
@@ -31,18 +31,18 @@ impl Ignore {
             if line.starts_with('#') || line.trim().is_empty() {
                 continue;
             }
-            let rule = rule(line.trim()).map_err(|problem| Place::Ignore(number).problem(problem))?;
+            let rule = parse_rule(line.trim()).map_err(|problem| Location::Ignore(number).error(problem))?;
             ignore.rules.push(rule);
-            if ignore.rules.len() > PATTERNS_MAX {
-                return Err(Place::Ignore(number).problem(Problem::TooManyPatterns { max: PATTERNS_MAX }));
+            if ignore.rules.len() > MAX_PATTERNS {
+                return Err(Location::Ignore(number).error(Problem::TooManyPatterns { max: MAX_PATTERNS }));
             }
         }
         Ok(ignore)
     }
 
     /// The patterns of `--exclude`, each as a line of a `.dockerignore`.
-    pub fn of(patterns: &[String]) -> Result<Self, Problem> {
-        patterns.iter().map(|pattern| rule(pattern.trim())).collect::<Result<_, _>>().map(|rules| Self { rules })
+    pub fn from_patterns(patterns: &[String]) -> Result<Self, Problem> {
+        patterns.iter().map(|pattern| parse_rule(pattern.trim())).collect::<Result<_, _>>().map(|rules| Self { rules })
     }
 
     /// Whether a path below the context's root is ignored: because it matches, or a directory above it does. The root never is.
@@ -54,8 +54,8 @@ impl Ignore {
         let mut ignored = false;
         for rule in &self.rules {
             // A pattern that would change nothing need not be asked.
-            if rule.keeps == ignored && rule.pattern.matches_or_above(&path) {
-                ignored = !rule.keeps;
+            if rule.is_negated == ignored && rule.pattern.matches_path_or_parent(&path) {
+                ignored = !rule.is_negated;
             }
         }
         ignored
@@ -63,18 +63,18 @@ impl Ignore {
 
     /// Whether nothing below this directory can be wanted, so that nobody has to look into it.
     pub fn prunes(&self, directory: &str) -> bool {
-        !self.rules.iter().any(|rule| rule.keeps) && self.ignores(directory)
+        !self.rules.iter().any(|rule| rule.is_negated) && self.ignores(directory)
     }
 }
 
-fn rule(line: &str) -> Result<Rule, Problem> {
-    let (keeps, pattern) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
+fn parse_rule(line: &str) -> Result<Rule, Problem> {
+    let (is_negated, pattern) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
     if pattern.is_empty() {
         return Err(Problem::Pattern { pattern: line.to_owned(), why: "nothing follows the !" });
     }
     let cleaned = path::clean(pattern);
     let relative = cleaned.strip_prefix('/').filter(|rest| !rest.is_empty()).unwrap_or(&cleaned);
-    Ok(Rule { pattern: Pattern::deep(relative)?, keeps })
+    Ok(Rule { pattern: Pattern::parse_recursive(relative)?, is_negated })
 }
 
 #[cfg(test)]
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn ignored(text: &str, paths: &[&str]) -> String {
+    fn ignored_paths(text: &str, paths: &[&str]) -> String {
         let ignore = Ignore::parse(text).unwrap();
         paths.iter().copied().filter(|path| ignore.ignores(path)).collect::<Vec<_>>().join(" ")
     }
@@ -90,23 +90,23 @@ mod tests {
     #[test]
     fn the_last_match_wins() {
         let paths = ["README.md", "README-secret.md", "a.md", "docs/b.md", "x/y/node_modules/z", "node_modules/z", "src/main.rs"];
-        assert_eq!(ignored("*.md\n!README.md", &paths), "README-secret.md a.md");
-        assert_eq!(ignored("*.md\n!README*.md\nREADME-secret.md", &paths), "README-secret.md a.md");
-        assert_eq!(ignored("*.md\nREADME-secret.md\n!README*.md", &paths), "a.md");
-        assert_eq!(ignored("**/*.md", &paths), "README.md README-secret.md a.md docs/b.md");
-        assert_eq!(ignored("**/node_modules", &paths), "x/y/node_modules/z node_modules/z");
-        assert_eq!(ignored("*/*.md", &paths), "docs/b.md");
-        assert_eq!(ignored("*\n!src", &["a", "b/c", "src", "src/main.rs"]), "a b/c");
+        assert_eq!(ignored_paths("*.md\n!README.md", &paths), "README-secret.md a.md");
+        assert_eq!(ignored_paths("*.md\n!README*.md\nREADME-secret.md", &paths), "README-secret.md a.md");
+        assert_eq!(ignored_paths("*.md\nREADME-secret.md\n!README*.md", &paths), "a.md");
+        assert_eq!(ignored_paths("**/*.md", &paths), "README.md README-secret.md a.md docs/b.md");
+        assert_eq!(ignored_paths("**/node_modules", &paths), "x/y/node_modules/z node_modules/z");
+        assert_eq!(ignored_paths("*/*.md", &paths), "docs/b.md");
+        assert_eq!(ignored_paths("*\n!src", &["a", "b/c", "src", "src/main.rs"]), "a b/c");
     }
 
     #[test]
     fn spellings() {
         for text in ["docs", "/docs", "docs/", "/docs/", "./docs", "  docs  ", "x/../docs", "\u{feff}docs", "# c\n\ndocs\r\n"] {
-            assert_eq!(ignored(text, &["docs", "docs/a", "a/docs", "docsx"]), "docs docs/a", "{text:?}");
+            assert_eq!(ignored_paths(text, &["docs", "docs/a", "a/docs", "docsx"]), "docs docs/a", "{text:?}");
         }
-        assert_eq!(ignored(" #x\n!  y", &["#x", "y"]), "#x");
-        assert_eq!(ignored("**", &[".", "", "a", "a/b"]), "a a/b");
-        assert_eq!(ignored("/\n.\n../a", &["a", "b"]), "");
+        assert_eq!(ignored_paths(" #x\n!  y", &["#x", "y"]), "#x");
+        assert_eq!(ignored_paths("**", &[".", "", "a", "a/b"]), "a a/b");
+        assert_eq!(ignored_paths("/\n.\n../a", &["a", "b"]), "");
     }
 
     #[test]
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals() {
+    fn invalid_patterns_are_rejected() {
         let says = |text: &str| Ignore::parse(text).unwrap_err().to_string();
         assert_eq!(says("a\n!"), ".dockerignore line 2: ! is no pattern: nothing follows the !");
         assert_eq!(says("[a"), ".dockerignore line 1: [a is no pattern: a [ is not closed");

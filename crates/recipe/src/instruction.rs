@@ -21,13 +21,13 @@ pub struct Instruction {
 #[serde(rename_all = "snake_case")]
 pub enum Verb {
     /// Files from the context, archives of it unpacked, or from elsewhere.
-    Add(Adding),
+    Add(AddInstruction),
     /// Variables of the build.
     Arg(Vec<Argument>),
     /// What runs when nothing else is said.
     Cmd(CommandLine),
     /// Files from the context, a stage or an image.
-    Copy(Copying),
+    Copy(CopyInstruction),
     /// What runs.
     Entrypoint(CommandLine),
     /// Variables that stay in the image.
@@ -43,7 +43,7 @@ pub enum Verb {
     /// An instruction for those who build on the image.
     Onbuild(String),
     /// A command whose changes become a layer.
-    Run(Running),
+    Run(RunInstruction),
     /// What runs commands that are no JSON list.
     Shell(Vec<String>),
     /// What asks it to stop.
@@ -88,7 +88,7 @@ pub enum CommandLine {
 
 /// `RUN`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Running {
+pub struct RunInstruction {
     /// What runs.
     pub line: CommandLine,
     /// Text below it.
@@ -133,7 +133,7 @@ pub struct Files {
 
 /// `COPY`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Copying {
+pub struct CopyInstruction {
     /// What and where to.
     pub files: Files,
     /// `--from`: a stage or an image, instead of the context.
@@ -144,7 +144,7 @@ pub struct Copying {
 
 /// `ADD`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Adding {
+pub struct AddInstruction {
     /// What and where to.
     pub files: Files,
     /// `--checksum` of the one URL.
@@ -166,13 +166,13 @@ pub enum Healthcheck {
         /// What runs.
         line: CommandLine,
         /// How often, and how long.
-        times: Times,
+        times: HealthcheckTiming,
     },
 }
 
 /// How often a check is made, and how long it may take, in nanoseconds as image configurations have it; 0 where nothing was said.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Times {
+pub struct HealthcheckTiming {
     /// Between two checks.
     pub interval: u64,
     /// Of one check.

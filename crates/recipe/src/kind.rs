@@ -17,7 +17,7 @@ pub enum Kind {
 impl Kind {
     /// By the file's name, which may have directories before it: `Recipe` and `*.recipe` are recipes, everything else is a
     /// Dockerfile.
-    pub fn of_file(name: &str) -> Self {
+    pub fn from_file_name(name: &str) -> Self {
         let name = name.rsplit('/').next().unwrap_or_default();
         if name == "Recipe" || name.ends_with(".recipe") { Self::Recipe } else { Self::Dockerfile }
     }
@@ -39,10 +39,10 @@ mod tests {
     #[test]
     fn the_name_decides() {
         for name in ["Recipe", "a/Recipe", "web.recipe", "/x/.recipe"] {
-            assert_eq!(Kind::of_file(name), Kind::Recipe, "{name}");
+            assert_eq!(Kind::from_file_name(name), Kind::Recipe, "{name}");
         }
         for name in ["Dockerfile", "Dockerfile.dev", "recipe", "Recipe/Dockerfile", "x.recipe.txt", ""] {
-            assert_eq!(Kind::of_file(name), Kind::Dockerfile, "{name}");
+            assert_eq!(Kind::from_file_name(name), Kind::Dockerfile, "{name}");
         }
     }
 }

@@ -24,7 +24,7 @@ pub struct Clause {
     what: String,
 }
 
-const PERMISSIONS_MAX: u32 = 0o7777;
+const PERMISSION_MASK: u32 = 0o7777;
 const SET_USER: u32 = 0o4000;
 const SET_GROUP: u32 = 0o2000;
 const STICKY: u32 = 0o1000;
@@ -35,29 +35,29 @@ impl Mode {
     pub fn parse(text: &str) -> Result<Self, Problem> {
         let wrong = || Problem::Mode { text: text.to_owned() };
         if text.starts_with(|c: char| c.is_ascii_digit()) {
-            let bits = u32::from_str_radix(text, 8).ok().filter(|bits| *bits <= PERMISSIONS_MAX);
+            let bits = u32::from_str_radix(text, 8).ok().filter(|bits| *bits <= PERMISSION_MASK);
             return bits.map(Self::Octal).ok_or_else(wrong);
         }
         let mut clauses = Vec::new();
         for part in text.split(',') {
-            read(part, &mut clauses).ok_or_else(wrong)?;
+            parse_clauses(part, &mut clauses).ok_or_else(wrong)?;
         }
         Ok(Self::Symbolic(clauses))
     }
 
     /// The permissions of a file that had these.
-    pub fn apply(&self, had: u32, is_directory: bool) -> u32 {
+    pub fn apply(&self, current: u32, is_directory: bool) -> u32 {
         match self {
             Self::Octal(bits) => *bits,
             Self::Symbolic(clauses) => {
-                clauses.iter().fold(had & PERMISSIONS_MAX, |bits, clause| clause.apply(bits, is_directory))
+                clauses.iter().fold(current & PERMISSION_MASK, |bits, clause| clause.apply(bits, is_directory))
             }
         }
     }
 }
 
 /// `go+rX-w`: for whom, then one or more changes.
-fn read(part: &str, clauses: &mut Vec<Clause>) -> Option<()> {
+fn parse_clauses(part: &str, clauses: &mut Vec<Clause>) -> Option<()> {
     let begin = part.find(['+', '-', '='])?;
     let (who, mut rest) = part.split_at(begin);
     let bits = |c| match c {
@@ -83,19 +83,19 @@ fn read(part: &str, clauses: &mut Vec<Clause>) -> Option<()> {
 }
 
 impl Clause {
-    fn apply(&self, had: u32, is_directory: bool) -> u32 {
-        let (who, wanted) = self.bits(had, is_directory);
+    fn apply(&self, current: u32, is_directory: bool) -> u32 {
+        let (who, wanted) = self.bits(current, is_directory);
         match self.change {
-            '+' => had | wanted,
-            '-' => had & !wanted,
-            _ => (had & !who) | wanted,
+            '+' => current | wanted,
+            '-' => current & !wanted,
+            _ => (current & !who) | wanted,
         }
     }
 
     /// The bits these people have at all, and those that are meant.
-    fn bits(&self, had: u32, is_directory: bool) -> (u32, u32) {
+    fn bits(&self, current: u32, is_directory: bool) -> (u32, u32) {
         let (mut who, mut wanted) = (0, 0);
-        let permissions = self.permissions(had, is_directory);
+        let permissions = self.permissions(current, is_directory);
         for (person, shift, special, letter) in [(4, 6, SET_USER, 's'), (2, 3, SET_GROUP, 's'), (1, 0, STICKY, 't')] {
             if self.who & person == 0 {
                 continue;
@@ -110,15 +110,15 @@ impl Clause {
     }
 
     /// Three bits: read, write, execute.
-    fn permissions(&self, had: u32, is_directory: bool) -> u32 {
+    fn permissions(&self, current: u32, is_directory: bool) -> u32 {
         let one = |c| match c {
             'r' => 4,
             'w' => 2,
             'x' => 1,
-            'X' if is_directory || had & ANY_EXECUTE != 0 => 1,
-            'u' => had >> 6 & 7,
-            'g' => had >> 3 & 7,
-            'o' => had & 7,
+            'X' if is_directory || current & ANY_EXECUTE != 0 => 1,
+            'u' => current >> 6 & 7,
+            'g' => current >> 3 & 7,
+            'o' => current & 7,
             _ => 0,
         };
         self.what.chars().fold(0, |bits, c| bits | one(c))
@@ -129,27 +129,27 @@ impl Clause {
 mod tests {
     use super::*;
 
-    fn file(mode: &str, had: u32) -> u32 {
+    fn apply_to_file(mode: &str, had: u32) -> u32 {
         Mode::parse(mode).unwrap().apply(had, false)
     }
 
     #[test]
-    fn as_chmod_does() {
-        assert_eq!(file("755", 0o644), 0o755);
-        assert_eq!(file("0640", 0o777), 0o640);
-        assert_eq!(file("+x", 0o644), 0o755);
-        assert_eq!(file("u=rwX,go=rX", 0o600), 0o644);
-        assert_eq!(file("u=rwX,go=rX", 0o700), 0o755);
+    fn modes_apply_as_in_chmod() {
+        assert_eq!(apply_to_file("755", 0o644), 0o755);
+        assert_eq!(apply_to_file("0640", 0o777), 0o640);
+        assert_eq!(apply_to_file("+x", 0o644), 0o755);
+        assert_eq!(apply_to_file("u=rwX,go=rX", 0o600), 0o644);
+        assert_eq!(apply_to_file("u=rwX,go=rX", 0o700), 0o755);
         assert_eq!(Mode::parse("u=rwX,go=rX").unwrap().apply(0o600, true), 0o755);
-        assert_eq!(file("g=u", 0o640), 0o660);
-        assert_eq!(file("go-rwx", 0o777), 0o700);
-        assert_eq!(file("u+s,+t", 0o755), 0o5755);
-        assert_eq!(file("a=r+w", 0o000), 0o666);
-        assert_eq!(file("o=", 0o777), 0o770);
+        assert_eq!(apply_to_file("g=u", 0o640), 0o660);
+        assert_eq!(apply_to_file("go-rwx", 0o777), 0o700);
+        assert_eq!(apply_to_file("u+s,+t", 0o755), 0o5755);
+        assert_eq!(apply_to_file("a=r+w", 0o000), 0o666);
+        assert_eq!(apply_to_file("o=", 0o777), 0o770);
     }
 
     #[test]
-    fn refusals() {
+    fn invalid_modes_are_rejected() {
         for bad in ["", "8", "77777", "rwx", "u=q", "x+r", "0o755", "u+rw,", "755x", "+ü"] {
             assert!(Mode::parse(bad).is_err(), "{bad}");
         }

@@ -3,7 +3,7 @@
 use crate::{error::Problem, expand::is_plain, suggest};
 
 const TYPES: [&str; 5] = ["bind", "cache", "secret", "ssh", "tmpfs"];
-const SHARINGS: [&str; 3] = ["shared", "private", "locked"];
+const SHARING_MODES: [&str; 3] = ["shared", "private", "locked"];
 /// Every key, with the name it goes by here.
 const KEYS: [(&str, &str); 19] = [
     ("type", "type"),
@@ -76,7 +76,7 @@ pub enum Sharing {
 
 /// A mount as asked for: checked, but not yet seen from the directory the command runs in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Asked {
+pub struct MountOptions {
     /// What kind.
     pub kind: Type,
     /// A stage or an image.
@@ -107,24 +107,24 @@ pub struct Asked {
 
 /// Judges a mount as written, as far as that is possible before variables are known.
 pub fn check(text: &str) -> Result<(), Problem> {
-    if is_plain(text) { read(text, &|value| Ok(value.to_owned())).map(|_| ()) } else { from(text).map(|_| ()) }
+    if is_plain(text) { parse_mount(text, &|value| Ok(value.to_owned())).map(|_| ()) } else { parse_origin(text).map(|_| ()) }
 }
 
 /// The stage or image that a mount is from. It must not depend on variables, for it decides what has to be built.
-pub fn from(text: &str) -> Result<Option<String>, Problem> {
+pub fn parse_origin(text: &str) -> Result<Option<String>, Problem> {
     let mut from = None;
-    for field in fields(text) {
+    for field in split_fields(text) {
         if let Some((key, value)) = field.split_once('=')
             && key.eq_ignore_ascii_case("from")
         {
-            from = Some(fixed("--mount=from", value)?);
+            from = Some(require_literal("--mount=from", value)?);
         }
     }
     Ok(from)
 }
 
 /// Refuses variables where none are possible.
-pub fn fixed(what: &'static str, value: &str) -> Result<String, Problem> {
+pub fn require_literal(what: &'static str, value: &str) -> Result<String, Problem> {
     if value.is_empty() {
         Err(Problem::EmptyFrom { what })
     } else if value.contains('$') {
@@ -138,13 +138,13 @@ pub fn fixed(what: &'static str, value: &str) -> Result<String, Problem> {
 pub type Expand<'a> = &'a dyn Fn(&str) -> Result<String, Problem>;
 
 /// Reads a mount.
-pub fn read(text: &str, expand: Expand<'_>) -> Result<Asked, Problem> {
+pub fn parse_mount(text: &str, expand: Expand<'_>) -> Result<MountOptions, Problem> {
     let mut values: Vec<(&'static str, Option<String>)> = Vec::new();
-    for field in fields(text) {
+    for field in split_fields(text) {
         let (key, value) = field.split_once('=').map_or((field.as_str(), None), |(key, value)| (key, Some(value)));
-        let key = known(key, text)?;
+        let key = canonical_key(key, text)?;
         let value = match value {
-            Some(value) if key == "from" => Some(fixed("--mount=from", value)?),
+            Some(value) if key == "from" => Some(require_literal("--mount=from", value)?),
             Some(value) => Some(expand(value)?),
             None if ["ro", "rw", "required"].contains(&key) => None,
             None => return Err(Problem::MountValue { key }),
@@ -155,46 +155,48 @@ pub fn read(text: &str, expand: Expand<'_>) -> Result<Asked, Problem> {
         values.push((key, value));
     }
     let text = |key: &str| values.iter().find(|(known, _)| *known == key).and_then(|(_, value)| value.clone());
-    let kind = kind(text("type").as_deref())?;
+    let kind = parse_type(text("type").as_deref())?;
     if let Some((key, _)) = values.iter().find(|(key, _)| *key != "type" && !kind.keys().contains(key)) {
         return Err(Problem::MountKey { key, kind: kind.name() });
     }
     let switch = |key: &'static str| match values.iter().find(|(known, _)| *known == key) {
         None => Ok(None),
         Some((_, None)) => Ok(Some(true)),
-        Some((_, Some(value))) => truth(key, value).map(Some),
+        Some((_, Some(value))) => parse_bool(key, value).map(Some),
     };
     let writable = switch("rw")?.or(switch("ro")?.map(|ro| !ro)).unwrap_or(matches!(kind, Type::Cache | Type::Tmpfs));
-    let asked = Asked {
+    let options = MountOptions {
         kind,
         from: text("from"),
         source: text("source"),
         target: text("target"),
         read_only: !writable,
         id: text("id"),
-        sharing: sharing(text("sharing"))?,
+        sharing: parse_sharing(text("sharing"))?,
         required: switch("required")?.unwrap_or_default(),
-        size: text("size").map(|size| bytes(&size)).transpose()?,
-        mode: number("mode", text("mode"), 8)?,
-        uid: number("uid", text("uid"), 10)?,
-        gid: number("gid", text("gid"), 10)?,
+        size: text("size").map(|size| parse_size(&size)).transpose()?,
+        mode: parse_number("mode", text("mode"), 8)?,
+        uid: parse_number("uid", text("uid"), 10)?,
+        gid: parse_number("gid", text("gid"), 10)?,
         env: text("env"),
     };
-    complete(asked)
+    validate(options)
 }
 
 /// Refuses what lacks something.
-fn complete(asked: Asked) -> Result<Asked, Problem> {
-    match asked.kind {
-        Type::Secret if asked.id.is_some() && asked.source.is_some() => Err(Problem::SecretTwice),
-        Type::Secret if asked.id.is_none() && asked.source.is_none() && asked.target.is_none() => Err(Problem::SecretNameless),
-        Type::Secret => Ok(asked),
-        _ => Ok(asked),
+fn validate(options: MountOptions) -> Result<MountOptions, Problem> {
+    match options.kind {
+        Type::Secret if options.id.is_some() && options.source.is_some() => Err(Problem::SecretTwice),
+        Type::Secret if options.id.is_none() && options.source.is_none() && options.target.is_none() => {
+            Err(Problem::SecretNameless)
+        }
+        Type::Secret => Ok(options),
+        _ => Ok(options),
     }
 }
 
 /// Fields between commas; double quotes around a field hide commas, two of them inside are one.
-fn fields(text: &str) -> Vec<String> {
+fn split_fields(text: &str) -> Vec<String> {
     let (mut fields, mut field, mut quoted) = (Vec::new(), String::new(), false);
     let mut letters = text.chars().peekable();
     while let Some(c) = letters.next() {
@@ -209,7 +211,7 @@ fn fields(text: &str) -> Vec<String> {
     fields
 }
 
-fn known(key: &str, text: &str) -> Result<&'static str, Problem> {
+fn canonical_key(key: &str, text: &str) -> Result<&'static str, Problem> {
     let small = key.to_ascii_lowercase();
     KEYS.iter().find(|(written, _)| *written == small).map(|(_, name)| *name).ok_or_else(|| {
         let hint = suggest::hint(key, "there are", &KEYS.map(|(written, _)| written));
@@ -217,7 +219,7 @@ fn known(key: &str, text: &str) -> Result<&'static str, Problem> {
     })
 }
 
-fn kind(text: Option<&str>) -> Result<Type, Problem> {
+fn parse_type(text: Option<&str>) -> Result<Type, Problem> {
     match text.unwrap_or("bind").to_ascii_lowercase().as_str() {
         "bind" => Ok(Type::Bind),
         "cache" => Ok(Type::Cache),
@@ -231,19 +233,19 @@ fn kind(text: Option<&str>) -> Result<Type, Problem> {
     }
 }
 
-fn sharing(text: Option<String>) -> Result<Sharing, Problem> {
+fn parse_sharing(text: Option<String>) -> Result<Sharing, Problem> {
     match text.as_deref().unwrap_or("shared") {
         "shared" => Ok(Sharing::Shared),
         "private" => Ok(Sharing::Private),
         "locked" => Ok(Sharing::Locked),
         other => {
-            let hint = suggest::hint(other, "there are", &SHARINGS);
+            let hint = suggest::hint(other, "there are", &SHARING_MODES);
             Err(Problem::UnknownValue { what: "--mount=sharing", value: other.to_owned(), hint })
         }
     }
 }
 
-fn truth(key: &'static str, value: &str) -> Result<bool, Problem> {
+fn parse_bool(key: &'static str, value: &str) -> Result<bool, Problem> {
     match value.to_ascii_lowercase().as_str() {
         "1" | "t" | "true" => Ok(true),
         "0" | "f" | "false" => Ok(false),
@@ -251,7 +253,7 @@ fn truth(key: &'static str, value: &str) -> Result<bool, Problem> {
     }
 }
 
-fn number(key: &'static str, value: Option<String>, radix: u32) -> Result<Option<u32>, Problem> {
+fn parse_number(key: &'static str, value: Option<String>, radix: u32) -> Result<Option<u32>, Problem> {
     let right = if radix == 8 { "octal digits, as in 0400" } else { "a number, as in 1000" };
     let parse = |value: String| {
         let digits = !value.is_empty() && value.chars().all(|c| c.is_digit(radix));
@@ -261,7 +263,7 @@ fn number(key: &'static str, value: Option<String>, radix: u32) -> Result<Option
     value.map(parse).transpose()
 }
 
-fn bytes(value: &str) -> Result<u64, Problem> {
+fn parse_size(value: &str) -> Result<u64, Problem> {
     let size = value.parse::<api::Bytes>();
     size.map(|size| size.0).map_err(|_| Problem::MountNumber { key: "size", value: value.to_owned(), right: "a size, as in 64M" })
 }
@@ -270,28 +272,28 @@ fn bytes(value: &str) -> Result<u64, Problem> {
 mod tests {
     use super::*;
 
-    fn asked(text: &str) -> Result<Asked, String> {
-        read(text, &|value| Ok(value.to_owned())).map_err(|problem| problem.to_string())
+    fn parse_literal(text: &str) -> Result<MountOptions, String> {
+        parse_mount(text, &|value| Ok(value.to_owned())).map_err(|problem| problem.to_string())
     }
 
     #[test]
     fn all_keys() {
-        let bind = asked("target=/src,source=a,from=build,rw").unwrap();
+        let bind = parse_literal("target=/src,source=a,from=build,rw").unwrap();
         assert_eq!((bind.kind, bind.read_only, bind.from.as_deref()), (Type::Bind, false, Some("build")));
-        assert!(asked("type=bind,dst=.").unwrap().read_only);
-        assert!(!asked("target=.,readonly=false").unwrap().read_only);
-        let cache = asked("type=cache,target=/root/.cache,id=pip,sharing=locked,mode=0700,uid=5,gid=6,ro=true").unwrap();
+        assert!(parse_literal("type=bind,dst=.").unwrap().read_only);
+        assert!(!parse_literal("target=.,readonly=false").unwrap().read_only);
+        let cache = parse_literal("type=cache,target=/root/.cache,id=pip,sharing=locked,mode=0700,uid=5,gid=6,ro=true").unwrap();
         assert_eq!((cache.kind, cache.sharing, cache.mode, cache.read_only), (Type::Cache, Sharing::Locked, Some(0o700), true));
-        let secret = asked("type=secret,id=npm,env=TOKEN,required").unwrap();
+        let secret = parse_literal("type=secret,id=npm,env=TOKEN,required").unwrap();
         assert_eq!((secret.kind, secret.required, secret.env.as_deref()), (Type::Secret, true, Some("TOKEN")));
-        let tmpfs = asked("TYPE=tmpfs,destination=/tmp,size=64m").unwrap();
+        let tmpfs = parse_literal("TYPE=tmpfs,destination=/tmp,size=64m").unwrap();
         assert_eq!((tmpfs.kind, tmpfs.size, tmpfs.read_only), (Type::Tmpfs, Some(64 << 20), false));
-        assert_eq!(asked("\"target=/a,b\",\"source=c\"\"d\"").unwrap().source.as_deref(), Some("c\"d"));
+        assert_eq!(parse_literal("\"target=/a,b\",\"source=c\"\"d\"").unwrap().source.as_deref(), Some("c\"d"));
     }
 
     #[test]
-    fn refusals() {
-        let says = |text: &str| asked(text).unwrap_err();
+    fn invalid_mounts_are_rejected() {
+        let says = |text: &str| parse_literal(text).unwrap_err();
         assert_eq!(
             says("type=ssh"),
             "--mount=type=ssh hands on somebody's SSH agent, which Roost does not do: mount a key as a secret, or fetch before the build"

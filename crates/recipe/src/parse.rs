@@ -15,14 +15,14 @@ use crate::{
     text::{
         heredoc::Heredoc,
         lines::{self, Line},
-        words::{self, Split},
+        words::{self, SplitLine},
     },
 };
-use flags::{Flags, Takes};
-use from::Opening;
+use flags::{FlagKind, Flags};
+use from::FromInstruction;
 
 /// The words of a Dockerfile.
-pub const WORDS: [&str; 18] = [
+pub const INSTRUCTION_NAMES: [&str; 18] = [
     "ADD",
     "ARG",
     "CMD",
@@ -45,85 +45,85 @@ pub const WORDS: [&str; 18] = [
 
 /// What a line of a Dockerfile is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Parsed {
+pub enum ParsedLine {
     /// The beginning of a stage.
-    From(Opening),
+    From(FromInstruction),
     /// An instruction of the stage.
     Verb(Verb),
 }
 
 /// A line for those who understand one instruction.
 #[derive(Clone, Debug)]
-pub struct Text<'a> {
+pub struct RawInstruction<'a> {
     /// Name, flags, rest.
-    pub split: Split,
+    pub split: SplitLine,
     /// Text below it.
     pub heredocs: &'a [Heredoc],
     /// What escapes.
     pub escape: char,
 }
 
-impl Text<'_> {
+impl RawInstruction<'_> {
     /// Refuses flags, for instructions that have none.
-    pub fn no_flags(&self, instruction: &'static str) -> Result<(), Problem> {
+    pub fn reject_flags(&self, instruction: &'static str) -> Result<(), Problem> {
         self.flags(instruction, &[]).map(|_| ())
     }
 
     /// The instruction's flags.
-    pub fn flags(&self, instruction: &'static str, known: &[(&'static str, Takes)]) -> Result<Flags, Problem> {
-        Flags::read(instruction, &self.split.flags, known)
+    pub fn flags(&self, instruction: &'static str, known: &[(&'static str, FlagKind)]) -> Result<Flags, Problem> {
+        Flags::parse(instruction, &self.split.flags, known)
     }
 
     /// What follows the flags, which must not be nothing.
     pub fn rest(&self, instruction: &'static str, example: &'static str) -> Result<&str, Problem> {
-        if self.split.rest.is_empty() { Err(Problem::Nothing { instruction, example }) } else { Ok(&self.split.rest) }
+        if self.split.rest.is_empty() { Err(Problem::MissingArgument { instruction, example }) } else { Ok(&self.split.rest) }
     }
 }
 
 /// Understands a line of a Dockerfile.
-pub fn line(line: &Line, escape: char) -> Result<Parsed, Problem> {
-    let text = Text { split: words::split(&line.text, escape), heredocs: &line.heredocs, escape };
+pub fn parse_line(line: &Line, escape: char) -> Result<ParsedLine, Problem> {
+    let text = RawInstruction { split: words::split(&line.text, escape), heredocs: &line.heredocs, escape };
     let name = text.split.name.to_ascii_uppercase();
     let verb = match name.as_str() {
-        "FROM" => return from::from(&text).map(Parsed::From),
-        "ADD" => files::add(&text)?,
-        "ARG" => pairs::arg(&text)?,
-        "CMD" => command::cmd(&text)?,
-        "COPY" => files::copy(&text)?,
-        "ENTRYPOINT" => command::entrypoint(&text)?,
-        "ENV" => pairs::env(&text)?,
-        "EXPOSE" => simple::expose(&text)?,
-        "HEALTHCHECK" => health::healthcheck(&text)?,
-        "LABEL" => pairs::label(&text)?,
-        "MAINTAINER" => simple::maintainer(&text)?,
-        "ONBUILD" => simple::onbuild(&text)?,
-        "RUN" => command::run(&text)?,
-        "SHELL" => command::shell(&text)?,
-        "STOPSIGNAL" => simple::stop_signal(&text)?,
-        "USER" => simple::user(&text)?,
-        "VOLUME" => simple::volume(&text)?,
-        "WORKDIR" => simple::workdir(&text)?,
-        _ => return Err(unknown(&text.split.name, &WORDS)),
+        "FROM" => return from::parse_from(&text).map(ParsedLine::From),
+        "ADD" => files::parse_add(&text)?,
+        "ARG" => pairs::parse_arg(&text)?,
+        "CMD" => command::parse_cmd(&text)?,
+        "COPY" => files::parse_copy(&text)?,
+        "ENTRYPOINT" => command::parse_entrypoint(&text)?,
+        "ENV" => pairs::parse_env(&text)?,
+        "EXPOSE" => simple::parse_expose(&text)?,
+        "HEALTHCHECK" => health::parse_healthcheck(&text)?,
+        "LABEL" => pairs::parse_label(&text)?,
+        "MAINTAINER" => simple::parse_maintainer(&text)?,
+        "ONBUILD" => simple::parse_onbuild(&text)?,
+        "RUN" => command::parse_run(&text)?,
+        "SHELL" => command::parse_shell(&text)?,
+        "STOPSIGNAL" => simple::parse_stop_signal(&text)?,
+        "USER" => simple::parse_user(&text)?,
+        "VOLUME" => simple::parse_volume(&text)?,
+        "WORKDIR" => simple::parse_workdir(&text)?,
+        _ => return Err(unknown(&text.split.name, &INSTRUCTION_NAMES)),
     };
-    Ok(Parsed::Verb(verb))
+    Ok(ParsedLine::Verb(verb))
 }
 
 /// What is not possible behind `ONBUILD`.
-const NO_TRIGGERS: [&str; 3] = ["FROM", "MAINTAINER", "ONBUILD"];
+const FORBIDDEN_TRIGGERS: [&str; 3] = ["FROM", "MAINTAINER", "ONBUILD"];
 
 /// Understands the text of an `ONBUILD`, which must be one instruction, and none of some.
-pub fn trigger(text: &str) -> Result<Verb, Problem> {
+pub fn parse_trigger(text: &str) -> Result<Verb, Problem> {
     let refused = |problem: Problem| Problem::Trigger { text: text.to_owned(), problem: Box::new(problem) };
     let read = lines::read(crate::Kind::Dockerfile, text).map_err(|error| refused(error.problem))?;
     let [one] = read.lines.as_slice() else { return Err(refused(Problem::OneTrigger)) };
     // Before it is understood, so that nothing is nested.
     let name = words::split(&one.text, read.escape).name;
-    if let Some(word) = NO_TRIGGERS.into_iter().find(|word| name.eq_ignore_ascii_case(word)) {
+    if let Some(word) = FORBIDDEN_TRIGGERS.into_iter().find(|word| name.eq_ignore_ascii_case(word)) {
         return Err(refused(Problem::NoTrigger { word }));
     }
-    match line(one, read.escape).map_err(refused)? {
-        Parsed::Verb(verb) => Ok(verb),
-        Parsed::From(_) => Err(refused(Problem::NoTrigger { word: "FROM" })),
+    match parse_line(one, read.escape).map_err(refused)? {
+        ParsedLine::Verb(verb) => Ok(verb),
+        ParsedLine::From(_) => Err(refused(Problem::NoTrigger { word: "FROM" })),
     }
 }
 

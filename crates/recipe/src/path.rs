@@ -24,19 +24,19 @@ pub fn clean(path: &str) -> String {
 
 /// The path below the root it is relative to: cleaned, without a leading slash, `.` for the root itself. Nothing, when it
 /// climbs out. A leading slash means the root, as it does in Dockerfiles.
-pub fn inside(path: &str) -> Option<String> {
+pub fn relative_to_root(path: &str) -> Option<String> {
     let relative = clean(path.trim_start_matches('/'));
     (relative != ".." && !relative.starts_with("../")).then_some(relative)
 }
 
 /// The path below a root that nothing climbs above: cleaned, without a leading slash, `.` for the root itself.
-pub fn rooted(path: &str) -> String {
+pub fn clamp_to_root(path: &str) -> String {
     let cleaned = clean(&format!("/{path}"));
     if cleaned == "/" { ".".to_owned() } else { cleaned.trim_start_matches('/').to_owned() }
 }
 
 /// The path seen from a directory, cleaned; a trailing slash, or a last `.` or `..`, says that it is a directory and leaves a slash.
-pub fn from_directory(directory: &str, path: &str) -> String {
+pub fn resolve(directory: &str, path: &str) -> String {
     let joined = if path.starts_with('/') { path.to_owned() } else { format!("/{directory}/{path}") };
     let cleaned = clean(&joined);
     if is_directory(path) && cleaned != "/" { format!("{cleaned}/") } else { cleaned }
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cleaned() {
+    fn paths_are_cleaned() {
         for (path, expected) in [
             ("", "."),
             ("/", "/"),
@@ -69,31 +69,31 @@ mod tests {
     }
 
     #[test]
-    fn what_climbs_out_is_noticed() {
-        assert_eq!(inside("a/../b").as_deref(), Some("b"));
-        assert_eq!(inside("/a").as_deref(), Some("a"));
-        assert_eq!(inside("").as_deref(), Some("."));
+    fn paths_that_escape_are_detected() {
+        assert_eq!(relative_to_root("a/../b").as_deref(), Some("b"));
+        assert_eq!(relative_to_root("/a").as_deref(), Some("a"));
+        assert_eq!(relative_to_root("").as_deref(), Some("."));
         for out in ["..", "../x", "a/../../b", "/../x"] {
-            assert_eq!(inside(out), None, "{out}");
+            assert_eq!(relative_to_root(out), None, "{out}");
         }
     }
 
     #[test]
-    fn nothing_climbs_above_a_root() {
-        assert_eq!(rooted("../../etc/passwd"), "etc/passwd");
-        assert_eq!(rooted("/a/./b/"), "a/b");
-        assert_eq!(rooted(""), ".");
-        assert_eq!(rooted("/.."), ".");
+    fn paths_are_clamped_to_the_root() {
+        assert_eq!(clamp_to_root("../../etc/passwd"), "etc/passwd");
+        assert_eq!(clamp_to_root("/a/./b/"), "a/b");
+        assert_eq!(clamp_to_root(""), ".");
+        assert_eq!(clamp_to_root("/.."), ".");
     }
 
     #[test]
     fn destinations_keep_their_slash() {
-        assert_eq!(from_directory("/app", "."), "/app/");
-        assert_eq!(from_directory("/app", "bin/"), "/app/bin/");
-        assert_eq!(from_directory("/app", "bin"), "/app/bin");
-        assert_eq!(from_directory("/app", "/x/../y"), "/y");
-        assert_eq!(from_directory("/app", "../x"), "/x");
-        assert_eq!(from_directory("", ""), "/");
-        assert_eq!(from_directory("/", "./"), "/");
+        assert_eq!(resolve("/app", "."), "/app/");
+        assert_eq!(resolve("/app", "bin/"), "/app/bin/");
+        assert_eq!(resolve("/app", "bin"), "/app/bin");
+        assert_eq!(resolve("/app", "/x/../y"), "/y");
+        assert_eq!(resolve("/app", "../x"), "/x");
+        assert_eq!(resolve("", ""), "/");
+        assert_eq!(resolve("/", "./"), "/");
     }
 }

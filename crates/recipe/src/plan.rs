@@ -5,7 +5,7 @@ mod names;
 mod scope;
 
 pub use names::StageId;
-pub use scope::PROXIES;
+pub use scope::PROXY_ARGS;
 pub(crate) use scope::Scope;
 
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
 };
 use api::suggest::nearest;
 use graph::{Edge, Graph};
-use names::Names;
+use names::StageNames;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -104,26 +104,26 @@ pub struct Plan {
 
 impl Plan {
     /// Decides what has to be built.
-    pub fn of(file: &Dockerfile, options: &Options) -> Result<Self, Error> {
-        let names = Names::of(file);
-        let target = target(file, &names, options)?;
-        let scope = Scope::of(file, options, names, target)?;
+    pub fn new(file: &Dockerfile, options: &Options) -> Result<Self, Error> {
+        let names = StageNames::new(file);
+        let target = find_target(file, &names, options)?;
+        let scope = Scope::new(file, options, names, target)?;
         let mut stages = Vec::new();
         let mut graph = Graph::default();
         for (section, index) in file.sections.iter().zip(0..) {
-            let stage =
-                draft(&scope, section, StageId(index), &stages).map_err(|problem| file.at(section.first).problem(problem))?;
-            let edges = edges(&scope, &stage, options)?;
-            stages.push(connected(stage, &edges));
+            let stage = draft_stage(&scope, section, StageId(index), &stages)
+                .map_err(|problem| file.location(section.first).error(problem))?;
+            let edges = dependency_edges(&scope, &stage, options)?;
+            stages.push(with_dependencies(stage, &edges));
             graph.add(edges);
         }
         graph.check(file)?;
         let needed = graph.reachable(target);
         stages.retain(|stage| needed.contains(&stage.id));
         if let Some(stage) = stages.iter_mut().find(|stage| stage.id == target && !options.labels.is_empty()) {
-            stage.instructions.push(labels(&options.labels, stage.line));
+            stage.instructions.push(label_instruction(&options.labels, stage.line));
         }
-        let unused = scope.unused(file);
+        let unused = scope.unused_args(file);
         Ok(Self { stages, target, unused, scope: Arc::new(scope) })
     }
 
@@ -157,7 +157,7 @@ impl Plan {
 }
 
 /// The instruction that gives an image these labels. In single quotes nothing means anything else than itself.
-fn labels(labels: &BTreeMap<String, String>, line: u32) -> Instruction {
+fn label_instruction(labels: &BTreeMap<String, String>, line: u32) -> Instruction {
     let quoted = |text: &str| format!("'{}'", text.replace('\'', "'\"'\"'"));
     let pairs = labels.iter().map(|(name, value)| Pair { name: quoted(name), value: quoted(value), legacy: false });
     let text = labels.iter().map(|(name, value)| format!(" {name}={value}")).collect::<String>();
@@ -165,22 +165,22 @@ fn labels(labels: &BTreeMap<String, String>, line: u32) -> Instruction {
 }
 
 /// Which stage is asked for.
-fn target(file: &Dockerfile, names: &Names, options: &Options) -> Result<StageId, Error> {
+fn find_target(file: &Dockerfile, names: &StageNames, options: &Options) -> Result<StageId, Error> {
     let last = StageId(file.sections.len().saturating_sub(1));
     let Some(name) = options.target.as_deref().filter(|name| !name.is_empty()) else { return Ok(last) };
     names.find(name).ok_or_else(|| {
         let all: Vec<&str> = names.all().collect();
         let hint = if all.is_empty() { ": no stage has a name".to_owned() } else { suggest::hint(name, "there are", &all) };
-        crate::Place::Whole(file.kind).problem(Problem::NoTarget { name: name.to_owned(), hint })
+        crate::Location::File(file.kind).error(Problem::NoTarget { name: name.to_owned(), hint })
     })
 }
 
 /// A stage with its base, but without what it copies from.
-fn draft(scope: &Scope, section: &Section, id: StageId, above: &[Stage]) -> Result<Stage, Problem> {
-    let base = scope.base(&section.opening.base, id)?;
+fn draft_stage(scope: &Scope, section: &Section, id: StageId, earlier_stages: &[Stage]) -> Result<Stage, Problem> {
+    let base = scope.resolve_base(&section.opening.base, id)?;
     let platform = match (&section.opening.platform, &base) {
-        (_, Base::Stage(of)) => above.get(of.0).map_or_else(|| scope.platform.clone(), |stage| stage.platform.clone()),
-        (Some(text), _) => scope.asked_platform(text)?,
+        (_, Base::Stage(of)) => earlier_stages.get(of.0).map_or_else(|| scope.platform.clone(), |stage| stage.platform.clone()),
+        (Some(text), _) => scope.resolve_platform(text)?,
         (None, _) => scope.platform.clone(),
     };
     let name = section.opening.name.clone();
@@ -189,21 +189,21 @@ fn draft(scope: &Scope, section: &Section, id: StageId, above: &[Stage]) -> Resu
 }
 
 /// Everything a stage is made from, with the lines that say so.
-fn edges(scope: &Scope, stage: &Stage, options: &Options) -> Result<Vec<Edge>, Error> {
+fn dependency_edges(scope: &Scope, stage: &Stage, options: &Options) -> Result<Vec<Edge>, Error> {
     let mut edges = Vec::new();
     if let Base::Stage(base) = stage.base {
-        edges.push(Edge { of: stage.id, origin: Origin::Stage(base), line: stage.line });
+        edges.push(Edge { stage: stage.id, origin: Origin::Stage(base), line: stage.line });
     }
-    for (verb, line) in verbs(scope, stage, options)? {
+    for (verb, line) in verbs_with_triggers(scope, stage, options)? {
         let from = |what, name: &str| {
-            let origin = scope.origin(what, name);
-            origin.map(|origin| Edge { of: stage.id, origin, line }).map_err(|problem| scope.at(line).problem(problem))
+            let origin = scope.resolve_origin(what, name);
+            origin.map(|origin| Edge { stage: stage.id, origin, line }).map_err(|problem| scope.location(line).error(problem))
         };
         match &verb {
             Verb::Copy(copying) => edges.extend(copying.from.as_deref().map(|name| from("COPY --from", name)).transpose()?),
             Verb::Run(running) => {
                 for text in &running.mounts {
-                    let name = mount::from(text).map_err(|problem| scope.at(line).problem(problem))?;
+                    let name = mount::parse_origin(text).map_err(|problem| scope.location(line).error(problem))?;
                     edges.extend(name.map(|name| from("RUN --mount from", &name)).transpose()?);
                 }
             }
@@ -214,19 +214,19 @@ fn edges(scope: &Scope, stage: &Stage, options: &Options) -> Result<Vec<Edge>, E
 }
 
 /// What a stage does, with what the triggers of its base do, as far as they are known.
-fn verbs(scope: &Scope, stage: &Stage, options: &Options) -> Result<Vec<(Verb, u32)>, Error> {
+fn verbs_with_triggers(scope: &Scope, stage: &Stage, options: &Options) -> Result<Vec<(Verb, u32)>, Error> {
     let triggers = match &stage.base {
         Base::Image(name) => options.triggers.get(name).cloned().unwrap_or_default(),
         Base::Stage(base) => scope.triggers(*base),
         Base::Scratch => Vec::new(),
     };
-    let triggers = triggers.iter().map(|text| parse::trigger(text).map(|verb| (verb, stage.line)));
-    let triggers = triggers.collect::<Result<Vec<_>, _>>().map_err(|problem| scope.at(stage.line).problem(problem))?;
+    let triggers = triggers.iter().map(|text| parse::parse_trigger(text).map(|verb| (verb, stage.line)));
+    let triggers = triggers.collect::<Result<Vec<_>, _>>().map_err(|problem| scope.location(stage.line).error(problem))?;
     Ok(triggers.into_iter().chain(stage.instructions.iter().map(|one| (one.verb.clone(), one.first))).collect())
 }
 
 /// The stage, knowing what it needs.
-fn connected(mut stage: Stage, edges: &[Edge]) -> Stage {
+fn with_dependencies(mut stage: Stage, edges: &[Edge]) -> Stage {
     for edge in edges {
         match &edge.origin {
             Origin::Stage(id) => drop(stage.needs.insert(*id)),

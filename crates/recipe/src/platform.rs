@@ -20,12 +20,12 @@ pub struct Platform {
 const ARCHITECTURES: [&str; 10] = ["386", "amd64", "arm", "arm64", "loong64", "mips64le", "ppc64le", "riscv64", "s390x", "wasm"];
 
 /// Systems that may stand alone, and are none we build for.
-const SYSTEMS: [&str; 6] = ["windows", "darwin", "macos", "freebsd", "openbsd", "netbsd"];
+const UNSUPPORTED_SYSTEMS: [&str; 6] = ["windows", "darwin", "macos", "freebsd", "openbsd", "netbsd"];
 
 impl Platform {
     /// Linux on this architecture.
     pub fn linux(architecture: &str) -> Self {
-        let (architecture, variant) = normal(architecture, "");
+        let (architecture, variant) = normalise_architecture(architecture, "");
         Self { os: "linux".to_owned(), architecture, variant }
     }
 
@@ -52,7 +52,7 @@ impl FromStr for Platform {
         }
         let (os, architecture, variant) = match parts.as_slice() {
             [one] if one.eq_ignore_ascii_case("linux") => return Err(wrong()),
-            [one] if SYSTEMS.contains(&one.to_ascii_lowercase().as_str()) => (*one, "", ""),
+            [one] if UNSUPPORTED_SYSTEMS.contains(&one.to_ascii_lowercase().as_str()) => (*one, "", ""),
             [one] => ("linux", *one, ""),
             [os, architecture] => (*os, *architecture, ""),
             [os, architecture, variant] => (*os, *architecture, *variant),
@@ -61,7 +61,7 @@ impl FromStr for Platform {
         if !os.eq_ignore_ascii_case("linux") {
             return Err(Problem::NotLinux { text: text.to_owned() });
         }
-        let (architecture, variant) = normal(architecture, variant);
+        let (architecture, variant) = normalise_architecture(architecture, variant);
         if parts.len() == 1 && !ARCHITECTURES.contains(&architecture.as_str()) {
             return Err(wrong());
         }
@@ -70,7 +70,7 @@ impl FromStr for Platform {
 }
 
 /// The one name of an architecture that has several.
-fn normal(architecture: &str, variant: &str) -> (String, String) {
+fn normalise_architecture(architecture: &str, variant: &str) -> (String, String) {
     let (architecture, variant) = (architecture.to_ascii_lowercase(), variant.to_ascii_lowercase());
     let (architecture, variant) = match (architecture.as_str(), variant.as_str()) {
         ("i386", _) => ("386", ""),

@@ -14,14 +14,14 @@ pub struct Ports {
 
 impl Ports {
     /// `80/tcp` for each.
-    pub fn each(&self) -> impl Iterator<Item = String> {
+    pub fn config_keys(&self) -> impl Iterator<Item = String> {
         self.numbers.clone().map(|port| format!("{port}/{}", self.protocol))
     }
 }
 
 /// Understands one word. What is written before a colon (`8080:80`) says where to publish, which an image cannot do; Docker reads
 /// over it, and so do we.
-pub fn exposed(word: &str) -> Result<Ports, Problem> {
+pub fn parse_ports(word: &str) -> Result<Ports, Problem> {
     let wrong = || Problem::Port { word: word.to_owned() };
     let inner = word.rsplit(':').next().unwrap_or(word);
     let (range, protocol) = inner.split_once('/').unwrap_or((inner, "tcp"));
@@ -34,7 +34,7 @@ pub fn exposed(word: &str) -> Result<Ports, Problem> {
         }
     };
     let (first, last) = range.split_once('-').unwrap_or((range, range));
-    let (first, last) = (number(first).ok_or_else(wrong)?, number(last).ok_or_else(wrong)?);
+    let (first, last) = (parse_number(first).ok_or_else(wrong)?, parse_number(last).ok_or_else(wrong)?);
     if first > last {
         return Err(wrong());
     }
@@ -42,7 +42,7 @@ pub fn exposed(word: &str) -> Result<Ports, Problem> {
 }
 
 /// A port's number, from 1.
-pub fn number(text: &str) -> Option<u16> {
+pub fn parse_number(text: &str) -> Option<u16> {
     let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     text.parse().ok().filter(|number| digits && *number > 0)
 }
@@ -52,8 +52,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_to_ports() {
-        let ports = |word: &str| exposed(word).unwrap().each().collect::<Vec<_>>().join(" ");
+    fn ports_are_parsed() {
+        let ports = |word: &str| parse_ports(word).unwrap().config_keys().collect::<Vec<_>>().join(" ");
         assert_eq!(ports("80"), "80/tcp");
         assert_eq!(ports("53/UDP"), "53/udp");
         assert_eq!(ports("8000-8002/sctp"), "8000/sctp 8001/sctp 8002/sctp");
@@ -62,8 +62,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_port() {
-        let says = |word: &str| exposed(word).unwrap_err().to_string();
+    fn invalid_ports_are_rejected() {
+        let says = |word: &str| parse_ports(word).unwrap_err().to_string();
         assert_eq!(
             says("70000"),
             "70000 is no port: write a number from 1 to 65535, as in 80 or 53/udp, or a range, as in 8000-8010"

@@ -3,8 +3,11 @@
 use crate::{
     dockerfile::{Dockerfile, Section},
     duration,
-    instruction::{Adding, Argument, CommandLine, Copying, Files, Healthcheck, Network, Pair, Running, Times, Verb},
-    text::{heredoc::Heredoc, lines::ESCAPE},
+    instruction::{
+        AddInstruction, Argument, CommandLine, CopyInstruction, Files, Healthcheck, HealthcheckTiming, Network, Pair,
+        RunInstruction, Verb,
+    },
+    text::{heredoc::Heredoc, lines::DEFAULT_ESCAPE},
 };
 use std::fmt::{self, Write as _};
 
@@ -15,25 +18,25 @@ impl fmt::Display for Dockerfile {
                 writeln!(f, "# {name}={value}")?;
             }
         }
-        if self.escape != ESCAPE {
+        if self.escape != DEFAULT_ESCAPE {
             writeln!(f, "# escape={}", self.escape)?;
         }
         for global in &self.globals {
-            writeln!(f, "{}", shown(&global.verb, self.escape))?;
+            writeln!(f, "{}", format_instruction(&global.verb, self.escape))?;
         }
         for section in &self.sections {
-            writeln!(f, "{}", opening(section, self.escape))?;
+            writeln!(f, "{}", format_from(section, self.escape))?;
             for instruction in &section.instructions {
-                writeln!(f, "{}", shown(&instruction.verb, self.escape))?;
+                writeln!(f, "{}", format_instruction(&instruction.verb, self.escape))?;
             }
         }
         Ok(())
     }
 }
 
-fn opening(section: &Section, escape: char) -> String {
+fn format_from(section: &Section, escape: char) -> String {
     let opening = &section.opening;
-    let mut line = Line::new("FROM", escape);
+    let mut line = LineBuilder::new("FROM", escape);
     line.option("platform", opening.platform.as_ref());
     line.rest(&opening.base);
     if let Some(name) = &opening.name {
@@ -44,40 +47,40 @@ fn opening(section: &Section, escape: char) -> String {
 }
 
 /// An instruction as text.
-pub fn shown(verb: &Verb, escape: char) -> String {
+pub fn format_instruction(verb: &Verb, escape: char) -> String {
     let simple = |name: &str, words: &[String]| {
-        let mut line = Line::new(name, escape);
+        let mut line = LineBuilder::new(name, escape);
         line.rest(&words.join(" "));
         line.text
     };
     match verb {
-        Verb::Add(adding) => add(adding, escape),
-        Verb::Arg(arguments) => simple("ARG", &arguments.iter().map(argument).collect::<Vec<_>>()),
-        Verb::Cmd(line) => simple("CMD", &[command(line)]),
-        Verb::Copy(copying) => copy(copying, escape),
-        Verb::Entrypoint(line) => simple("ENTRYPOINT", &[command(line)]),
-        Verb::Env(pairs) => simple("ENV", &pairs.iter().map(pair).collect::<Vec<_>>()),
+        Verb::Add(adding) => format_add(adding, escape),
+        Verb::Arg(arguments) => simple("ARG", &arguments.iter().map(format_argument).collect::<Vec<_>>()),
+        Verb::Cmd(line) => simple("CMD", &[format_command(line)]),
+        Verb::Copy(copying) => format_copy(copying, escape),
+        Verb::Entrypoint(line) => simple("ENTRYPOINT", &[format_command(line)]),
+        Verb::Env(pairs) => simple("ENV", &pairs.iter().map(format_pair).collect::<Vec<_>>()),
         Verb::Expose(words) => simple("EXPOSE", words),
-        Verb::Healthcheck(check) => healthcheck(check, escape),
-        Verb::Label(pairs) => simple("LABEL", &pairs.iter().map(pair).collect::<Vec<_>>()),
+        Verb::Healthcheck(check) => format_healthcheck(check, escape),
+        Verb::Label(pairs) => simple("LABEL", &pairs.iter().map(format_pair).collect::<Vec<_>>()),
         Verb::Maintainer(text) => simple("MAINTAINER", std::slice::from_ref(text)),
         Verb::Onbuild(text) => simple("ONBUILD", std::slice::from_ref(text)),
-        Verb::Run(running) => run(running, escape),
-        Verb::Shell(words) => simple("SHELL", &[list(words)]),
+        Verb::Run(running) => format_run(running, escape),
+        Verb::Shell(words) => simple("SHELL", &[format_list(words)]),
         Verb::StopSignal(text) => simple("STOPSIGNAL", std::slice::from_ref(text)),
         Verb::User(text) => simple("USER", std::slice::from_ref(text)),
-        Verb::Volume(paths) => simple("VOLUME", &[list(paths)]),
+        Verb::Volume(paths) => simple("VOLUME", &[format_list(paths)]),
         Verb::Workdir(text) => simple("WORKDIR", std::slice::from_ref(text)),
     }
 }
 
 /// A line that is being written.
-struct Line {
+struct LineBuilder {
     text: String,
     escape: char,
 }
 
-impl Line {
+impl LineBuilder {
     fn new(name: &str, escape: char) -> Self {
         Self { text: name.to_owned(), escape }
     }
@@ -129,57 +132,57 @@ impl Line {
 }
 
 /// Words as a JSON list.
-fn list(words: &[String]) -> String {
+fn format_list(words: &[String]) -> String {
     let words: Vec<String> = words.iter().map(|word| serde_json::Value::from(word.as_str()).to_string()).collect();
     format!("[{}]", words.join(", "))
 }
 
-fn command(line: &CommandLine) -> String {
+fn format_command(line: &CommandLine) -> String {
     match line {
-        CommandLine::Exec(words) => list(words),
+        CommandLine::Exec(words) => format_list(words),
         CommandLine::Shell(text) => text.clone(),
     }
 }
 
-fn argument(argument: &Argument) -> String {
+fn format_argument(argument: &Argument) -> String {
     argument.default.as_ref().map_or_else(|| argument.name.clone(), |default| format!("{}={default}", argument.name))
 }
 
 /// The second blank is for a name that ends in the escape character, which would take the first to itself.
-fn pair(pair: &Pair) -> String {
+fn format_pair(pair: &Pair) -> String {
     format!("{}{}{}", pair.name, if pair.legacy { "  " } else { "=" }, pair.value)
 }
 
-fn run(running: &Running, escape: char) -> String {
-    let mut line = Line::new("RUN", escape);
+fn format_run(running: &RunInstruction, escape: char) -> String {
+    let mut line = LineBuilder::new("RUN", escape);
     running.mounts.iter().for_each(|mount| line.flag("mount", mount));
     match running.network {
         Network::Default => {}
         Network::None => line.flag("network", "none"),
         Network::Host => line.flag("network", "host"),
     }
-    line.rest(&command(&running.line));
+    line.rest(&format_command(&running.line));
     line.heredocs(&running.heredocs);
     line.text
 }
 
-fn copy(copying: &Copying, escape: char) -> String {
-    let mut line = Line::new("COPY", escape);
+fn format_copy(copying: &CopyInstruction, escape: char) -> String {
+    let mut line = LineBuilder::new("COPY", escape);
     line.option("from", copying.from.as_ref());
     line.switch("parents", copying.parents.then_some(true));
-    files(line, &copying.files)
+    format_files(line, &copying.files)
 }
 
-fn add(adding: &Adding, escape: char) -> String {
-    let mut line = Line::new("ADD", escape);
+fn format_add(adding: &AddInstruction, escape: char) -> String {
+    let mut line = LineBuilder::new("ADD", escape);
     line.option("checksum", adding.checksum.as_ref());
     line.switch("keep-git-dir", adding.keep_git_dir);
     line.switch("unpack", adding.unpack);
-    files(line, &adding.files)
+    format_files(line, &adding.files)
 }
 
 /// As words if they are some, else as a JSON list. Heredocs need words, and sources beside them are words already.
-fn files(mut line: Line, files: &Files) -> String {
+fn format_files(mut line: LineBuilder, files: &Files) -> String {
     line.option("chown", files.owner.as_ref());
     line.option("chmod", files.mode.as_ref());
     line.switch("link", files.link.then_some(true));
@@ -188,10 +191,10 @@ fn files(mut line: Line, files: &Files) -> String {
     let words = !files.inline.is_empty() || all.iter().all(|word| is_word(word));
     if words {
         // Heredocs first, so that no quote in a source surrounds them.
-        let words: Vec<String> = files.inline.iter().map(announce).chain(all).collect();
+        let words: Vec<String> = files.inline.iter().map(format_marker).chain(all).collect();
         line.rest(&words.join(" "));
     } else {
-        line.word(&list(&all));
+        line.word(&format_list(&all));
     }
     line.heredocs(&files.inline);
     line.text
@@ -204,7 +207,7 @@ fn is_word(text: &str) -> bool {
 }
 
 /// `<<name`, with quotes or escapes where the name needs them.
-fn announce(heredoc: &Heredoc) -> String {
+fn format_marker(heredoc: &Heredoc) -> String {
     let mut word = String::from(if heredoc.chomp { "<<-" } else { "<<" });
     let name: String =
         heredoc.name.chars().flat_map(|c| matches!(c, '"' | '\'' | '\\').then_some('\\').into_iter().chain([c])).collect();
@@ -215,21 +218,21 @@ fn announce(heredoc: &Heredoc) -> String {
     word
 }
 
-fn healthcheck(check: &Healthcheck, escape: char) -> String {
+fn format_healthcheck(check: &Healthcheck, escape: char) -> String {
     let Healthcheck::Command { line: command_line, times } = check else { return "HEALTHCHECK NONE".to_owned() };
-    let mut line = Line::new("HEALTHCHECK", escape);
-    let Times { interval, timeout, start_period, start_interval, retries } = *times;
+    let mut line = LineBuilder::new("HEALTHCHECK", escape);
+    let HealthcheckTiming { interval, timeout, start_period, start_interval, retries } = *times;
     let spans =
         [("interval", interval), ("timeout", timeout), ("start-period", start_period), ("start-interval", start_interval)];
     for (name, span) in spans {
         if span > 0 {
-            line.flag(name, &duration::written(span));
+            line.flag(name, &duration::format_duration(span));
         }
     }
     if retries > 0 {
         line.flag("retries", &retries.to_string());
     }
     line.word("CMD");
-    line.word(&command(command_line));
+    line.word(&format_command(command_line));
     line.text
 }

@@ -11,13 +11,13 @@ const NAMES: [&str; 33] = [
 ];
 
 /// Largest number of a signal.
-const LAST: u8 = 64;
+const MAX_SIGNAL: u8 = 64;
 
 /// Refuses what is no signal: a number, or a name with or without `SIG`, also `RTMIN+3` and `RTMAX-1`.
 pub fn check(text: &str) -> Result<(), Problem> {
     if text.bytes().all(|b| b.is_ascii_digit()) {
-        let number = text.parse::<u8>().ok().filter(|number| (1..=LAST).contains(number));
-        return number.map(|_| ()).ok_or_else(|| unknown(text));
+        let number = text.parse::<u8>().ok().filter(|number| (1..=MAX_SIGNAL).contains(number));
+        return number.map(|_| ()).ok_or_else(|| unknown_signal(text));
     }
     let upper = text.to_ascii_uppercase();
     let name = upper.strip_prefix("SIG").unwrap_or(&upper);
@@ -29,10 +29,10 @@ pub fn check(text: &str) -> Result<(), Problem> {
         || name == "XFSZ"
         || real_time("RTMIN", '+').unwrap_or_default()
         || real_time("RTMAX", '-').unwrap_or_default();
-    if known { Ok(()) } else { Err(unknown(text)) }
+    if known { Ok(()) } else { Err(unknown_signal(text)) }
 }
 
-fn unknown(text: &str) -> Problem {
+fn unknown_signal(text: &str) -> Problem {
     let upper = text.to_ascii_uppercase();
     let name = upper.strip_prefix("SIG").unwrap_or(&upper);
     let near = nearest(name, NAMES).unwrap_or("TERM");

@@ -11,7 +11,7 @@ use crate::{
     config::Config,
     effect::Effect,
     error::{Error, Problem},
-    expand::{self, TOGETHER_MAX},
+    expand::{self, MAX_TOTAL_EXPANDED_BYTES},
     instruction::{Instruction, Verb},
     parse, path,
     plan::{Plan, Scope, Stage, StageId},
@@ -19,10 +19,10 @@ use crate::{
 use std::{collections::BTreeMap, sync::Arc};
 
 /// What runs commands when no `SHELL` says otherwise.
-pub const SHELL: [&str; 2] = ["/bin/sh", "-c"];
+pub const DEFAULT_SHELL: [&str; 2] = ["/bin/sh", "-c"];
 
 /// Where programs are looked for when the base does not say.
-pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// A stage that is being built.
 #[derive(Clone, Debug)]
@@ -38,13 +38,13 @@ pub struct StageState {
     /// `CMD` was set here, and not below: an `ENTRYPOINT` leaves it alone.
     has_cmd: bool,
     instructions: Vec<Instruction>,
-    spent: usize,
+    expanded_bytes: usize,
 }
 
 impl StageState {
     /// Begins a stage on an image with this configuration, or on nothing, with the default one. What its `ONBUILD` says is
     /// understood, and becomes the first instructions.
-    pub fn begin(plan: &Plan, stage: &Stage, base: Config) -> Result<Self, Error> {
+    pub fn from_config(plan: &Plan, stage: &Stage, base: Config) -> Result<Self, Error> {
         let mut state = Self {
             scope: Arc::clone(&plan.scope),
             stage: stage.id,
@@ -54,34 +54,34 @@ impl StageState {
             arguments: BTreeMap::new(),
             has_cmd: false,
             instructions: Vec::new(),
-            spent: 0,
+            expanded_bytes: 0,
         };
-        state.settle(plan, stage)?;
+        state.inherit_from_base(plan, stage)?;
         Ok(state)
     }
 
     /// Begins a stage on another, which is complete.
-    pub fn begin_on(plan: &Plan, stage: &Stage, base: &Self) -> Result<Self, Error> {
+    pub fn from_stage(plan: &Plan, stage: &Stage, base: &Self) -> Result<Self, Error> {
         let mut state = base.clone();
         (state.stage, state.has_cmd) = (stage.id, false);
-        state.settle(plan, stage)?;
+        state.inherit_from_base(plan, stage)?;
         Ok(state)
     }
 
     /// Takes over from the base: its triggers become instructions, and what it lacks is filled in.
-    fn settle(&mut self, plan: &Plan, stage: &Stage) -> Result<(), Error> {
-        let place = self.scope.at(stage.line);
+    fn inherit_from_base(&mut self, plan: &Plan, stage: &Stage) -> Result<(), Error> {
+        let location = self.scope.location(stage.line);
         self.instructions.clear();
         for text in std::mem::take(&mut self.config.on_build) {
-            let verb = parse::trigger(&text).map_err(|problem| place.problem(problem))?;
-            self.available(plan, &verb).map_err(|problem| place.problem(problem))?;
+            let verb = parse::parse_trigger(&text).map_err(|problem| location.error(problem))?;
+            self.check_trigger_origins(plan, &verb).map_err(|problem| location.error(problem))?;
             self.instructions.push(Instruction { first: stage.line, last: stage.line, text: format!("ONBUILD {text}"), verb });
         }
         self.instructions.extend(stage.instructions.iter().cloned());
         if self.config.variable("PATH").is_none() {
-            self.config.set_variable("PATH", PATH);
+            self.config.set_variable("PATH", DEFAULT_PATH);
         }
-        self.config.working_dir = path::clean(&path::from_directory("/", &self.config.working_dir));
+        self.config.working_dir = path::clean(&path::resolve("/", &self.config.working_dir));
         self.variables.clear();
         for entry in &self.config.env {
             let (name, value) = entry.split_once('=').unwrap_or((entry, ""));
@@ -91,13 +91,13 @@ impl StageState {
     }
 
     /// Refuses a trigger that copies from a stage that is not built before this one.
-    fn available(&self, plan: &Plan, verb: &Verb) -> Result<(), Problem> {
+    fn check_trigger_origins(&self, plan: &Plan, verb: &Verb) -> Result<(), Problem> {
         let needs = plan.stage(self.stage).map(|stage| &stage.needs);
         for origin in self.origins(verb)? {
             if let crate::effect::Origin::Stage(id) = origin
                 && !needs.is_some_and(|needs| needs.contains(&id))
             {
-                return Err(Problem::TriggerStage { name: self.scope.names.shown(id) });
+                return Err(Problem::TriggerStage { name: self.scope.names.display_name(id) });
             }
         }
         Ok(())
@@ -110,17 +110,17 @@ impl StageState {
 
     /// What the instruction does. The configuration is as after it.
     pub fn step(&mut self, instruction: &Instruction) -> Result<Effect, Error> {
-        let place = self.scope.at(instruction.first);
-        self.effect(&instruction.verb).map_err(|problem| place.problem(problem))
+        let location = self.scope.location(instruction.first);
+        self.evaluate(&instruction.verb).map_err(|problem| location.error(problem))
     }
 
-    fn effect(&mut self, verb: &Verb) -> Result<Effect, Problem> {
+    fn evaluate(&mut self, verb: &Verb) -> Result<Effect, Problem> {
         match verb {
-            Verb::Run(running) => self.run(running),
-            Verb::Copy(copying) => self.copy(copying),
-            Verb::Add(adding) => self.add(adding),
-            Verb::Workdir(path) => self.workdir(path),
-            other => self.metadata(other).map(|()| Effect::Metadata),
+            Verb::Run(running) => self.evaluate_run(running),
+            Verb::Copy(copying) => self.evaluate_copy(copying),
+            Verb::Add(adding) => self.evaluate_add(adding),
+            Verb::Workdir(path) => self.evaluate_workdir(path),
+            other => self.apply_metadata(other).map(|()| Effect::Metadata),
         }
     }
 
@@ -142,12 +142,12 @@ impl StageState {
     /// Expands a text, and counts what it costs.
     fn expand(&mut self, text: &str) -> Result<String, Problem> {
         let expanded = expand::word(text, self.scope.escape, &|name| self.variable(name))?;
-        self.spend(expanded.len())?;
+        self.count_expanded_bytes(expanded.len())?;
         Ok(expanded)
     }
 
     /// Expands a text that means nothing when it is empty.
-    fn expand_some(&mut self, instruction: &'static str, text: &str) -> Result<String, Problem> {
+    fn expand_non_empty(&mut self, instruction: &'static str, text: &str) -> Result<String, Problem> {
         let expanded = self.expand(text)?;
         if expanded.is_empty() { Err(Problem::EmptyValue { instruction, text: text.to_owned() }) } else { Ok(expanded) }
     }
@@ -157,8 +157,12 @@ impl StageState {
         Ok(expanded.filter(|text| !text.is_empty()))
     }
 
-    fn spend(&mut self, bytes: usize) -> Result<(), Problem> {
-        self.spent = self.spent.saturating_add(bytes);
-        if self.spent > TOGETHER_MAX { Err(Problem::TogetherTooLong { max: TOGETHER_MAX }) } else { Ok(()) }
+    fn count_expanded_bytes(&mut self, bytes: usize) -> Result<(), Problem> {
+        self.expanded_bytes = self.expanded_bytes.saturating_add(bytes);
+        if self.expanded_bytes > MAX_TOTAL_EXPANDED_BYTES {
+            Err(Problem::TotalTooLong { max: MAX_TOTAL_EXPANDED_BYTES })
+        } else {
+            Ok(())
+        }
     }
 }

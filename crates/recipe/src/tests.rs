@@ -9,7 +9,7 @@ mod steps;
 
 use crate::{
     Base, Config, Dockerfile, Effect, Options, Plan, Platform, StageId, StageState,
-    effect::{Added, Copied, Destination, Inline, Mount, Origin, Run, Source, Workdir},
+    effect::{AddEffect, CopyEffect, Destination, InlineFile, Mount, Origin, Run, Source, Workdir},
     mode::Mode,
     parse,
 };
@@ -24,7 +24,7 @@ pub fn options() -> Options {
 }
 
 /// What an image's configuration is, in these tests.
-pub fn base_of(image: &str) -> Config {
+pub fn base_config(image: &str) -> Config {
     let list = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
     match image {
         "php:latest" => Config {
@@ -41,32 +41,32 @@ pub fn base_of(image: &str) -> Config {
 }
 
 /// A file, built: every stage with its steps, and the configuration of the last. Or what is said about it.
-pub fn show(text: &str) -> String {
-    show_with(text, &options())
+pub fn render(text: &str) -> String {
+    render_with(text, &options())
 }
 
 /// The same, with options.
-pub fn show_with(text: &str, options: &Options) -> String {
+pub fn render_with(text: &str, options: &Options) -> String {
     match parse(text) {
-        Ok(file) => show_file(&file, options),
+        Ok(file) => render_file(&file, options),
         Err(error) => error.to_string(),
     }
 }
 
 /// The same, of a file that has been read.
-pub fn show_file(file: &Dockerfile, options: &Options) -> String {
+pub fn render_file(file: &Dockerfile, options: &Options) -> String {
     build(file, options).unwrap_or_else(|error| error.to_string())
 }
 
 fn build(file: &Dockerfile, options: &Options) -> Result<String, crate::Error> {
-    let plan = Plan::of(file, options)?;
+    let plan = Plan::new(file, options)?;
     let mut text = String::new();
     let mut complete: BTreeMap<StageId, StageState> = BTreeMap::new();
     for stage in &plan.stages {
         let mut state = match &stage.base {
-            Base::Image(name) => StageState::begin(&plan, stage, base_of(name))?,
-            Base::Scratch => StageState::begin(&plan, stage, Config::default())?,
-            Base::Stage(base) => StageState::begin_on(&plan, stage, complete.get(base).unwrap())?,
+            Base::Image(name) => StageState::from_config(&plan, stage, base_config(name))?,
+            Base::Scratch => StageState::from_config(&plan, stage, Config::default())?,
+            Base::Stage(base) => StageState::from_stage(&plan, stage, complete.get(base).unwrap())?,
         };
         if plan.stages.len() > 1 {
             writeln!(text, "{}: {:?}", stage.id, stage.base).unwrap();
@@ -74,7 +74,7 @@ fn build(file: &Dockerfile, options: &Options) -> Result<String, crate::Error> {
         for instruction in state.instructions() {
             let effect = state.step(&instruction)?;
             if effect != Effect::Metadata {
-                writeln!(text, "{}", Shown(&effect)).unwrap();
+                writeln!(text, "{}", EffectSummary(&effect)).unwrap();
             }
             assert_eq!(effect.cache_text().is_none(), effect == Effect::Metadata);
         }
@@ -89,20 +89,20 @@ fn build(file: &Dockerfile, options: &Options) -> Result<String, crate::Error> {
 }
 
 /// An effect in one line, as far as it is not what one expects anyway.
-struct Shown<'a>(&'a Effect);
+struct EffectSummary<'a>(&'a Effect);
 
-impl fmt::Display for Shown<'_> {
+impl fmt::Display for EffectSummary<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Effect::Run(run) => shown_run(run, f),
-            Effect::Copy(Copied { from, sources, inline, to }) => {
+            Effect::Run(run) => format_run(run, f),
+            Effect::Copy(CopyEffect { from, sources, inline, to }) => {
                 write!(f, "copy")?;
                 if *from != Origin::Context {
                     write!(f, " from {from:?}")?;
                 }
-                shown_files(sources, inline, to, f)
+                format_files(sources, inline, to, f)
             }
-            Effect::Add(added) => shown_add(added, f),
+            Effect::Add(added) => format_add(added, f),
             Effect::Workdir(Workdir { path, owner }) if owner.is_empty() => write!(f, "workdir {path}"),
             Effect::Workdir(Workdir { path, owner }) => write!(f, "workdir {path} of {owner}"),
             Effect::Metadata => write!(f, "metadata"),
@@ -110,7 +110,7 @@ impl fmt::Display for Shown<'_> {
     }
 }
 
-fn shown_run(run: &Run, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn format_run(run: &Run, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     write!(f, "run {}", serde_json::to_string(&run.argv).unwrap())?;
     for (what, value) in [("as", &run.user), ("in", &run.workdir)] {
         if !value.is_empty() && value != "/" {
@@ -135,14 +135,14 @@ fn shown_run(run: &Run, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     run.files.iter().try_for_each(|file| write!(f, "\n  {file:?}"))
 }
 
-fn shown_files(sources: &[Source], inline: &[Inline], to: &Destination, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn format_files(sources: &[Source], inline: &[InlineFile], to: &Destination, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     for Source { path, keep_below } in sources {
         match keep_below {
             Some(below) => write!(f, " {path} below {below}")?,
             None => write!(f, " {path}")?,
         }
     }
-    for Inline { name, content } in inline {
+    for InlineFile { name, content } in inline {
         write!(f, " {name}={content:?}")?;
     }
     write!(f, " -> {}", to.path)?;
@@ -160,7 +160,7 @@ fn shown_files(sources: &[Source], inline: &[Inline], to: &Destination, f: &mut 
     if to.excludes.is_empty() { Ok(()) } else { write!(f, " without {}", to.excludes.join(" ")) }
 }
 
-fn shown_add(added: &Added, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+fn format_add(added: &AddEffect, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     write!(f, "add")?;
     if !added.sources.is_empty() {
         write!(f, "{}", if added.unpack { " unpacked" } else { " packed" })?;
@@ -171,5 +171,5 @@ fn shown_add(added: &Added, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     for repository in &added.repositories {
         write!(f, " {repository:?}")?;
     }
-    shown_files(&added.sources, &added.inline, &added.to, f)
+    format_files(&added.sources, &added.inline, &added.to, f)
 }

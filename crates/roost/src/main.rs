@@ -10,25 +10,25 @@ mod paper;
 fn main() -> ExitCode {
     nss::use_builtin_services();
     let args: Vec<OsString> = std::env::args_os().collect();
-    if let Some(ended) = daemon::internal(&args) {
+    if let Some(ended) = daemon::run_internal(&args) {
         return ended;
     }
     if args.get(1).is_some_and(|word| word == "__complete") {
-        return client(cli::complete(args[2..].to_vec()));
+        return run_client(cli::complete(args[2..].to_vec()));
     }
     match cli::parse(args) {
         Err(said) => said,
-        Ok(Invocation::Client(command)) => client(cli::run(command)),
-        Ok(Invocation::Host(HostCommand::Completion { shell })) => paper::completion(&shell),
-        Ok(Invocation::Host(HostCommand::Man { folder })) => paper::man(&folder),
-        Ok(Invocation::Host(command)) => match request(command).and_then(daemon::run) {
+        Ok(Invocation::Client(command)) => run_client(cli::run(command)),
+        Ok(Invocation::Host(HostCommand::Completion { shell })) => paper::print_completion(&shell),
+        Ok(Invocation::Host(HostCommand::Man { folder })) => paper::write_man_pages(&folder),
+        Ok(Invocation::Host(command)) => match to_request(command).and_then(daemon::run) {
             Ok(code) => ExitCode::from(code),
             Err(error) => cli::fail(&error),
         },
     }
 }
 
-fn client(command: impl Future<Output = ExitCode>) -> ExitCode {
+fn run_client(command: impl Future<Output = ExitCode>) -> ExitCode {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
             let code = runtime.block_on(command);
@@ -41,7 +41,7 @@ fn client(command: impl Future<Output = ExitCode>) -> ExitCode {
 }
 
 /// The command line's words in the daemon's.
-fn request(command: HostCommand) -> api::Result<Request> {
+fn to_request(command: HostCommand) -> api::Result<Request> {
     Ok(match command {
         HostCommand::Restore(args) => Request::Restore(args.read()?),
         HostCommand::Up(up) => Request::Up(Up {
@@ -65,11 +65,11 @@ fn request(command: HostCommand) -> api::Result<Request> {
         HostCommand::Down { .. } => Request::Down,
         HostCommand::Leave { yes } => Request::Leave { with_volumes: yes },
         HostCommand::Doctor | HostCommand::Completion { .. } | HostCommand::Man { .. } => Request::Doctor,
-        HostCommand::Sandbox(verb) => Request::Sandbox(sandbox(verb)),
+        HostCommand::Sandbox(verb) => Request::Sandbox(to_sandbox_request(verb)),
     })
 }
 
-fn sandbox(verb: SandboxVerb) -> SandboxRequest {
+fn to_sandbox_request(verb: SandboxVerb) -> SandboxRequest {
     match verb {
         SandboxVerb::Up { servers, network, ipv6, which } => {
             SandboxRequest::Up { sandbox: which.sandbox, servers, network: network.kind(), ipv6 }

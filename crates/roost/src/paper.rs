@@ -4,7 +4,7 @@ use clap_complete::Shell;
 use std::{path::Path, process::ExitCode, str::FromStr};
 
 /// Prints a shell's completion script.
-pub fn completion(shell: &str) -> ExitCode {
+pub fn print_completion(shell: &str) -> ExitCode {
     match Shell::from_str(shell) {
         Ok(shell) => cli::print(&script(shell)).map_or_else(|error| cli::fail(&error), |()| ExitCode::SUCCESS),
         Err(_) => {
@@ -29,16 +29,16 @@ fn script(shell: Shell) -> String {
 }
 
 /// The library would also write a page for `help` of every command, at every depth.
-fn pages(command: &clap::Command, folder: &Path) -> std::io::Result<()> {
-    clap_mangen::Man::new(command.clone()).generate_to(folder)?;
+fn write_pages(command: &clap::Command, directory: &Path) -> std::io::Result<()> {
+    clap_mangen::Man::new(command.clone()).generate_to(directory)?;
     let mut below = command.get_subcommands().filter(|one| !one.is_hide_set() && one.get_name() != "help");
-    below.try_for_each(|one| pages(one, folder))
+    below.try_for_each(|one| write_pages(one, directory))
 }
 
 /// Writes a man page for each command.
-pub fn man(folder: &Path) -> ExitCode {
-    match std::fs::create_dir_all(folder).and_then(|()| pages(&cli::definition(), folder)) {
+pub fn write_man_pages(directory: &Path) -> ExitCode {
+    match std::fs::create_dir_all(directory).and_then(|()| write_pages(&cli::definition(), directory)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => cli::fail(&api::Error::failed(format!("cannot write man pages into {}: {error}", folder.display()))),
+        Err(error) => cli::fail(&api::Error::failed(format!("cannot write man pages into {}: {error}", directory.display()))),
     }
 }

@@ -18,7 +18,7 @@ use std::{error::Error, path::Path, process::ExitCode};
 fn main() -> ExitCode {
     let args: Vec<_> = std::env::args_os().skip(1).collect();
     if args.first().is_some_and(|first| first == "shim") {
-        return ExitCode::from(runtime::shim::code(&args[1..]));
+        return ExitCode::from(runtime::shim::exit_code(&args[1..]));
     }
     let number = |n: usize| args.get(n).and_then(|a| a.to_str()?.parse().ok());
     match measure(number(0).unwrap_or(50), &args.get(1).map_or_else(std::env::temp_dir, Into::into)) {
@@ -30,8 +30,8 @@ fn main() -> ExitCode {
     }
 }
 
-fn measure(count: u64, below: &Path) -> Result<(), Box<dyn Error>> {
-    let dir = below.join(format!("roost-latency-{}", std::process::id()));
+fn measure(count: u64, parent_dir: &Path) -> Result<(), Box<dyn Error>> {
+    let dir = parent_dir.join(format!("roost-latency-{}", std::process::id()));
     let layer = dir.join("layer");
     for directory in ["bin", "proc", "sys", "dev", "etc"] {
         std::fs::create_dir_all(layer.join(directory))?;
@@ -52,7 +52,7 @@ fn measure(count: u64, below: &Path) -> Result<(), Box<dyn Error>> {
         millis.push(begin.elapsed().as_secs_f64() * 1000.0);
     }
     report("start", millis);
-    memory(&options.run_dir);
+    report_shim_memory(&options.run_dir);
     let mut millis = Vec::new();
     for id in 1..=count {
         let begin = base::env::instant();
@@ -73,7 +73,7 @@ fn report(what: &str, mut millis: Vec<f64>) {
 }
 
 /// Private memory of the shims.
-fn memory(run_dir: &Path) {
+fn report_shim_memory(run_dir: &Path) {
     let ours = run_dir.display().to_string();
     let mut all = Vec::new();
     for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
@@ -99,7 +99,7 @@ fn pod(id: InstanceId, layer: &Path) -> Result<PodRun, Box<dyn Error>> {
         address: [127, 0, 0, 1].into(),
         resolv_conf: String::new(),
         hosts: Vec::new(),
-        shared: api::spec::Shared::default(),
+        shared: api::spec::HostNamespaces::default(),
         containers: vec![ContainerRun {
             name: Name::parse("container", "main")?,
             kind: ContainerKind::App,
@@ -120,7 +120,7 @@ fn pod(id: InstanceId, layer: &Path) -> Result<PodRun, Box<dyn Error>> {
             awaited: false,
             init_container: false,
             after: Vec::new(),
-            rights: api::spec::Rights::default(),
+            rights: api::spec::Privileges::default(),
             tuning: api::spec::Tuning::default(),
             logging: api::spec::Logging::default(),
             journal: Vec::new(),

@@ -1,59 +1,59 @@
 //! What a container's programs are held to, and the step from root of the server to one of its users.
 
 use crate::{Error, Result, caps, seccomp, user::User};
-use api::spec::{ALL_CAPABILITIES, Rights, capabilities};
+use api::spec::{ALL_CAPABILITIES, Privileges, capability_mask};
 use nix::unistd::{Gid, Uid};
 
 /// What they may do, whoever they are.
 #[derive(Clone, Copy, Debug)]
-pub struct Bounds {
+pub struct Confinement {
     /// Held by root inside, and the most that any other can get.
     pub capabilities: u64,
     /// System calls are filtered.
     pub filtered: bool,
     /// They may make files of devices; which, their cgroup says.
-    pub nodes: bool,
+    pub device_nodes: bool,
     /// Programs may give their callers more rights than these have.
     pub new_privileges: bool,
 }
 
-impl Bounds {
+impl Confinement {
     /// Of a container with these rights, of whoever holds capabilities of their own. What is asked for by name must be among these; of all
     /// there are, those that are there are given.
-    pub fn of(rights: &Rights, own: u64) -> Result<Self> {
-        let lacks = |name: &&String| capabilities(name).is_some_and(|one| one != ALL_CAPABILITIES && one & !own != 0);
+    pub fn from_rights(rights: &Privileges, own: u64) -> Result<Self> {
+        let lacks = |name: &&String| capability_mask(name).is_some_and(|one| one != ALL_CAPABILITIES && one & !own != 0);
         if let Some(name) = rights.add.iter().find(lacks) {
             return Err(Error::text(format!("this server does not hold the capability {name} itself, and cannot give it")));
         }
         Ok(Self {
             capabilities: rights.capabilities(caps::DEFAULT) & own,
             filtered: !rights.privileged && !rights.unfiltered,
-            nodes: !rights.device_rules.is_empty(),
+            device_nodes: !rights.device_rules.is_empty(),
             new_privileges: rights.privileged || rights.new_privileges,
         })
     }
 
     /// Only root may put itself under a filter that its programs can rise above, and so before it becomes somebody else. Else the filter
     /// comes last, when nothing else is left to do.
-    pub const fn filter_first(self) -> bool {
+    pub const fn needs_early_filter(self) -> bool {
         self.filtered && self.new_privileges
     }
 
     /// Puts the calling process, and all it will ever start, under the filter.
-    pub fn filter(self) -> Result<()> {
-        if self.filtered { seccomp::install(&mut seccomp::program(self.capabilities, self.nodes)) } else { Ok(()) }
+    pub fn install_filter(self) -> Result<()> {
+        if self.filtered { seccomp::install(&mut seccomp::compile(self.capabilities, self.device_nodes)) } else { Ok(()) }
     }
 
     /// Root becomes the container's user, with the container's capabilities.
     pub fn become_user(self, user: &User) -> Result<()> {
         let groups: Vec<Gid> = user.groups.iter().copied().map(Gid::from_raw).collect();
-        caps::bound(self.capabilities)?;
+        caps::set_bounding(self.capabilities)?;
         nix::unistd::setgroups(&groups).map_err(|e| Error::call("set groups", e))?;
         let (uid, gid) = (Uid::from_raw(user.uid), Gid::from_raw(user.gid));
         nix::unistd::setresgid(gid, gid, gid).map_err(|e| Error::call("set the group", e))?;
         nix::unistd::setresuid(uid, uid, uid).map_err(|e| Error::call("set the user", e))?;
         if user.uid == 0 {
-            caps::hold(self.capabilities)?;
+            caps::set_effective(self.capabilities)?;
         }
         // SAFETY: plain numbers.
         if !self.new_privileges && unsafe { libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) } < 0 {
@@ -68,11 +68,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_gives_what_they_do_not_hold() {
-        let own = ALL_CAPABILITIES & !capabilities("SYS_RESOURCE").unwrap();
-        let of = |name: &str| Bounds::of(&Rights { add: vec![name.to_owned()], ..Rights::default() }, own);
+    fn a_capability_that_the_server_lacks_cannot_be_granted() {
+        let own = ALL_CAPABILITIES & !capability_mask("SYS_RESOURCE").unwrap();
+        let of = |name: &str| Confinement::from_rights(&Privileges { add: vec![name.to_owned()], ..Privileges::default() }, own);
         assert_eq!(of("ALL").unwrap().capabilities, own);
-        assert_eq!(of("SYS_TIME").unwrap().capabilities, caps::DEFAULT | capabilities("SYS_TIME").unwrap());
+        assert_eq!(of("SYS_TIME").unwrap().capabilities, caps::DEFAULT | capability_mask("SYS_TIME").unwrap());
         assert!(of("CAP_SYS_RESOURCE").unwrap_err().to_string().contains("CAP_SYS_RESOURCE itself"));
     }
 }

@@ -10,13 +10,13 @@ use api::spec::CAPABILITIES;
 pub const DEFAULT: u64 = 0xa804_25fb;
 
 /// Whether somebody with these may lower the score by which the kernel chooses whom to end (`CAP_SYS_RESOURCE`, capabilities(7)).
-pub fn may_protect(held: u64) -> bool {
+pub fn can_lower_oom_score(held: u64) -> bool {
     const SYS_RESOURCE: u32 = 24;
     held >> SYS_RESOURCE & 1 == 1
 }
 
 /// Numbers above the last capability are refused by the kernel; sixty-four is as far as its interface goes.
-const LAST: u32 = 63;
+const MAX_CAPABILITY: u32 = 63;
 
 /// Their names, as a runtime configuration has them.
 pub fn names(mask: u64) -> Vec<String> {
@@ -25,8 +25,8 @@ pub fn names(mask: u64) -> Vec<String> {
 }
 
 /// Those that the calling process holds itself, and so can give. A server that is a container, or a virtual machine of some kinds, lacks a few.
-pub fn own() -> Result<u64> {
-    let held = process::field(std::process::id().cast_signed(), "CapEff:");
+pub fn effective() -> Result<u64> {
+    let held = process::status_field(std::process::id().cast_signed(), "CapEff:");
     let held = held.and_then(|mask| u64::from_str_radix(&mask, 16).ok());
     held.ok_or_else(|| Error::text("the kernel does not say which capabilities there are: is /proc mounted?"))
 }
@@ -51,8 +51,8 @@ struct Data {
 const VERSION_3: u32 = 0x2008_0522;
 
 /// Takes every capability outside `mask` out of the bounding set: no later program can get it back.
-pub fn bound(mask: u64) -> Result<()> {
-    for number in (0..=LAST).filter(|n| mask & (1 << n) == 0) {
+pub fn set_bounding(mask: u64) -> Result<()> {
+    for number in (0..=MAX_CAPABILITY).filter(|n| mask & (1 << n) == 0) {
         // SAFETY: plain numbers.
         if unsafe { libc::prctl(libc::PR_CAPBSET_DROP, number, 0, 0, 0) } < 0 {
             let error = std::io::Error::last_os_error();
@@ -66,7 +66,7 @@ pub fn bound(mask: u64) -> Result<()> {
 }
 
 /// Holds exactly `mask`, with nothing inheritable or ambient.
-pub fn hold(mask: u64) -> Result<()> {
+pub fn set_effective(mask: u64) -> Result<()> {
     let half = |shift: u32| {
         let bits = u32::try_from(mask >> shift & u64::from(u32::MAX)).unwrap_or(0);
         Data { effective: bits, permitted: bits, inheritable: 0 }

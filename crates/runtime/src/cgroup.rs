@@ -4,7 +4,7 @@ mod reading;
 
 use crate::{Error, Result, sys};
 use api::{Bytes, report::InstanceStats};
-use driver::runtime::Used;
+use driver::runtime::PodUsage;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -12,19 +12,19 @@ use std::{
 };
 
 /// Tries to remove a cgroup: the kernel lets go of it a moment after its last process.
-const REMOVE_TRIES: u32 = 2_000;
+const MAX_REMOVE_ATTEMPTS: u32 = 2_000;
 /// Pause between tries.
-const PAUSE: Duration = Duration::from_millis(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(1);
 /// Rounds of killing until nothing is left.
-const KILL_ROUNDS: u32 = 10_000;
+const MAX_KILL_ROUNDS: u32 = 10_000;
 /// Depth of cgroups below ours that are followed: a system container makes its own.
 const DEPTH_MAX: u32 = 16;
 /// Hierarchies that a container sees of itself on v1, read-only: what language runtimes look at to size themselves.
-const SHOWN_V1: [&str; 5] = ["cpu", "cpuacct", "cpuset", "memory", "pids"];
+const VISIBLE_V1: [&str; 5] = ["cpu", "cpuacct", "cpuset", "memory", "pids"];
 
 /// Cgroups of this server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub enum CgroupLayout {
     /// Every controller in a hierarchy of its own, or several together; perhaps a v2 hierarchy beside them.
     V1 {
         /// Mounted hierarchies: mount point and its controllers.
@@ -41,17 +41,17 @@ pub enum Shape {
     },
 }
 
-impl Shape {
+impl CgroupLayout {
     /// As mounted now in our mount namespace.
     pub fn detect() -> Result<Self> {
         let path = Path::new("/proc/self/mountinfo");
         let text = fs::read_to_string(path).map_err(|e| Error::io("read", path, e))?;
-        let mut shape = Self::parse(&text)?;
-        let memory = shape.hierarchy("memory");
-        if let (Self::V1 { swap, .. }, Some(memory)) = (&mut shape, memory) {
+        let mut layout = Self::parse(&text)?;
+        let memory = layout.hierarchy("memory");
+        if let (Self::V1 { swap, .. }, Some(memory)) = (&mut layout, memory) {
             *swap = memory.join("memory.memsw.limit_in_bytes").exists();
         }
-        Ok(shape)
+        Ok(layout)
     }
 
     /// From the text of `/proc/self/mountinfo` (proc_pid_mountinfo(5)).
@@ -83,7 +83,7 @@ impl Shape {
     }
 
     /// The same, with what was mounted below one directory below another.
-    pub fn moved(self, from: &Path, to: &Path) -> Self {
+    pub fn rebase(self, from: &Path, to: &Path) -> Self {
         let moved = |path: PathBuf| path.strip_prefix(from).map_or_else(|_| path.clone(), |rest| to.join(rest));
         match self {
             Self::V1 { mounts, unified, swap } => {
@@ -129,17 +129,17 @@ impl Shape {
 
     /// Makes the cgroup that pods have in common, where it is missing. The library makes it as well, but refuses when another pod that
     /// begins at the same time makes it first (v2).
-    pub fn share(&self, path: &str) -> Result<()> {
+    pub fn create_parent(&self, path: &str) -> Result<()> {
         let Self::V2 { mount } = self else { return Ok(()) };
         let shared = mount.join(path);
         fs::create_dir_all(&shared).map_err(|e| Error::io("create", &shared, e))
     }
 
     /// What of its cgroup a container sees: directory here and mount point inside.
-    pub fn shown(&self, path: &str) -> Vec<(PathBuf, String)> {
+    pub fn container_mounts(&self, path: &str) -> Vec<(PathBuf, String)> {
         match self {
             Self::V1 { .. } => {
-                SHOWN_V1.iter().filter_map(|c| Some((self.hierarchy(c)?.join(path), format!("/sys/fs/cgroup/{c}")))).collect()
+                VISIBLE_V1.iter().filter_map(|c| Some((self.hierarchy(c)?.join(path), format!("/sys/fs/cgroup/{c}")))).collect()
             }
             Self::V2 { mount } => vec![(mount.join(path), "/sys/fs/cgroup".to_owned())],
         }
@@ -149,27 +149,27 @@ impl Shape {
         self.hierarchy(controller).map(|root| root.join(path).join(file))
     }
 
-    fn number(&self, controller: &str, path: &str, file: &str) -> u64 {
+    fn read_number(&self, controller: &str, path: &str, file: &str) -> u64 {
         let text = self.file(controller, path, file).and_then(|f| fs::read_to_string(f).ok());
         text.and_then(|t| t.trim().parse().ok()).unwrap_or(0)
     }
 
     /// A value out of a file of `key value` lines.
-    fn keyed(&self, controller: &str, path: &str, file: &str, key: &str) -> u64 {
+    fn read_key(&self, controller: &str, path: &str, file: &str, key: &str) -> u64 {
         let text = self.file(controller, path, file).and_then(|f| fs::read_to_string(f).ok()).unwrap_or_default();
-        keyed(&text, key)
+        parse_key(&text, key)
     }
 
     /// Processes of this cgroup and those below that were killed because memory ran out.
     pub fn oom_kills(&self, path: &str) -> u64 {
         match self {
-            Self::V1 { .. } => self.keyed("memory", path, "memory.oom_control", "oom_kill"),
-            Self::V2 { .. } => self.keyed("memory", path, "memory.events", "oom_kill"),
+            Self::V1 { .. } => self.read_key("memory", path, "memory.oom_control", "oom_kill"),
+            Self::V2 { .. } => self.read_key("memory", path, "memory.events", "oom_kill"),
         }
     }
 
     /// The same of all containers of a pod: on v1 each cgroup counts for itself.
-    pub fn starved(&self, pod: &str) -> u64 {
+    pub fn pod_oom_kills(&self, pod: &str) -> u64 {
         match self {
             Self::V1 { .. } => {
                 let Some(root) = self.hierarchy("memory") else { return 0 };
@@ -181,27 +181,27 @@ impl Shape {
     }
 
     /// Memory and processor time.
-    pub fn used(&self, path: &str) -> Used {
+    pub fn usage(&self, path: &str) -> PodUsage {
         let (used, reclaimable, cpu_micros) = match self {
             Self::V1 { .. } => (
-                self.number("memory", path, "memory.usage_in_bytes"),
-                self.keyed("memory", path, "memory.stat", "total_inactive_file"),
-                self.number("cpuacct", path, "cpuacct.usage") / 1000,
+                self.read_number("memory", path, "memory.usage_in_bytes"),
+                self.read_key("memory", path, "memory.stat", "total_inactive_file"),
+                self.read_number("cpuacct", path, "cpuacct.usage") / 1000,
             ),
             Self::V2 { .. } => (
-                self.number("memory", path, "memory.current"),
-                self.keyed("memory", path, "memory.stat", "inactive_file"),
-                self.keyed("cpu", path, "cpu.stat", "usage_usec"),
+                self.read_number("memory", path, "memory.current"),
+                self.read_key("memory", path, "memory.stat", "inactive_file"),
+                self.read_key("cpu", path, "cpu.stat", "usage_usec"),
             ),
         };
-        Used { memory: Bytes(used.saturating_sub(reclaimable)), cpu_micros }
+        PodUsage { memory: Bytes(used.saturating_sub(reclaimable)), cpu_micros }
     }
 
     /// Use of resources, network aside.
     pub fn stats(&self, path: &str) -> InstanceStats {
-        let Used { memory, cpu_micros } = self.used(path);
-        let pids = u32::try_from(self.number("pids", path, "pids.current")).unwrap_or(u32::MAX);
-        InstanceStats { memory, cpu_micros, pids, starved: self.starved(path), ..InstanceStats::default() }
+        let PodUsage { memory, cpu_micros } = self.usage(path);
+        let pids = u32::try_from(self.read_number("pids", path, "pids.current")).unwrap_or(u32::MAX);
+        InstanceStats { memory, cpu_micros, pids, starved: self.pod_oom_kills(path), ..InstanceStats::default() }
     }
 
     /// Whether the cgroup is held still.
@@ -211,7 +211,7 @@ impl Shape {
                 let text = self.file("freezer", path, "freezer.state").and_then(|f| fs::read_to_string(f).ok());
                 text.is_some_and(|t| t.trim() != "THAWED")
             }
-            Self::V2 { .. } => self.number("", path, "cgroup.freeze") == 1,
+            Self::V2 { .. } => self.read_number("", path, "cgroup.freeze") == 1,
         }
     }
 
@@ -223,23 +223,23 @@ impl Shape {
         };
         let file = self.file("freezer", path, file).ok_or_else(|| Error::text("the freezer cgroup is not mounted"))?;
         fs::write(&file, value).map_err(|e| Error::io("write", &file, e))?;
-        for _ in 0..KILL_ROUNDS {
-            if self.settled(path, frozen) {
+        for _ in 0..MAX_KILL_ROUNDS {
+            if self.has_freezer_state(path, frozen) {
                 return Ok(());
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(RETRY_INTERVAL);
         }
         Err(Error::text("not all processes stood still in time; some wait for a disk that does not answer"))
     }
 
     /// Has the kernel done what was asked of the freezer?
-    fn settled(&self, path: &str, frozen: bool) -> bool {
+    fn has_freezer_state(&self, path: &str, frozen: bool) -> bool {
         match self {
             Self::V1 { .. } => {
                 let text = self.file("freezer", path, "freezer.state").and_then(|f| fs::read_to_string(f).ok());
                 text.is_none_or(|t| t.trim() == if frozen { "FROZEN" } else { "THAWED" })
             }
-            Self::V2 { .. } => self.keyed("", path, "cgroup.events", "frozen") == u64::from(frozen),
+            Self::V2 { .. } => self.read_key("", path, "cgroup.events", "frozen") == u64::from(frozen),
         }
     }
 
@@ -256,7 +256,7 @@ impl Shape {
 
     /// Kills every process in the cgroup and below, also those they start meanwhile, and waits until none is left.
     pub fn kill(&self, path: &str) -> Result<()> {
-        for _ in 0..KILL_ROUNDS {
+        for _ in 0..MAX_KILL_ROUNDS {
             let all = self.processes(path);
             if all.is_empty() {
                 return Ok(());
@@ -270,7 +270,7 @@ impl Shape {
             if self.is_frozen(path) {
                 let _ = self.freeze(path, false);
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(RETRY_INTERVAL);
         }
         Err(Error::text(format!("processes in cgroup {path} survived being killed")))
     }
@@ -281,15 +281,15 @@ impl Shape {
     }
 
     /// Where a cgroup lies that only keeps processes together: in the hierarchy that is the least looked at.
-    pub fn follower(&self, path: &str) -> PathBuf {
+    pub fn tracking_dir(&self, path: &str) -> PathBuf {
         let root = self.hierarchy("freezer").or_else(|| self.hierarchy("pids")).unwrap_or_default();
         root.join(path)
     }
 
     /// Puts the calling process, of one thread, into the cgroup, and into `own` below it where only processes are kept together
     /// ([`Shape::follower`]), through files opened beforehand. Why not `cgroup.procs` where that can be avoided, see [`crate::enter`].
-    pub fn entrances(&self, path: &str, own: &str) -> Result<Vec<fs::File>> {
-        let kept = self.follower(own);
+    pub fn open_join_files(&self, path: &str, own: &str) -> Result<Vec<fs::File>> {
+        let kept = self.tracking_dir(own);
         let place = |root: &PathBuf| if kept.starts_with(root) { kept.clone() } else { root.join(path) };
         let files: Vec<PathBuf> = match self {
             Self::V1 { mounts, unified, .. } => {
@@ -313,11 +313,11 @@ impl Shape {
 
 /// Controllers among the mount options of a v1 hierarchy.
 fn controllers(options: &str) -> Vec<String> {
-    const NOT: [&str; 7] = ["rw", "ro", "none", "xattr", "clone_children", "noprefix", "release_agent"];
-    options.split(',').filter(|o| !NOT.contains(o) && !o.starts_with("release_agent=")).map(str::to_owned).collect()
+    const OTHER_OPTIONS: [&str; 7] = ["rw", "ro", "none", "xattr", "clone_children", "noprefix", "release_agent"];
+    options.split(',').filter(|o| !OTHER_OPTIONS.contains(o) && !o.starts_with("release_agent=")).map(str::to_owned).collect()
 }
 
-fn keyed(text: &str, key: &str) -> u64 {
+fn parse_key(text: &str, key: &str) -> u64 {
     text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' ')?.trim().parse().ok()).unwrap_or(0)
 }
 
@@ -349,13 +349,13 @@ fn remove_tree(directory: &Path, depth: u32) -> Result<()> {
         }
     }
     let mut last = None;
-    for _ in 0..REMOVE_TRIES {
+    for _ in 0..MAX_REMOVE_ATTEMPTS {
         match fs::remove_dir(directory) {
             Ok(()) => return Ok(()),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
             Err(error) => last = Some(error),
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(RETRY_INTERVAL);
     }
     Err(Error::io("remove the cgroup", directory, last.unwrap_or_else(std::io::Error::last_os_error)))
 }
@@ -365,31 +365,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shapes_are_told_apart_by_what_is_mounted() {
+    fn the_layout_is_detected_from_the_mounts() {
         let v2 = "30 24 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
-        assert_eq!(Shape::parse(v2).unwrap().name(), "v2");
+        assert_eq!(CgroupLayout::parse(v2).unwrap().name(), "v2");
         let v1 = "31 30 0:27 / /sys/fs/cgroup/pids rw - cgroup cgroup rw,pids\n\
                   32 30 0:28 / /sys/fs/cgroup/cpu,cpuacct rw - cgroup cgroup rw,cpu,cpuacct\n";
-        let shape = Shape::parse(v1).unwrap();
-        assert_eq!(shape.name(), "v1");
-        assert_eq!(shape.hierarchy("cpuacct"), Some(PathBuf::from("/sys/fs/cgroup/cpu,cpuacct")));
+        let layout = CgroupLayout::parse(v1).unwrap();
+        assert_eq!(layout.name(), "v1");
+        assert_eq!(layout.hierarchy("cpuacct"), Some(PathBuf::from("/sys/fs/cgroup/cpu,cpuacct")));
         let hybrid = format!("{v1}33 30 0:29 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n");
-        assert_eq!(Shape::parse(&hybrid).unwrap().name(), "hybrid");
-        assert!(Shape::parse("").is_err());
+        assert_eq!(CgroupLayout::parse(&hybrid).unwrap().name(), "hybrid");
+        assert!(CgroupLayout::parse("").is_err());
     }
 
     #[test]
     fn a_hierarchy_in_two_places_counts_once() {
         let twice = "31 30 0:27 / /a/pids rw - cgroup cgroup rw,pids\n32 30 0:27 / /b/pids rw - cgroup cgroup rw,pids\n";
-        assert_eq!(Shape::parse(twice).unwrap().directories("x"), [PathBuf::from("/a/pids/x")]);
+        assert_eq!(CgroupLayout::parse(twice).unwrap().directories("x"), [PathBuf::from("/a/pids/x")]);
     }
 
     #[test]
-    fn what_pods_share_is_made_by_several_at_once() {
+    fn the_parent_cgroup_can_be_created_concurrently() {
         let top = tempfile::tempdir().unwrap();
-        let shape = Shape::V2 { mount: top.path().to_owned() };
+        let layout = CgroupLayout::V2 { mount: top.path().to_owned() };
         std::thread::scope(|scope| {
-            let all: Vec<_> = (0..8).map(|_| scope.spawn(|| shape.share("roost/builds"))).collect();
+            let all: Vec<_> = (0..8).map(|_| scope.spawn(|| layout.create_parent("roost/builds"))).collect();
             all.into_iter().for_each(|one| one.join().unwrap().unwrap());
         });
         assert!(top.path().join("roost/builds").is_dir());
@@ -397,7 +397,7 @@ mod tests {
 
     #[test]
     fn keyed_values_are_whole_words() {
-        assert_eq!(keyed("oom_kill_disable 0\nunder_oom 0\noom_kill 3\n", "oom_kill"), 3);
-        assert_eq!(keyed("", "oom_kill"), 0);
+        assert_eq!(parse_key("oom_kill_disable 0\nunder_oom 0\noom_kill 3\n", "oom_kill"), 3);
+        assert_eq!(parse_key("", "oom_kill"), 0);
     }
 }

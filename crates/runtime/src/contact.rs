@@ -4,7 +4,7 @@ use crate::{
     Error, Result,
     paths::{SOCKET, socket_in},
     record::Started,
-    shim::control::{Answer, LINE_MAX, Request},
+    shim::control::{LINE_MAX, Request, Response},
     sys,
 };
 use nix::sys::socket::{MsgFlags, getsockopt, recv, sockopt::PeerCredentials};
@@ -19,13 +19,13 @@ use std::{
 };
 
 /// How long a shim may take to say whether its pod runs, in milliseconds.
-const START_MILLIS: i32 = 90_000;
+const START_TIMEOUT_MS: i32 = 90_000;
 /// How long a shim may take to answer.
-const ANSWER: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A shim answers at once. One that does not for so many milliseconds may have been stopped (SIGSTOP), and is told to go on.
-const SILENT_MILLIS: i32 = 500;
+const SIGCONT_DELAY_MS: i32 = 500;
 /// Longest first message of a shim.
-const FIRST_WORD_MAX: usize = 64 << 10;
+const MAX_START_MESSAGE_BYTES: usize = 64 << 10;
 
 /// Connects to the shim whose socket lies in this directory.
 pub fn connect(run: &Path) -> Result<UnixStream> {
@@ -34,24 +34,25 @@ pub fn connect(run: &Path) -> Result<UnixStream> {
 }
 
 /// One request, one answer.
-pub fn ask(mut connection: UnixStream, request: &Request) -> Result<(UnixStream, Answer)> {
+pub fn send_request(mut connection: UnixStream, request: &Request) -> Result<(UnixStream, Response)> {
     let mut line = serde_json::to_vec(request).map_err(|e| Error::text(e.to_string()))?;
     line.push(b'\n');
-    let set = connection.set_read_timeout(Some(ANSWER)).and_then(|()| connection.write_all(&line));
+    let set = connection.set_read_timeout(Some(RESPONSE_TIMEOUT)).and_then(|()| connection.write_all(&line));
     set.map_err(|e| Error::call("ask the shim", e))?;
-    if !sys::wait_readable(connection.as_fd(), SILENT_MILLIS)? {
+    if !sys::wait_readable(connection.as_fd(), SIGCONT_DELAY_MS)? {
         let shim = getsockopt(&connection, PeerCredentials).map_err(|e| Error::call("find the shim", e))?.pid();
         // It may just have gone, and who waits for its answer finds that out.
         let _ = sys::pidfd(shim).and_then(|shim| sys::pidfd_signal(shim.as_fd(), libc::SIGCONT));
     }
-    let answer = one_line(&mut connection).map_err(|error| Error::call("hear the shim", error))?;
+    let answer = read_line(&mut connection).map_err(|error| Error::call("hear the shim", error))?;
     connection.set_read_timeout(None).map_err(|e| Error::call("ask the shim", e))?;
-    let answer = serde_json::from_slice(&answer).map_err(|_| Error::call("hear the shim", std::io::ErrorKind::UnexpectedEof))?;
-    Ok((connection, answer))
+    let response =
+        serde_json::from_slice(&answer).map_err(|_| Error::call("hear the shim", std::io::ErrorKind::UnexpectedEof))?;
+    Ok((connection, response))
 }
 
 /// One line, and nothing of what follows it, which is a container's output.
-fn one_line(connection: &mut UnixStream) -> std::io::Result<Vec<u8>> {
+fn read_line(connection: &mut UnixStream) -> std::io::Result<Vec<u8>> {
     let (mut line, mut buffer) = (Vec::new(), [0; 1024]);
     while line.len() < LINE_MAX {
         let seen = match recv(connection.as_raw_fd(), &mut buffer, MsgFlags::MSG_PEEK) {
@@ -72,11 +73,11 @@ fn one_line(connection: &mut UnixStream) -> std::io::Result<Vec<u8>> {
 }
 
 /// What a shim that was just started says.
-pub fn first_word(out: &OwnedFd) -> Result<Started> {
+pub fn read_start_message(out: &OwnedFd) -> Result<Started> {
     let mut text = Vec::new();
     let mut buffer = [0; 4096];
-    while !text.ends_with(b"\n") && text.len() < FIRST_WORD_MAX {
-        if !sys::wait_readable(out.as_fd(), START_MILLIS)? {
+    while !text.ends_with(b"\n") && text.len() < MAX_START_MESSAGE_BYTES {
+        if !sys::wait_readable(out.as_fd(), START_TIMEOUT_MS)? {
             return Err(Error::call("start the pod", std::io::ErrorKind::TimedOut));
         }
         match sys::read_some(out, &mut buffer).map_err(|e| Error::call("hear the shim", e))? {
@@ -97,17 +98,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_follows_a_line_is_left_for_others() {
+    fn bytes_after_the_line_stay_in_the_socket() {
         let (mut ours, mut shim) = UnixStream::pair().unwrap();
         shim.write_all(b"\"done\"\noutput").unwrap();
         drop(shim);
-        assert_eq!(one_line(&mut ours).unwrap(), b"\"done\"");
+        assert_eq!(read_line(&mut ours).unwrap(), b"\"done\"");
         let mut rest = String::new();
         ours.read_to_string(&mut rest).unwrap();
-        assert_eq!((rest.as_str(), one_line(&mut ours).unwrap().len()), ("output", 0));
+        assert_eq!((rest.as_str(), read_line(&mut ours).unwrap().len()), ("output", 0));
         let (mut ours, mut shim) = UnixStream::pair().unwrap();
         let long = [b'x'; 3000];
         std::thread::spawn(move || [&long[..1500], &long[1500..], b"\n"].iter().for_each(|part| shim.write_all(part).unwrap()));
-        assert_eq!(one_line(&mut ours).unwrap(), long);
+        assert_eq!(read_line(&mut ours).unwrap(), long);
     }
 }

@@ -5,20 +5,20 @@
 
 use crate::{
     Error, Result,
-    bounds::Bounds,
+    bounds::Confinement,
     caps,
-    cgroup::Shape,
+    cgroup::CgroupLayout,
     described, devices, disks,
-    enter::{self, Entered},
-    error::Refusal,
+    enter::{self, Membership},
+    error::StartFailure,
     fence, idmap,
     launch::{FirstProgram, Program, TERMINAL_SIZE},
     limits, mount_points,
-    paths::{ContainerPaths, close, make_private},
-    record::{Order, write_file},
-    rootfs::{self, Root},
+    paths::{ContainerPaths, create_private_dir, restrict_to_root},
+    record::{ShimTask, write_file},
+    rootfs::{self, Rootfs},
     shortage,
-    spec::{self, Facts},
+    spec::{self, RenderInput},
     subpath, sys, tuning,
     user::{self, User},
 };
@@ -38,7 +38,7 @@ use std::{
 };
 
 /// Longest reason that is read back from a program that could not be started.
-const VERDICT_MAX: usize = 4096;
+const MAX_FAILURE_BYTES: usize = 4096;
 
 /// Standard streams of a new container.
 pub struct Streams {
@@ -53,106 +53,110 @@ pub struct Streams {
 }
 
 /// Which container is made.
-pub struct Making<'a> {
+pub struct ContainerSetup<'a> {
     /// Its pod.
-    pub order: &'a Order,
+    pub task: &'a ShimTask,
     /// Which of the pod's.
     pub index: usize,
     /// First container's main process, if this is not the first.
     pub leader: Option<i32>,
 }
 
-impl Making<'_> {
+impl ContainerSetup<'_> {
     /// The container's part of the order.
     pub fn container(&self) -> &ContainerRun {
-        &self.order.pod.containers[self.index]
+        &self.task.pod.containers[self.index]
     }
 
     /// Its directories.
     pub fn paths(&self) -> ContainerPaths {
-        self.order.paths.container(&self.container().name)
+        self.task.paths.container(&self.container().name)
     }
 
     /// Path of its cgroup below the root of each hierarchy.
     pub fn cgroup(&self) -> String {
-        format!("{}/{}/{}", self.order.cgroup_parent, self.order.pod.id, self.container().name)
+        format!("{}/{}/{}", self.task.cgroup_parent, self.task.pod.id, self.container().name)
     }
 
     /// Namespace that shifts owners: the first container's, or one made for the purpose with the same map.
-    fn shift(&self) -> Result<Option<OwnedFd>> {
-        self.container().user_namespace.then(idmap::namespace).transpose()
+    fn idmap_namespace(&self) -> Result<Option<OwnedFd>> {
+        self.container().user_namespace.then(idmap::create_namespace).transpose()
     }
 
     /// Makes the container and starts its program, which becomes a child of the caller's parent. Gives its process id.
-    pub fn app(&self, streams: Streams) -> Result<i32, Refusal> {
-        sys::join_network(&self.order.pod.netns)?;
-        rootfs::private_mounts()?;
-        rootfs::let_go_of_namespaces(&self.order.pod.netns);
-        let shape = Shape::detect()?;
+    pub fn create_app(&self, streams: Streams) -> Result<i32, StartFailure> {
+        sys::join_network(&self.task.pod.netns)?;
+        rootfs::unshare_mounts()?;
+        rootfs::unmount_netns_dir(&self.task.pod.netns);
+        let layout = CgroupLayout::detect()?;
         // In a user namespace the kernel refuses to show a directory without what is mounted below it (mount_namespaces(7)), and
         // directories of root cannot be entered.
         let apart = !self.container().user_namespace;
-        let shape = if apart { enter::set_aside(shape, &self.paths().hierarchies())? } else { shape };
-        let (config, program, devices) = self.prepare(&shape)?;
+        let layout = if apart { enter::relocate_v1_mounts(layout, &self.paths().hierarchies())? } else { layout };
+        let (config, program, devices) = self.prepare(&layout)?;
         let bundle = self.paths().bundle();
-        make_private(&bundle)?;
+        create_private_dir(&bundle)?;
         write_file(&bundle.join("config.json"), config.to_string().as_bytes())?;
-        let (verdict, told) = sys::pipe().map_err(Refusal::from)?;
+        let (failure_reader, failure_writer) = sys::pipe().map_err(StartFailure::from)?;
         let terminal = streams.terminal.as_ref().map(AsRawFd::as_raw_fd);
-        let first = FirstProgram { program: Program { terminal, ..program }, verdict: told.as_raw_fd() };
-        let entered = if apart { Entered::enter(&shape, &self.cgroup(), &self.paths().stand_in())? } else { Entered::default() };
+        let first = FirstProgram { program: Program { terminal, ..program }, failure_pipe: failure_writer.as_raw_fd() };
+        let entered = if apart {
+            Membership::enter(&layout, &self.cgroup(), &self.paths().dummy_procs_file())?
+        } else {
+            Membership::default()
+        };
         let mut container = self.build(&bundle, streams, first)?;
         let pid = container.pid().ok_or_else(|| Error::text("the container has no process"))?.as_raw();
         entered.leave()?;
-        limits::begin(&shape, &self.cgroup(), &self.container().limits)?;
-        disks::begin(&shape, &self.cgroup(), &self.container().limits.disks)?;
-        devices::hold(&shape, &self.cgroup(), &devices)?;
+        limits::apply_initial(&layout, &self.cgroup(), &self.container().limits)?;
+        disks::apply(&layout, &self.cgroup(), &self.container().limits.disks)?;
+        devices::apply_rules(&layout, &self.cgroup(), &devices)?;
         tuning::apply(pid, &self.container().tuning)?;
-        container.start().map_err(|e| self.failed(&e))?;
-        drop(told);
-        started(&verdict, pid)
+        container.start().map_err(|e| self.start_error(&e))?;
+        drop(failure_writer);
+        wait_for_exec(&failure_reader, pid)
     }
 
     /// Mounts the root, makes in it what has to be there, and finds out who its program runs as.
-    fn mount(&self) -> Result<(Places, User)> {
+    fn mount(&self) -> Result<(MountSources, User)> {
         let (container, paths) = (self.container(), self.paths());
-        let space = self.shift()?;
-        let shifted = space.as_ref().map(OwnedFd::as_fd);
+        let space = self.idmap_namespace()?;
+        let userns = space.as_ref().map(OwnedFd::as_fd);
         let root = paths.root();
-        Root { layers: &container.layers, paths: &paths, shifted }.mount(&root)?;
+        Rootfs { layers: &container.layers, paths: &paths, userns }.mount(&root)?;
         let directory = sys::open_directory(&root)?;
         let user = user::lookup(directory.as_fd(), &container.user, &container.rights.groups)?;
-        let owner = if shifted.is_some() { idmap::FIRST } else { 0 };
-        mount_points::reachable(directory.as_fd(), container)?;
-        rootfs::make_directory(directory.as_fd(), Path::new(&container.workdir), owner)?;
-        let etc = write_etc(&paths, &self.order.pod, owner)?;
-        let mut mounts = mount_points::data_directories(directory.as_fd(), container, owner, &user)?;
-        mounts.extend(volumes(container)?);
+        let owner = if userns.is_some() { idmap::FIRST_HOST_ID } else { 0 };
+        mount_points::check_required_paths(directory.as_fd(), container)?;
+        rootfs::create_dir_in_root(directory.as_fd(), Path::new(&container.workdir), owner)?;
+        let etc = write_etc(&paths, &self.task.pod, owner)?;
+        let mut mounts = mount_points::create_data_dirs(directory.as_fd(), container, owner, &user)?;
+        mounts.extend(bind_mounts(container)?);
         subpath::pin(&mut mounts, &paths.subpaths())?;
-        mount_points::follow(directory.as_fd(), &mut mounts)?;
-        mount_points::fit(directory.as_fd(), &mounts)?;
-        let mut places = Places { root, etc, mounts };
-        if let Some(space) = shifted {
-            places.stage(space, &self.order.paths.run)?;
+        mount_points::resolve_dangling_targets(directory.as_fd(), &mut mounts)?;
+        mount_points::check_mount_types(directory.as_fd(), &mounts)?;
+        let mut places = MountSources { root, etc, mounts };
+        if let Some(space) = userns {
+            places.stage(space, &self.task.paths.run)?;
         }
         Ok((places, user))
     }
 
     /// Mounts the root and renders the configuration.
-    fn prepare(&self, shape: &Shape) -> Result<(serde_json::Value, Program, Vec<DeviceRule>)> {
+    fn prepare(&self, layout: &CgroupLayout) -> Result<(serde_json::Value, Program, Vec<DeviceRule>)> {
         let container = self.container();
         let (places, user) = self.mount()?;
         let (_, files_hard) = nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE)
             .map_err(|e| Error::call("read our own limits", e))?;
-        let hostname = &self.order.pod.hostname;
-        let own = caps::own()?;
-        let bounds = Bounds::of(&container.rights, own)?;
-        may_be_spared(container.tuning.oom_score, own)?;
+        let hostname = &self.task.pod.hostname;
+        let own_capabilities = caps::effective()?;
+        let confinement = Confinement::from_rights(&container.rights, own_capabilities)?;
+        check_oom_score(container.tuning.oom_score, own_capabilities)?;
         let nodes = devices::find(&container.rights)?;
-        let mut config = spec::render(&Facts {
-            bounds,
-            own,
-            shared: self.order.pod.shared,
+        let mut config = spec::render(&RenderInput {
+            confinement,
+            own_capabilities,
+            shared: self.task.pod.shared,
             hostname,
             container,
             root: &places.root,
@@ -162,7 +166,7 @@ impl Making<'_> {
             user: &user,
             devices: &nodes,
             cgroup: &self.cgroup(),
-            shape,
+            layout,
             files_hard,
             oom_score: own_oom_score(),
         });
@@ -171,27 +175,27 @@ impl Making<'_> {
         }
         let env = spec::environment(&container.env, &user, hostname, container.terminal);
         let size = container.size.unwrap_or(TERMINAL_SIZE);
-        let user = bounds.filter_first().then_some(user);
-        let deadline = fence::deadline(&self.order.pod.leases);
+        let user = confinement.needs_early_filter().then_some(user);
+        let deadline = fence::deadline(&self.task.pod.leases);
         let init = container.tuning.init || deadline.is_some() && !is_init(&container.argv);
         Ok((
             config,
-            Program { argv: container.argv.clone(), env, terminal: None, size, bounds, user, init, deadline },
-            devices::allowed(&container.rights, &nodes),
+            Program { argv: container.argv.clone(), env, terminal: None, size, confinement, user, init, deadline },
+            devices::cgroup_rules(&container.rights, &nodes),
         ))
     }
 
-    fn failed(&self, error: &dyn std::error::Error) -> Error {
-        let sentence = format!("container {}: {}", self.container().name, sentence(error));
-        if shortage::is_behind(&sentence, &self.paths().upper()) { Error::Later(sentence) } else { Error::Text(sentence) }
+    fn start_error(&self, error: &dyn std::error::Error) -> Error {
+        let sentence = format!("container {}: {}", self.container().name, error_chain(error));
+        if shortage::is_transient(&sentence, &self.paths().upper()) { Error::Retryable(sentence) } else { Error::Text(sentence) }
     }
 
     /// All but its program, which waits to be started.
     fn build(&self, bundle: &Path, streams: Streams, first: FirstProgram) -> Result<Container> {
-        let library = self.paths().library();
+        let library = self.paths().libcontainer_state();
         let container = ContainerBuilder::new(self.container().name.to_string(), SyscallType::default())
             .with_root_path(&library)
-            .map_err(|e| self.failed(&e))?
+            .map_err(|e| self.start_error(&e))?
             .with_executor(first)
             .with_stdin(streams.input)
             .with_stdout(streams.output)
@@ -201,27 +205,27 @@ impl Making<'_> {
             .with_detach(true)
             .as_sibling(true)
             .build()
-            .map_err(|e| self.failed(&e))?;
-        close(&library)?;
+            .map_err(|e| self.start_error(&e))?;
+        restrict_to_root(&library)?;
         Ok(container)
     }
 }
 
 /// What the configuration refers to, where the container finds it.
-struct Places {
+struct MountSources {
     root: PathBuf,
     /// The pod's files, and where they belong inside.
     etc: Vec<(PathBuf, &'static str)>,
     mounts: Vec<MountRun>,
 }
 
-impl Places {
+impl MountSources {
     /// Puts everything where root inside may reach it, with its owners shifted.
     fn stage(&mut self, space: BorrowedFd<'_>, run: &Path) -> Result<()> {
-        let mut stage = rootfs::Stage::new();
+        let mut stage = rootfs::StagingArea::new();
         stage.copy(&self.root)?;
         self.etc.iter().try_for_each(|(source, _)| stage.copy(source).map(drop))?;
-        self.mounts.iter().try_for_each(|mount| stage.copy_shifted(&mount.source, &self.root, space).map(drop))?;
+        self.mounts.iter().try_for_each(|mount| stage.copy_idmapped(&mount.source, &self.root, space).map(drop))?;
         let mut staged = stage.set_up(run)?.into_iter();
         let sources = std::iter::once(&mut self.root)
             .chain(self.etc.iter_mut().map(|(source, _)| source))
@@ -232,18 +236,18 @@ impl Places {
 }
 
 /// Waits until the program runs (the kernel closes the pipe) or says why it cannot.
-fn started(verdict: &OwnedFd, pid: i32) -> Result<i32, Refusal> {
-    let mut text = vec![0; VERDICT_MAX];
-    match sys::read_some(verdict, &mut text) {
+fn wait_for_exec(failure_pipe: &OwnedFd, pid: i32) -> Result<i32, StartFailure> {
+    let mut text = vec![0; MAX_FAILURE_BYTES];
+    match sys::read_some(failure_pipe, &mut text) {
         Ok(0) => Ok(pid),
         Ok(length) => Err(serde_json::from_slice(&text[..length])
-            .unwrap_or_else(|_| Refusal::before("the program could not be started and could not say why"))),
+            .unwrap_or_else(|_| StartFailure::setup("the program could not be started and could not say why"))),
         Err(error) => Err(Error::call("wait for the program", error).into()),
     }
 }
 
 /// An error and its causes as one sentence, each said once.
-fn sentence(error: &dyn std::error::Error) -> String {
+fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
     while let Some(cause) = next {
@@ -274,27 +278,27 @@ pub fn write_etc(paths: &ContainerPaths, pod: &driver::runtime::PodRun, owner: u
 }
 
 /// Host directories to be mounted. What is missing on the host is said before anything is made.
-pub fn volumes(container: &ContainerRun) -> Result<Vec<MountRun>> {
+pub fn bind_mounts(container: &ContainerRun) -> Result<Vec<MountRun>> {
     let missing = container.mounts.iter().find(|mount| !mount.source.exists());
     match missing {
         Some(mount) => {
             let (source, target) = (mount.source.display(), &mount.target);
             Err(Error::text(format!("{source} does not exist on this server, to be mounted on {target}")))
         }
-        None => Ok(outer_first(container.mounts.clone())),
+        None => Ok(sort_by_depth(container.mounts.clone())),
     }
 }
 
 /// What is mounted below another mount would be hidden by it if it came first, in whatever order they were asked for.
-fn outer_first(mut mounts: Vec<MountRun>) -> Vec<MountRun> {
+fn sort_by_depth(mut mounts: Vec<MountRun>) -> Vec<MountRun> {
     mounts.sort_by_key(|mount| base::root::relative(&mount.target).components().count());
     mounts
 }
 
 /// Refuses a score below our own where the kernel would.
-fn may_be_spared(score: Option<i16>, own: u64) -> Result<()> {
+fn check_oom_score(score: Option<i16>, own: u64) -> Result<()> {
     let least = own_oom_score();
-    match score.filter(|score| i32::from(*score) < least && !caps::may_protect(own)) {
+    match score.filter(|score| i32::from(*score) < least && !caps::can_lower_oom_score(own)) {
         Some(score) => Err(Error::text(format!(
             "Roost itself may not spare anybody when memory runs out on this server: an --oom-score-adj of {score} cannot be given, {least} is the least"
         ))),
@@ -307,7 +311,7 @@ fn own_oom_score() -> i32 {
 }
 
 /// Opens the null device once for every stream that leads nowhere.
-pub fn null() -> Result<OwnedFd> {
+pub fn open_null() -> Result<OwnedFd> {
     let path = Path::new("/dev/null");
     let file = fs::OpenOptions::new().read(true).write(true).open(path).map_err(|e| Error::io("open", path, e))?;
     Ok(file.into())

@@ -13,17 +13,17 @@ const DIRECTORIES: [&str; 2] = ["/var/run/cdi", "/etc/cdi"];
 /// Largest file that is read.
 const FILE_MAX: u64 = 4 << 20;
 /// What every kind of graphics card ends in: `nvidia.com/gpu`, `amd.com/gpu`.
-const CARDS: &str = "gpu";
+const GPU_CLASS: &str = "gpu";
 /// The name of all devices of a kind.
 const ALL: &str = "all";
 
 /// One file.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Description {
+struct CdiSpec {
     kind: String,
     #[serde(default)]
-    devices: Vec<Described>,
+    devices: Vec<CdiDevice>,
     /// What comes with each of its devices.
     #[serde(default)]
     container_edits: Edits,
@@ -31,7 +31,7 @@ struct Description {
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Described {
+struct CdiDevice {
     name: String,
     #[serde(default)]
     container_edits: Edits,
@@ -83,11 +83,11 @@ pub fn with_devices(pod: &PodRun) -> Result<Cow<'_, PodRun>> {
     if pod.containers.iter().all(|container| container.rights.described.is_empty()) {
         return Ok(Cow::Borrowed(pod));
     }
-    let there = descriptions();
+    let there = load_specs();
     let mut pod = pod.clone();
     for container in &mut pod.containers {
-        let all = edits(&container.rights.described, &there)?;
-        all.into_iter().for_each(|edits| give(container, edits));
+        let all = resolve_edits(&container.rights.described, &there)?;
+        all.into_iter().for_each(|edits| apply_edits(container, edits));
     }
     Ok(Cow::Owned(pod))
 }
@@ -98,7 +98,7 @@ pub fn hooks(names: &[String]) -> Result<Option<Value>> {
         return Ok(None);
     }
     let mut all = Map::new();
-    for hook in edits(names, &descriptions())?.into_iter().flat_map(|edits| edits.hooks) {
+    for hook in resolve_edits(names, &load_specs())?.into_iter().flat_map(|edits| edits.hooks) {
         let mut own = json!({ "path": hook.path, "args": hook.args, "env": hook.env });
         if let Some(timeout) = hook.timeout {
             own["timeout"] = json!(timeout);
@@ -111,7 +111,7 @@ pub fn hooks(names: &[String]) -> Result<Option<Value>> {
 }
 
 /// What can be read of all files. One that cannot be describes nothing, which is said where it is missed.
-fn descriptions() -> Vec<Description> {
+fn load_specs() -> Vec<CdiSpec> {
     let files = DIRECTORIES.iter().flat_map(|directory| {
         let entries = fs::read_dir(directory).into_iter().flatten().flatten();
         let mut files: Vec<_> = entries.map(|entry| entry.path()).collect();
@@ -122,7 +122,7 @@ fn descriptions() -> Vec<Description> {
     files.filter(|path| known(path)).filter_map(|path| read(&path)).collect()
 }
 
-fn read(path: &Path) -> Option<Description> {
+fn read(path: &Path) -> Option<CdiSpec> {
     let mut text = String::new();
     let read = fs::File::open(path).and_then(|file| file.take(FILE_MAX).read_to_string(&mut text));
     // What is JSON is YAML as well.
@@ -132,12 +132,12 @@ fn read(path: &Path) -> Option<Description> {
 }
 
 /// What these names mean: `nvidia.com/gpu=0`, `nvidia.com/gpu=all`, or of any maker, `gpu=0`.
-fn edits(names: &[String], there: &[Description]) -> Result<Vec<Edits>> {
+fn resolve_edits(names: &[String], specs: &[CdiSpec]) -> Result<Vec<Edits>> {
     let mut all = Vec::new();
     for name in names {
         let (kind, device) = name.split_once('=').unwrap_or((name, ALL));
-        let is_kind = |own: &str| own == kind || (kind == CARDS && own.rsplit('/').next() == Some(CARDS));
-        let of_kind: Vec<&Description> = there.iter().filter(|description| is_kind(&description.kind)).collect();
+        let is_kind = |own: &str| own == kind || (kind == GPU_CLASS && own.rsplit('/').next() == Some(GPU_CLASS));
+        let of_kind: Vec<&CdiSpec> = specs.iter().filter(|description| is_kind(&description.kind)).collect();
         if of_kind.is_empty() {
             return Err(Error::text(format!(
                 "this server has no description of {kind} in /etc/cdi: let its maker's tool write one, or name the devices with --device /dev/…"
@@ -163,8 +163,8 @@ fn edits(names: &[String], there: &[Description]) -> Result<Vec<Edits>> {
 }
 
 /// Several devices may bring the same files.
-fn give(container: &mut ContainerRun, edits: Edits) {
-    container.env = spec::overlaid(&container.env, &edits.env);
+fn apply_edits(container: &mut ContainerRun, edits: Edits) {
+    container.env = spec::merge_env(&container.env, &edits.env);
     for node in edits.device_nodes {
         if !container.rights.devices.iter().any(|known| known.target == node.path) {
             let (source, access) = (node.host_path.unwrap_or_else(|| node.path.clone()), node.permissions);
@@ -193,7 +193,7 @@ fn give(container: &mut ContainerRun, edits: Edits) {
 mod tests {
     use super::*;
 
-    fn there() -> Vec<Description> {
+    fn sample_specs() -> Vec<CdiSpec> {
         let cards = "cdiVersion: '0.5.0'\nkind: nvidia.com/gpu\ncontainerEdits:\n  env: [A=1]\n  hooks:\n  - hookName: createContainer\n    path: /h\n\
             devices:\n- name: '0'\n  containerEdits:\n    deviceNodes:\n    - path: /dev/nvidia0\n- name: '1'\n  containerEdits: {}\n";
         let other = r#"{"cdiVersion": "0.6.0", "kind": "example.com/net", "devices": [{"name": "a", "containerEdits": {"additionalGids": [7]}}]}"#;
@@ -202,7 +202,9 @@ mod tests {
 
     #[test]
     fn devices_are_found_by_kind_and_name() {
-        let count = |name: &str| edits(&[name.to_owned()], &there()).map(|all| all.len()).map_err(|error| error.to_string());
+        let count = |name: &str| {
+            resolve_edits(&[name.to_owned()], &sample_specs()).map(|all| all.len()).map_err(|error| error.to_string())
+        };
         assert_eq!(
             [count("nvidia.com/gpu=0"), count("gpu=1"), count("gpu=all"), count("example.com/net=a")],
             [Ok(2), Ok(2), Ok(3), Ok(2)]

@@ -1,7 +1,7 @@
 //! Devices of the server that a container asks for: found here, made inside, and let through by its cgroup.
 
-use crate::{Error, Result, cgroup::Shape};
-use api::spec::{DeviceRule, Rights};
+use crate::{Error, Result, cgroup::CgroupLayout};
+use api::spec::{DeviceRule, Privileges};
 use std::{
     fs,
     os::unix::fs::{FileTypeExt as _, MetadataExt as _},
@@ -9,7 +9,7 @@ use std::{
 };
 
 /// Every container has its own of these below `/dev`, or none.
-const OWN: [&str; 15] = [
+const PER_CONTAINER: [&str; 15] = [
     "console",
     "fd",
     "full",
@@ -28,7 +28,7 @@ const OWN: [&str; 15] = [
 ];
 /// Character devices that every container may use, as in docker (moby, `oci/defaults.go`): null, zero, full, random, urandom, tty, console,
 /// ptmx, and its own terminals.
-const USABLE: [(u32, Option<u32>); 9] =
+const DEFAULT_DEVICES: [(u32, Option<u32>); 9] =
     [(1, Some(3)), (1, Some(5)), (1, Some(7)), (1, Some(8)), (1, Some(9)), (5, Some(0)), (5, Some(1)), (5, Some(2)), (136, None)];
 /// Directories below directories that are followed.
 const DEPTH_MAX: u32 = 8;
@@ -54,41 +54,41 @@ pub struct Node {
 
 impl Node {
     /// Its file can be made anew inside, which leaves the server's alone: in the container's own `/dev`.
-    pub fn is_made(&self) -> bool {
+    pub fn is_in_dev(&self) -> bool {
         self.target.starts_with("/dev/")
     }
 }
 
 /// All that these rights name, or of whom is privileged, all there are.
-pub fn find(rights: &Rights) -> Result<Vec<Node>> {
+pub fn find(rights: &Privileges) -> Result<Vec<Node>> {
     let mut all = Vec::new();
     for device in &rights.devices {
         let source = fs::canonicalize(&device.source)
             .map_err(|_| Error::text(format!("there is no device {} on this server", device.source)))?;
-        let found = nodes(&source, &device.target, &device.access, DEPTH_MAX);
+        let found = find_nodes(&source, &device.target, &device.access, DEPTH_MAX);
         if found.is_empty() {
             return Err(Error::text(format!("{} is neither a device nor a directory of devices", device.source)));
         }
         all.extend(found);
     }
     if rights.privileged {
-        let every = nodes(Path::new("/dev"), "/dev", "rwm", DEPTH_MAX);
+        let every = find_nodes(Path::new("/dev"), "/dev", "rwm", DEPTH_MAX);
         all.extend(every.into_iter().filter(|node| !rights.devices.iter().any(|device| device.target == node.target)));
     }
     Ok(all)
 }
 
 /// The device at `source`, or those in and below that directory, so many levels deep.
-fn nodes(source: &Path, target: &str, access: &str, depth: u32) -> Vec<Node> {
+fn find_nodes(source: &Path, target: &str, access: &str, depth: u32) -> Vec<Node> {
     let Ok(about) = fs::symlink_metadata(source) else { return Vec::new() };
     if about.is_dir() && depth > 0 {
         let entries = fs::read_dir(source).into_iter().flatten().flatten();
         let mut names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
         names.sort_unstable();
-        let own = |name: &str| source == Path::new("/dev") && (OWN.contains(&name) || name.starts_with('.'));
+        let own = |name: &str| source == Path::new("/dev") && (PER_CONTAINER.contains(&name) || name.starts_with('.'));
         let inside = |name: &String| format!("{}/{name}", target.trim_end_matches('/'));
         let others = names.iter().filter(|name| !own(name));
-        return others.flat_map(|name| nodes(&source.join(name), &inside(name), access, depth - 1)).collect();
+        return others.flat_map(|name| find_nodes(&source.join(name), &inside(name), access, depth - 1)).collect();
     }
     let kind = match about.file_type() {
         kind if kind.is_char_device() => "c",
@@ -108,13 +108,13 @@ fn nodes(source: &Path, target: &str, access: &str, depth: u32) -> Vec<Node> {
 
 /// What a container's cgroup lets through, and nothing else. A file may be made of every device, if the container may make such files: it
 /// cannot be opened for that.
-pub fn allowed(rights: &Rights, nodes: &[Node]) -> Vec<DeviceRule> {
+pub fn cgroup_rules(rights: &Privileges, nodes: &[Node]) -> Vec<DeviceRule> {
     let rule = |kind, major, minor, access: &str| DeviceRule { kind, major, minor, access: access.to_owned() };
     if rights.privileged {
         return vec![rule('a', None, None, "rwm")];
     }
     let made = ['b', 'c'].map(|kind| rule(kind, None, None, "m"));
-    let usable = USABLE.iter().map(|(major, minor)| rule('c', Some(*major), *minor, "rwm"));
+    let usable = DEFAULT_DEVICES.iter().map(|(major, minor)| rule('c', Some(*major), *minor, "rwm"));
     let asked = nodes.iter().map(|node| {
         let kind = if node.kind == "b" { 'b' } else { 'c' };
         rule(kind, Some(node.numbers.0), Some(node.numbers.1), &node.access)
@@ -123,11 +123,11 @@ pub fn allowed(rights: &Rights, nodes: &[Node]) -> Vec<DeviceRule> {
 }
 
 /// Holds a new cgroup to these rules (v1). On v2 a program in the kernel does this, which the library writes.
-pub fn hold(shape: &Shape, path: &str, allowed: &[DeviceRule]) -> Result<()> {
-    if matches!(shape, Shape::V2 { .. }) || allowed.iter().any(|rule| rule.kind == 'a' && rule.major.is_none()) {
+pub fn apply_rules(layout: &CgroupLayout, path: &str, allowed: &[DeviceRule]) -> Result<()> {
+    if matches!(layout, CgroupLayout::V2 { .. }) || allowed.iter().any(|rule| rule.kind == 'a' && rule.major.is_none()) {
         return Ok(());
     }
-    let root = shape.hierarchy("devices").ok_or_else(|| Error::text("this server's kernel has no cgroups of devices"))?;
+    let root = layout.hierarchy("devices").ok_or_else(|| Error::text("this server's kernel has no cgroups of devices"))?;
     let write = |file: &str, text: &str| {
         let file = root.join(path).join(file);
         fs::write(&file, text).map_err(|e| Error::io("write", &file, e))
@@ -142,10 +142,10 @@ mod tests {
     use api::spec::Device;
 
     #[test]
-    fn a_device_a_directory_and_what_is_neither() {
-        let device = |source: &str, target: &str| Rights {
+    fn devices_and_directories_are_found_and_other_paths_rejected() {
+        let device = |source: &str, target: &str| Privileges {
             devices: vec![Device { source: source.to_owned(), target: target.to_owned(), access: "r".to_owned() }],
-            ..Rights::default()
+            ..Privileges::default()
         };
         let found = find(&device("/dev/zero", "/dev/nought")).unwrap();
         let seen: Vec<_> =
@@ -155,12 +155,12 @@ mod tests {
         for (path, words) in [("/dev/nonesuch", "there is no device"), ("/proc/version", "neither a device")] {
             assert!(find(&device(path, path)).unwrap_err().to_string().contains(words), "{path}");
         }
-        assert!(find(&Rights::default()).unwrap().is_empty());
+        assert!(find(&Privileges::default()).unwrap().is_empty());
     }
 
     #[test]
-    fn who_is_privileged_has_all_but_those_that_are_everybodys_own() {
-        let all = find(&Rights { privileged: true, ..Rights::default() }).unwrap();
+    fn a_privileged_container_gets_all_but_per_container_devices() {
+        let all = find(&Privileges { privileged: true, ..Privileges::default() }).unwrap();
         assert!(all.iter().all(|node| node.target.starts_with("/dev/") && !node.target.starts_with("/dev/pts")));
         assert!(!all.iter().any(|node| node.target == "/dev/null"));
     }

@@ -2,14 +2,14 @@
 
 use crate::{
     Error, Options, Result,
-    cgroup::Shape,
-    contact::{ask, connect, first_word},
+    cgroup::CgroupLayout,
+    contact::{connect, read_start_message, send_request},
     described, limits,
     paths::{self, PodPaths},
     program::ShimProgram,
-    record::{ExitRecord, Order, Running, Started, kind_of, read_json, write_json},
+    record::{ExitRecord, Running, ShimTask, Started, kind_of, read_json, write_json},
     rootfs,
-    shim::control::{Answer, Request},
+    shim::control::{Request, Response},
     sys,
     watcher::Watcher,
 };
@@ -37,22 +37,22 @@ use std::{
 /// How long after the grace a pod may take to be gone, before we kill what is left ourselves.
 const KILL_SLACK: Duration = Duration::from_secs(10);
 /// A shim whose pod has ended leaves within so many milliseconds.
-const LEAVE_MILLIS: i32 = 2_000;
+const SHIM_EXIT_TIMEOUT_MS: i32 = 2_000;
 /// What is said of a pod whose shim is there and silent.
-const SILENT: &str = "the process that looks after the pod does not answer";
+const SHIM_UNRESPONSIVE: &str = "the process that looks after the pod does not answer";
 
 /// Pods of one kind on this server.
 pub struct Engine {
-    inner: Arc<Inner>,
+    inner: Arc<EngineState>,
     changed: Arc<PodChanged>,
     watcher: Watcher,
 }
 
 /// What the watching thread needs as well.
-struct Inner {
+struct EngineState {
     options: Options,
     kind: ContainerKind,
-    shape: Shape,
+    layout: CgroupLayout,
     program: ShimProgram,
     /// One change of a pod at a time.
     locks: Mutex<HashMap<InstanceId, Arc<Mutex<()>>>>,
@@ -62,17 +62,17 @@ impl Engine {
     /// Makes directories, finds pods that run, and watches them.
     pub fn new(options: Options, kind: ContainerKind, changed: PodChanged) -> Result<Self> {
         for directory in [&options.run_dir, &options.state_dir, &options.log_dir] {
-            paths::make_private(directory)?;
+            paths::create_private_dir(directory)?;
         }
         let program = ShimProgram::new(&options.shim)?;
-        let inner = Arc::new(Inner { options, kind, shape: Shape::detect()?, program, locks: Mutex::default() });
+        let inner = Arc::new(EngineState { options, kind, layout: CgroupLayout::detect()?, program, locks: Mutex::default() });
         let watching = Arc::clone(&inner);
         let changed = Arc::new(changed);
-        let tell = Arc::clone(&changed);
+        let notify = Arc::clone(&changed);
         let name = if kind == ContainerKind::App { "oci" } else { "lxc" };
         let on_end = Box::new(move |id| {
-            watching.ended(id);
-            tell(id);
+            watching.exit_status(id);
+            notify(id);
         });
         let engine = Self { inner, changed, watcher: Watcher::start(name, on_end)? };
         engine.observe()?;
@@ -90,8 +90,8 @@ impl Engine {
     }
 
     /// Cgroups of this server.
-    pub fn shape(&self) -> &Shape {
-        &self.inner.shape
+    pub fn shape(&self) -> &CgroupLayout {
+        &self.inner.layout
     }
 
     /// Every pod of this kind, from what is on disk and who answers. Watches those that run.
@@ -100,7 +100,7 @@ impl Engine {
         let ids = paths::ids_in(directory).map_err(|e| Error::io("list", directory, e))?;
         let mut all = Vec::new();
         for id in ids {
-            match read_json::<PodRun>(&self.inner.paths(id).pod()) {
+            match read_json::<PodRun>(&self.inner.paths(id).pod_file()) {
                 Ok(Some(pod)) if kind_of(&pod) == self.inner.kind => all.push(self.status(id)),
                 Ok(_) => {}
                 // Its files are there but not what it was: the agent removes it or starts it anew.
@@ -112,8 +112,8 @@ impl Engine {
 
     /// One pod, by asking its shim or reading its exit record.
     pub fn status(&self, id: InstanceId) -> PodStatus {
-        match self.inner.ask(id, &Request::Status) {
-            Ok((connection, Answer::Running(running))) => {
+        match self.inner.request(id, &Request::Status) {
+            Ok((connection, Response::Running(running))) => {
                 if !self.watcher.has(id) {
                     self.watcher.add(id, connection.into());
                 }
@@ -121,10 +121,10 @@ impl Engine {
             }
             // A shim that waits for a disk is slow to answer; its pod runs all the same.
             _ if self.inner.connect(id).is_ok() => {
-                let message = Some(SILENT.to_owned());
+                let message = Some(SHIM_UNRESPONSIVE.to_owned());
                 PodStatus { state: PodState::Running, ..stopped(id, message) }
             }
-            _ => self.inner.ended(id),
+            _ => self.inner.exit_status(id),
         }
     }
 
@@ -138,13 +138,15 @@ impl Engine {
         let _mounts = self.inner.paths(pod.id).lock_mounts()?;
         self.inner.clean(pod.id)?;
         let pod = &*described::with_devices(pod)?;
-        let paths = self.inner.put_down(pod)?;
-        match fs::remove_file(paths.exit()) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(Error::io("remove", &paths.exit(), error)),
+        let paths = self.inner.save_pod(pod)?;
+        match fs::remove_file(paths.exit_file()) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(Error::io("remove", &paths.exit_file(), error));
+            }
             _ => {}
         }
-        let order = Order { pod: pod.clone(), paths: paths.clone(), cgroup_parent: self.inner.options.cgroup_parent.clone() };
-        write_json(&paths.order(), &order)?;
+        let task = ShimTask { pod: pod.clone(), paths: paths.clone(), cgroup_parent: self.inner.options.cgroup_parent.clone() };
+        write_json(&paths.task_file(), &task)?;
         let running = self.inner.start_shim(&paths.run)?;
         // A pod that has ended already is reported from its record.
         match self.inner.connect(pod.id) {
@@ -156,7 +158,7 @@ impl Engine {
             }
             Err(_) => {
                 (self.changed)(pod.id);
-                Ok(self.inner.ended_while_locked(pod.id))
+                Ok(self.inner.exit_status_locked(pod.id))
             }
         }
     }
@@ -165,8 +167,8 @@ impl Engine {
     pub fn prepare(&self, pod: &PodRun) -> Result<PodStatus> {
         let lock = self.inner.lock(pod.id);
         let held = lock.lock().ignore_poison();
-        if !self.inner.paths(pod.id).pod().exists() {
-            self.inner.put_down(pod)?;
+        if !self.inner.paths(pod.id).pod_file().exists() {
+            self.inner.save_pod(pod)?;
         }
         drop(held);
         Ok(self.status(pod.id))
@@ -174,13 +176,13 @@ impl Engine {
 
     /// The pod as it was last started or prepared.
     pub fn last_run(&self, id: InstanceId) -> Option<PodRun> {
-        read_json(&self.inner.paths(id).pod()).ok().flatten()
+        read_json(&self.inner.paths(id).pod_file()).ok().flatten()
     }
 
     /// What a container keeps between runs. Everything else is made at each start.
-    pub fn own_files(&self, id: InstanceId, container: &api::Name) -> Vec<(&'static str, PathBuf)> {
+    pub fn persistent_files(&self, id: InstanceId, container: &api::Name) -> Vec<(&'static str, PathBuf)> {
         let paths = self.inner.paths(id).container(container);
-        vec![("writable layer", paths.upper()), ("host name", paths.given_name())]
+        vec![("writable layer", paths.upper()), ("host name", paths.last_hostname())]
     }
 
     /// Stops the pod and waits until it is gone.
@@ -188,7 +190,7 @@ impl Engine {
         let lock = self.inner.lock(id);
         let _held = lock.lock().ignore_poison();
         self.inner.stop(id, grace)?;
-        Ok(self.inner.ended_while_locked(id))
+        Ok(self.inner.exit_status_locked(id))
     }
 
     /// Removes all of the pod.
@@ -212,27 +214,27 @@ impl Engine {
 
     /// Holds the pod still, or lets it go on.
     pub fn freeze(&self, id: InstanceId, frozen: bool) -> Result<()> {
-        self.running(id)?;
-        self.inner.shape.freeze(&self.inner.cgroup(id), frozen)
+        self.running_pod(id)?;
+        self.inner.layout.freeze(&self.inner.cgroup(id), frozen)
     }
 
     /// Holds containers of a pod that runs to other limits, and remembers them.
-    pub fn limit(&self, id: InstanceId, limits: &[(api::Name, Limits)]) -> Result<()> {
+    pub fn update_limits(&self, id: InstanceId, limits: &[(api::Name, Limits)]) -> Result<()> {
         let lock = self.inner.lock(id);
         let _held = lock.lock().ignore_poison();
-        let (mut pod, _) = self.running(id)?;
+        let (mut pod, _) = self.running_pod(id)?;
         for container in &mut pod.containers {
             let Some((_, new)) = limits.iter().find(|(name, _)| *name == container.name) else { continue };
-            limits::apply(&self.inner.shape, &format!("{}/{}", self.inner.cgroup(id), container.name), new)?;
+            limits::apply(&self.inner.layout, &format!("{}/{}", self.inner.cgroup(id), container.name), new)?;
             container.limits = new.clone();
         }
-        write_json(&self.inner.paths(id).pod(), &pod)
+        write_json(&self.inner.paths(id).pod_file(), &pod)
     }
 
     /// Lets those begin that wait until this container is healthy.
-    pub fn proceed(&self, id: InstanceId, healthy: &api::Name) -> Result<PodStatus> {
-        match self.inner.ask(id, &Request::Healthy(healthy.clone()))? {
-            (_, Answer::Running(running)) => Ok(self.inner.status_of(id, &running)),
+    pub fn mark_healthy(&self, id: InstanceId, healthy: &api::Name) -> Result<PodStatus> {
+        match self.inner.request(id, &Request::Healthy(healthy.clone()))? {
+            (_, Response::Running(running)) => Ok(self.inner.status_of(id, &running)),
             _ => Err(not_running(id)),
         }
     }
@@ -240,8 +242,8 @@ impl Engine {
     /// Signals the main process of a container, or of each.
     pub fn signal(&self, id: InstanceId, container: Option<&api::Name>, signal: i32) -> Result<()> {
         let request = container.map_or(Request::Signal(signal), |container| Request::SignalOne(container.clone(), signal));
-        match self.inner.ask(id, &request) {
-            Ok((_, Answer::Refused(why))) => Err(Error::text(why)),
+        match self.inner.request(id, &request) {
+            Ok((_, Response::Refused(why))) => Err(Error::text(why)),
             Ok(_) => Ok(()),
             // Its program has ended by itself, and its shim with it.
             Err(_) if self.inner.connect(id).is_err() => Err(not_running(id)),
@@ -250,28 +252,28 @@ impl Engine {
     }
 
     /// The pod as asked for and as it runs, or a sentence saying that it does not.
-    pub fn running(&self, id: InstanceId) -> Result<(PodRun, Running)> {
-        let pod = read_json::<PodRun>(&self.inner.paths(id).pod())?;
-        match (pod, self.inner.ask(id, &Request::Status)) {
-            (Some(pod), Ok((_, Answer::Running(running)))) => Ok((pod, running)),
-            (Some(_), Err(_)) if self.inner.connect(id).is_ok() => Err(Error::Later(SILENT.to_owned())),
+    pub fn running_pod(&self, id: InstanceId) -> Result<(PodRun, Running)> {
+        let pod = read_json::<PodRun>(&self.inner.paths(id).pod_file())?;
+        match (pod, self.inner.request(id, &Request::Status)) {
+            (Some(pod), Ok((_, Response::Running(running)))) => Ok((pod, running)),
+            (Some(_), Err(_)) if self.inner.connect(id).is_ok() => Err(Error::Retryable(SHIM_UNRESPONSIVE.to_owned())),
             _ => Err(not_running(id)),
         }
     }
 }
 
-impl Inner {
+impl EngineState {
     fn paths(&self, id: InstanceId) -> PodPaths {
         PodPaths::new(&self.options, id)
     }
 
     /// Writes down what was asked for, where the rest of the pod will be.
-    fn put_down(&self, pod: &PodRun) -> Result<PodPaths> {
+    fn save_pod(&self, pod: &PodRun) -> Result<PodPaths> {
         let paths = self.paths(pod.id);
         for directory in [&paths.run, &paths.state, &paths.log] {
-            paths::make_private(directory)?;
+            paths::create_private_dir(directory)?;
         }
-        write_json(&paths.pod(), pod)?;
+        write_json(&paths.pod_file(), pod)?;
         Ok(paths)
     }
 
@@ -288,12 +290,12 @@ impl Inner {
         connect(&self.paths(id).run)
     }
 
-    fn ask(&self, id: InstanceId, request: &Request) -> Result<(UnixStream, Answer)> {
-        ask(self.connect(id)?, request)
+    fn request(&self, id: InstanceId, request: &Request) -> Result<(UnixStream, Response)> {
+        send_request(self.connect(id)?, request)
     }
 
     fn status_of(&self, id: InstanceId, running: &Running) -> PodStatus {
-        let frozen = self.shape.is_frozen(&self.cgroup(id));
+        let frozen = self.layout.is_frozen(&self.cgroup(id));
         PodStatus {
             id,
             state: if frozen { PodState::Frozen } else { PodState::Running },
@@ -306,31 +308,31 @@ impl Inner {
     }
 
     /// What a pod without a shim is: ended, by its record. While somebody changes the pod, only what the record says.
-    fn ended(&self, id: InstanceId) -> PodStatus {
+    fn exit_status(&self, id: InstanceId) -> PodStatus {
         // One that was removed has no lock any more, and gets none for the news that its shim has ended.
         if !self.paths(id).state.exists() {
             return stopped(id, None);
         }
         let lock = self.lock(id);
         match lock.try_lock() {
-            Ok(_held) => self.ended_while_locked(id),
-            Err(_) => self.by_record(id, self.record(id)),
+            Ok(_held) => self.exit_status_locked(id),
+            Err(_) => self.status_from_record(id, self.record(id)),
         }
     }
 
     /// As [`Inner::ended`], and the caller is the one who changes the pod. Without a record the shim was killed: then the
     /// rest is.
-    fn ended_while_locked(&self, id: InstanceId) -> PodStatus {
+    fn exit_status_locked(&self, id: InstanceId) -> PodStatus {
         // Only a pod that was started, and whose shim is really gone, can have lost its record.
-        let lost = self.record(id).is_none() && self.paths(id).order().exists() && self.connect(id).is_err();
-        self.by_record(id, if lost { self.bury(id) } else { self.record(id) })
+        let lost = self.record(id).is_none() && self.paths(id).task_file().exists() && self.connect(id).is_err();
+        self.status_from_record(id, if lost { self.recover_killed_shim(id) } else { self.record(id) })
     }
 
     fn record(&self, id: InstanceId) -> Option<ExitRecord> {
-        read_json(&self.paths(id).exit()).ok().flatten()
+        read_json(&self.paths(id).exit_file()).ok().flatten()
     }
 
-    fn by_record(&self, id: InstanceId, record: Option<ExitRecord>) -> PodStatus {
+    fn status_from_record(&self, id: InstanceId, record: Option<ExitRecord>) -> PodStatus {
         let Some(record) = record else { return stopped(id, None) };
         PodStatus {
             id,
@@ -344,15 +346,15 @@ impl Inner {
     }
 
     /// The shim was killed: kill what it left, and write the record it could not write.
-    fn bury(&self, id: InstanceId) -> Option<ExitRecord> {
+    fn recover_killed_shim(&self, id: InstanceId) -> Option<ExitRecord> {
         let path = self.cgroup(id);
-        if let Err(error) = self.shape.kill(&path).and_then(|()| self.shape.remove(&path)) {
+        if let Err(error) = self.layout.kill(&path).and_then(|()| self.layout.remove(&path)) {
             tracing::warn!(%id, %error, "could not clean up behind a shim");
         }
         // A pod that its lease has ended has no exit code, as after a power cut. It starts again whatever its restart policy.
-        let order = self.paths(id).order();
-        if read_json::<Order>(&order).ok().flatten().is_some_and(|order| !order.pod.leases.is_empty()) {
-            let _ = fs::remove_file(order);
+        let task = self.paths(id).task_file();
+        if read_json::<ShimTask>(&task).ok().flatten().is_some_and(|order| !order.pod.leases.is_empty()) {
+            let _ = fs::remove_file(task);
             return self.record(id);
         }
         let record = ExitRecord {
@@ -365,7 +367,7 @@ impl Inner {
         if let Some(first) = self.record(id) {
             return Some(first);
         }
-        if let Err(error) = record.write(&self.paths(id).exit()) {
+        if let Err(error) = record.write(&self.paths(id).exit_file()) {
             tracing::warn!(%id, %error, "how a pod ended is not written down");
         }
         Some(record)
@@ -377,12 +379,12 @@ impl Inner {
             shim.arg(run).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         })?;
         let out: Option<OwnedFd> = shim.child.stdout.take().map(Into::into);
-        let word = out.map_or_else(|| Err(Error::text("the shim has no output")), |out| first_word(&out));
+        let word = out.map_or_else(|| Err(Error::text("the shim has no output")), |out| read_start_message(&out));
         let _ = shim.child.wait();
         match word? {
             Started::Running(running) => Ok(running),
-            Started::Failed(refusal) if refusal.passes => Err(Error::Later(refusal.message)),
-            Started::Failed(refusal) => Err(Error::Refused(refusal)),
+            Started::Failed(refusal) if refusal.passes => Err(Error::Retryable(refusal.message)),
+            Started::Failed(refusal) => Err(Error::StartFailed(refusal)),
         }
     }
 
@@ -390,17 +392,19 @@ impl Inner {
     fn stop(&self, id: InstanceId, grace: Span) -> Result<()> {
         let Ok(connection) = self.connect(id) else {
             // Nothing to ask; but something may be left of a shim that was killed.
-            return self.shape.kill(&self.cgroup(id));
+            return self.layout.kill(&self.cgroup(id));
         };
         let shim = getsockopt(&connection, PeerCredentials).map(|c| c.pid()).map_err(|e| Error::call("find the shim", e))?;
         let process = sys::pidfd(shim);
-        let patience = grace.duration() + KILL_SLACK;
-        let millis = i32::try_from(patience.as_millis()).unwrap_or(i32::MAX);
-        match ask(connection, &Request::Stop(grace.0)) {
+        let timeout = grace.duration() + KILL_SLACK;
+        let millis = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+        match send_request(connection, &Request::Stop(grace.0)) {
             Ok((connection, _)) if sys::wait_readable(connection.as_fd(), millis)? => return Ok(()),
             // The program has just ended by itself, and its shim with it, before it could answer.
-            Err(_) if process.as_ref().map_or(Ok(true), |process| sys::wait_readable(process.as_fd(), LEAVE_MILLIS))? => {
-                return self.shape.kill(&self.cgroup(id));
+            Err(_)
+                if process.as_ref().map_or(Ok(true), |process| sys::wait_readable(process.as_fd(), SHIM_EXIT_TIMEOUT_MS))? =>
+            {
+                return self.layout.kill(&self.cgroup(id));
             }
             _ => {}
         }
@@ -409,15 +413,15 @@ impl Inner {
         if let Ok(process) = process {
             sys::pidfd_signal(process.as_fd(), libc::SIGKILL)?;
         }
-        self.bury(id);
+        self.recover_killed_shim(id);
         Ok(())
     }
 
     /// Removes what a run leaves: cgroups, mounts in our namespace, the run directory. Nothing of the pod runs.
     fn clean(&self, id: InstanceId) -> Result<()> {
         let path = self.cgroup(id);
-        self.shape.kill(&path)?;
-        self.shape.remove(&path)?;
+        self.layout.kill(&path)?;
+        self.layout.remove(&path)?;
         let run = self.paths(id).run;
         rootfs::unmount_below(&run)?;
         match fs::remove_dir_all(&run) {

@@ -8,7 +8,7 @@
 //! The library would do the same once more, after it has looked up each hierarchy, which takes a sixth of a start. So in our mount
 //! namespace it finds an empty v2 hierarchy where those of v1 are, and there a plain file for `cgroup.procs`.
 
-use crate::{Error, Result, cgroup::Shape, paths::make_private, record::write_file};
+use crate::{Error, Result, cgroup::CgroupLayout, paths::create_private_dir, record::write_file};
 use nix::mount::{MsFlags, mount};
 use std::{
     fs,
@@ -26,40 +26,42 @@ const ROOT: &str = "/sys/fs/cgroup";
 
 /// Moves the hierarchies of v1 from where the library looks for them to `place`, and leaves an empty one of v2 there. Says where they are
 /// now. Our mount namespace must be private.
-pub fn set_aside(shape: Shape, place: &Path) -> Result<Shape> {
-    if matches!(shape, Shape::V2 { .. }) {
-        return Ok(shape);
+pub fn relocate_v1_mounts(layout: CgroupLayout, place: &Path) -> Result<CgroupLayout> {
+    if matches!(layout, CgroupLayout::V2 { .. }) {
+        return Ok(layout);
     }
-    make_private(place)?;
+    create_private_dir(place)?;
     mount(Some(ROOT), place, None::<&str>, MsFlags::MS_MOVE, None::<&str>).map_err(|e| Error::io("move cgroups to", place, e))?;
-    let shape = shape.moved(Path::new(ROOT), place);
-    let shown = match &shape {
+    let layout = layout.rebase(Path::new(ROOT), place);
+    let shown = match &layout {
         // To mount the hierarchy anew takes the same lock, and as long, as moving a process.
-        Shape::V1 { unified: Some(mounted), .. } => mount(Some(mounted), ROOT, None::<&str>, MsFlags::MS_BIND, None::<&str>),
+        CgroupLayout::V1 { unified: Some(mounted), .. } => {
+            mount(Some(mounted), ROOT, None::<&str>, MsFlags::MS_BIND, None::<&str>)
+        }
         _ => {
             let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
             mount(Some("cgroup2"), ROOT, Some("cgroup2"), flags, None::<&str>)
         }
     };
     shown.map_err(|e| Error::io("mount cgroup2 on", Path::new(ROOT), e))?;
-    Ok(shape)
+    Ok(layout)
 }
 
 /// The calling process in the cgroups of a container.
 #[derive(Default)]
-pub struct Entered {
+pub struct Membership {
     /// Where to go when it leaves.
-    above: Vec<PathBuf>,
+    parents: Vec<PathBuf>,
     /// What the library was shown instead.
     decoy: Option<PathBuf>,
 }
 
-impl Entered {
+impl Membership {
     /// Makes the cgroup at `path` in each hierarchy that was set aside, and enters it; what the calling process starts from now on is born
     /// there. The library writes to the file `stand_in`, and to no purpose.
-    pub fn enter(shape: &Shape, path: &str, stand_in: &Path) -> Result<Self> {
+    pub fn enter(layout: &CgroupLayout, path: &str, stand_in: &Path) -> Result<Self> {
         let mut entered = Self::default();
-        let Shape::V1 { mounts, .. } = shape else { return Ok(entered) };
+        let CgroupLayout::V1 { mounts, .. } = layout else { return Ok(entered) };
         for (hierarchy, controllers) in mounts {
             if !controllers.iter().any(|controller| CONTROLLERS.contains(&controller.as_str())) {
                 continue;
@@ -70,7 +72,7 @@ impl Entered {
                 CPUSET.iter().try_for_each(|file| inherit(hierarchy, path, file))?;
             }
             move_to(&directory)?;
-            entered.above.extend(directory.parent().map(Path::to_owned));
+            entered.parents.extend(directory.parent().map(Path::to_owned));
         }
         write_file(stand_in, b"")?;
         let decoy = Path::new(ROOT).join(path);
@@ -88,7 +90,7 @@ impl Entered {
         for directory in self.decoy.iter().flat_map(|decoy| decoy.ancestors().take(2)) {
             let _ = fs::remove_dir(directory);
         }
-        self.above.iter().try_for_each(|directory| move_to(directory))
+        self.parents.iter().try_for_each(|directory| move_to(directory))
     }
 }
 

@@ -27,10 +27,10 @@ pub enum Error {
     },
     /// A sentence about something that may be otherwise later.
     #[error("{0}")]
-    Later(String),
+    Retryable(String),
     /// A program that could not be started.
     #[error("{}", .0.message)]
-    Refused(Refusal),
+    StartFailed(StartFailure),
     /// Anything else, a sentence.
     #[error("{0}")]
     Text(String),
@@ -53,8 +53,8 @@ impl Error {
         Self::Call { what, cause: std::io::Error::last_os_error() }
     }
     /// A sentence.
-    pub fn text(sentence: impl Into<String>) -> Self {
-        Self::Text(sentence.into())
+    pub fn text(message: impl Into<String>) -> Self {
+        Self::Text(message.into())
     }
 }
 
@@ -63,7 +63,7 @@ impl From<Error> for driver::DriverError {
     fn from(error: Error) -> Self {
         match error {
             Error::Text(sentence) => Self::fatal(sentence),
-            Error::Refused(Refusal { code, message, .. }) => Self { exit_code: Some(code), ..Self::fatal(message) },
+            Error::StartFailed(StartFailure { code, message, .. }) => Self { exit_code: Some(code), ..Self::fatal(message) },
             other => Self::retryable(other.to_string()),
         }
     }
@@ -71,7 +71,7 @@ impl From<Error> for driver::DriverError {
 
 /// Why a program could not be started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refusal {
+pub struct StartFailure {
     /// 127: no such program; 126: it cannot be executed; 125: something before that (the shell's and docker's numbers).
     pub code: i32,
     /// It may go well another time.
@@ -81,32 +81,32 @@ pub struct Refusal {
     pub message: String,
 }
 
-impl Refusal {
+impl StartFailure {
     /// The program itself cannot be run.
-    pub fn of_program(code: i32, message: impl Into<String>) -> Self {
-        Self { code, passes: false, message: brief(message.into()) }
+    pub fn permanent(code: i32, message: impl Into<String>) -> Self {
+        Self { code, passes: false, message: truncate_message(message.into()) }
     }
 
     /// Something went wrong before the program came into play.
-    pub fn before(message: impl Into<String>) -> Self {
-        Self { code: 125, passes: true, message: brief(message.into()) }
+    pub fn setup(message: impl Into<String>) -> Self {
+        Self { code: 125, passes: true, message: truncate_message(message.into()) }
     }
 }
 
 /// Bytes of a refusal's sentence. It may quote what people gave, and has to go through a pipe whole, each byte as six at worst.
-const SENTENCE_MAX: usize = 600;
+const MAX_MESSAGE_BYTES: usize = 600;
 
-fn brief(mut message: String) -> String {
-    if message.len() > SENTENCE_MAX {
-        let end = (0..=SENTENCE_MAX).rev().find(|end| message.is_char_boundary(*end)).unwrap_or_default();
+fn truncate_message(mut message: String) -> String {
+    if message.len() > MAX_MESSAGE_BYTES {
+        let end = (0..=MAX_MESSAGE_BYTES).rev().find(|end| message.is_char_boundary(*end)).unwrap_or_default();
         message.truncate(end);
         message.push('…');
     }
     message
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for StartFailure {
     fn from(error: Error) -> Self {
-        Self { passes: !matches!(error, Error::Text(_)), ..Self::before(error.to_string()) }
+        Self { passes: !matches!(error, Error::Text(_)), ..Self::setup(error.to_string()) }
     }
 }

@@ -4,9 +4,9 @@
 use crate::{
     Error, Result,
     engine::Engine,
-    exec_order::{Answer, Enter, Order, Way},
+    exec_order::{Enter, EntryMethod, ExecTask, Response},
     fds,
-    program::Begun,
+    program::SpawnedShim,
     sys,
 };
 use api::{InstanceId, stream::ExecRequest};
@@ -21,7 +21,7 @@ use std::{
 };
 
 /// How long a helper may take to enter the container, in milliseconds.
-const ENTER_MILLIS: i32 = 30_000;
+const ENTER_TIMEOUT_MS: i32 = 30_000;
 
 /// A container that runs, in which a command is to begin.
 pub struct Target {
@@ -38,7 +38,7 @@ pub struct Target {
 impl Target {
     /// The container that a request means.
     pub fn find(engine: &Engine, id: InstanceId, request: &ExecRequest) -> Result<Self> {
-        let (pod, running) = engine.running(id)?;
+        let (pod, running) = engine.running_pod(id)?;
         let wanted = |container: &ContainerRun| request.container.as_ref().is_none_or(|name| *name == container.name);
         let container = pod.containers.into_iter().find(wanted).ok_or_else(|| {
             let name = request.container.as_ref().map(ToString::to_string).unwrap_or_default();
@@ -51,24 +51,25 @@ impl Target {
 }
 
 /// Runs a command in an application container.
-pub fn in_app(engine: &Engine, id: InstanceId, request: &ExecRequest) -> Result<ExecHandle> {
+pub fn run_in_app(engine: &Engine, id: InstanceId, request: &ExecRequest) -> Result<ExecHandle> {
     let target = Target::find(engine, id, request)?;
     let (hostname, container) = (target.hostname.clone(), target.container.clone());
     let enter = Enter { pid: target.pid, hostname, container, request: request.clone() };
-    begin(engine, &target, request, Way::Enter(Box::new(enter)))
+    start(engine, &target, request, EntryMethod::Enter(Box::new(enter)))
 }
 
 /// Begins a command in a container, in the way that its kind has.
-pub fn begin(engine: &Engine, target: &Target, request: &ExecRequest, way: Way) -> Result<ExecHandle> {
+pub fn start(engine: &Engine, target: &Target, request: &ExecRequest, method: EntryMethod) -> Result<ExecHandle> {
     let Target { id, container, .. } = target;
     let path = format!("{}/{id}", engine.options().cgroup_parent);
     if engine.shape().is_frozen(&path) {
         return Err(Error::text(format!("instance {id} is frozen: let it go on first")));
     }
-    let order = Order { cgroup: format!("{path}/{}", container.name), terminal: request.terminal, stdin: request.stdin, way };
+    let task =
+        ExecTask { cgroup: format!("{path}/{}", container.name), terminal: request.terminal, stdin: request.stdin, way: method };
     let (control, theirs) = UnixStream::pair().map_err(|e| Error::call("make a socket", e))?;
     let mut helper = spawn(engine, theirs)?;
-    let streams = hand_over(&control, &order, request.detached);
+    let streams = send_task(&control, &task, request.detached);
     // It has left its work to a child of nobody, so that no thread has to wait for its end.
     let _ = helper.child.wait();
     let Streams { stdin, stdout, stderr } = streams?;
@@ -82,7 +83,7 @@ struct Streams {
     stderr: Option<File>,
 }
 
-fn spawn(engine: &Engine, socket: UnixStream) -> Result<Begun> {
+fn spawn(engine: &Engine, socket: UnixStream) -> Result<SpawnedShim> {
     engine.shim().spawn(|helper| {
         let socket = Stdio::from(OwnedFd::from(socket));
         helper.arg("exec").stdin(socket).stdout(Stdio::null()).stderr(Stdio::null());
@@ -90,28 +91,28 @@ fn spawn(engine: &Engine, socket: UnixStream) -> Result<Begun> {
 }
 
 /// Sends the order with the command's ends of its streams; gives our ends.
-fn hand_over(socket: &UnixStream, order: &Order, detached: bool) -> Result<Streams> {
-    let terminal = order.terminal.is_some();
+fn send_task(socket: &UnixStream, task: &ExecTask, detached: bool) -> Result<Streams> {
+    let terminal = task.terminal.is_some();
     let (theirs, mut ours) = match (terminal, detached) {
         (true, _) => (Vec::new(), no_streams()),
-        (false, true) => (nothing()?, no_streams()),
-        (false, false) => pipes(order.stdin)?,
+        (false, true) => (null_streams()?, no_streams()),
+        (false, false) => pipes(task.stdin)?,
     };
     let raw: Vec<RawFd> = theirs.iter().map(AsRawFd::as_raw_fd).collect();
-    fds::send_value(socket.as_fd(), order, &raw)?;
+    fds::send_value(socket.as_fd(), task, &raw)?;
     drop(theirs);
-    if !sys::wait_readable(socket.as_fd(), ENTER_MILLIS)? {
-        return Err(Error::Later("the command could not enter the container in time".to_owned()));
+    if !sys::wait_readable(socket.as_fd(), ENTER_TIMEOUT_MS)? {
+        return Err(Error::Retryable("the command could not enter the container in time".to_owned()));
     }
     match fds::receive_value(socket)? {
-        Some((Answer::Entered, mut received)) => {
+        Some((Response::Entered, mut received)) => {
             if terminal {
                 ours.stdin = received.pop().map(File::from);
             }
             Ok(ours)
         }
-        Some((Answer::Refused(why), _)) => Err(Error::text(why)),
-        None => Err(Error::Later("the exec helper died before it had entered the container".to_owned())),
+        Some((Response::Refused(why), _)) => Err(Error::text(why)),
+        None => Err(Error::Retryable("the exec helper died before it had entered the container".to_owned())),
     }
 }
 
@@ -120,7 +121,7 @@ const fn no_streams() -> Streams {
 }
 
 /// Three streams that nobody is at the other end of.
-fn nothing() -> Result<Vec<OwnedFd>> {
+fn null_streams() -> Result<Vec<OwnedFd>> {
     let open = || File::options().read(true).write(true).open("/dev/null").map(OwnedFd::from);
     [open(), open(), open()].into_iter().collect::<std::io::Result<_>>().map_err(|error| Error::call("open /dev/null", error))
 }

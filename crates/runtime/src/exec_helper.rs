@@ -5,21 +5,21 @@
 
 use crate::{
     Error, Result,
-    bounds::Bounds,
+    bounds::Confinement,
     caps,
-    error::Refusal,
-    exec_order::{Answer, Enter, Order, Way},
+    error::StartFailure,
+    exec_order::{Enter, EntryMethod, ExecTask, Response},
     fds,
-    group::Group,
-    keep::{self, Begun, Command},
+    group::ExecCgroup,
+    keep::{self, Command, StartedCommand},
     launch::{Program, TERMINAL_SIZE},
     lxc::attach_helper,
     orphans::{self, Reaper},
     program, spec, sys,
-    tuning::Limits,
+    tuning::Rlimits,
     user,
 };
-use api::spec::Rights;
+use api::spec::Privileges;
 use nix::fcntl::OFlag;
 use std::{
     io::Write as _,
@@ -32,7 +32,7 @@ use std::{
 
 /// `roost shim exec`: the order comes on standard input, which is a socket. The work is done by a child that outlives its parent, so that
 /// nobody has to wait for it.
-pub(crate) fn code() -> u8 {
+pub(crate) fn run() -> u8 {
     // SAFETY: there is one thread.
     match unsafe { libc::fork() } {
         -1 => 1,
@@ -40,37 +40,40 @@ pub(crate) fn code() -> u8 {
             let Ok(socket) = std::io::stdin().as_fd().try_clone_to_owned().map(UnixStream::from) else { return 2 };
             // What ends the agent's session is no end of ours: that its socket is closed, is.
             let _ = nix::unistd::setsid();
-            u8::from(look_after(&socket).is_err_and(|error| say(&socket, &Answer::Refused(error.to_string()), None).is_err()))
+            u8::from(
+                start_and_monitor(&socket)
+                    .is_err_and(|error| send_response(&socket, &Response::Refused(error.to_string()), None).is_err()),
+            )
         }
         _ => 0,
     }
 }
 
-fn say(socket: &UnixStream, answer: &Answer, terminal: Option<&OwnedFd>) -> Result<()> {
+fn send_response(socket: &UnixStream, response: &Response, terminal: Option<&OwnedFd>) -> Result<()> {
     let raw: Vec<i32> = terminal.iter().map(|fd| fd.as_raw_fd()).collect();
-    fds::send_value(socket.as_fd(), answer, &raw)
+    fds::send_value(socket.as_fd(), response, &raw)
 }
 
-fn look_after(socket: &UnixStream) -> Result<()> {
-    program::run_no_more()?;
-    let order = fds::receive_value::<Order>(socket)?;
-    let (order, streams) = order.ok_or_else(|| Error::text("the exec helper is started by the agent, not by hand"))?;
-    let group = Group::make(&order.cgroup)?;
-    let begun = match &order.way {
-        Way::Enter(order) => enter(order, streams, &group).map(|begun| (begun, None)),
-        Way::Attach(attach) => attach_helper::begin(attach, streams, order.terminal, &group),
+fn start_and_monitor(socket: &UnixStream) -> Result<()> {
+    program::set_own_mount_noexec()?;
+    let task = fds::receive_value::<ExecTask>(socket)?;
+    let (task, streams) = task.ok_or_else(|| Error::text("the exec helper is started by the agent, not by hand"))?;
+    let group = ExecCgroup::create(&task.cgroup)?;
+    let begun = match &task.way {
+        EntryMethod::Enter(order) => enter(order, streams, &group).map(|begun| (begun, None)),
+        EntryMethod::Attach(attach) => attach_helper::start(attach, streams, task.terminal, &group),
     };
     let ((command, terminal), _broker) = match begun {
         Ok(begun) => begun,
         Err(error) => {
-            group.dissolve();
+            group.remove();
             return Err(error);
         }
     };
     // The agent may be gone already, which is heard in a moment.
-    let _ = say(socket, &Answer::Entered, terminal.as_ref());
+    let _ = send_response(socket, &Response::Entered, terminal.as_ref());
     drop(terminal);
-    if let Err(error) = keep::look_after(socket, &command, group) {
+    if let Err(error) = keep::monitor(socket, &command, group) {
         // Nobody can be told but by the end.
         tracing::debug!(%error, "a command is not looked after");
     }
@@ -80,44 +83,44 @@ fn look_after(socket: &UnixStream) -> Result<()> {
 /// All that must be found out before the server's files are out of sight.
 struct Entry {
     process: OwnedFd,
-    entrances: Vec<std::fs::File>,
+    cgroup_files: Vec<std::fs::File>,
     program: Program,
     workdir: PathBuf,
     user_namespace: bool,
-    limits: Limits,
+    limits: Rlimits,
     oom_score: String,
 }
 
-fn enter(order: &Enter, streams: Vec<OwnedFd>, group: &Group) -> Result<Begun> {
-    let entry = prepare(order, group)?;
+fn enter(task: &Enter, streams: Vec<OwnedFd>, group: &ExecCgroup) -> Result<StartedCommand> {
+    let entry = prepare(task, group)?;
     // Nobody inside may look into us while we are half inside (CVE-2016-9962).
     // SAFETY: plain numbers.
     unsafe { libc::prctl(libc::PR_SET_DUMPABLE, 0) };
     sys::join_namespaces(entry.process.as_fd(), libc::CLONE_NEWPID)?;
-    let (told, tell) = sys::pipe()?;
+    let (error_reader, error_writer) = sys::pipe()?;
     let (reaper, link) = Reaper::pair()?;
-    let pair = order.request.terminal.map(|_| UnixStream::pair()).transpose().map_err(|e| Error::call("make a socket", e))?;
+    let pair = task.request.terminal.map(|_| UnixStream::pair()).transpose().map_err(|e| Error::call("make a socket", e))?;
     // SAFETY: there is one thread.
     match unsafe { libc::fork() } {
         -1 => Err(Error::errno("fork")),
         0 => {
-            drop((told, reaper));
+            drop((error_reader, reaper));
             let terminal = pair.as_ref().map(|(_, theirs)| theirs.as_raw_fd());
-            orphans::run(&link, || become_command(entry, streams, terminal, tell))
+            orphans::run(&link, || exec_command(entry, streams, terminal, error_writer))
         }
         child => {
-            drop((tell, streams, entry, link));
+            drop((error_writer, streams, entry, link));
             let ours = pair.map(|(ours, _)| ours);
-            let terminal = entered(child, &told, ours.as_ref())?;
-            Ok((Command::below(child, reaper)?, terminal))
+            let terminal = wait_until_entered(child, &error_reader, ours.as_ref())?;
+            Ok((Command::with_reaper(child, reaper)?, terminal))
         }
     }
 }
 
 /// Waits until the command is about to run. Gives the controlling end of its terminal.
-fn entered(child: i32, told: &OwnedFd, terminal: Option<&UnixStream>) -> Result<Option<OwnedFd>> {
+fn wait_until_entered(child: i32, error_pipe: &OwnedFd, terminal: Option<&UnixStream>) -> Result<Option<OwnedFd>> {
     let mut text = [0; 4096];
-    let length = sys::read_some(told, &mut text).map_err(|e| Error::call("hear of the command", e))?;
+    let length = sys::read_some(error_pipe, &mut text).map_err(|e| Error::call("hear of the command", e))?;
     if length > 0 {
         keep::wait(child)?;
         return Err(Error::text(String::from_utf8_lossy(&text[..length]).into_owned()));
@@ -128,34 +131,34 @@ fn entered(child: i32, told: &OwnedFd, terminal: Option<&UnixStream>) -> Result<
     }
 }
 
-fn prepare(order: &Enter, group: &Group) -> Result<Entry> {
-    let (container, request) = (&order.container, &order.request);
-    let process = sys::pidfd(order.pid)?;
-    let root = sys::open_directory(&PathBuf::from(format!("/proc/{}/root", order.pid)))?;
+fn prepare(task: &Enter, group: &ExecCgroup) -> Result<Entry> {
+    let (container, request) = (&task.container, &task.request);
+    let process = sys::pidfd(task.pid)?;
+    let root = sys::open_directory(&PathBuf::from(format!("/proc/{}/root", task.pid)))?;
     let user = user::lookup(root.as_fd(), request.user.as_deref().unwrap_or(&container.user), &container.rights.groups)?;
     let workdir = request.workdir.clone().unwrap_or_else(|| container.workdir.clone());
     let workdir = if workdir.is_empty() { "/".to_owned() } else { workdir };
     check_workdir(root.as_fd(), &workdir)?;
-    let rights = Rights { privileged: container.rights.privileged || request.privileged, ..container.rights.clone() };
-    let env = spec::overlaid(&container.env, &request.env);
-    let env = spec::environment(&env, &user, &order.hostname, request.terminal.is_some());
+    let rights = Privileges { privileged: container.rights.privileged || request.privileged, ..container.rights.clone() };
+    let env = spec::merge_env(&container.env, &request.env);
+    let env = spec::environment(&env, &user, &task.hostname, request.terminal.is_some());
     Ok(Entry {
         process,
-        entrances: group.entrances()?,
+        cgroup_files: group.open_join_files()?,
         program: Program {
             argv: request.command.clone(),
             env,
             terminal: None,
             size: request.terminal.unwrap_or(TERMINAL_SIZE),
-            bounds: Bounds::of(&rights, caps::own()?)?,
+            confinement: Confinement::from_rights(&rights, caps::effective()?)?,
             user: Some(user),
             init: false,
             deadline: None,
         },
         workdir: workdir.into(),
         user_namespace: container.user_namespace,
-        limits: Limits::of(order.pid, &container.tuning),
-        oom_score: std::fs::read_to_string(format!("/proc/{}/oom_score_adj", order.pid)).unwrap_or_default(),
+        limits: Rlimits::from_process(task.pid, &container.tuning),
+        oom_score: std::fs::read_to_string(format!("/proc/{}/oom_score_adj", task.pid)).unwrap_or_default(),
     })
 }
 
@@ -167,19 +170,19 @@ fn check_workdir(root: BorrowedFd<'_>, workdir: &str) -> Result<()> {
 
 /// In the child: goes inside and becomes the command. Says why if it cannot even go inside; from there on the command's own
 /// standard error is told.
-fn become_command(entry: Entry, streams: Vec<OwnedFd>, terminal: Option<i32>, tell: OwnedFd) -> Refusal {
-    if let Err(error) = go_inside(&entry, &streams) {
-        let _ = std::fs::File::from(tell).write_all(error.to_string().as_bytes());
+fn exec_command(entry: Entry, streams: Vec<OwnedFd>, terminal: Option<i32>, error_pipe: OwnedFd) -> StartFailure {
+    if let Err(error) = enter_container(&entry, &streams) {
+        let _ = std::fs::File::from(error_pipe).write_all(error.to_string().as_bytes());
         return error.into();
     }
-    drop(tell);
-    let refusal = Program { terminal, ..entry.program }.launch();
-    eprintln!("roost: {}", refusal.message);
-    refusal
+    drop(error_pipe);
+    let failure = Program { terminal, ..entry.program }.launch();
+    eprintln!("roost: {}", failure.message);
+    failure
 }
 
-fn go_inside(entry: &Entry, streams: &[OwnedFd]) -> Result<()> {
-    for mut entrance in &entry.entrances {
+fn enter_container(entry: &Entry, streams: &[OwnedFd]) -> Result<()> {
+    for mut entrance in &entry.cgroup_files {
         // 0 is the writer itself.
         entrance.write_all(b"0").map_err(|e| Error::call("enter the container's cgroup", e))?;
     }
@@ -188,7 +191,7 @@ fn go_inside(entry: &Entry, streams: &[OwnedFd]) -> Result<()> {
         let _ = std::fs::write("/proc/self/oom_score_adj", &entry.oom_score);
     }
     // As long as we are root of the server, who may raise them.
-    entry.limits.take();
+    entry.limits.apply();
     let mut kinds = libc::CLONE_NEWNS | libc::CLONE_NEWNET | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS | libc::CLONE_NEWCGROUP;
     if entry.user_namespace {
         kinds |= libc::CLONE_NEWUSER;
@@ -196,10 +199,10 @@ fn go_inside(entry: &Entry, streams: &[OwnedFd]) -> Result<()> {
     sys::join_namespaces(entry.process.as_fd(), kinds)?;
     nix::unistd::setsid().map_err(|e| Error::call("start a session", e))?;
     nix::unistd::chdir(&entry.workdir).map_err(|e| Error::io("enter", &entry.workdir, e))?;
-    take_streams(streams)
+    install_streams(streams)
 }
 
-fn take_streams(streams: &[OwnedFd]) -> Result<()> {
+fn install_streams(streams: &[OwnedFd]) -> Result<()> {
     for (number, stream) in (0..3).zip(streams) {
         // SAFETY: standard streams are ours to replace.
         if unsafe { libc::dup2(stream.as_raw_fd(), number) } < 0 {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 /// What to run and where.
 #[derive(Serialize, Deserialize)]
-pub struct Order {
+pub struct ExecTask {
     /// Path of the container's cgroup.
     pub cgroup: String,
     /// With a terminal of this size.
@@ -15,12 +15,12 @@ pub struct Order {
     /// With an input.
     pub stdin: bool,
     /// By which way.
-    pub way: Way,
+    pub way: EntryMethod,
 }
 
 /// How a command gets into a container.
 #[derive(Serialize, Deserialize)]
-pub enum Way {
+pub enum EntryMethod {
     /// By ourselves.
     Enter(Box<Enter>),
     /// By `lxc-attach`.
@@ -61,7 +61,7 @@ pub struct Attach {
 /// What the helper says first. With the controlling end of the command's terminal, if it has one.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Answer {
+pub enum Response {
     /// The command begins.
     Entered,
     /// Not entered, because.

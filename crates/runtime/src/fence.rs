@@ -4,11 +4,11 @@
 //! dies, and the kernel then kills the rest of its PID namespace. A program that changes its user loses that tie, as most database
 //! images do, so the first process is an init.
 
-use crate::{Error, Result, cgroup::Shape, record::Order};
+use crate::{Error, Result, cgroup::CgroupLayout, record::ShimTask};
 use std::{path::PathBuf, time::Duration};
 
 /// The shim reads the leases so often.
-pub const LOOK: Duration = Duration::from_millis(200);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// When the first of these leases ends, on the boot clock. One that cannot be read has ended.
 pub fn deadline(leases: &[PathBuf]) -> Option<u64> {
@@ -16,11 +16,15 @@ pub fn deadline(leases: &[PathBuf]) -> Option<u64> {
 }
 
 fn check(deadline: u64) -> Result<()> {
-    if base::env::boot_millis() < deadline { Ok(()) } else { Err(Error::Later("the lease of its volume has run out".to_owned())) }
+    if base::env::boot_millis() < deadline {
+        Ok(())
+    } else {
+        Err(Error::Retryable("the lease of its volume has run out".to_owned()))
+    }
 }
 
 /// Ties a container's first process to the shim. The deadline shows whether the shim's timer may have fired before.
-pub fn tie(deadline: u64) -> Result<()> {
+pub fn tie_to_shim(deadline: u64) -> Result<()> {
     // SAFETY: plain numbers.
     if unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) } < 0 {
         return Err(Error::errno("tie the container to its lease"));
@@ -32,41 +36,41 @@ pub fn tie(deadline: u64) -> Result<()> {
 pub struct Fence {
     timer: libc::timer_t,
     deadline: u64,
-    looked: u64,
+    last_poll: u64,
 }
 
 impl Fence {
     /// Starts it, if the pod has leases.
-    pub fn raise(order: &Order) -> Result<Option<Self>> {
-        let Some(deadline) = deadline(&order.pod.leases) else { return Ok(None) };
+    pub fn start(task: &ShimTask) -> Result<Option<Self>> {
+        let Some(deadline) = deadline(&task.pod.leases) else { return Ok(None) };
         check(deadline)?;
-        let mut fence = Self { timer: std::ptr::null_mut(), deadline, looked: 0 };
+        let mut fence = Self { timer: std::ptr::null_mut(), deadline, last_poll: 0 };
         // SAFETY: zeros are a valid sigevent, and both pointers live through the call.
         let made = unsafe {
             let mut event: libc::sigevent = std::mem::zeroed();
             (event.sigev_notify, event.sigev_signo) = (libc::SIGEV_SIGNAL, libc::SIGKILL);
             libc::timer_create(libc::CLOCK_BOOTTIME, &raw mut event, &raw mut fence.timer)
         };
-        if made < 0 || !fence.set() {
+        if made < 0 || !fence.arm() {
             return Err(Error::errno("start the timer of the lease"));
         }
         Ok(Some(fence))
     }
 
     /// Follows renewals. Just before the deadline it kills the pod's cgroup, which also covers an init that has lost its tie.
-    pub fn follow(&mut self, order: &Order) {
+    pub fn refresh(&mut self, task: &ShimTask) {
         let now = base::env::boot_millis();
-        if Duration::from_millis(now - self.looked) < LOOK / 2 {
+        if Duration::from_millis(now - self.last_poll) < POLL_INTERVAL / 2 {
             return;
         }
-        (self.looked, self.deadline) = (now, self.deadline.max(deadline(&order.pod.leases).unwrap_or(0)));
-        if !self.set() || Duration::from_millis(self.deadline.saturating_sub(now)) < LOOK * 2 {
-            let _ = Shape::detect().and_then(|shape| shape.kill(&format!("{}/{}", order.cgroup_parent, order.pod.id)));
+        (self.last_poll, self.deadline) = (now, self.deadline.max(deadline(&task.pod.leases).unwrap_or(0)));
+        if !self.arm() || Duration::from_millis(self.deadline.saturating_sub(now)) < POLL_INTERVAL * 2 {
+            let _ = CgroupLayout::detect().and_then(|layout| layout.kill(&format!("{}/{}", task.cgroup_parent, task.pod.id)));
             let _ = nix::sys::signal::raise(nix::sys::signal::Signal::SIGKILL);
         }
     }
 
-    fn set(&self) -> bool {
+    fn arm(&self) -> bool {
         let at = |millis| *nix::sys::time::TimeSpec::from(Duration::from_millis(millis)).as_ref();
         let when = libc::itimerspec { it_interval: at(0), it_value: at(self.deadline) };
         // SAFETY: the timer exists, and the value lives through the call.

@@ -5,51 +5,51 @@
 
 use crate::{
     Error, Result,
-    cgroup::{self, Shape},
+    cgroup::{self, CgroupLayout},
     process, sys,
 };
 use std::{fs, os::fd::AsFd as _, path::PathBuf, time::Duration};
 
 /// Shortest pause between looks at what is left, and how many of it the longest is.
-const PAUSE: Duration = Duration::from_millis(2);
-const MOST_PAUSES: u32 = 25;
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+const MAX_BACKOFF: u32 = 25;
 /// What hears that nobody wants it any more has so many looks to end in its own way: a second.
-const FAREWELL_LOOKS: u32 = 32;
+const HANGUP_POLLS: u32 = 32;
 /// Then so many to die: ten seconds. What is held still, or waits for a disk, dies later.
-const KILL_LOOKS: u32 = 210;
+const KILL_POLLS: u32 = 210;
 /// Looks at a cgroup that the kernel has not let go of yet.
-const REMOVE_LOOKS: u32 = 100;
+const MAX_REMOVE_ATTEMPTS: u32 = 100;
 /// Rounds of looking for what a command has started while it was moved.
-const TAKE_ROUNDS: u32 = 50;
+const MAX_ADOPT_ROUNDS: u32 = 50;
 
 /// A command's cgroup.
-pub struct Group {
-    shape: Shape,
+pub struct ExecCgroup {
+    layout: CgroupLayout,
     /// The container's.
-    above: String,
+    parent: String,
     own: String,
 }
 
-impl Group {
+impl ExecCgroup {
     /// Makes one for a command in the container with this cgroup.
-    pub fn make(container: &str) -> Result<Self> {
-        let shape = Shape::detect()?;
+    pub fn create(container: &str) -> Result<Self> {
+        let layout = CgroupLayout::detect()?;
         // What a system container sees of its cgroup, and may change.
         let inner = format!("{container}/inner");
-        let above = if shape.follower(&inner).is_dir() { inner } else { container.to_owned() };
-        let own = format!("{above}/exec-{:08x}", u32::from_be_bytes(base::env::random_bytes()));
-        let directory = shape.follower(&own);
+        let parent = if layout.tracking_dir(&inner).is_dir() { inner } else { container.to_owned() };
+        let own = format!("{parent}/exec-{:08x}", u32::from_be_bytes(base::env::random_bytes()));
+        let directory = layout.tracking_dir(&own);
         fs::create_dir(&directory).map_err(|e| Error::io("make the command's cgroup", &directory, e))?;
-        Ok(Self { shape, above, own })
+        Ok(Self { layout, parent, own })
     }
 
     /// What a process writes 0 into to be in the container's cgroups and in this one.
-    pub fn entrances(&self) -> Result<Vec<fs::File>> {
-        self.shape.entrances(&self.above, &self.own)
+    pub fn open_join_files(&self) -> Result<Vec<fs::File>> {
+        self.layout.open_join_files(&self.parent, &self.own)
     }
 
     fn directory(&self) -> PathBuf {
-        self.shape.follower(&self.own)
+        self.layout.tracking_dir(&self.own)
     }
 
     fn processes(&self) -> Vec<i32> {
@@ -57,12 +57,12 @@ impl Group {
     }
 
     /// Whether nothing is left within so many looks, which become rarer.
-    fn is_empty_within(&self, looks: u32, mut meanwhile: impl FnMut()) -> bool {
-        (0..looks).any(|look| {
+    fn is_empty_within(&self, polls: u32, mut meanwhile: impl FnMut()) -> bool {
+        (0..polls).any(|look| {
             let empty = self.processes().is_empty();
             if !empty {
                 meanwhile();
-                std::thread::sleep(PAUSE * (look + 1).min(MOST_PAUSES));
+                std::thread::sleep(POLL_INTERVAL * (look + 1).min(MAX_BACKOFF));
             }
             empty
         })
@@ -70,13 +70,15 @@ impl Group {
 
     /// Takes in a process that runs already, with what it has started meanwhile: its family, and who has this in its environment, as those
     /// have that have left it.
-    pub fn take(&self, first: i32, mark: &str) {
+    pub fn adopt(&self, first: i32, mark: &str) {
         let entrance = self.directory().join("cgroup.procs");
-        for _ in 0..TAKE_ROUNDS {
+        for _ in 0..MAX_ADOPT_ROUNDS {
             let here = self.processes();
-            let strangers = cgroup::processes_in(&self.shape.follower(&self.above)).into_iter().filter(|pid| !here.contains(pid));
-            let marked = strangers.filter(|pid| process::has_variable(*pid, mark));
-            let outside: Vec<i32> = marked.chain(process::family(first).into_iter().filter(|pid| !here.contains(pid))).collect();
+            let others =
+                cgroup::processes_in(&self.layout.tracking_dir(&self.parent)).into_iter().filter(|pid| !here.contains(pid));
+            let marked = others.filter(|pid| process::has_variable(*pid, mark));
+            let outside: Vec<i32> =
+                marked.chain(process::process_tree(first).into_iter().filter(|pid| !here.contains(pid))).collect();
             if outside.is_empty() {
                 return;
             }
@@ -92,27 +94,27 @@ impl Group {
     }
 
     /// Ends all that is in it. What can hear a hang-up, as of a terminal that is closed, may tidy up first.
-    pub fn end(&self, gently: bool) {
+    pub fn terminate(&self, gently: bool) {
         if gently {
             self.signal(libc::SIGHUP);
-            if self.is_empty_within(FAREWELL_LOOKS, || {}) {
+            if self.is_empty_within(HANGUP_POLLS, || {}) {
                 return;
             }
         }
-        self.is_empty_within(KILL_LOOKS, || self.signal(libc::SIGKILL));
+        self.is_empty_within(KILL_POLLS, || self.signal(libc::SIGKILL));
     }
 
     /// Removes it. What the command has left running, as a service that it was to start, is the container's from now on. A cgroup that
     /// cannot be removed goes with the container's.
-    pub fn dissolve(self) {
-        let (directory, above) = (self.directory(), self.shape.follower(&self.above).join("cgroup.procs"));
-        for look in 1..=REMOVE_LOOKS {
+    pub fn remove(self) {
+        let (directory, above) = (self.directory(), self.layout.tracking_dir(&self.parent).join("cgroup.procs"));
+        for attempt in 1..=MAX_REMOVE_ATTEMPTS {
             match fs::remove_dir(&directory) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {}
                 _ => return,
             }
             self.processes().iter().for_each(|pid| drop(fs::write(&above, pid.to_string())));
-            std::thread::sleep(PAUSE * look.min(MOST_PAUSES));
+            std::thread::sleep(POLL_INTERVAL * attempt.min(MAX_BACKOFF));
         }
     }
 }

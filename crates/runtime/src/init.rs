@@ -10,12 +10,12 @@ const NAME: &std::ffi::CStr = c"init";
 /// Bytes of the kernel's masks of signals, which have all 64.
 const MASK_BYTES: usize = 8;
 /// Fields of `/proc/self/stat` (proc_pid_stat(5)) behind the name of the program: where arguments and environment lie.
-const ARGUMENTS: usize = 45;
+const ARG_START_FIELD: usize = 45;
 
 /// Returns in a new child, which is to become the program. The caller stays behind as its init.
-pub fn stay_behind() -> Result<()> {
+pub fn fork_init() -> Result<()> {
     let (none, all) = (0_u64, !0_u64);
-    mask(&all);
+    set_signal_mask(&all);
     // Before the program is there, which could look at once. It gets its own name, and memory that can be looked into, when it begins.
     // SAFETY: plain numbers, and a constant.
     unsafe {
@@ -25,7 +25,7 @@ pub fn stay_behind() -> Result<()> {
     // SAFETY: there is one thread.
     match unsafe { libc::fork() } {
         -1 => {
-            mask(&none);
+            set_signal_mask(&none);
             Err(Error::errno("start the program below its init"))
         }
         0 => {
@@ -36,18 +36,18 @@ pub fn stay_behind() -> Result<()> {
                 let group = libc::getpid();
                 libc::ioctl(0, libc::TIOCSPGRP, &raw const group);
             }
-            mask(&none);
+            set_signal_mask(&none);
             Ok(())
         }
         program => {
-            hide();
+            scrub_process();
             // SAFETY: ends without running anything of the shim's.
-            unsafe { libc::_exit(look_after(program)) }
+            unsafe { libc::_exit(supervise(program)) }
         }
     }
 }
 
-fn mask(signals: &u64) {
+fn set_signal_mask(signals: &u64) {
     // SAFETY: the mask lives through the call. By a raw call, since the C library hides two signals of its own.
     unsafe {
         libc::syscall(
@@ -61,7 +61,7 @@ fn mask(signals: &u64) {
 }
 
 /// Until the program has ended: its exit code.
-fn look_after(program: i32) -> i32 {
+fn supervise(program: i32) -> i32 {
     loop {
         let all = !0_u64;
         // SAFETY: the mask lives through the call, and nothing else is asked for.
@@ -101,14 +101,14 @@ fn reap(program: i32) -> Option<i32> {
 }
 
 /// Lets go of every file but the three streams, and of what it was called.
-fn hide() {
+fn scrub_process() {
     // SAFETY: plain numbers. Where processes are the server's, orphans come here only when that is asked for.
     unsafe {
         libc::syscall(libc::SYS_close_range, 3, u32::MAX, 0);
         libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1);
     }
     let about = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let fields = about.rsplit(')').next().unwrap_or_default().split_whitespace().skip(ARGUMENTS);
+    let fields = about.rsplit(')').next().unwrap_or_default().split_whitespace().skip(ARG_START_FIELD);
     let places: Vec<usize> = fields.take(4).filter_map(|field| field.parse().ok()).collect();
     if let [arguments, arguments_end, environment, environment_end] = places[..]
         && 0 < arguments

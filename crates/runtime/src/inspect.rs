@@ -2,18 +2,18 @@
 
 use crate::{
     Error, Options, Result,
-    cgroup::Shape,
+    cgroup::CgroupLayout,
     contact, idmap,
     paths::PodPaths,
     record::read_json,
-    rootfs::{self, Root},
-    shim::control::{Answer, Opened, Request},
+    rootfs::{self, Rootfs},
+    shim::control::{ConsoleInfo, Request, Response},
 };
 use api::{InstanceId, Name, report::InstanceStats};
 use driver::{
     image::{IdRange, Upper},
     meter::{Meter, Reading},
-    runtime::{Console, ContainerRun, Inspect, PodRun, Used},
+    runtime::{Console, ContainerRun, Inspect, PodRun, PodUsage},
 };
 use std::{
     os::fd::{AsFd as _, OwnedFd},
@@ -23,17 +23,17 @@ use std::{
 /// [`Inspect`] for pods of both kinds.
 pub struct Inspector {
     options: Options,
-    shape: Shape,
+    layout: CgroupLayout,
 }
 
 impl Inspector {
     /// Looks where these options say.
     pub fn new(options: Options) -> Result<Self> {
-        Ok(Self { options, shape: Shape::detect()? })
+        Ok(Self { options, layout: CgroupLayout::detect()? })
     }
 
     fn find(&self, id: InstanceId, container: Option<&Name>) -> Result<ContainerRun> {
-        let pod: PodRun = read_json(&PodPaths::new(&self.options, id).pod())?
+        let pod: PodRun = read_json(&PodPaths::new(&self.options, id).pod_file())?
             .ok_or_else(|| Error::text(format!("instance {id} is not on this server")))?;
         let wanted = |c: &ContainerRun| container.is_none_or(|name| c.name == *name);
         pod.containers.into_iter().find(wanted).ok_or_else(|| Error::text(format!("instance {id} has no container of that name")))
@@ -42,12 +42,12 @@ impl Inspector {
     /// A pod that was never started has no record of what was asked for.
     fn upper(&self, id: InstanceId, container: Option<&Name>) -> Result<Option<Upper>> {
         let paths = PodPaths::new(&self.options, id);
-        if !paths.pod().exists() {
+        if !paths.pod_file().exists() {
             return Ok(None);
         }
         let container = self.find(id, container)?;
         let path = paths.container(&container.name).upper();
-        let ids = container.user_namespace.then_some(IdRange { first: idmap::FIRST, count: idmap::COUNT });
+        let ids = container.user_namespace.then_some(IdRange { first: idmap::FIRST_HOST_ID, count: idmap::COUNT });
         Ok(path.is_dir().then_some(Upper { path, ids }))
     }
 
@@ -55,42 +55,44 @@ impl Inspector {
         let paths = PodPaths::new(&self.options, id);
         let _mounts = paths.lock_mounts()?;
         let container = self.find(id, container)?;
-        let asked = contact::connect(&paths.run).and_then(|connection| contact::ask(connection, &Request::Status));
-        if let Ok((_, Answer::Running(running))) = asked {
+        let asked = contact::connect(&paths.run).and_then(|connection| contact::send_request(connection, &Request::Status));
+        if let Ok((_, Response::Running(running))) = asked {
             let pid = running.containers.iter().find(|c| c.name == container.name).and_then(|c| c.pid);
-            let pid = pid.ok_or_else(|| Error::Later(format!("container {} is just ending", container.name)))?;
+            let pid = pid.ok_or_else(|| Error::Retryable(format!("container {} is just ending", container.name)))?;
             return Ok(PathBuf::from(format!("/proc/{pid}/root")));
         }
         let view = paths.container(&container.name).view();
         if !rootfs::mounts_below(&view).contains(&view) {
-            mount_aside(&container, &paths)?;
+            mount_stopped_root(&container, &paths)?;
         }
         Ok(view)
     }
 
     fn console(&self, id: InstanceId, container: Option<&Name>, whole: bool) -> Result<Console> {
         let shim = contact::connect(&PodPaths::new(&self.options, id).run)?;
-        match contact::ask(shim, &Request::Console { container: container.cloned(), whole })? {
-            (stream, Answer::Opened(Opened { terminal, input, logged })) => Ok(Console { stream, terminal, input, logged }),
-            (_, Answer::Refused(why)) => Err(Error::text(why)),
+        match contact::send_request(shim, &Request::Console { container: container.cloned(), whole })? {
+            (stream, Response::Opened(ConsoleInfo { terminal, input, logged })) => {
+                Ok(Console { stream, terminal, input, logged })
+            }
+            (_, Response::Refused(why)) => Err(Error::text(why)),
             (_, other) => Err(Error::text(format!("the process that looks after the pod answered {other:?}"))),
         }
     }
 }
 
-fn away(id: InstanceId) -> driver::DriverError {
+fn not_running(id: InstanceId) -> driver::DriverError {
     driver::DriverError::retryable(format!("instance {id} does not run on this server"))
 }
 
 /// Mounts a stopped container's root, on a thread of its own because that takes a working directory of its own.
-fn mount_aside(container: &ContainerRun, paths: &PodPaths) -> Result<()> {
+fn mount_stopped_root(container: &ContainerRun, paths: &PodPaths) -> Result<()> {
     std::thread::scope(|scope| {
         let mounted = scope.spawn(|| {
             nix::sched::unshare(nix::sched::CloneFlags::CLONE_FS).map_err(|e| Error::call("leave the working directory", e))?;
-            let space = container.user_namespace.then(idmap::namespace).transpose()?;
+            let space = container.user_namespace.then(idmap::create_namespace).transpose()?;
             let paths = paths.container(&container.name);
-            let shifted = space.as_ref().map(OwnedFd::as_fd);
-            Root { layers: &container.layers, paths: &paths, shifted }.mount(&paths.view())
+            let userns = space.as_ref().map(OwnedFd::as_fd);
+            Rootfs { layers: &container.layers, paths: &paths, userns }.mount(&paths.view())
         });
         mounted.join().unwrap_or_else(|_| Err(Error::text("the mounting thread panicked")))
     })
@@ -98,28 +100,28 @@ fn mount_aside(container: &ContainerRun, paths: &PodPaths) -> Result<()> {
 
 impl Meter for Inspector {
     fn reading(&self, id: InstanceId, container: &Name) -> driver::Result<Reading> {
-        self.shape.reading(&format!("{}/{id}/{container}", self.options.cgroup_parent)).ok_or_else(|| away(id))
+        self.layout.metrics(&format!("{}/{id}/{container}", self.options.cgroup_parent)).ok_or_else(|| not_running(id))
     }
 }
 
 impl Inspect for Inspector {
     fn stats(&self, id: InstanceId) -> driver::Result<InstanceStats> {
         let path = format!("{}/{id}", self.options.cgroup_parent);
-        let there = self.shape.hierarchy("pids").is_some_and(|root| root.join(&path).is_dir());
+        let there = self.layout.hierarchy("pids").is_some_and(|root| root.join(&path).is_dir());
         if !there {
-            return Err(away(id));
+            return Err(not_running(id));
         }
-        Ok(self.shape.stats(&path))
+        Ok(self.layout.stats(&path))
     }
 
-    fn used(&self, id: InstanceId) -> driver::Result<Used> {
-        let used = self.shape.used(&format!("{}/{id}", self.options.cgroup_parent));
+    fn usage(&self, id: InstanceId) -> driver::Result<PodUsage> {
+        let used = self.layout.usage(&format!("{}/{id}", self.options.cgroup_parent));
         // Of a cgroup that is gone all figures are 0, and of one with a program none is.
-        if used == Used::default() { Err(away(id)) } else { Ok(used) }
+        if used == PodUsage::default() { Err(not_running(id)) } else { Ok(used) }
     }
 
-    fn starved(&self, id: InstanceId) -> driver::Result<u64> {
-        Ok(self.shape.starved(&format!("{}/{id}", self.options.cgroup_parent)))
+    fn oom_kills(&self, id: InstanceId) -> driver::Result<u64> {
+        Ok(self.layout.pod_oom_kills(&format!("{}/{id}", self.options.cgroup_parent)))
     }
 
     fn log_directory(&self, id: InstanceId) -> PathBuf {
@@ -138,7 +140,7 @@ impl Inspect for Inspector {
         Ok(self.upper(id, container)?)
     }
 
-    fn first_owner(&self, id: InstanceId, container: Option<&Name>) -> driver::Result<u32> {
-        Ok(if self.find(id, container)?.user_namespace { idmap::FIRST } else { 0 })
+    fn root_host_id(&self, id: InstanceId, container: Option<&Name>) -> driver::Result<u32> {
+        Ok(if self.find(id, container)?.user_namespace { idmap::FIRST_HOST_ID } else { 0 })
     }
 }

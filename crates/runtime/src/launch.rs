@@ -2,7 +2,7 @@
 //!
 //! Runs inside the container, with its user and capabilities, for the first program and for every `exec`.
 
-use crate::{Error, Result, bounds::Bounds, error::Refusal, init, sys, user::User};
+use crate::{Error, Result, bounds::Confinement, error::StartFailure, init, sys, user::User};
 use libcontainer::workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError};
 use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use oci_spec::runtime::Spec;
@@ -25,7 +25,7 @@ pub struct Program {
     /// Columns and rows of the terminal.
     pub size: (u16, u16),
     /// What it is held to.
-    pub bounds: Bounds,
+    pub confinement: Confinement,
     /// Whom it runs as, if the caller is still root.
     pub user: Option<User>,
     /// The caller stays behind as its init.
@@ -39,7 +39,7 @@ pub const TERMINAL_SIZE: (u16, u16) = (80, 24);
 
 impl Program {
     /// Becomes the program. Returns only if that failed.
-    pub fn launch(&self) -> Refusal {
+    pub fn launch(&self) -> StartFailure {
         self.prepare().map_or_else(Into::into, |()| self.execute())
     }
 
@@ -47,31 +47,31 @@ impl Program {
         sys::reset_signals();
         // SAFETY: plain number.
         unsafe { libc::umask(0o022) };
-        let first = self.user.is_some() && self.bounds.filter_first();
+        let first = self.user.is_some() && self.confinement.needs_early_filter();
         if first {
-            self.bounds.filter()?;
+            self.confinement.install_filter()?;
         }
         if let Some(user) = &self.user {
-            self.bounds.become_user(user)?;
+            self.confinement.become_user(user)?;
         }
         if let Some(socket) = self.terminal {
             let (columns, rows) = self.size;
             open_terminal(socket, columns, rows)?;
         }
         if !first {
-            self.bounds.filter()?;
+            self.confinement.install_filter()?;
         }
-        self.deadline.map_or(Ok(()), crate::fence::tie)?;
-        if self.init { init::stay_behind() } else { Ok(()) }
+        self.deadline.map_or(Ok(()), crate::fence::tie_to_shim)?;
+        if self.init { init::fork_init() } else { Ok(()) }
     }
 
     /// Tries the program itself, or each directory of the container's `PATH` in turn, as a shell would.
-    fn execute(&self) -> Refusal {
+    fn execute(&self) -> StartFailure {
         let Some(name) = self.argv.first().filter(|n| !n.is_empty()) else {
-            return Refusal::of_program(127, "there is no program to run: the image names none and none was given");
+            return StartFailure::permanent(127, "there is no program to run: the image names none and none was given");
         };
         let (Ok(argv), Ok(env)) = (c_strings(&self.argv), c_strings(&self.env)) else {
-            return Refusal::of_program(126, format!("an argument or variable of {name:?} contains a zero byte"));
+            return StartFailure::permanent(126, format!("an argument or variable of {name:?} contains a zero byte"));
         };
         let mut denied = None;
         for path in self.candidates(name) {
@@ -84,12 +84,12 @@ impl Program {
             }
         }
         match denied {
-            Some(error) => Refusal::of_program(126, format!("program {name:?} cannot be executed: {error}")),
-            None if name.contains('/') => Refusal::of_program(
+            Some(error) => StartFailure::permanent(126, format!("program {name:?} cannot be executed: {error}")),
+            None if name.contains('/') => StartFailure::permanent(
                 127,
                 format!("program {name:?} does not exist in the container, or the interpreter it asks for does not"),
             ),
-            None => Refusal::of_program(127, format!("program {name:?} is not in the container's PATH")),
+            None => StartFailure::permanent(127, format!("program {name:?} is not in the container's PATH")),
         }
     }
 
@@ -159,17 +159,17 @@ pub struct FirstProgram {
     /// What to become.
     pub program: Program,
     /// Closed by the kernel when that works, else told why it does not.
-    pub verdict: RawFd,
+    pub failure_pipe: RawFd,
 }
 
 impl Executor for FirstProgram {
     fn exec(&self, _: &Spec) -> Result<(), ExecutorError> {
-        let refusal = self.program.launch();
-        let text = serde_json::to_vec(&refusal).unwrap_or_default();
+        let failure = self.program.launch();
+        let text = serde_json::to_vec(&failure).unwrap_or_default();
         // SAFETY: the bytes live through the call; then the process ends without running anything else.
         unsafe {
-            libc::write(self.verdict, text.as_ptr().cast(), text.len());
-            libc::_exit(refusal.code)
+            libc::write(self.failure_pipe, text.as_ptr().cast(), text.len());
+            libc::_exit(failure.code)
         }
     }
 

@@ -73,5 +73,5 @@ pub struct Options {
 
 /// Removes the cgroup all pods lie in, once they are removed: the last thing before the server is as it was.
 pub fn remove_cgroup_parent(parent: &str) -> Result<()> {
-    cgroup::Shape::detect()?.remove(parent)
+    cgroup::CgroupLayout::detect()?.remove(parent)
 }

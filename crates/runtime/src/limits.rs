@@ -1,6 +1,6 @@
 //! Limits as the kernel wants them written, for both kinds of cgroups: in what files, in what order. Pure, but for [`begin`] and [`apply`].
 
-use crate::{Error, Result, cgroup::Shape};
+use crate::{Error, Result, cgroup::CgroupLayout};
 use api::spec::{DEFAULT_PIDS, Limits, Swap};
 
 /// Length of a period of the processor quota, in microseconds: what the kernel begins with.
@@ -10,26 +10,26 @@ const CPU_QUOTA_MIN: u64 = 1_000;
 /// Weight of who says nothing (v1).
 const CPU_SHARES: u32 = 1024;
 /// The file of cores, on both kinds.
-const CORES: &str = "cpuset.cpus";
+const CPUS_FILE: &str = "cpuset.cpus";
 /// The same of memory nodes.
-const NODES: &str = "cpuset.mems";
+const MEMS_FILE: &str = "cpuset.mems";
 /// The file of swap space, which v2 has only where the server can swap.
-const SWAP: &str = "memory.swap.max";
+const SWAP_FILE: &str = "memory.swap.max";
 
 /// One file of a cgroup: its controller, its name, what to write.
 pub type Setting = (&'static str, &'static str, String);
 
 /// Every limit as files, those that are absent as no limit; but for cores, which only the cgroup above knows all of.
-pub fn settings(shape: &Shape, limits: &Limits) -> Vec<Setting> {
+pub fn settings(layout: &CgroupLayout, limits: &Limits) -> Vec<Setting> {
     let quota = limits.cpu.map(|cpu| (u64::from(cpu.0) * CPU_PERIOD / 1000).max(CPU_QUOTA_MIN));
     let mut all = vec![("pids", "pids.max", limits.pids.unwrap_or(DEFAULT_PIDS).to_string())];
-    match shape {
-        Shape::V1 { swap, .. } => {
+    match layout {
+        CgroupLayout::V1 { swap, .. } => {
             let or_none = |number: Option<u64>| number.map_or_else(|| "-1".to_owned(), |number| number.to_string());
             let memory = limits.memory.map(|memory| memory.0);
             all.push(("memory", "memory.limit_in_bytes", or_none(memory)));
             if *swap {
-                all.push(("memory", "memory.memsw.limit_in_bytes", or_none(total(limits))));
+                all.push(("memory", "memory.memsw.limit_in_bytes", or_none(memory_plus_swap(limits))));
             }
             all.push(("memory", "memory.soft_limit_in_bytes", or_none(limits.memory_reservation.map(|memory| memory.0))));
             all.push(("cpu", "cpu.cfs_quota_us", or_none(quota)));
@@ -37,26 +37,26 @@ pub fn settings(shape: &Shape, limits: &Limits) -> Vec<Setting> {
             all.extend(limits.swappiness.map(|swappiness| ("memory", "memory.swappiness", swappiness.to_string())));
             all.extend(limits.waits_for_memory.then(|| ("memory", "memory.oom_control", "1".to_owned())));
         }
-        Shape::V2 { .. } => {
+        CgroupLayout::V2 { .. } => {
             let or_none = |number: Option<u64>| number.map_or_else(|| "max".to_owned(), |number| number.to_string());
             let memory = limits.memory.map(|memory| memory.0);
-            let beyond = total(limits).map(|total| total.saturating_sub(memory.unwrap_or_default()));
+            let beyond = memory_plus_swap(limits).map(|total| total.saturating_sub(memory.unwrap_or_default()));
             let beyond = if limits.swappiness == Some(0) { Some(0) } else { beyond };
             all.push(("memory", "memory.max", or_none(memory)));
-            all.push(("memory", SWAP, or_none(beyond)));
+            all.push(("memory", SWAP_FILE, or_none(beyond)));
             all.push(("memory", "memory.low", limits.memory_reservation.unwrap_or_default().0.to_string()));
             all.push(("cpu", "cpu.max", format!("{} {CPU_PERIOD}", or_none(quota))));
             all.push(("cpu", "cpu.weight", weight(limits.cpu_shares.unwrap_or(CPU_SHARES)).to_string()));
         }
     }
-    all.extend(limits.cpuset.iter().map(|cores| ("cpuset", CORES, cores.clone())));
-    all.extend(limits.memory_nodes.iter().map(|nodes| ("cpuset", NODES, nodes.clone())));
+    all.extend(limits.cpuset.iter().map(|cores| ("cpuset", CPUS_FILE, cores.clone())));
+    all.extend(limits.memory_nodes.iter().map(|nodes| ("cpuset", MEMS_FILE, nodes.clone())));
     all
 }
 
 /// Refuses what cgroups of this kind do not know. Of v2, that a container never swaps is all that can be said of how readily it does.
-pub fn check(shape: &Shape, limits: &Limits) -> Result<()> {
-    let v2 = matches!(shape, Shape::V2 { .. });
+pub fn check(layout: &CgroupLayout, limits: &Limits) -> Result<()> {
+    let v2 = matches!(layout, CgroupLayout::V2 { .. });
     if v2 && limits.waits_for_memory {
         return Err(Error::text(
             "this server's kernel ends whoever needs more memory than they may use (cgroups v2): leave out --oom-kill-disable",
@@ -71,7 +71,7 @@ pub fn check(shape: &Shape, limits: &Limits) -> Result<()> {
 }
 
 /// Most memory and swap space together. Who has a memory limit does not swap unless that is asked for.
-fn total(limits: &Limits) -> Option<u64> {
+fn memory_plus_swap(limits: &Limits) -> Option<u64> {
     match limits.swap {
         Some(Swap::Total(total)) => Some(total.0),
         Some(Swap::Unlimited) => None,
@@ -89,22 +89,22 @@ fn weight(shares: u32) -> u32 {
 }
 
 /// What has to be written for a new cgroup, which has no limits yet.
-pub fn first(shape: &Shape, limits: &Limits) -> Vec<Setting> {
-    let none = settings(shape, &Limits::default());
-    settings(shape, limits).into_iter().filter(|setting| setting.0 == "pids" || !none.contains(setting)).collect()
+pub fn initial_settings(layout: &CgroupLayout, limits: &Limits) -> Vec<Setting> {
+    let none = settings(layout, &Limits::default());
+    settings(layout, limits).into_iter().filter(|setting| setting.0 == "pids" || !none.contains(setting)).collect()
 }
 
 /// Holds a new cgroup to its limits. A controller that is not there cannot.
-pub fn begin(shape: &Shape, path: &str, limits: &Limits) -> Result<()> {
-    check(shape, limits)?;
-    for setting in first(shape, limits) {
+pub fn apply_initial(layout: &CgroupLayout, path: &str, limits: &Limits) -> Result<()> {
+    check(layout, limits)?;
+    for setting in initial_settings(layout, limits) {
         let (controller, file, value) = &setting;
-        if shape.hierarchy(controller).is_none() {
+        if layout.hierarchy(controller).is_none() {
             return Err(Error::text(format!("this server's kernel has no cgroups of {controller}, which {file} needs")));
         }
-        match write(shape, path, &setting) {
-            Err((_, cause)) if *file == CORES => return Err(Error::text(no_cores(value, &cause))),
-            Err((_, cause)) if *file == NODES => {
+        match write(layout, path, &setting) {
+            Err((_, cause)) if *file == CPUS_FILE => return Err(Error::text(missing_cores_message(value, &cause))),
+            Err((_, cause)) if *file == MEMS_FILE => {
                 return Err(Error::text(format!("this server does not have the memory nodes {value}: {cause}")));
             }
             other => {
@@ -115,21 +115,21 @@ pub fn begin(shape: &Shape, path: &str, limits: &Limits) -> Result<()> {
     Ok(())
 }
 
-fn no_cores(cores: &str, cause: &std::io::Error) -> String {
+fn missing_cores_message(cores: &str, cause: &std::io::Error) -> String {
     format!("this server does not have the cores {cores}, or not for containers: {cause}")
 }
 
 /// Writes them to a cgroup that is there. On v1 memory may not exceed memory and swap together even for a moment: what is
 /// refused in one order is taken in the other.
-pub fn apply(shape: &Shape, path: &str, limits: &Limits) -> Result<()> {
-    let mut all = settings(shape, limits);
+pub fn apply(layout: &CgroupLayout, path: &str, limits: &Limits) -> Result<()> {
+    let mut all = settings(layout, limits);
     if limits.cpuset.is_none() {
-        all.extend(every_core(shape, path).map(|cores| ("cpuset", CORES, cores)));
+        all.extend(parent_cores(layout, path).map(|cores| ("cpuset", CPUS_FILE, cores)));
     }
     let mut refused = None;
     for _ in 0..2 {
         refused = None;
-        all.retain(|setting| match write(shape, path, setting) {
+        all.retain(|setting| match write(layout, path, setting) {
             Ok(()) => false,
             Err(error) => {
                 refused = Some(error);
@@ -141,27 +141,31 @@ pub fn apply(shape: &Shape, path: &str, limits: &Limits) -> Result<()> {
     match (refused, limits.memory) {
         (None, _) => Ok(()),
         (Some((file, cause)), Some(memory)) if file.starts_with("memory") && cause.raw_os_error() == Some(libc::EBUSY) => {
-            Err(Error::Later(format!("memory cannot be limited to {memory}: more than that is in use")))
+            Err(Error::Retryable(format!("memory cannot be limited to {memory}: more than that is in use")))
         }
-        (Some((CORES, cause)), _) => Err(Error::Later(no_cores(limits.cpuset.as_deref().unwrap_or("above it"), &cause))),
-        (Some((file, cause)), _) => Err(Error::Later(format!("the kernel does not take the limit in {file}: {cause}"))),
+        (Some((CPUS_FILE, cause)), _) => {
+            Err(Error::Retryable(missing_cores_message(limits.cpuset.as_deref().unwrap_or("above it"), &cause)))
+        }
+        (Some((file, cause)), _) => Err(Error::Retryable(format!("the kernel does not take the limit in {file}: {cause}"))),
     }
 }
 
 /// The cores that the cgroup above has. On v2 nothing written means the same.
-fn every_core(shape: &Shape, path: &str) -> Option<String> {
-    let own = shape.hierarchy("cpuset")?.join(path);
-    match shape {
-        Shape::V1 { .. } => std::fs::read_to_string(own.parent()?.join(CORES)).ok().map(|cores| cores.trim().to_owned()),
-        Shape::V2 { .. } => own.join(CORES).exists().then(|| "\n".to_owned()),
+fn parent_cores(layout: &CgroupLayout, path: &str) -> Option<String> {
+    let own = layout.hierarchy("cpuset")?.join(path);
+    match layout {
+        CgroupLayout::V1 { .. } => {
+            std::fs::read_to_string(own.parent()?.join(CPUS_FILE)).ok().map(|cores| cores.trim().to_owned())
+        }
+        CgroupLayout::V2 { .. } => own.join(CPUS_FILE).exists().then(|| "\n".to_owned()),
     }
 }
 
-fn write(shape: &Shape, path: &str, (controller, file, value): &Setting) -> Result<(), (&'static str, std::io::Error)> {
+fn write(layout: &CgroupLayout, path: &str, (controller, file, value): &Setting) -> Result<(), (&'static str, std::io::Error)> {
     // A controller that is not there limits nothing, and was said to be missing when the container was made.
-    let Some(root) = shape.hierarchy(controller) else { return Ok(()) };
+    let Some(root) = layout.hierarchy(controller) else { return Ok(()) };
     let own = root.join(path).join(file);
-    if matches!(*file, CORES | NODES) && matches!(shape, Shape::V1 { .. }) {
+    if matches!(*file, CPUS_FILE | MEMS_FILE) && matches!(layout, CgroupLayout::V1 { .. }) {
         // What a whole system sees as its own is below. On v1 it has the cores and nodes it was made with, and none that are not above.
         let inner = root.join(path).join("inner").join(file);
         if inner.exists() {
@@ -170,7 +174,7 @@ fn write(shape: &Shape, path: &str, (controller, file, value): &Setting) -> Resu
         }
     }
     match std::fs::write(own, value) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound && *file == SWAP => Ok(()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound && *file == SWAP_FILE => Ok(()),
         other => other.map_err(|error| (*file, error)),
     }
 }
@@ -184,20 +188,27 @@ mod tests {
         all.into_iter().map(|(_, file, value)| format!("{file} {value}")).collect()
     }
 
-    fn shapes() -> (Shape, Shape) {
-        (Shape::V1 { mounts: Vec::new(), unified: None, swap: true }, Shape::V2 { mount: "/sys/fs/cgroup".into() })
+    fn layouts() -> (CgroupLayout, CgroupLayout) {
+        (CgroupLayout::V1 { mounts: Vec::new(), unified: None, swap: true }, CgroupLayout::V2 { mount: "/sys/fs/cgroup".into() })
     }
 
     #[test]
-    fn what_is_said_is_written_for_a_new_cgroup_on_both_kinds() {
-        let (v1, v2) = shapes();
+    fn requested_limits_are_written_for_a_new_cgroup() {
+        let (v1, v2) = layouts();
         let some = Limits { memory: Some(Bytes(1 << 20)), cpu: Some(Cpu(500)), pids: Some(7), ..Limits::default() };
         let v1_some =
             ["pids.max 7", "memory.limit_in_bytes 1048576", "memory.memsw.limit_in_bytes 1048576", "cpu.cfs_quota_us 50000"];
-        assert_eq!(lines(first(&v1, &some)), v1_some);
-        assert_eq!(lines(first(&v2, &some)), ["pids.max 7", "memory.max 1048576", "memory.swap.max 0", "cpu.max 50000 100000"]);
-        for shape in [&v1, &v2] {
-            assert_eq!(lines(first(shape, &Limits::default())), ["pids.max 4096"], "nothing is written that nobody asked for");
+        assert_eq!(lines(initial_settings(&v1, &some)), v1_some);
+        assert_eq!(
+            lines(initial_settings(&v2, &some)),
+            ["pids.max 7", "memory.max 1048576", "memory.swap.max 0", "cpu.max 50000 100000"]
+        );
+        for layout in [&v1, &v2] {
+            assert_eq!(
+                lines(initial_settings(layout, &Limits::default())),
+                ["pids.max 4096"],
+                "nothing is written that nobody asked for"
+            );
         }
         let fine = Limits {
             memory_reservation: Some(Bytes(1 << 19)),
@@ -206,7 +217,7 @@ mod tests {
             cpuset: Some("0-1".to_owned()),
             ..some
         };
-        let (more_v1, more_v2) = (lines(first(&v1, &fine)), lines(first(&v2, &fine)));
+        let (more_v1, more_v2) = (lines(initial_settings(&v1, &fine)), lines(initial_settings(&v2, &fine)));
         for line in
             ["memory.memsw.limit_in_bytes 3145728", "memory.soft_limit_in_bytes 524288", "cpu.shares 512", "cpuset.cpus 0-1"]
         {
@@ -216,28 +227,28 @@ mod tests {
             assert!(more_v2.contains(&line.to_owned()), "{line}: {more_v2:?}");
         }
         let unlimited = Limits { swap: Some(Swap::Unlimited), ..fine };
-        assert!(!lines(first(&v2, &unlimited)).iter().any(|line| line.starts_with("memory.swap")));
+        assert!(!lines(initial_settings(&v2, &unlimited)).iter().any(|line| line.starts_with("memory.swap")));
         assert!(lines(settings(&v1, &unlimited)).contains(&"memory.memsw.limit_in_bytes -1".to_owned()));
     }
 
     #[test]
-    fn what_only_one_kind_knows_is_written_there_and_refused_on_the_other() {
-        let (v1, v2) = shapes();
+    fn v1_only_limits_are_rejected_on_v2() {
+        let (v1, v2) = layouts();
         let some = |text: &str| serde_json::from_str::<Limits>(text).unwrap();
         let (calm, never) = (some(r#"{"swappiness": 60, "waits_for_memory": true}"#), some(r#"{"swappiness": 0}"#));
-        assert_eq!(lines(first(&v1, &calm)), ["pids.max 4096", "memory.swappiness 60", "memory.oom_control 1"]);
-        assert_eq!(lines(first(&v2, &never)), ["pids.max 4096", "memory.swap.max 0"]);
+        assert_eq!(lines(initial_settings(&v1, &calm)), ["pids.max 4096", "memory.swappiness 60", "memory.oom_control 1"]);
+        assert_eq!(lines(initial_settings(&v2, &never)), ["pids.max 4096", "memory.swap.max 0"]);
         for (limits, flag) in [(some(r#"{"swappiness": 60}"#), "--memory-swap"), (calm, "--oom-kill-disable")] {
             assert!(check(&v1, &limits).is_ok());
             assert!(check(&v2, &limits).unwrap_err().to_string().contains(flag));
         }
         assert!(check(&v2, &never).is_ok());
-        assert!(lines(first(&v2, &some(r#"{"memory_nodes": "0"}"#))).contains(&"cpuset.mems 0".to_owned()));
+        assert!(lines(initial_settings(&v2, &some(r#"{"memory_nodes": "0"}"#))).contains(&"cpuset.mems 0".to_owned()));
     }
 
     #[test]
-    fn what_is_absent_is_taken_back_from_one_that_runs() {
-        let (v1, v2) = shapes();
+    fn absent_limits_are_reset_on_update() {
+        let (v1, v2) = layouts();
         let none = Limits::default();
         for line in ["memory.limit_in_bytes -1", "memory.soft_limit_in_bytes -1", "cpu.cfs_quota_us -1", "cpu.shares 1024"] {
             assert!(lines(settings(&v1, &none)).contains(&line.to_owned()), "{line}");
@@ -249,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_weights_with_the_same_ends_and_the_same_middle() {
+    fn shares_map_to_weights_at_minimum_default_and_maximum() {
         assert_eq!([1, 2, 512, 1024, 2048, 262_144, 300_000].map(weight), [1, 1, 59, 100, 174, 10_000, 10_000]);
     }
 }

@@ -34,7 +34,7 @@ impl Lxc {
 
 impl Runtime for Lxc {
     fn info(&self) -> RuntimeInfo {
-        let missing = ["lxc-start", "lxc-attach"].into_iter().find(|name| tool(name).is_none());
+        let missing = ["lxc-start", "lxc-attach"].into_iter().find(|name| find_tool(name).is_none());
         RuntimeInfo {
             name: "lxc".to_owned(),
             kind: ContainerKind::System,
@@ -85,26 +85,26 @@ impl Adjust for Lxc {
     }
 
     fn own_files(&self, id: InstanceId, container: &Name) -> Vec<(&'static str, PathBuf)> {
-        self.engine.own_files(id, container)
+        self.engine.persistent_files(id, container)
     }
 
-    fn limit(&self, id: InstanceId, limits: &[(Name, Limits)]) -> driver::Result<()> {
-        Ok(self.engine.limit(id, limits)?)
+    fn set_limits(&self, id: InstanceId, limits: &[(Name, Limits)]) -> driver::Result<()> {
+        Ok(self.engine.update_limits(id, limits)?)
     }
 
-    fn proceed(&self, id: InstanceId, healthy: &Name) -> driver::Result<PodStatus> {
-        Ok(self.engine.proceed(id, healthy)?)
+    fn mark_healthy(&self, id: InstanceId, healthy: &Name) -> driver::Result<PodStatus> {
+        Ok(self.engine.mark_healthy(id, healthy)?)
     }
 }
 
 /// LXC's directory of containers. It keeps nothing there of ours, but root inside must be able to enter it.
-const DIRECTORY: &str = "/run";
+const LXC_PATH: &str = "/run";
 
 /// A program of LXC, where the distribution puts them.
-fn tool(name: &str) -> Option<PathBuf> {
+fn find_tool(name: &str) -> Option<PathBuf> {
     ["/usr/bin", "/usr/local/bin"].iter().map(|directory| Path::new(directory).join(name)).find(|path| path.exists())
 }
 
-fn required(name: &str) -> Result<PathBuf> {
-    tool(name).ok_or_else(|| Error::text(format!("{name} is not installed: install Debian's package lxc")))
+fn require_tool(name: &str) -> Result<PathBuf> {
+    find_tool(name).ok_or_else(|| Error::text(format!("{name} is not installed: install Debian's package lxc")))
 }

@@ -1,6 +1,6 @@
 //! Places in a container's root that have to be there before it runs, whatever its image has: for data, and to mount things on.
 
-use crate::{Error, Result, rootfs::make_directory, sys, user::User};
+use crate::{Error, Result, rootfs::create_dir_in_root, sys, user::User};
 use api::volume::anonymous::Slot;
 use driver::runtime::{ContainerRun, MountRun};
 use nix::{
@@ -17,17 +17,17 @@ use std::{
 /// Directories that the image declares to hold data: made where they are missing, for whoever the program runs as. Those that would be
 /// read-only with the root are to be mounted on themselves, which keeps them writable. What is in them belongs to the container's
 /// own layer: it goes with the container, and into images that are made of it. `first` is who root inside is outside.
-pub fn data_directories(root: BorrowedFd<'_>, container: &ContainerRun, first: u32, user: &User) -> Result<Vec<MountRun>> {
+pub fn create_data_dirs(root: BorrowedFd<'_>, container: &ContainerRun, first: u32, user: &User) -> Result<Vec<MountRun>> {
     let mut own = Vec::new();
     for declared in &container.volumes {
         let path = Path::new("/").join(base::root::relative(declared));
-        if path.parent().is_none() || OF_THE_KERNEL.iter().any(|above| path.starts_with(above)) {
+        if path.parent().is_none() || KERNEL_DIRS.iter().any(|above| path.starts_with(above)) {
             continue;
         }
         let above =
             container.mounts.iter().filter(|mount| path.starts_with(&mount.target)).max_by_key(|mount| mount.target.len());
         let Some(mount) = above else {
-            let made = data_directory(root, &path, first, user)?;
+            let made = create_data_dir(root, &path, first, user)?;
             if let Some(made) = made.filter(|_| container.read_only) {
                 // Where it really is: a link of the image leads to places inside only.
                 let place = format!("/proc/self/fd/{}", made.as_raw_fd());
@@ -37,7 +37,7 @@ pub fn data_directories(root: BorrowedFd<'_>, container: &ContainerRun, first: u
             continue;
         };
         if path == Path::new(&mount.target) && sys::open_in_root(root, &path, OFlag::O_PATH).is_err() {
-            own_anonymous_volume(&mount.source, user)?;
+            chown_anonymous_volume(&mount.source, user)?;
         }
         if let Ok(inside) = path.strip_prefix(&mount.target)
             && !inside.as_os_str().is_empty()
@@ -45,7 +45,7 @@ pub fn data_directories(root: BorrowedFd<'_>, container: &ContainerRun, first: u
             && mount.subpath.is_none()
             && mount.source.is_dir()
         {
-            data_directory(sys::open_directory(&mount.source)?.as_fd(), inside, first, user)?;
+            create_data_dir(sys::open_directory(&mount.source)?.as_fd(), inside, first, user)?;
         }
     }
     Ok(own)
@@ -53,8 +53,8 @@ pub fn data_directories(root: BorrowedFd<'_>, container: &ContainerRun, first: u
 
 /// Gives an empty anonymous volume of a job's instance to the program's user, as a directory in the writable layer would be.
 /// A user namespace shifts the owners of a volume by its mount, so the ids on disk are those inside the container.
-fn own_anonymous_volume(source: &Path, user: &User) -> Result<()> {
-    let is_anonymous = source.file_name().and_then(|name| name.to_str()).and_then(Slot::of_volume).is_some();
+fn chown_anonymous_volume(source: &Path, user: &User) -> Result<()> {
+    let is_anonymous = source.file_name().and_then(|name| name.to_str()).and_then(Slot::from_volume_name).is_some();
     if is_anonymous && fs::read_dir(source).is_ok_and(|mut entries| entries.next().is_none()) {
         std::os::unix::fs::chown(source, Some(user.uid), Some(user.gid))
             .map_err(|e| Error::io("change the owner of", source, e))?;
@@ -63,10 +63,10 @@ fn own_anonymous_volume(source: &Path, user: &User) -> Result<()> {
 }
 
 /// What is the kernel's: an image can have no data there.
-const OF_THE_KERNEL: [&str; 3] = ["/proc", "/sys", "/dev"];
+const KERNEL_DIRS: [&str; 3] = ["/proc", "/sys", "/dev"];
 
 /// None when something else is there.
-fn data_directory(root: BorrowedFd<'_>, path: &Path, first: u32, user: &User) -> Result<Option<OwnedFd>> {
+fn create_data_dir(root: BorrowedFd<'_>, path: &Path, first: u32, user: &User) -> Result<Option<OwnedFd>> {
     let open = || sys::open_in_root(root, path, OFlag::O_PATH | OFlag::O_DIRECTORY);
     if let Ok(there) = open() {
         return Ok(Some(there));
@@ -74,7 +74,7 @@ fn data_directory(root: BorrowedFd<'_>, path: &Path, first: u32, user: &User) ->
     if sys::open_in_root(root, path, OFlag::O_PATH | OFlag::O_NOFOLLOW).is_ok() {
         return Ok(None);
     }
-    make_directory(root, path, first)?;
+    create_dir_in_root(root, path, first)?;
     let made = open()?;
     let (uid, gid) = (Uid::from_raw(first.saturating_add(user.uid)), Gid::from_raw(first.saturating_add(user.gid)));
     fchownat(&made, "", Some(uid), Some(gid), AtFlags::AT_EMPTY_PATH).map_err(|e| Error::io("change the owner of", path, e))?;
@@ -83,8 +83,8 @@ fn data_directory(root: BorrowedFd<'_>, path: &Path, first: u32, user: &User) ->
 
 /// Refuses an image in which places cannot be made that every container has, or that this one was asked to have: where a link leads to
 /// nothing, or something else is where the kernel's own directories belong.
-pub fn reachable(root: BorrowedFd<'_>, container: &ContainerRun) -> Result<()> {
-    for place in OF_THE_KERNEL.iter().map(Path::new) {
+pub fn check_required_paths(root: BorrowedFd<'_>, container: &ContainerRun) -> Result<()> {
+    for place in KERNEL_DIRS.iter().map(Path::new) {
         let is_there = |flags| sys::open_in_root(root, place, OFlag::O_PATH | OFlag::O_NOFOLLOW | flags).is_ok();
         if is_there(OFlag::empty()) && !is_there(OFlag::O_DIRECTORY) {
             return Err(Error::text(format!("{} is no directory in the image, and every container needs it", place.display())));
@@ -92,9 +92,9 @@ pub fn reachable(root: BorrowedFd<'_>, container: &ContainerRun) -> Result<()> {
     }
     let memory = container.tuning.tmpfs.keys().map(Path::new);
     for path in
-        memory.chain([container.workdir.as_str(), "/etc"].map(Path::new)).filter(|path| !is_within(&container.mounts, path))
+        memory.chain([container.workdir.as_str(), "/etc"].map(Path::new)).filter(|path| !is_inside_mount(&container.mounts, path))
     {
-        if let Some(link) = lost_link(root, path) {
+        if let Some(link) = find_dangling_link(root, path) {
             let (link, path) = (link.display(), path.display());
             return Err(Error::text(format!(
                 "{path} cannot be made in the container: {link} is a link that leads to nothing there"
@@ -106,11 +106,11 @@ pub fn reachable(root: BorrowedFd<'_>, container: &ContainerRun) -> Result<()> {
 
 /// Has mounts follow links of the image that lead to nothing, to where their places are then made: `/etc/localtime` in images without time
 /// zones. A mount in another one is left to the kernel.
-pub fn follow(root: BorrowedFd<'_>, mounts: &mut [MountRun]) -> Result<()> {
+pub fn resolve_dangling_targets(root: BorrowedFd<'_>, mounts: &mut [MountRun]) -> Result<()> {
     let led = |mount: &MountRun| {
         let target = Path::new(&mount.target);
-        let is_lost = !is_within(mounts, target) && lost_link(root, target).is_some();
-        is_lost.then(|| followed(root, target)).transpose()
+        let is_lost = !is_inside_mount(mounts, target) && find_dangling_link(root, target).is_some();
+        is_lost.then(|| resolve_path(root, target)).transpose()
     };
     let places: Vec<Option<PathBuf>> = mounts.iter().map(led).collect::<Result<_>>()?;
     for (mount, place) in mounts.iter_mut().zip(places) {
@@ -122,12 +122,12 @@ pub fn follow(root: BorrowedFd<'_>, mounts: &mut [MountRun]) -> Result<()> {
 }
 
 /// Does a place lie in what is mounted somewhere above it? Then the root does not say what is there.
-fn is_within(mounts: &[MountRun], path: &Path) -> bool {
+fn is_inside_mount(mounts: &[MountRun], path: &Path) -> bool {
     mounts.iter().any(|mount| path != Path::new(&mount.target) && path.starts_with(&mount.target))
 }
 
 /// Where a path leads in a root, whether it is there or not.
-fn followed(root: BorrowedFd<'_>, path: &Path) -> Result<PathBuf> {
+fn resolve_path(root: BorrowedFd<'_>, path: &Path) -> Result<PathBuf> {
     /// As many as the kernel follows (path_resolution(7)).
     const LINKS_MAX: usize = 40;
     let (mut at, mut links) = (PathBuf::from("/"), 0);
@@ -159,7 +159,7 @@ fn followed(root: BorrowedFd<'_>, path: &Path) -> Result<PathBuf> {
 }
 
 /// The link on the way to a path that ends the way.
-fn lost_link(root: BorrowedFd<'_>, path: &Path) -> Option<PathBuf> {
+fn find_dangling_link(root: BorrowedFd<'_>, path: &Path) -> Option<PathBuf> {
     let mut at = PathBuf::from("/");
     for part in &base::root::relative(path) {
         at.push(part);
@@ -174,11 +174,14 @@ fn lost_link(root: BorrowedFd<'_>, path: &Path) -> Option<PathBuf> {
 
 /// Refuses what the kernel does not do, a directory on a file or a file on a directory: as when a file of the server is gone, and a
 /// directory has been made in its place since. What lies in another mount is not seen here, and left to the kernel.
-pub fn fit(root: BorrowedFd<'_>, mounts: &[MountRun]) -> Result<()> {
+pub fn check_mount_types(root: BorrowedFd<'_>, mounts: &[MountRun]) -> Result<()> {
     for mount in mounts {
         let target = Path::new(&mount.target);
         let is_there = |flags| sys::open_in_root(root, target, OFlag::O_PATH | flags).is_ok();
-        if is_within(mounts, target) || OF_THE_KERNEL.iter().any(|above| target.starts_with(above)) || !is_there(OFlag::empty()) {
+        if is_inside_mount(mounts, target)
+            || KERNEL_DIRS.iter().any(|above| target.starts_with(above))
+            || !is_there(OFlag::empty())
+        {
             continue;
         }
         let (from, to) = (mount.source.is_dir(), is_there(OFlag::O_DIRECTORY));
@@ -196,21 +199,21 @@ pub fn fit(root: BorrowedFd<'_>, mounts: &[MountRun]) -> Result<()> {
 }
 
 /// What `lxc-start` mounts on, which it cannot make itself where the root is read-only.
-pub fn mount_points(root: BorrowedFd<'_>, mounts: &[MountRun], owner: u32) -> Result<()> {
-    OF_THE_KERNEL.iter().try_for_each(|place| make_directory(root, Path::new(place), owner))?;
+pub fn create_mount_points(root: BorrowedFd<'_>, mounts: &[MountRun], owner: u32) -> Result<()> {
+    KERNEL_DIRS.iter().try_for_each(|place| create_dir_in_root(root, Path::new(place), owner))?;
     for mount in mounts {
         let target = Path::new(&mount.target);
-        if sys::open_in_root(root, target, OFlag::O_PATH).is_ok() || OF_THE_KERNEL.iter().any(|above| target.starts_with(above)) {
+        if sys::open_in_root(root, target, OFlag::O_PATH).is_ok() || KERNEL_DIRS.iter().any(|above| target.starts_with(above)) {
             continue;
         }
         match (target.parent(), target.file_name()) {
             (Some(parent), Some(name)) if !mount.source.is_dir() => {
-                make_directory(root, parent, owner)?;
+                create_dir_in_root(root, parent, owner)?;
                 let parent = sys::open_in_root(root, parent, OFlag::O_PATH | OFlag::O_DIRECTORY)?;
                 let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
                 openat(&parent, name, flags, Mode::from_bits_truncate(0o644)).map_err(|e| Error::io("create", target, e))?;
             }
-            _ => make_directory(root, target, owner)?,
+            _ => create_dir_in_root(root, target, owner)?,
         }
     }
     Ok(())
@@ -235,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn data_has_a_place_inside_the_root_whatever_the_image_has() {
+    fn data_directories_are_created_inside_the_root() {
         let top = tempfile::tempdir().unwrap();
         let (root, volume) = (top.path().join("root"), top.path().join("volume"));
         fs::create_dir_all(root.join("run")).unwrap();
@@ -246,7 +249,7 @@ mod tests {
         let declared = ["/link/data", "far/../away/from", "/file", "/", "/proc/x", "/srv", "/srv/below"];
         let own = nix::unistd::geteuid().as_raw();
         let directory = sys::open_directory(&root).unwrap();
-        let own = data_directories(directory.as_fd(), &container(&declared, mounts), 0, &user(own)).unwrap();
+        let own = create_data_dirs(directory.as_fd(), &container(&declared, mounts), 0, &user(own)).unwrap();
         let places: Vec<_> = own.iter().map(|mount| (mount.source.clone(), mount.target.as_str())).collect();
         // A link of the image does not lead to the server's own /run.
         assert_eq!(places, [(root.join("run/data"), "/link/data"), (root.join("away/from"), "/away/from")]);
@@ -254,12 +257,12 @@ mod tests {
     }
 
     #[test]
-    fn data_belongs_to_whoever_the_program_runs_as_unless_it_is_there() {
+    fn only_new_data_directories_belong_to_the_container_user() {
         assert!(nix::unistd::geteuid().is_root(), "this test changes the owners of files, so it needs root");
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("there")).unwrap();
         let directory = sys::open_directory(root.path()).unwrap();
-        data_directories(directory.as_fd(), &container(&["/there", "/a/b"], Vec::new()), 100_000, &user(7)).unwrap();
+        create_data_dirs(directory.as_fd(), &container(&["/there", "/a/b"], Vec::new()), 100_000, &user(7)).unwrap();
         let owner = |path: &str| fs::metadata(root.path().join(path)).unwrap().uid();
         assert_eq!((owner("there"), owner("a"), owner("a/b")), (0, 100_000, 100_007));
     }
@@ -284,28 +287,28 @@ mod tests {
             // What is in the other mount counts, not what it hides.
             (vec![mount(&folder, "/"), mount(&folder, "/file")], true),
         ] {
-            assert_eq!(fit(directory.as_fd(), &mounts).is_ok(), fits, "{mounts:?}");
+            assert_eq!(check_mount_types(directory.as_fd(), &mounts).is_ok(), fits, "{mounts:?}");
         }
     }
 
     #[test]
-    fn an_image_that_leaves_no_place_is_refused_in_a_sentence() {
+    fn an_image_that_blocks_required_paths_is_rejected() {
         let top = tempfile::tempdir().unwrap();
         symlink("/nowhere", top.path().join("lost")).unwrap();
         let directory = sys::open_directory(top.path()).unwrap();
-        let told = |workdir: &str| {
+        let check = |workdir: &str| {
             let container = ContainerRun { workdir: workdir.to_owned(), ..container(&[], Vec::new()) };
-            reachable(directory.as_fd(), &container).map_err(|error| error.to_string())
+            check_required_paths(directory.as_fd(), &container).map_err(|error| error.to_string())
         };
-        assert_eq!(told("/new"), Ok(()));
+        assert_eq!(check("/new"), Ok(()));
         let lost = "/lost/a cannot be made in the container: /lost is a link that leads to nothing there";
-        assert_eq!(told("/lost/a"), Err(lost.to_owned()));
+        assert_eq!(check("/lost/a"), Err(lost.to_owned()));
         fs::write(top.path().join("proc"), "").unwrap();
-        assert_eq!(told("/"), Err("/proc is no directory in the image, and every container needs it".to_owned()));
+        assert_eq!(check("/"), Err("/proc is no directory in the image, and every container needs it".to_owned()));
     }
 
     #[test]
-    fn mounts_follow_links_to_where_nothing_is_yet() {
+    fn mount_targets_follow_dangling_symlinks() {
         let top = tempfile::tempdir().unwrap();
         fs::create_dir_all(top.path().join("etc")).unwrap();
         let link = |to: &str, name: &str| symlink(to, top.path().join(name)).unwrap();
@@ -316,7 +319,9 @@ mod tests {
         let directory = sys::open_directory(top.path()).unwrap();
         let led = |target: &str| {
             let mut mounts = [MountRun { subpath: None, source: "/x".into(), target: target.to_owned(), read_only: true }];
-            follow(directory.as_fd(), &mut mounts).map(|()| mounts[0].target.clone()).map_err(|error| error.to_string())
+            resolve_dangling_targets(directory.as_fd(), &mut mounts)
+                .map(|()| mounts[0].target.clone())
+                .map_err(|error| error.to_string())
         };
         for (target, place) in [
             ("/etc/localtime", "/usr/share/zone"),
@@ -331,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_system_is_given_what_it_is_mounted_on() {
+    fn mount_points_are_created_for_a_system_container() {
         let root = tempfile::tempdir().unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
         let mount = |source: &Path, target: &str| MountRun {
@@ -343,7 +348,7 @@ mod tests {
         let mounts = [mount(root.path(), "/a/folder"), mount(file.path(), "/b/file"), mount(file.path(), "/dev/own")];
         let directory = sys::open_directory(root.path()).unwrap();
         for _ in 0..2 {
-            mount_points(directory.as_fd(), &mounts, nix::unistd::geteuid().as_raw()).unwrap();
+            create_mount_points(directory.as_fd(), &mounts, nix::unistd::geteuid().as_raw()).unwrap();
         }
         let is = |path: &str| root.path().join(path);
         assert!(["proc", "sys", "dev", "a/folder"].iter().all(|path| is(path).is_dir()));

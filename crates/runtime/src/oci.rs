@@ -27,7 +27,7 @@ impl Runtime for Oci {
             name: "oci".to_owned(),
             kind: ContainerKind::App,
             cgroups: self.engine.shape().name().to_owned(),
-            unavailable: unavailable(),
+            unavailable: unavailable_reason(),
         }
     }
 
@@ -59,7 +59,7 @@ impl Runtime for Oci {
     }
 
     fn exec(&self, id: InstanceId, request: &ExecRequest) -> driver::Result<ExecHandle> {
-        Ok(exec::in_app(&self.engine, id, request)?)
+        Ok(exec::run_in_app(&self.engine, id, request)?)
     }
 }
 
@@ -73,20 +73,20 @@ impl Adjust for Oci {
     }
 
     fn own_files(&self, id: InstanceId, container: &Name) -> Vec<(&'static str, std::path::PathBuf)> {
-        self.engine.own_files(id, container)
+        self.engine.persistent_files(id, container)
     }
 
-    fn limit(&self, id: InstanceId, limits: &[(Name, Limits)]) -> driver::Result<()> {
-        Ok(self.engine.limit(id, limits)?)
+    fn set_limits(&self, id: InstanceId, limits: &[(Name, Limits)]) -> driver::Result<()> {
+        Ok(self.engine.update_limits(id, limits)?)
     }
 
-    fn proceed(&self, id: InstanceId, healthy: &Name) -> driver::Result<PodStatus> {
-        Ok(self.engine.proceed(id, healthy)?)
+    fn mark_healthy(&self, id: InstanceId, healthy: &Name) -> driver::Result<PodStatus> {
+        Ok(self.engine.mark_healthy(id, healthy)?)
     }
 }
 
 /// Why containers cannot be run here, if so.
-fn unavailable() -> Option<String> {
+fn unavailable_reason() -> Option<String> {
     if !nix::unistd::geteuid().is_root() {
         return Some("containers are run by root only: start the agent as root".to_owned());
     }

@@ -55,17 +55,17 @@ impl PodPaths {
     }
 
     /// What the shim is told.
-    pub fn order(&self) -> PathBuf {
+    pub fn task_file(&self) -> PathBuf {
         self.run.join("shim.json")
     }
 
     /// What was asked for last.
-    pub fn pod(&self) -> PathBuf {
+    pub fn pod_file(&self) -> PathBuf {
         self.state.join("pod.json")
     }
 
     /// How the last run ended.
-    pub fn exit(&self) -> PathBuf {
+    pub fn exit_file(&self) -> PathBuf {
         self.state.join("exit.json")
     }
 
@@ -134,17 +134,17 @@ impl ContainerPaths {
     }
 
     /// The host name that a whole system was given last.
-    pub fn given_name(&self) -> PathBuf {
+    pub fn last_hostname(&self) -> PathBuf {
         self.state.join("given-name")
     }
 
     /// State of the library that makes containers.
-    pub fn library(&self) -> PathBuf {
+    pub fn libcontainer_state(&self) -> PathBuf {
         self.run.join("oci")
     }
 
     /// What the library writes to instead of the kernel's `cgroup.procs`.
-    pub fn stand_in(&self) -> PathBuf {
+    pub fn dummy_procs_file(&self) -> PathBuf {
         self.run.join("cgroup.procs")
     }
 
@@ -154,7 +154,7 @@ impl ContainerPaths {
     }
 
     /// Mount point of a `/sys` that shows the pod's network.
-    pub fn system(&self) -> PathBuf {
+    pub fn sysfs(&self) -> PathBuf {
         self.run.join("sys")
     }
 
@@ -171,18 +171,18 @@ impl ContainerPaths {
 }
 
 /// Makes a directory and those above it. Only root enters what is made.
-pub fn make_private(directory: &Path) -> Result<()> {
+pub fn create_private_dir(directory: &Path) -> Result<()> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
     made.map_err(|e| Error::io("create", directory, e))
 }
 
 /// Leaves what a library has written down in a directory to root only: it is what people gave.
-pub fn close(directory: &Path) -> Result<()> {
+pub fn restrict_to_root(directory: &Path) -> Result<()> {
     let own = |path: &Path, mode| set_permissions(path, Permissions::from_mode(mode)).map_err(|e| Error::io("close", path, e));
     own(directory, 0o700)?;
     for entry in std::fs::read_dir(directory).map_err(|e| Error::io("list", directory, e))?.flatten() {
         match entry.file_type() {
-            Ok(kind) if kind.is_dir() => close(&entry.path())?,
+            Ok(kind) if kind.is_dir() => restrict_to_root(&entry.path())?,
             Ok(kind) if !kind.is_symlink() => own(&entry.path(), 0o600)?,
             _ => {}
         }

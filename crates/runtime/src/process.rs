@@ -9,18 +9,18 @@ pub fn children(parent: i32) -> Vec<i32> {
     }
     let all = fs::read_dir("/proc").into_iter().flatten().flatten();
     let numbers = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    numbers.filter(|pid| field(*pid, "PPid:").as_deref() == Some(parent.to_string().as_str())).collect()
+    numbers.filter(|pid| status_field(*pid, "PPid:").as_deref() == Some(parent.to_string().as_str())).collect()
 }
 
 /// A line of `/proc/<pid>/status` (proc_pid_status(5)).
-pub fn field(pid: i32, name: &str) -> Option<String> {
+pub fn status_field(pid: i32, name: &str) -> Option<String> {
     let text = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     text.lines().find_map(|line| line.strip_prefix(name)).map(|rest| rest.trim().to_owned())
 }
 
 /// Children of a process that are in a numbering of their own: what it runs in a container.
-pub fn nested(parent: i32) -> Vec<i32> {
-    let inside = |child: &i32| field(*child, "NSpid:").is_some_and(|numbers| numbers.split_whitespace().count() > 1);
+pub fn nested_children(parent: i32) -> Vec<i32> {
+    let inside = |child: &i32| status_field(*child, "NSpid:").is_some_and(|numbers| numbers.split_whitespace().count() > 1);
     children(parent).into_iter().filter(inside).collect()
 }
 
@@ -31,7 +31,7 @@ pub fn has_variable(pid: i32, variable: &str) -> bool {
 }
 
 /// A process, its children, and theirs.
-pub fn family(first: i32) -> Vec<i32> {
+pub fn process_tree(first: i32) -> Vec<i32> {
     let mut all = vec![first];
     let mut next = 0;
     while let Some(parent) = all.get(next).copied() {
@@ -43,31 +43,33 @@ pub fn family(first: i32) -> Vec<i32> {
 
 /// Whether a signal would reach the process, which is the first of its numbering: it handles it, or holds it back for later, or waits for
 /// signals at this moment. While it waits, the kernel shows none as held back.
-pub fn is_open_to(main: i32, signal: i32) -> bool {
+pub fn accepts_signal(main: i32, signal: i32) -> bool {
     let waits = || {
         let call = fs::read_to_string(format!("/proc/{main}/syscall")).unwrap_or_default();
         call.split(' ').next() == Some(libc::SYS_rt_sigtimedwait.to_string().as_str())
     };
-    let shown = || ["SigCgt:", "SigBlk:"].into_iter().any(|name| field(main, name).is_some_and(|mask| has(&mask, signal)));
+    let shown = || {
+        ["SigCgt:", "SigBlk:"].into_iter().any(|name| status_field(main, name).is_some_and(|mask| mask_contains(&mask, signal)))
+    };
     // It may have stopped waiting between the two looks.
     shown() || waits() || shown()
 }
 
 /// Signals that do nothing, or only hold still, where a program says nothing of them (signal(7)).
-const HARMLESS: [i32; 8] =
+const NON_FATAL_SIGNALS: [i32; 8] =
     [libc::SIGCHLD, libc::SIGCONT, libc::SIGURG, libc::SIGWINCH, libc::SIGSTOP, libc::SIGTSTP, libc::SIGTTIN, libc::SIGTTOU];
 
 /// Whether a process lives on after this signal only because it is the first of a container: the kernel keeps from it what it does not
 /// handle (pid_namespaces(7)), and what would end any other program.
-pub fn is_spared(pid: i32, signal: i32) -> bool {
-    let numbers = field(pid, "NSpid:").unwrap_or_default();
+pub fn is_immune_as_init(pid: i32, signal: i32) -> bool {
+    let numbers = status_field(pid, "NSpid:").unwrap_or_default();
     let first = numbers.split_whitespace().count() > 1 && numbers.split_whitespace().last() == Some("1");
-    let ignored = || field(pid, "SigIgn:").is_some_and(|mask| has(&mask, signal));
-    first && signal != libc::SIGKILL && !HARMLESS.contains(&signal) && !ignored() && !is_open_to(pid, signal)
+    let ignored = || status_field(pid, "SigIgn:").is_some_and(|mask| mask_contains(&mask, signal));
+    first && signal != libc::SIGKILL && !NON_FATAL_SIGNALS.contains(&signal) && !ignored() && !accepts_signal(pid, signal)
 }
 
 /// Whether a mask of signals, as the kernel shows it, has this one.
-fn has(mask: &str, signal: i32) -> bool {
+fn mask_contains(mask: &str, signal: i32) -> bool {
     u64::from_str_radix(mask, 16).is_ok_and(|mask| mask >> (signal - 1) & 1 == 1)
 }
 
@@ -77,7 +79,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn who_waits_for_signals_is_open_to_them_though_none_is_shown_as_held_back() {
+    fn a_process_in_sigtimedwait_accepts_signals() {
         // SAFETY: the child makes system calls only, and ends with its parent's signal.
         let child = unsafe {
             match libc::fork() {
@@ -96,7 +98,7 @@ mod tests {
         while !waits() && begin.elapsed() < Duration::from_secs(20) {
             std::thread::sleep(Duration::from_millis(1));
         }
-        let (open, deaf) = (is_open_to(child, libc::SIGUSR2), is_open_to(i32::MAX, libc::SIGUSR2));
+        let (open, deaf) = (accepts_signal(child, libc::SIGUSR2), accepts_signal(i32::MAX, libc::SIGUSR2));
         // SAFETY: our own child.
         unsafe {
             libc::kill(child, libc::SIGUSR2);
@@ -106,9 +108,13 @@ mod tests {
     }
 
     #[test]
-    fn masks_are_read_as_the_kernel_writes_them_and_who_is_no_first_process_is_not_spared() {
-        assert!(has("0000000000004000", libc::SIGTERM) && !has("0000000000004000", libc::SIGINT) && !has("", 1));
-        assert!(!is_spared(i32::try_from(std::process::id()).unwrap(), libc::SIGTERM));
-        assert!(!is_spared(i32::MAX, libc::SIGTERM));
+    fn signal_masks_are_parsed_and_only_pid_1_is_immune() {
+        assert!(
+            mask_contains("0000000000004000", libc::SIGTERM)
+                && !mask_contains("0000000000004000", libc::SIGINT)
+                && !mask_contains("", 1)
+        );
+        assert!(!is_immune_as_init(i32::try_from(std::process::id()).unwrap(), libc::SIGTERM));
+        assert!(!is_immune_as_init(i32::MAX, libc::SIGTERM));
     }
 }

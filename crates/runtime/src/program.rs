@@ -38,7 +38,7 @@ impl Sealed {
 
     /// Ready for arguments.
     pub fn command(&self) -> Command {
-        let mut command = Command::new(self.mount.as_ref().map_or_else(|| self.name.clone(), by_number));
+        let mut command = Command::new(self.mount.as_ref().map_or_else(|| self.name.clone(), fd_path));
         command.arg0(&self.name);
         command
     }
@@ -47,7 +47,7 @@ impl Sealed {
 /// Program and first arguments of a shim.
 pub struct ShimProgram {
     name: PathBuf,
-    first: Vec<OsString>,
+    leading_args: Vec<OsString>,
     /// The file as it was when we began: another may take its name while we run. None where it cannot be sealed.
     file: Option<OwnedFd>,
 }
@@ -56,40 +56,40 @@ impl ShimProgram {
     /// From what is configured.
     pub fn new(configured: &[OsString]) -> Result<Self> {
         let (name, first) = configured.split_first().ok_or_else(|| Error::text("no program is configured as shim"))?;
-        let tried = hold(Path::new(name)).and_then(|file| seal(&by_number(&file)).map(|_| file));
+        let tried = open_path(Path::new(name)).and_then(|file| seal(&fd_path(&file)).map(|_| file));
         let file = tried.inspect_err(|error| tracing::warn!(%error, "the shim's program is not sealed")).ok();
-        Ok(Self { name: name.into(), first: first.to_vec(), file })
+        Ok(Self { name: name.into(), leading_args: first.to_vec(), file })
     }
 
     /// Starts a shim. `fill` adds its arguments and streams.
-    pub fn spawn(&self, fill: impl FnOnce(&mut Command)) -> Result<Begun> {
-        let mount = self.file.as_ref().map(|file| seal(&by_number(file))).transpose()?;
+    pub fn spawn(&self, fill: impl FnOnce(&mut Command)) -> Result<SpawnedShim> {
+        let mount = self.file.as_ref().map(|file| seal(&fd_path(file))).transpose()?;
         let program = Sealed { name: self.name.clone(), mount };
         let mut command = program.command();
-        command.args(&self.first);
+        command.args(&self.leading_args);
         if program.mount.is_some() {
             command.env(SEALED, "1");
         }
         fill(&mut command);
         let child = command.spawn().map_err(|e| Error::call("run the shim", e))?;
-        Ok(Begun { child, _program: program })
+        Ok(SpawnedShim { child, _program: program })
     }
 }
 
 /// A shim that has been started. To be kept until it has said something: its mount is its own to change as long as somebody holds it.
-pub struct Begun {
+pub struct SpawnedShim {
     /// The process.
     pub child: Child,
     _program: Sealed,
 }
 
 /// In a shim, before anything else: from now on nothing can be run from where it was run from.
-pub fn run_no_more() -> Result<()> {
+pub fn set_own_mount_noexec() -> Result<()> {
     if std::env::var_os(SEALED).is_none() {
         return Ok(());
     }
-    let own = hold(Path::new("/proc/self/exe"))?;
-    match sys::change_mount(own.as_fd(), &MountChange { set: libc::MOUNT_ATTR_NOEXEC, shifted_by: None }) {
+    let own = open_path(Path::new("/proc/self/exe"))?;
+    match sys::change_mount(own.as_fd(), &MountChange { set: libc::MOUNT_ATTR_NOEXEC, userns: None }) {
         // An agent that was killed in this very moment has let go of the mount. It stays read-only, and the pod is not to be lost.
         Err(Error::Call { cause, .. }) if cause.raw_os_error() == Some(libc::EINVAL) => Ok(()),
         other => other,
@@ -97,19 +97,19 @@ pub fn run_no_more() -> Result<()> {
 }
 
 /// Keeps hold of a file, to find it again without its name.
-fn hold(file: &Path) -> Result<OwnedFd> {
+fn open_path(file: &Path) -> Result<OwnedFd> {
     let flags = libc::O_PATH | libc::O_CLOEXEC;
     let held = OpenOptions::new().read(true).custom_flags(flags).open(file).map_err(|e| Error::io("open", file, e))?;
     Ok(held.into())
 }
 
-fn by_number(file: &OwnedFd) -> PathBuf {
+fn fd_path(file: &OwnedFd) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
 /// A read-only mount of one file, attached nowhere.
 fn seal(program: &Path) -> Result<OwnedFd> {
     let mount = sys::clone_mount(program, false)?;
-    sys::change_mount(mount.as_fd(), &MountChange { set: libc::MOUNT_ATTR_RDONLY, shifted_by: None })?;
+    sys::change_mount(mount.as_fd(), &MountChange { set: libc::MOUNT_ATTR_RDONLY, userns: None })?;
     Ok(mount)
 }

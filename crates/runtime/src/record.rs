@@ -1,8 +1,8 @@
 //! What agent and shim tell each other: the order to start, the state while it runs, the record of how it ended.
 
-use crate::{Error, Result, error::Refusal, paths::PodPaths};
+use crate::{Error, Result, error::StartFailure, paths::PodPaths};
 use api::{Name, Timestamp, spec::ContainerKind};
-use driver::runtime::{PodRun, Turn};
+use driver::runtime::{PodRun, StartState};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     fs,
@@ -16,7 +16,7 @@ const FILE_MAX: u64 = 16 << 20;
 
 /// All a shim needs to run a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Order {
+pub struct ShimTask {
     /// What to run.
     pub pod: PodRun,
     /// Where.
@@ -50,13 +50,13 @@ pub struct RunningContainer {
     pub exit_code: Option<i32>,
     /// Where it stands in the pod's order. Older shims do not say that.
     #[serde(default)]
-    pub turn: Option<Turn>,
+    pub turn: Option<StartState>,
 }
 
 impl Running {
     /// Whether some containers have not begun.
     pub fn is_waiting(&self) -> bool {
-        self.containers.iter().any(|container| matches!(container.turn, Some(Turn::After(_) | Turn::Next)))
+        self.containers.iter().any(|container| matches!(container.turn, Some(StartState::After(_) | StartState::Next)))
     }
 }
 
@@ -74,34 +74,34 @@ pub struct ExitRecord {
 }
 
 /// Bytes that are taken on the disk for the record when a run begins, so that it can be written when the disk is full.
-const EXIT_ROOM: usize = 4096;
+const EXIT_RESERVE_BYTES: usize = 4096;
 /// Longest message that surely fits.
-const EXIT_MESSAGE: usize = 600;
+const MAX_EXIT_MESSAGE_CHARS: usize = 600;
 
 impl ExitRecord {
     /// Takes the room. Where there is none, a program may run all the same.
-    pub fn keep_room(path: &Path) -> std::io::Result<()> {
-        create(&room_of(path))?.write_all(&[b' '; EXIT_ROOM])
+    pub fn reserve_space(path: &Path) -> std::io::Result<()> {
+        create(&reserve_path(path))?.write_all(&[b' '; EXIT_RESERVE_BYTES])
     }
 
     /// Writes the record, in the room that was taken if need be.
     pub fn write(&self, path: &Path) -> Result<()> {
-        let written = write_json(path, self).or_else(|error| self.write_in_room(path).map_err(|_| error));
-        let _ = fs::remove_file(room_of(path));
+        let written = write_json(path, self).or_else(|error| self.write_reserved(path).map_err(|_| error));
+        let _ = fs::remove_file(reserve_path(path));
         written
     }
 
     /// Blanks behind the value are no harm to who reads it.
-    fn write_in_room(&self, path: &Path) -> std::io::Result<()> {
-        let message = self.message.as_ref().map(|message| message.chars().take(EXIT_MESSAGE).collect());
+    fn write_reserved(&self, path: &Path) -> std::io::Result<()> {
+        let message = self.message.as_ref().map(|message| message.chars().take(MAX_EXIT_MESSAGE_CHARS).collect());
         let text = serde_json::to_vec(&Self { message, ..self.clone() })?;
-        let room = room_of(path);
+        let room = reserve_path(path);
         fs::File::options().write(true).open(&room)?.write_all(&text)?;
         fs::rename(room, path)
     }
 }
 
-fn room_of(path: &Path) -> PathBuf {
+fn reserve_path(path: &Path) -> PathBuf {
     path.with_extension("room")
 }
 
@@ -112,7 +112,7 @@ pub enum Started {
     /// All containers run.
     Running(Running),
     /// None runs; everything was taken back.
-    Failed(Refusal),
+    Failed(StartFailure),
 }
 
 /// Writes a value as JSON so that a reader sees the old file or the new one, never half.
@@ -158,10 +158,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_run_is_written_where_nothing_new_can_be() {
+    fn the_exit_record_is_written_on_a_full_disk() {
         let top = tempfile::tempdir().unwrap();
         let path = top.path().join("exit.json");
-        ExitRecord::keep_room(&path).unwrap();
+        ExitRecord::reserve_space(&path).unwrap();
         // A directory of the new file's name stands for a full disk.
         let new = path.with_extension(format!("new{}", std::process::id()));
         fs::create_dir(&new).unwrap();
@@ -170,7 +170,7 @@ mod tests {
         record.write(&path).unwrap();
         let found: ExitRecord = read_json(&path).unwrap().unwrap();
         assert_eq!((found.ended, found.exit_code), (record.ended, 3));
-        assert!(!room_of(&path).exists());
+        assert!(!reserve_path(&path).exists());
         record.write(&path).unwrap_err();
         fs::remove_dir(&new).unwrap();
         record.write(&path).unwrap();

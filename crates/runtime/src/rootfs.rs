@@ -2,7 +2,7 @@
 
 use crate::{
     Error, Result, idmap,
-    paths::{ContainerPaths, make_private},
+    paths::{ContainerPaths, create_private_dir},
     sys::{self, MountChange},
 };
 use nix::{
@@ -22,16 +22,16 @@ use std::{
 const LAYERS_MAX: usize = 500;
 
 /// What a root is made of.
-pub struct Root<'a> {
+pub struct Rootfs<'a> {
     /// Lowest first.
     pub layers: &'a [PathBuf],
     /// Where its directories lie.
     pub paths: &'a ContainerPaths,
     /// Owners are shifted by this user namespace.
-    pub shifted: Option<BorrowedFd<'a>>,
+    pub userns: Option<BorrowedFd<'a>>,
 }
 
-impl Root<'_> {
+impl Rootfs<'_> {
     /// Mounts it on `target`. Changes the working directory of the calling thread, so that options stay short however
     /// many layers there are.
     pub fn mount(&self, target: &Path) -> Result<()> {
@@ -50,7 +50,7 @@ impl Root<'_> {
         let short = self.paths.layers();
         let _ = fs::remove_dir_all(&short);
         for directory in [&short, &self.paths.work(), target] {
-            make_private(directory)?;
+            create_private_dir(directory)?;
         }
         let upper = self.paths.upper();
         if !upper.exists() {
@@ -58,13 +58,13 @@ impl Root<'_> {
             let made = fs::create_dir(&upper).and_then(|()| fs::set_permissions(&upper, fs::Permissions::from_mode(0o755)));
             made.map_err(|e| Error::io("create", &upper, e))?;
         }
-        self.own_writable_layer()?;
+        self.chown_writable_layer()?;
         let names: Vec<String> = (0..self.layers.len()).map(|n| n.to_string()).collect();
         for (name, layer) in names.iter().zip(self.layers) {
-            self.place(layer, &short.join(name))?;
+            self.link_layer(layer, &short.join(name))?;
         }
         let result = self.overlay(&names, target, flags);
-        if self.shifted.is_some() {
+        if self.userns.is_some() {
             // The overlay holds copies of its own.
             for name in &names {
                 let _ = umount2(&short.join(name), MntFlags::MNT_DETACH);
@@ -89,8 +89,8 @@ impl Root<'_> {
     }
 
     /// In a user namespace, root inside owns the top directory.
-    fn own_writable_layer(&self) -> Result<()> {
-        let owner = if self.shifted.is_some() { idmap::FIRST } else { 0 };
+    fn chown_writable_layer(&self) -> Result<()> {
+        let owner = if self.userns.is_some() { idmap::FIRST_HOST_ID } else { 0 };
         for directory in [self.paths.upper(), self.paths.work()] {
             chown(&directory, Some(owner), Some(owner)).map_err(|e| Error::io("change the owner of", &directory, e))?;
         }
@@ -98,35 +98,35 @@ impl Root<'_> {
     }
 
     /// A layer under a short name.
-    fn place(&self, layer: &Path, at: &Path) -> Result<()> {
-        match self.shifted {
+    fn link_layer(&self, layer: &Path, at: &Path) -> Result<()> {
+        match self.userns {
             None => symlink(layer, at).map_err(|e| Error::io("link", at, e)),
             Some(space) => {
                 fs::create_dir(at).map_err(|e| Error::io("create", at, e))?;
-                shift(layer, at, space)
+                mount_idmapped(layer, at, space)
             }
         }
     }
 }
 
 /// Mounts `source` on `target` with owners shifted.
-fn shift(source: &Path, target: &Path, space: BorrowedFd<'_>) -> Result<()> {
+fn mount_idmapped(source: &Path, target: &Path, userns: BorrowedFd<'_>) -> Result<()> {
     let mount = sys::clone_mount(source, false)?;
-    let change = MountChange { set: 0, shifted_by: Some(space) };
+    let change = MountChange { set: 0, userns: Some(userns) };
     sys::change_mount(mount.as_fd(), &change).map_err(|e| Error::text(format!("{}: {e}", source.display())))?;
     sys::attach_mount(mount.as_fd(), target)
 }
 
 /// A place that root inside a user namespace may reach, in our private mount namespace only: our own directories are closed
 /// to everybody but root outside, and the mounts of the container are made from inside.
-pub struct Stage {
+pub struct StagingArea {
     copies: Vec<(OwnedFd, bool)>,
 }
 
 /// Directories every distribution has (Filesystem Hierarchy Standard 3.0), none of which the making of a container needs.
-const STAGES: [&str; 4] = ["/mnt", "/media", "/opt", "/srv"];
+const STAGING_DIRS: [&str; 4] = ["/mnt", "/media", "/opt", "/srv"];
 
-impl Stage {
+impl StagingArea {
     /// Nothing on it yet.
     pub const fn new() -> Self {
         Self { copies: Vec::new() }
@@ -140,11 +140,11 @@ impl Stage {
 
     /// As [`Stage::copy`], with owners shifted where the file system can: root inside then owns what root owns outside. What is within the
     /// container's own root has that behind it: newer kernels would shift it twice.
-    pub fn copy_shifted(&mut self, source: &Path, root: &Path, space: BorrowedFd<'_>) -> Result<usize> {
+    pub fn copy_idmapped(&mut self, source: &Path, root: &Path, userns: BorrowedFd<'_>) -> Result<usize> {
         if source.starts_with(root) {
             return self.copy(source);
         }
-        let change = MountChange { set: 0, shifted_by: Some(space) };
+        let change = MountChange { set: 0, userns: Some(userns) };
         match sys::clone_mount(source, false) {
             Ok(mount) if sys::change_mount(mount.as_fd(), &change).is_ok() => {
                 self.copies.push((mount, source.is_dir()));
@@ -156,9 +156,9 @@ impl Stage {
 
     /// Puts everything up, in a place that hides nothing of `needed`. Gives the place of each by its number.
     pub fn set_up(self, needed: &Path) -> Result<Vec<PathBuf>> {
-        let free = STAGES.iter().map(Path::new).find(|stage| stage.is_dir() && !needed.starts_with(stage));
-        let base =
-            free.ok_or_else(|| Error::text(format!("a user namespace needs one of the directories {}", STAGES.join(", "))))?;
+        let free = STAGING_DIRS.iter().map(Path::new).find(|stage| stage.is_dir() && !needed.starts_with(stage));
+        let base = free
+            .ok_or_else(|| Error::text(format!("a user namespace needs one of the directories {}", STAGING_DIRS.join(", "))))?;
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         nix::mount::mount(Some("tmpfs"), base, Some("tmpfs"), flags, Some("mode=755,size=64k"))
             .map_err(|e| Error::io("mount on", base, e))?;
@@ -175,7 +175,7 @@ impl Stage {
 }
 
 /// Makes a directory and those above it below `root`, following links as the container would.
-pub fn make_directory(root: BorrowedFd<'_>, path: &Path, owner: u32) -> Result<()> {
+pub fn create_dir_in_root(root: BorrowedFd<'_>, path: &Path, owner: u32) -> Result<()> {
     let mut so_far = PathBuf::from("/");
     for part in path.components() {
         let Component::Normal(name) = part else { continue };
@@ -194,7 +194,7 @@ pub fn make_directory(root: BorrowedFd<'_>, path: &Path, owner: u32) -> Result<(
 }
 
 /// A mount namespace of our own, so that what we mount ends with the container's last process.
-pub fn private_mounts() -> Result<()> {
+pub fn unshare_mounts() -> Result<()> {
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).map_err(|e| Error::call("make a mount namespace", e))?;
     let flags = MsFlags::MS_REC | MsFlags::MS_SLAVE;
     nix::mount::mount(None::<&str>, "/", None::<&str>, flags, None::<&str>).map_err(|e| Error::call("make mounts private", e))
@@ -202,7 +202,7 @@ pub fn private_mounts() -> Result<()> {
 
 /// Lets go of the namespaces of all pods that are mounted beside this one's, in our mount namespace only: what makes a container reads
 /// its mounts many times, and copies them. That they cannot be let go of costs no more than that.
-pub fn let_go_of_namespaces(netns: &Path) {
+pub fn unmount_netns_dir(netns: &Path) {
     if let Some(directory) = netns.parent() {
         let _ = nix::mount::umount2(directory, nix::mount::MntFlags::MNT_DETACH);
     }
@@ -246,17 +246,17 @@ mod tests {
         symlink("/real", root.join("link")).unwrap();
         symlink("../../..", root.join("out")).unwrap();
         let directory = sys::open_directory(&root).unwrap();
-        make_directory(directory.as_fd(), Path::new("/link/a/b"), 0).unwrap();
+        create_dir_in_root(directory.as_fd(), Path::new("/link/a/b"), 0).unwrap();
         assert!(root.join("real/a/b").is_dir());
-        make_directory(directory.as_fd(), Path::new("/out/etc-x/y"), 0).unwrap();
+        create_dir_in_root(directory.as_fd(), Path::new("/out/etc-x/y"), 0).unwrap();
         assert!(root.join("etc-x/y").is_dir(), "a link out of the root ends at the root");
     }
 
     #[test]
-    fn a_file_in_the_way_is_said() {
+    fn a_file_in_place_of_the_directory_is_an_error() {
         let root = tempfile::tempdir().unwrap();
         fs::write(root.path().join("file"), "").unwrap();
         let directory = sys::open_directory(root.path()).unwrap();
-        assert!(make_directory(directory.as_fd(), Path::new("/file"), 0).is_err());
+        assert!(create_dir_in_root(directory.as_fd(), Path::new("/file"), 0).is_err());
     }
 }

@@ -7,7 +7,7 @@
 mod calls;
 
 use crate::{Error, Result};
-use calls::{Calls, HERE};
+use calls::{Calls, NATIVE};
 use std::{
     collections::BTreeMap,
     os::fd::{FromRawFd as _, OwnedFd},
@@ -17,9 +17,9 @@ use std::{
 const X32_BIT: u32 = 0x4000_0000;
 
 /// Offsets in `struct seccomp_data` (linux/seccomp.h).
-const NUMBER: u32 = 0;
-const MACHINE: u32 = 4;
-const ARGUMENTS: u32 = 16;
+const NR_OFFSET: u32 = 0;
+const ARCH_OFFSET: u32 = 4;
+const ARGS_OFFSET: u32 = 16;
 
 /// Operations of the classic filter language (linux/bpf_common.h).
 const LOAD: u16 = 0x20;
@@ -57,31 +57,31 @@ const fn unless(code: u16, operand: u32, then: u8) -> Instruction {
 }
 
 /// Low half of an argument. Values that matter here fit in it, and the kernel ignores the rest for these calls.
-const fn argument(index: u32) -> Instruction {
-    op(LOAD, ARGUMENTS + 8 * index)
+const fn load_argument(index: u32) -> Instruction {
+    op(LOAD, ARGS_OFFSET + 8 * index)
 }
 
 /// The whole filter, for this machine and who holds these capabilities. `nodes`: they may make files of devices.
-pub fn program(capabilities: u64, nodes: bool) -> Vec<Instruction> {
-    program_for(HERE, capabilities, nodes)
+pub fn compile(capabilities: u64, nodes: bool) -> Vec<Instruction> {
+    compile_for(NATIVE, capabilities, nodes)
 }
 
-fn program_for(calls: &Calls, capabilities: u64, nodes: bool) -> Vec<Instruction> {
-    let mut code = vec![op(LOAD, MACHINE), unless(EQUAL, calls.machine, 1), op(RETURN, UNKNOWN), op(LOAD, NUMBER)];
+fn compile_for(calls: &Calls, capabilities: u64, nodes: bool) -> Vec<Instruction> {
+    let mut code = vec![op(LOAD, ARCH_OFFSET), unless(EQUAL, calls.arch, 1), op(RETURN, UNKNOWN), op(LOAD, NR_OFFSET)];
     code.extend([when(AT_LEAST, X32_BIT, 1), op(RETURN, UNKNOWN)]);
-    let freed = calls.freed.iter().filter(|(capability, _)| capabilities >> capability & 1 == 1);
+    let freed = calls.by_capability.iter().filter(|(capability, _)| capabilities >> capability & 1 == 1);
     code.extend(freed.flat_map(|(_, calls)| *calls).flat_map(|call| [when(EQUAL, *call, 1), op(RETURN, ALLOW)]));
     // Not filterable by its arguments, which lie in memory: without it, programs use clone.
     code.extend([when(EQUAL, calls.clone3, 1), op(RETURN, UNKNOWN)]);
-    code.extend([when(EQUAL, calls.clone, 4), argument(0)]);
+    code.extend([when(EQUAL, calls.clone, 4), load_argument(0)]);
     code.extend([unless(ANY_BIT, NAMESPACES, 1), op(RETURN, ALLOW), op(RETURN, DENY)]);
-    code.extend(block(calls.personality, personality()));
-    code.extend(block(calls.socket, socket()));
+    code.extend(for_call(calls.personality, personality()));
+    code.extend(for_call(calls.socket, socket()));
     for (call, mode) in calls.nodes {
-        code.extend(block(*call, if nodes { vec![op(RETURN, ALLOW)] } else { plain_nodes_only(*mode) }));
+        code.extend(for_call(*call, if nodes { vec![op(RETURN, ALLOW)] } else { plain_nodes_only(*mode) }));
     }
     let of = |all: [&'static [u32]; 2], verdict| all.into_iter().flatten().map(move |call| (*call, verdict));
-    code.extend(search(&ranges(of(calls.allowed, ALLOW).chain(of(calls.refused, DENY)).collect())));
+    code.extend(search(&ranges(of(calls.allowed, ALLOW).chain(of(calls.denied, DENY)).collect())));
     code
 }
 
@@ -121,7 +121,7 @@ fn search(ranges: &[(u32, u32)]) -> Vec<Instruction> {
 /// `personality(2)`: only the values that change nothing of weight, as in docker's profile.
 fn personality() -> Vec<Instruction> {
     const VALUES: [u32; 5] = [0, 0x0008, 0x0002_0000, 0x0002_0008, 0xFFFF_FFFF];
-    let mut code = vec![argument(0)];
+    let mut code = vec![load_argument(0)];
     for value in VALUES {
         code.extend([when(EQUAL, value, 1), op(RETURN, ALLOW)]);
     }
@@ -131,7 +131,7 @@ fn personality() -> Vec<Instruction> {
 
 /// Sockets that no container has: `AF_VSOCK` leads to the hypervisor, past every network namespace; `AF_ALG` into the kernel's ciphers;
 /// the others into code that nobody has looked after for years.
-const FAMILIES: [i32; 9] = [
+const DENIED_FAMILIES: [i32; 9] = [
     libc::AF_VSOCK,
     libc::AF_ALG,
     libc::AF_DECnet,
@@ -148,8 +148,8 @@ const LAST_FAMILY: u32 = 45;
 
 /// `socket(2)`, but for those.
 fn socket() -> Vec<Instruction> {
-    let mut code = vec![argument(0)];
-    for family in FAMILIES {
+    let mut code = vec![load_argument(0)];
+    for family in DENIED_FAMILIES {
         code.extend([when(EQUAL, family.cast_unsigned(), 1), op(RETURN, DENY)]);
     }
     code.extend([when(AT_LEAST, LAST_FAMILY + 1, 1), op(RETURN, DENY), op(RETURN, ALLOW)]);
@@ -159,14 +159,14 @@ fn socket() -> Vec<Instruction> {
 /// The same for whole systems, as lines to be added to LXC's own profile (lxc.container.conf(5), "SECCOMP CONFIGURATION"), which says
 /// what is refused and lets everything else through. Programs of 32 bits, which systems may run and applications not, are not held by these
 /// lines: their `socketcall` keeps the family in memory, where no filter sees it.
-pub fn lines_for_systems() -> String {
-    let refused = FAMILIES.map(|family| format!("socket errno {} [0,{family},SCMP_CMP_EQ]\n", libc::EPERM));
+pub fn lxc_profile_lines() -> String {
+    let refused = DENIED_FAMILIES.map(|family| format!("socket errno {} [0,{family},SCMP_CMP_EQ]\n", libc::EPERM));
     format!("\n[all]\n{}", refused.concat())
 }
 
 /// `mknod`: files, pipes and sockets, but no devices.
 fn plain_nodes_only(mode_argument: u32) -> Vec<Instruction> {
-    let mut code = vec![argument(mode_argument), op(AND, libc::S_IFMT)];
+    let mut code = vec![load_argument(mode_argument), op(AND, libc::S_IFMT)];
     for kind in [0, libc::S_IFREG, libc::S_IFIFO, libc::S_IFSOCK] {
         code.extend([when(EQUAL, kind, 1), op(RETURN, ALLOW)]);
     }
@@ -175,7 +175,7 @@ fn plain_nodes_only(mode_argument: u32) -> Vec<Instruction> {
 }
 
 /// Runs `code`, which ends in a verdict, for one call only.
-fn block(call: u32, code: Vec<Instruction>) -> Vec<Instruction> {
+fn for_call(call: u32, code: Vec<Instruction>) -> Vec<Instruction> {
     let length = u8::try_from(code.len()).unwrap_or(u8::MAX);
     let mut all = vec![when(EQUAL, call, length)];
     all.extend(code);
@@ -192,9 +192,15 @@ pub fn install(program: &mut [Instruction]) -> Result<()> {
 pub fn intercept_icmp_sockets() -> Result<OwnedFd> {
     /// The bits of a socket's type without its flags (`SOCK_TYPE_MASK`).
     const TYPE: u32 = 0xf;
-    let mut code = vec![op(LOAD, MACHINE), unless(EQUAL, HERE.machine, 1), op(RETURN, ALLOW)];
-    code.extend([op(LOAD, NUMBER), unless(EQUAL, HERE.socket, 1), op(RETURN, ALLOW)]);
-    code.extend([argument(1), op(AND, TYPE), unless(EQUAL, libc::SOCK_RAW.cast_unsigned(), 1), op(RETURN, ALLOW), argument(2)]);
+    let mut code = vec![op(LOAD, ARCH_OFFSET), unless(EQUAL, NATIVE.arch, 1), op(RETURN, ALLOW)];
+    code.extend([op(LOAD, NR_OFFSET), unless(EQUAL, NATIVE.socket, 1), op(RETURN, ALLOW)]);
+    code.extend([
+        load_argument(1),
+        op(AND, TYPE),
+        unless(EQUAL, libc::SOCK_RAW.cast_unsigned(), 1),
+        op(RETURN, ALLOW),
+        load_argument(2),
+    ]);
     for protocol in [libc::IPPROTO_ICMP, libc::IPPROTO_ICMPV6] {
         code.extend([when(EQUAL, protocol.cast_unsigned(), 1), op(RETURN, libc::SECCOMP_RET_USER_NOTIF)]);
     }

@@ -4,14 +4,14 @@
 //! by us at the last step before the program (`launch.rs`): the system call filter and the terminal.
 
 use crate::{
-    bounds::Bounds,
+    bounds::Confinement,
     caps,
-    cgroup::Shape,
+    cgroup::CgroupLayout,
     devices::{self, Node},
     idmap,
     user::User,
 };
-use api::spec::Shared;
+use api::spec::HostNamespaces;
 use driver::runtime::{ContainerRun, MountRun};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -20,15 +20,15 @@ use std::path::{Path, PathBuf};
 pub const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Open files a program may have when it asks for them, unless our own limit is lower: what docker's packages set.
-const FILES: u64 = 1 << 20;
+const NOFILE_HARD: u64 = 1 << 20;
 /// As many as it may have without asking, as services of systemd and containers of Docker since version 29. Some programs close every number
 /// that there may be whenever they start another program, and `select` breaks with greater numbers. Who needs more asks for it.
-const FILES_AT_FIRST: u64 = 1024;
+const NOFILE_SOFT: u64 = 1024;
 
 /// Size of `/dev/shm`, as in docker.
-const SHM: u64 = 64 << 20;
+const DEFAULT_SHM_BYTES: u64 = 64 << 20;
 /// Of file systems in memory that are asked for, unless their own options say otherwise. Docker's.
-const TMPFS: [&str; 3] = ["nosuid", "nodev", "noexec"];
+const TMPFS_OPTIONS: [&str; 3] = ["nosuid", "nodev", "noexec"];
 
 /// Hidden from containers: moby, `oci/defaults.go`.
 const MASKED: [&str; 12] = [
@@ -50,13 +50,13 @@ const MASKED: [&str; 12] = [
 const READ_ONLY: [&str; 6] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger", "/sys/fs/cgroup"];
 
 /// All that the configuration of one container depends on.
-pub struct Facts<'a> {
+pub struct RenderInput<'a> {
     /// What its programs are held to.
-    pub bounds: Bounds,
+    pub confinement: Confinement,
     /// Capabilities that we hold ourselves.
-    pub own: u64,
+    pub own_capabilities: u64,
     /// Namespaces of the server that it is in.
-    pub shared: Shared,
+    pub shared: HostNamespaces,
     /// Host name inside.
     pub hostname: &'a str,
     /// The container.
@@ -76,7 +76,7 @@ pub struct Facts<'a> {
     /// Its cgroup, as a path from the root of each hierarchy.
     pub cgroup: &'a str,
     /// Cgroups of this server.
-    pub shape: &'a Shape,
+    pub layout: &'a CgroupLayout,
     /// Our own hard limit of open files, which we cannot exceed.
     pub files_hard: u64,
     /// Our own adjustment for the kernel's choice of victim when memory runs out.
@@ -84,25 +84,25 @@ pub struct Facts<'a> {
 }
 
 /// The configuration.
-pub fn render(facts: &Facts<'_>) -> Value {
+pub fn render(input: &RenderInput<'_>) -> Value {
     let mut config = json!({
         "ociVersion": "1.0.2",
-        "root": { "path": facts.root, "readonly": facts.container.read_only },
-        "process": process(facts),
-        "mounts": mounts(facts),
-        "linux": linux(facts),
+        "root": { "path": input.root, "readonly": input.container.read_only },
+        "process": process(input),
+        "mounts": mounts(input),
+        "linux": linux(input),
     });
-    if !facts.shared.uts {
-        config["hostname"] = json!(facts.hostname);
+    if !input.shared.uts {
+        config["hostname"] = json!(input.hostname);
     }
     config
 }
 
 /// A container's variables with those of one command, which win. What is given is given, `HOME` as well, whoever the user is.
-pub fn overlaid(env: &[String], own: &[String]) -> Vec<String> {
+pub fn merge_env(env: &[String], overrides: &[String]) -> Vec<String> {
     let key = |entry: &String| entry.split('=').next().unwrap_or_default().to_owned();
-    let kept = env.iter().filter(|entry| !own.iter().any(|one| key(one) == key(entry)));
-    kept.chain(own).cloned().collect()
+    let kept = env.iter().filter(|entry| !overrides.iter().any(|one| key(one) == key(entry)));
+    kept.chain(overrides).cloned().collect()
 }
 
 /// The container's environment with what every program may rely on.
@@ -122,27 +122,28 @@ pub fn environment(env: &[String], user: &User, hostname: &str, terminal: bool) 
     all
 }
 
-fn process(facts: &Facts<'_>) -> Value {
-    let bounds = facts.bounds;
+fn process(input: &RenderInput<'_>) -> Value {
+    let confinement = input.confinement;
     // Where the filter comes first, we become the user ourselves (`launch.rs`), and are root until then.
     let root = User { uid: 0, gid: 0, groups: Vec::new(), home: String::new() };
-    let (user, held) = if bounds.filter_first() { (&root, facts.own) } else { (facts.user, bounds.capabilities) };
+    let (user, held) =
+        if confinement.needs_early_filter() { (&root, input.own_capabilities) } else { (input.user, confinement.capabilities) };
     let capabilities = caps::names(held);
-    let files = facts.files_hard.min(FILES);
-    let workdir = if facts.container.workdir.is_empty() { "/" } else { &facts.container.workdir };
+    let files = input.files_hard.min(NOFILE_HARD);
+    let workdir = if input.container.workdir.is_empty() { "/" } else { &input.container.workdir };
     let mut process = json!({
         "terminal": false,
         "user": { "uid": user.uid, "gid": user.gid, "additionalGids": user.groups },
-        "args": facts.container.argv,
-        "env": environment(&facts.container.env, facts.user, facts.hostname, facts.container.terminal),
+        "args": input.container.argv,
+        "env": environment(&input.container.env, input.user, input.hostname, input.container.terminal),
         "cwd": workdir,
-        "noNewPrivileges": !bounds.new_privileges,
+        "noNewPrivileges": !confinement.new_privileges,
         "capabilities": {
             "bounding": capabilities, "effective": capabilities, "permitted": capabilities, "inheritable": [], "ambient": [],
         },
-        "rlimits": [{ "type": "RLIMIT_NOFILE", "soft": files.min(FILES_AT_FIRST), "hard": files }],
+        "rlimits": [{ "type": "RLIMIT_NOFILE", "soft": files.min(NOFILE_SOFT), "hard": files }],
     });
-    let score = facts.container.tuning.oom_score.or_else(|| (facts.oom_score < 0).then_some(0));
+    let score = input.container.tuning.oom_score.or_else(|| (input.oom_score < 0).then_some(0));
     if let Some(score) = score {
         process["oomScoreAdj"] = json!(score);
     }
@@ -160,31 +161,31 @@ fn bind(source: &Path, target: &str, read_only: bool) -> Value {
     json!({ "destination": target, "type": "bind", "source": source, "options": options })
 }
 
-fn mounts(facts: &Facts<'_>) -> Vec<Value> {
-    let (container, privileged) = (facts.container, facts.container.rights.privileged);
+fn mounts(input: &RenderInput<'_>) -> Vec<Value> {
+    let (container, privileged) = (input.container, input.container.rights.privileged);
     let access = if privileged { "rw" } else { "ro" };
-    let shm = format!("size={}", container.tuning.shm.map_or(SHM, |size| size.0));
+    let shm = format!("size={}", container.tuning.shm.map_or(DEFAULT_SHM_BYTES, |size| size.0));
     let mut all = vec![
         mount("/proc", "proc", "proc", &["nosuid", "noexec", "nodev"]),
         mount("/dev", "tmpfs", "tmpfs", &["nosuid", "strictatime", "mode=755", "size=65536k"]),
         mount("/dev/pts", "devpts", "devpts", &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"]),
-        if facts.shared.ipc {
+        if input.shared.ipc {
             bind(Path::new("/dev/shm"), "/dev/shm", false)
         } else {
             mount("/dev/shm", "tmpfs", "shm", &["nosuid", "noexec", "nodev", "mode=1777", &shm])
         },
         mount("/dev/mqueue", "mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
-        system(container.user_namespace, access),
+        sysfs_mount(container.user_namespace, access),
         mount("/sys/fs/cgroup", "tmpfs", "tmpfs", &["nosuid", "noexec", "nodev", "mode=755", "size=64k"]),
     ];
     // Whose names for cgroups are the server's finds all of them by these.
-    for (source, target) in facts.shape.shown(if facts.shared.cgroups { "" } else { facts.cgroup }) {
+    for (source, target) in input.layout.container_mounts(if input.shared.cgroups { "" } else { input.cgroup }) {
         let options = ["bind", access, "nosuid", "noexec", "nodev"];
         all.push(json!({ "destination": target, "type": "bind", "source": source, "options": options }));
     }
-    all.extend(facts.etc.iter().map(|(source, target)| bind(source, target, false)));
+    all.extend(input.etc.iter().map(|(source, target)| bind(source, target, false)));
     let mut own: Vec<Value> = container.tuning.tmpfs.iter().map(|(target, options)| tmpfs(target, options)).collect();
-    own.extend(facts.mounts.iter().map(|m| bind(&m.source, &m.target, m.read_only)));
+    own.extend(input.mounts.iter().map(|m| bind(&m.source, &m.target, m.read_only)));
     if !container.tuning.tmpfs.is_empty() {
         // What is mounted inside another has to come after it.
         own.sort_by_cached_key(|mount| {
@@ -192,18 +193,18 @@ fn mounts(facts: &Facts<'_>) -> Vec<Value> {
         });
     }
     all.extend(own);
-    all.extend(facts.devices.iter().filter(|node| !is_made(facts, node)).map(device_as_mount));
+    all.extend(input.devices.iter().filter(|node| !uses_mknod(input, node)).map(device_as_mount));
     all
 }
 
 fn tmpfs(target: &str, options: &str) -> Value {
-    let all: Vec<&str> = TMPFS.into_iter().chain(options.split(',').filter(|option| !option.is_empty())).collect();
+    let all: Vec<&str> = TMPFS_OPTIONS.into_iter().chain(options.split(',').filter(|option| !option.is_empty())).collect();
     mount(target, "tmpfs", "tmpfs", &all)
 }
 
 /// In a user namespace no device can be made, only shown.
-fn is_made(facts: &Facts<'_>, node: &Node) -> bool {
-    node.is_made() && !facts.container.user_namespace
+fn uses_mknod(input: &RenderInput<'_>, node: &Node) -> bool {
+    node.is_in_dev() && !input.container.user_namespace
 }
 
 fn device_as_mount(node: &Node) -> Value {
@@ -211,7 +212,7 @@ fn device_as_mount(node: &Node) -> Value {
 }
 
 /// `/sys`. In a user namespace that does not own the network namespace a new one may not be mounted: show ours.
-fn system(user_namespace: bool, access: &str) -> Value {
+fn sysfs_mount(user_namespace: bool, access: &str) -> Value {
     if user_namespace {
         mount("/sys", "bind", "/sys", &["rbind", "rprivate", "nosuid", "noexec", "nodev", access])
     } else {
@@ -219,8 +220,8 @@ fn system(user_namespace: bool, access: &str) -> Value {
     }
 }
 
-fn linux(facts: &Facts<'_>) -> Value {
-    let rights = &facts.container.rights;
+fn linux(input: &RenderInput<'_>) -> Value {
+    let rights = &input.container.rights;
     let (masked, read_only): (&[&str], &[&str]) = match (rights.privileged, rights.unmasked) {
         (true, _) => (&[], &[]),
         // Its limits stay what they are.
@@ -228,21 +229,21 @@ fn linux(facts: &Facts<'_>) -> Value {
         (false, false) => (&MASKED, &READ_ONLY),
     };
     let mut linux = json!({
-        "cgroupsPath": format!("/{}", facts.cgroup),
-        "namespaces": namespaces(facts),
+        "cgroupsPath": format!("/{}", input.cgroup),
+        "namespaces": namespaces(input),
         "maskedPaths": masked,
         "readonlyPaths": read_only,
         "rootfsPropagation": "private",
     });
-    if let Shape::V2 { .. } = facts.shape {
-        linux["resources"] = resources(facts);
+    if let CgroupLayout::V2 { .. } = input.layout {
+        linux["resources"] = resources(input);
     }
-    let made: Vec<Value> = facts.devices.iter().filter(|node| is_made(facts, node)).map(device_as_file).collect();
+    let made: Vec<Value> = input.devices.iter().filter(|node| uses_mknod(input, node)).map(device_as_file).collect();
     if !made.is_empty() {
         linux["devices"] = json!(made);
     }
-    if facts.container.user_namespace {
-        let map = json!([{ "containerID": 0, "hostID": idmap::FIRST, "size": idmap::COUNT }]);
+    if input.container.user_namespace {
+        let map = json!([{ "containerID": 0, "hostID": idmap::FIRST_HOST_ID, "size": idmap::COUNT }]);
         linux["uidMappings"] = map.clone();
         linux["gidMappings"] = map;
     }
@@ -250,21 +251,21 @@ fn linux(facts: &Facts<'_>) -> Value {
 }
 
 /// Not the network: the maker is in it already, since from inside a new user namespace it could not be entered.
-fn namespaces(facts: &Facts<'_>) -> Vec<Value> {
-    let shared = |kind: &str, file: &str| match facts.leader {
+fn namespaces(input: &RenderInput<'_>) -> Vec<Value> {
+    let shared = |kind: &str, file: &str| match input.leader {
         Some(pid) => json!({ "type": kind, "path": format!("/proc/{pid}/ns/{file}") }),
         None => json!({ "type": kind }),
     };
     // What is not named is the maker's, and so the server's.
     let apart = [
-        (!facts.shared.pid, json!({ "type": "pid" })),
+        (!input.shared.pid, json!({ "type": "pid" })),
         (true, json!({ "type": "mount" })),
-        (!facts.shared.cgroups, json!({ "type": "cgroup" })),
-        (!facts.shared.ipc, shared("ipc", "ipc")),
-        (!facts.shared.uts, shared("uts", "uts")),
+        (!input.shared.cgroups, json!({ "type": "cgroup" })),
+        (!input.shared.ipc, shared("ipc", "ipc")),
+        (!input.shared.uts, shared("uts", "uts")),
     ];
     let mut all: Vec<Value> = apart.into_iter().filter(|(own, _)| *own).map(|(_, own)| own).collect();
-    if facts.container.user_namespace {
+    if input.container.user_namespace {
         all.push(shared("user", "user"));
     }
     all
@@ -276,9 +277,9 @@ fn device_as_file(node: &Node) -> Value {
 }
 
 /// Devices only: all other limits are written by us ([`crate::limits`]), as they are when they change; and on v1 devices as well.
-fn resources(facts: &Facts<'_>) -> Value {
+fn resources(input: &RenderInput<'_>) -> Value {
     let mut devices = vec![json!({ "allow": false, "access": "rwm" })];
-    devices.extend(devices::allowed(&facts.container.rights, facts.devices).iter().map(|rule| {
+    devices.extend(devices::cgroup_rules(&input.container.rights, input.devices).iter().map(|rule| {
         let mut all = json!({ "allow": true, "type": rule.kind, "access": rule.access });
         let numbers = [("major", rule.major), ("minor", rule.minor)];
         numbers.into_iter().filter_map(|(key, number)| Some((key, number?))).for_each(|(key, number)| all[key] = json!(number));
@@ -290,7 +291,7 @@ fn resources(facts: &Facts<'_>) -> Value {
 /// `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf` of a pod, by the name of the file.
 pub fn etc_files(pod: &driver::runtime::PodRun) -> [(&'static str, String); 3] {
     [
-        ("hosts", format!("{LOCALHOST}{}", own_names(pod))),
+        ("hosts", format!("{LOCALHOST}{}", host_entries(pod))),
         ("hostname", format!("{}\n", pod.hostname)),
         ("resolv.conf", pod.resolv_conf.clone()),
     ]
@@ -300,7 +301,7 @@ pub fn etc_files(pod: &driver::runtime::PodRun) -> [(&'static str, String); 3] {
 pub const LOCALHOST: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
 
 /// The lines of `/etc/hosts` about the pod itself, and those that were asked for.
-pub fn own_names(pod: &driver::runtime::PodRun) -> String {
+pub fn host_entries(pod: &driver::runtime::PodRun) -> String {
     let (address, hostname) = (pod.address, &pod.hostname);
     let short = hostname.split('.').next().unwrap_or(hostname);
     let names = if short == hostname { hostname.clone() } else { format!("{hostname} {short}") };

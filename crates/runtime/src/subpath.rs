@@ -1,7 +1,7 @@
 //! Mounts of a part of a volume. Containers write the volume, so the path is resolved inside it and mounted by its descriptor: no
 //! symbolic link leads out, even if it is swapped meanwhile.
 
-use crate::{Error, Result, paths::make_private, record::write_file, sys};
+use crate::{Error, Result, paths::create_private_dir, record::write_file, sys};
 use driver::runtime::MountRun;
 use nix::{
     fcntl::{AtFlags, OFlag},
@@ -22,9 +22,9 @@ pub fn pin(mounts: &mut [MountRun], directory: &Path) -> Result<()> {
         })?;
         let source = PathBuf::from(format!("/proc/self/fd/{}", found.as_raw_fd()));
         mount.source = directory.join(number.to_string());
-        make_private(directory)?;
+        create_private_dir(directory)?;
         if source.is_dir() {
-            make_private(&mount.source)?
+            create_private_dir(&mount.source)?
         } else {
             write_file(&mount.source, b"")?
         }

@@ -90,7 +90,7 @@ pub struct MountChange<'a> {
     /// `MOUNT_ATTR_*` to switch on.
     pub set: u64,
     /// Shifts owners by the maps of this user namespace.
-    pub shifted_by: Option<BorrowedFd<'a>>,
+    pub userns: Option<BorrowedFd<'a>>,
 }
 
 /// Sets attributes of a whole tree of mounts (`mount_setattr(2)`).
@@ -98,7 +98,7 @@ pub fn change_mount(mount: BorrowedFd<'_>, change: &MountChange<'_>) -> Result<(
     // SAFETY: all-zero is a valid mount_attr.
     let mut attr: libc::mount_attr = unsafe { std::mem::zeroed() };
     attr.attr_set = change.set;
-    if let Some(space) = &change.shifted_by {
+    if let Some(space) = &change.userns {
         attr.attr_set |= libc::MOUNT_ATTR_IDMAP;
         attr.userns_fd = u64::from(space.as_raw_fd().cast_unsigned());
     }

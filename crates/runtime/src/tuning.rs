@@ -6,7 +6,7 @@ use api::spec::{Tuning, Ulimit};
 use std::os::fd::AsFd as _;
 
 /// Most open files that the kernel gives anybody.
-const FILES_MAX: &str = "/proc/sys/fs/nr_open";
+const NR_OPEN_FILE: &str = "/proc/sys/fs/nr_open";
 
 /// Limits by their names ([`api::spec::ULIMITS`]).
 const RESOURCES: [(&str, libc::__rlimit_resource_t); 15] = [
@@ -30,18 +30,19 @@ const RESOURCES: [(&str, libc::__rlimit_resource_t); 15] = [
 /// Sets what was asked for on the process, and in its namespaces. Leaves the caller in the process's namespace of queues and shared memory.
 pub fn apply(pid: i32, tuning: &Tuning) -> Result<()> {
     for (name, limit) in &tuning.ulimits {
-        set(pid, name, limit).map_err(|e| Error::text(format!("the kernel does not let Roost set the limit {name}: {e}")))?;
+        set_rlimit(pid, name, limit)
+            .map_err(|e| Error::text(format!("the kernel does not let Roost set the limit {name}: {e}")))?;
     }
     if !tuning.sysctls.is_empty() {
         sys::join_namespaces(sys::pidfd(pid)?.as_fd(), libc::CLONE_NEWIPC)?;
     }
     tuning.sysctls.iter().try_for_each(|(key, value)| {
-        std::fs::write(file(key), value)
+        std::fs::write(sysctl_path(key), value)
             .map_err(|e| Error::text(format!("the kernel does not take {value:?} as its parameter {key}: {e}")))
     })
 }
 
-fn set(pid: i32, name: &str, limit: &Ulimit) -> std::io::Result<()> {
+fn set_rlimit(pid: i32, name: &str, limit: &Ulimit) -> std::io::Result<()> {
     let Some((_, resource)) = RESOURCES.iter().find(|(known, _)| *known == name) else { return Ok(()) };
     let none = if name == "nofile" { files_max() } else { libc::RLIM_INFINITY };
     let wanted = libc::rlimit { rlim_cur: limit.soft.unwrap_or(none), rlim_max: limit.hard.unwrap_or(none) };
@@ -51,7 +52,7 @@ fn set(pid: i32, name: &str, limit: &Ulimit) -> std::io::Result<()> {
         libc::prlimit(pid, *resource, &raw const wanted, std::ptr::null_mut()) == 0 || {
             // On a server that is a container itself nobody may raise a limit (prlimit(2), EPERM): the container gets all there is.
             libc::prlimit(pid, *resource, std::ptr::null(), &raw mut own) == 0 && {
-                let most = held(wanted, own);
+                let most = clamp_rlimit(wanted, own);
                 tracing::warn!(limit = name, most = most.rlim_max, "a container asks for more than this server may give");
                 libc::prlimit(pid, *resource, &raw const most, std::ptr::null_mut()) == 0
             }
@@ -61,17 +62,17 @@ fn set(pid: i32, name: &str, limit: &Ulimit) -> std::io::Result<()> {
 }
 
 /// What was asked for, as far as `own` goes.
-fn held(wanted: libc::rlimit, own: libc::rlimit) -> libc::rlimit {
+fn clamp_rlimit(wanted: libc::rlimit, own: libc::rlimit) -> libc::rlimit {
     let hard = wanted.rlim_max.min(own.rlim_max);
     libc::rlimit { rlim_cur: wanted.rlim_cur.min(hard), rlim_max: hard }
 }
 
 fn files_max() -> u64 {
-    std::fs::read_to_string(FILES_MAX).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(1 << 20)
+    std::fs::read_to_string(NR_OPEN_FILE).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(1 << 20)
 }
 
 /// Where the kernel has a parameter: dots part directories, and a slash stands for a dot in one of their names (sysctl(8)).
-fn file(key: &str) -> String {
+fn sysctl_path(key: &str) -> String {
     let path: String = key
         .chars()
         .map(|c| {
@@ -88,11 +89,11 @@ fn file(key: &str) -> String {
 }
 
 /// The limits of a container's first program, which a command beside it gets too.
-pub struct Limits(Vec<(libc::__rlimit_resource_t, libc::rlimit)>);
+pub struct Rlimits(Vec<(libc::__rlimit_resource_t, libc::rlimit)>);
 
-impl Limits {
+impl Rlimits {
     /// Those that are not everybody's.
-    pub fn of(pid: i32, tuning: &Tuning) -> Self {
+    pub fn from_process(pid: i32, tuning: &Tuning) -> Self {
         let asked = |name: &str| name == "nofile" || tuning.ulimits.contains_key(name);
         let own = RESOURCES.iter().filter(|(name, _)| asked(name)).filter_map(|(_, resource)| {
             let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
@@ -104,7 +105,7 @@ impl Limits {
     }
 
     /// Holds the calling process to them.
-    pub fn take(&self) {
+    pub fn apply(&self) {
         for (resource, limit) in &self.0 {
             // SAFETY: the structure lives through the call.
             unsafe { libc::setrlimit(*resource, limit) };
@@ -120,10 +121,11 @@ mod tests {
     fn every_limit_that_can_be_named_is_known_and_parameters_are_files() {
         assert_eq!(RESOURCES.map(|(name, _)| name), api::spec::ULIMITS);
         let limit = |(rlim_cur, rlim_max)| libc::rlimit { rlim_cur, rlim_max };
-        let most = |wanted, own| (held(limit(wanted), limit(own)).rlim_cur, held(limit(wanted), limit(own)).rlim_max);
+        let most =
+            |wanted, own| (clamp_rlimit(limit(wanted), limit(own)).rlim_cur, clamp_rlimit(limit(wanted), limit(own)).rlim_max);
         assert_eq!(most((90, 90), (10, 20)), (20, 20));
         assert_eq!(most((5, 90), (10, 20)), (5, 20));
-        assert_eq!(file("net.core.somaxconn"), "/proc/sys/net/core/somaxconn");
-        assert_eq!(file("net.ipv4.conf.eth0/7.forwarding"), "/proc/sys/net/ipv4/conf/eth0.7/forwarding");
+        assert_eq!(sysctl_path("net.core.somaxconn"), "/proc/sys/net/core/somaxconn");
+        assert_eq!(sysctl_path("net.ipv4.conf.eth0/7.forwarding"), "/proc/sys/net/ipv4/conf/eth0.7/forwarding");
     }
 }

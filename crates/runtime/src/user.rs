@@ -24,10 +24,10 @@ pub struct User {
 }
 
 /// Reads the container's user and group files through `root` and resolves `text` in them. `further` are groups beside those of the user.
-pub fn lookup(root: BorrowedFd<'_>, text: &str, further: &[String]) -> Result<User> {
-    let group = database(root, "/etc/group");
-    let mut user = resolve(text, &database(root, "/etc/passwd"), &group)?;
-    for wanted in further {
+pub fn lookup(root: BorrowedFd<'_>, text: &str, extra_groups: &[String]) -> Result<User> {
+    let group = read_database(root, "/etc/group");
+    let mut user = resolve(text, &read_database(root, "/etc/passwd"), &group)?;
+    for wanted in extra_groups {
         let number = group_number(wanted, &group)?;
         if !user.groups.contains(&number) {
             user.groups.push(number);
@@ -40,7 +40,7 @@ pub fn lookup(root: BorrowedFd<'_>, text: &str, further: &[String]) -> Result<Us
 }
 
 /// A file of the container; empty when absent, as in images that hold one program only.
-fn database(root: BorrowedFd<'_>, path: &str) -> String {
+fn read_database(root: BorrowedFd<'_>, path: &str) -> String {
     let mut text = Vec::new();
     if let Ok(fd) = sys::open_in_root(root, Path::new(path), OFlag::O_RDONLY | OFlag::O_NONBLOCK) {
         let file = File::from(fd);
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_stays_root_by_a_number_that_means_no_change() {
+    fn the_id_that_means_no_change_is_rejected() {
         use std::os::fd::AsFd as _;
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir(root.path().join("etc")).unwrap();
@@ -169,7 +169,7 @@ mod tests {
         std::os::unix::fs::symlink("/../../../../etc/hostname", root.path().join("etc/passwd")).unwrap();
         let directory = sys::open_directory(root.path()).unwrap();
         use std::os::fd::AsFd as _;
-        assert_eq!(database(directory.as_fd(), "/etc/passwd"), "");
+        assert_eq!(read_database(directory.as_fd(), "/etc/passwd"), "");
         assert!(lookup(directory.as_fd(), "root", &[]).is_err());
     }
 }

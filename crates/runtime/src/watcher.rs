@@ -90,17 +90,17 @@ mod tests {
     use std::{os::unix::net::UnixStream, sync::mpsc, time::Duration};
 
     #[test]
-    fn a_hang_up_is_told_once_and_at_once() {
-        let (tell, told) = mpsc::channel();
-        let watcher = Watcher::start("test", Box::new(move |id| tell.send(id).unwrap())).unwrap();
+    fn a_hang_up_is_reported_once_and_immediately() {
+        let (sender, receiver) = mpsc::channel();
+        let watcher = Watcher::start("test", Box::new(move |id| sender.send(id).unwrap())).unwrap();
         let (mine, theirs) = UnixStream::pair().unwrap();
         let (other, _kept) = UnixStream::pair().unwrap();
         watcher.add(InstanceId(1), mine.into());
         watcher.add(InstanceId(2), other.into());
-        assert!(told.recv_timeout(Duration::from_millis(50)).is_err());
+        assert!(receiver.recv_timeout(Duration::from_millis(50)).is_err());
         drop(theirs);
-        assert_eq!(told.recv_timeout(Duration::from_secs(5)).unwrap(), InstanceId(1));
+        assert_eq!(receiver.recv_timeout(Duration::from_secs(5)).unwrap(), InstanceId(1));
         assert!(!watcher.has(InstanceId(1)) && watcher.has(InstanceId(2)));
-        assert!(told.recv_timeout(Duration::from_millis(50)).is_err());
+        assert!(receiver.recv_timeout(Duration::from_millis(50)).is_err());
     }
 }

@@ -14,11 +14,11 @@ use std::{
 };
 
 /// How long killed processes and emptied groups may take to go.
-const GONE: Duration = Duration::from_secs(10);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Controllers that a pure v2 machine hands down to servers, if it has them.
 const CONTROLLERS: [&str; 6] = ["cpu", "cpuset", "io", "memory", "pids", "hugetlb"];
 /// How often a group is made anew that another sandbox's end removed meanwhile.
-const MAKE_TRIES: u32 = 8;
+const MAX_CREATE_ATTEMPTS: u32 = 8;
 
 /// One mounted hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,33 +65,33 @@ fn parse_line(line: &str) -> Option<Hierarchy> {
     let (kind, options) = (filesystem.next()?, filesystem.nth(1)?);
     let options = match kind {
         "cgroup2" => None,
-        "cgroup" => Some(identifying(options)),
+        "cgroup" => Some(identifying_options(options)),
         _ => return None,
     };
     (root == "/").then(|| Hierarchy { mount: point.into(), options })
 }
 
 /// The options that say which hierarchy it is, without those that say how it is mounted.
-fn identifying(options: &str) -> String {
-    const HOW: [&str; 7] = ["rw", "ro", "xattr", "clone_children", "noprefix", "none", "cpuset_v2_mode"];
-    let names = |option: &&str| !HOW.contains(option) && !option.starts_with("release_agent=");
+fn identifying_options(options: &str) -> String {
+    const GENERIC_OPTIONS: [&str; 7] = ["rw", "ro", "xattr", "clone_children", "noprefix", "none", "cpuset_v2_mode"];
+    let names = |option: &&str| !GENERIC_OPTIONS.contains(option) && !option.starts_with("release_agent=");
     options.split(',').filter(names).collect::<Vec<_>>().join(",")
 }
 
 /// The groups of one sandbox.
-pub struct Groups {
+pub struct Cgroups {
     hierarchies: Vec<Hierarchy>,
 }
 
-impl Groups {
+impl Cgroups {
     /// With the hierarchies this process sees.
     pub fn find() -> Result<Self> {
         Ok(Self { hierarchies: hierarchies()? })
     }
 
     /// Makes a group in every hierarchy; their directories.
-    pub fn make(&self, group: &str) -> Result<Vec<PathBuf>> {
-        self.hierarchies.iter().map(|hierarchy| make(hierarchy, group)).collect()
+    pub fn create(&self, group: &str) -> Result<Vec<PathBuf>> {
+        self.hierarchies.iter().map(|hierarchy| create_in_hierarchy(hierarchy, group)).collect()
     }
 
     /// The directory of a group in the v2 hierarchy, if the machine has one.
@@ -129,22 +129,22 @@ impl Groups {
     ///
     /// A first process ends only after all others of its server. An agent can freeze a container until it dies itself, so the group is
     /// thawed at every look.
-    pub fn kill_first(&self, group: &str, first: &[Process]) -> Result<()> {
-        first.iter().for_each(|process| process.signal(Signal::SIGKILL));
+    pub fn kill_inits(&self, group: &str, inits: &[Process]) -> Result<()> {
+        inits.iter().for_each(|process| process.signal(Signal::SIGKILL));
         let mut alive = None;
-        wait_until(GONE, || {
+        wait_until(REMOVAL_TIMEOUT, || {
             self.thaw(group);
-            alive = first.iter().find(|process| process.alive());
+            alive = inits.iter().find(|process| process.is_alive());
             alive.is_none()
         });
         alive.map_or(Ok(()), |process| {
-            Err(SandboxError::Stays { what: format!("process {}", process.pid), seconds: GONE.as_secs() })
+            Err(SandboxError::RemovalTimeout { what: format!("process {}", process.pid), seconds: REMOVAL_TIMEOUT.as_secs() })
         })
     }
 
     /// Waits until no process is left in the group or below.
     pub fn wait_empty(&self, group: &str) -> bool {
-        wait_until(GONE, || {
+        wait_until(REMOVAL_TIMEOUT, || {
             self.thaw(group);
             self.members(group).is_empty()
         })
@@ -152,18 +152,18 @@ impl Groups {
 
     /// Kills every process in the group and below, again and again until none is left.
     pub fn kill(&self, group: &str) -> Result<()> {
-        let empty = wait_until(GONE, || {
+        let empty = wait_until(REMOVAL_TIMEOUT, || {
             let members = self.members(group);
             members.iter().for_each(|pid| kill_member(*pid, group));
             self.thaw(group);
             members.is_empty()
         });
-        if empty { Ok(()) } else { Err(stays(group)) }
+        if empty { Ok(()) } else { Err(removal_timeout_error(group)) }
     }
 
     /// Removes the group and everything below from every hierarchy.
     pub fn remove(&self, group: &str) -> Result<()> {
-        let gone = wait_until(GONE, || {
+        let gone = wait_until(REMOVAL_TIMEOUT, || {
             self.directories(group).for_each(|dir| tree(&dir).iter().rev().for_each(|dir| drop(fs::remove_dir(dir))));
             !self.exists(group)
         });
@@ -172,19 +172,19 @@ impl Groups {
             let above = dir.ancestors().skip(1).take(Path::new(group).components().count().saturating_sub(1));
             above.take_while(|dir| fs::remove_dir(dir).is_ok()).for_each(drop);
         }
-        if gone { Ok(()) } else { Err(stays(group)) }
+        if gone { Ok(()) } else { Err(removal_timeout_error(group)) }
     }
 }
 
-fn stays(group: &str) -> SandboxError {
-    SandboxError::Stays { what: format!("control group {group}"), seconds: GONE.as_secs() }
+fn removal_timeout_error(group: &str) -> SandboxError {
+    SandboxError::RemovalTimeout { what: format!("control group {group}"), seconds: REMOVAL_TIMEOUT.as_secs() }
 }
 
-fn make(hierarchy: &Hierarchy, group: &str) -> Result<PathBuf> {
+fn create_in_hierarchy(hierarchy: &Hierarchy, group: &str) -> Result<PathBuf> {
     let dir = hierarchy.mount.join(group);
     let mut last = io::Error::other("not tried");
-    for _ in 0..MAKE_TRIES {
-        match make_levels(hierarchy, group) {
+    for _ in 0..MAX_CREATE_ATTEMPTS {
+        match create_levels(hierarchy, group) {
             Ok(()) => return Ok(dir),
             Err(error) => last = error,
         }
@@ -192,11 +192,11 @@ fn make(hierarchy: &Hierarchy, group: &str) -> Result<PathBuf> {
     Err(SandboxError::io(format!("make control group {}", dir.display()))(last))
 }
 
-fn make_levels(hierarchy: &Hierarchy, group: &str) -> io::Result<()> {
+fn create_levels(hierarchy: &Hierarchy, group: &str) -> io::Result<()> {
     let mut above = hierarchy.mount.clone();
     for level in Path::new(group) {
         if hierarchy.is_unified() {
-            hand_down(&above);
+            enable_controllers(&above);
         }
         let dir = above.join(level);
         match fs::create_dir(&dir) {
@@ -212,7 +212,7 @@ fn make_levels(hierarchy: &Hierarchy, group: &str) -> io::Result<()> {
 }
 
 /// Switches on, for the groups below, the controllers this group has. One that cannot be is left off: limits on it then say so.
-pub fn hand_down(dir: &Path) {
+pub fn enable_controllers(dir: &Path) {
     let has = fs::read_to_string(dir.join("cgroup.controllers")).unwrap_or_default();
     let on = fs::read_to_string(dir.join("cgroup.subtree_control")).unwrap_or_default();
     let listed = |list: &str, name: &str| list.split_ascii_whitespace().any(|word| word == name);
@@ -298,9 +298,9 @@ mod tests {
 
     #[test]
     fn makes_kills_and_removes() {
-        let groups = Groups::find().unwrap();
+        let groups = Cgroups::find().unwrap();
         let group = format!("roost-sandbox/unit-{}/a/b", std::process::id());
-        let dirs = groups.make(&group).unwrap();
+        let dirs = groups.create(&group).unwrap();
         assert!(!dirs.is_empty() && groups.exists(&group));
         let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
         for dir in &dirs {

@@ -2,12 +2,12 @@
 
 use crate::{
     EXEC_COMMAND, INIT_COMMAND, OUTSIDE,
-    cgroup::Groups,
+    cgroup::Cgroups,
     down,
     error::{Result, SandboxError},
     init::{BOOT_FILE, CONSOLE_FILE},
     layout::{Layout, Lock, MAX_SERVERS, Options, check_binary},
-    network::{self, Network},
+    network::{self, NetNamespace},
     process::Process,
     spawn::{self, Ready, Starting},
     state::{self, Info, State},
@@ -39,7 +39,7 @@ impl Sandbox {
     /// # Errors
     /// Also [`SandboxError::Exists`]; after any error nothing is left behind.
     pub fn create(options: Options, servers: u16) -> Result<Self> {
-        let sandbox = Self::named(options)?;
+        let sandbox = Self::from_options(options)?;
         if !(1..=MAX_SERVERS).contains(&servers) {
             return Err(SandboxError::Count { asked: servers, most: MAX_SERVERS });
         }
@@ -49,8 +49,8 @@ impl Sandbox {
         }
         // Somebody may have removed the directory of a sandbox by hand, and left its processes.
         down::destroy(&sandbox.layout)?;
-        if let Err(error) = sandbox.make(servers) {
-            if let Err(also) = down::destroy(&sandbox.layout).and_then(|()| down::forget(&sandbox.layout, lock)) {
+        if let Err(error) = sandbox.set_up(servers) {
+            if let Err(also) = down::destroy(&sandbox.layout).and_then(|()| down::remove_lock(&sandbox.layout, lock)) {
                 tracing::warn!(%also, "a sandbox that could not be made could not be taken down either");
             }
             return Err(error);
@@ -60,8 +60,8 @@ impl Sandbox {
 
     /// An existing sandbox, also a broken one.
     pub fn open(options: Options) -> Result<Self> {
-        let sandbox = Self::named(options)?;
-        if sandbox.layout.dir.is_dir() || Groups::find()?.exists(&sandbox.layout.cgroup) {
+        let sandbox = Self::from_options(options)?;
+        if sandbox.layout.dir.is_dir() || Cgroups::find()?.exists(&sandbox.layout.cgroup) {
             return Ok(sandbox);
         }
         Err(SandboxError::NoSandbox { name: sandbox.layout.name, base: sandbox.layout.base })
@@ -72,57 +72,57 @@ impl Sandbox {
         state::list(base_dir)
     }
 
-    fn named(options: Options) -> Result<Self> {
+    fn from_options(options: Options) -> Result<Self> {
         Ok(Self { layout: Layout::new(&options.name, &options.base_dir)?, binary: check_binary(&options.binary)? })
     }
 
-    fn make(&self, servers: u16) -> Result<()> {
+    fn set_up(&self, servers: u16) -> Result<()> {
         let mut state = State::new(servers);
-        make_dir(&self.layout.dir)?;
+        create_dir(&self.layout.dir)?;
         state.save(&self.layout)?;
         let ready = self.start_switch()?;
         state.switch = Some(ready.process);
         state.save(&self.layout)?;
-        let switch = Network::of(ready.process)?;
-        ready.go()?;
+        let switch = NetNamespace::for_process(ready.process)?;
+        ready.resume()?;
         // Their namespaces are made at the same time as the switch.
         let starting: Vec<_> = state.servers.iter().map(|s| self.start_init(&s.name)).collect::<Result<_>>()?;
-        network::make_switch(&switch)?;
-        let ready: Vec<(u16, Ready)> = (1..).zip(starting).map(|(i, s)| Ok((i, s.ready()?))).collect::<Result<_>>()?;
+        network::create_switch(&switch)?;
+        let ready: Vec<(u16, Ready)> = (1..).zip(starting).map(|(i, s)| Ok((i, s.wait_until_ready()?))).collect::<Result<_>>()?;
         for (index, ready) in &ready {
             state.change(*index, |server| server.init = Some(ready.process));
         }
         state.save(&self.layout)?;
         ready.into_iter().try_for_each(|(index, ready)| {
             network::connect(&switch, ready.process, index)?;
-            ready.go()
+            ready.resume()
         })
     }
 
     fn start_switch(&self) -> Result<Ready> {
         let mut command = Command::new(&self.binary);
         command.args([INIT_COMMAND, SWITCH]);
-        spawn::join(&mut command, &Groups::find()?.make(&self.layout.group(SWITCH))?)?;
-        spawn::start("the switch", command, open_log(&self.layout.dir.join("switch.log"))?)?.ready()
+        spawn::join_cgroups(&mut command, &Cgroups::find()?.create(&self.layout.group(SWITCH))?)?;
+        spawn::start("the switch", command, open_log(&self.layout.dir.join("switch.log"))?)?.wait_until_ready()
     }
 
     /// Starts the first process of a server: its directories, its control groups, its namespaces.
     pub(crate) fn start_init(&self, server: &str) -> Result<Starting> {
         let (dir, group) = (self.layout.server(server), self.layout.group(server));
         for part in ["lib", "run"] {
-            make_dir(&dir.join(part))?;
+            create_dir(&dir.join(part))?;
         }
-        let groups = Groups::find()?;
+        let groups = Cgroups::find()?;
         let mut command = Command::new(&self.binary);
         command.args([INIT_COMMAND.as_ref(), "server".as_ref(), dir.as_os_str(), server.as_ref()]);
         command.args(groups.unified(&group).map(|dir| dir.join("init")));
-        spawn::join(&mut command, &groups.make(&group)?)?;
+        spawn::join_cgroups(&mut command, &groups.create(&group)?)?;
         spawn::start(&format!("server {server}"), command, open_log(&dir.join(CONSOLE_FILE))?)
     }
 
     /// The control groups of the switch, which everything that runs on the underlay itself belongs to.
     pub(crate) fn switch_groups(&self) -> Result<Vec<PathBuf>> {
-        Groups::find()?.make(&self.layout.group(SWITCH))
+        Cgroups::find()?.create(&self.layout.group(SWITCH))
     }
 
     /// A command that runs inside a server, or [`OUTSIDE`]: in its namespaces and control groups, with the caller's
@@ -181,21 +181,21 @@ impl Sandbox {
     pub fn down(self) -> Result<()> {
         let lock: Lock = self.layout.lock()?;
         down::destroy(&self.layout)?;
-        down::forget(&self.layout, lock)
+        down::remove_lock(&self.layout, lock)
     }
 
     /// Takes down the sandbox of this name if there is anything of it; fine if there is not.
     pub fn remove(options: Options) -> Result<()> {
-        Self::named(options)?.down()
+        Self::from_options(options)?.down()
     }
 
-    pub(crate) fn switch(&self, state: &State) -> Result<(Process, Network)> {
+    pub(crate) fn switch(&self, state: &State) -> Result<(Process, NetNamespace)> {
         let switch = state.switch(&self.layout)?;
-        Ok((switch, Network::of(switch)?))
+        Ok((switch, NetNamespace::for_process(switch)?))
     }
 }
 
-fn make_dir(path: &Path) -> Result<()> {
+fn create_dir(path: &Path) -> Result<()> {
     fs::create_dir_all(path).map_err(SandboxError::io(format!("make {}", path.display())))
 }
 

@@ -1,7 +1,7 @@
 //! Taking a sandbox down, from whatever state it is in.
 
 use crate::{
-    cgroup::Groups,
+    cgroup::Cgroups,
     error::{Result, SandboxError},
     layout::{Layout, Lock},
     state::State,
@@ -14,15 +14,15 @@ use std::{
 };
 
 /// How often removing files is tried again while something still writes them.
-const REMOVE_TRIES: u32 = 5;
+const MAX_REMOVE_ATTEMPTS: u32 = 5;
 
 /// Ends and removes everything of a sandbox but its lock. Nothing there is fine.
 pub fn destroy(layout: &Layout) -> Result<()> {
-    let groups = Groups::find()?;
+    let groups = Cgroups::find()?;
     // The first processes first: the kernel then kills all else in their servers. A state that cannot be read does not
     // matter, because everything is found again by control group.
     if let Ok(state) = State::load(layout) {
-        groups.kill_first(&layout.cgroup, &state.processes().collect::<Vec<_>>())?;
+        groups.kill_inits(&layout.cgroup, &state.processes().collect::<Vec<_>>())?;
     }
     if groups.exists(&layout.cgroup) {
         groups.kill(&layout.cgroup)?;
@@ -33,7 +33,7 @@ pub fn destroy(layout: &Layout) -> Result<()> {
 }
 
 /// Removes the lock, and the base directory after the last sandbox.
-pub fn forget(layout: &Layout, lock: Lock) -> Result<()> {
+pub fn remove_lock(layout: &Layout, lock: Lock) -> Result<()> {
     lock.remove()?;
     match fs::remove_dir(&layout.base) {
         Err(error)
@@ -50,7 +50,7 @@ pub fn forget(layout: &Layout, lock: Lock) -> Result<()> {
 
 fn remove_dir(dir: &Path) -> Result<()> {
     let mut last = None;
-    for _ in 0..REMOVE_TRIES {
+    for _ in 0..MAX_REMOVE_ATTEMPTS {
         match fs::remove_dir_all(dir) {
             Ok(()) => return Ok(()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

@@ -67,12 +67,12 @@ pub enum SandboxError {
     #[error("a loss of {0} percent is not between 0 and 100")]
     Loss(f32),
     /// A tool said no.
-    #[error("`{command}` failed: {said}")]
+    #[error("`{command}` failed: {stderr}")]
     Tool {
         /// Program and arguments.
         command: String,
         /// Its last words.
-        said: String,
+        stderr: String,
     },
     /// A process of the sandbox did not come up.
     #[error("{what} did not start: {why}")]
@@ -84,7 +84,7 @@ pub enum SandboxError {
     },
     /// Something stayed that had to go.
     #[error("{what} is still there after {seconds} seconds")]
-    Stays {
+    RemovalTimeout {
         /// What stayed.
         what: String,
         /// How long was waited.

@@ -23,13 +23,13 @@ const CANNOT_RUN: u8 = 126;
 /// Exit code when there is no such program.
 const NOT_FOUND: u8 = 127;
 /// What is added to the number of the signal that ended the program.
-const BY_SIGNAL: i32 = 128;
+const SIGNAL_EXIT_BASE: i32 = 128;
 /// Signals that go through to the program.
 const FORWARDED: [Signal; 7] =
     [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGUSR1, Signal::SIGUSR2, Signal::SIGWINCH];
 
 /// What to run, and where.
-struct Order {
+struct ExecArgs {
     target: Process,
     all: bool,
     argv: Vec<OsString>,
@@ -40,20 +40,20 @@ struct Order {
 /// through; 126 and 127 as a shell's. `args` are those after the subcommand. Must be called before any thread is started.
 pub fn exec_main(args: Vec<OsString>) -> ExitCode {
     let Some(order) = parse(args) else {
-        return complain("usage: sandbox-exec all|net PID START -- PROGRAM ARGUMENTS…", CANNOT_RUN);
+        return report_failure("usage: sandbox-exec all|net PID START -- PROGRAM ARGUMENTS…", CANNOT_RUN);
     };
     match run(&order) {
         Ok(code) => code,
-        Err(why) => complain(&why, CANNOT_RUN),
+        Err(why) => report_failure(&why, CANNOT_RUN),
     }
 }
 
-fn complain(why: &str, code: u8) -> ExitCode {
+fn report_failure(why: &str, code: u8) -> ExitCode {
     eprintln!("roost sandbox: {why}");
     ExitCode::from(code)
 }
 
-fn parse(args: Vec<OsString>) -> Option<Order> {
+fn parse(args: Vec<OsString>) -> Option<ExecArgs> {
     let mut args = args.into_iter();
     let mut word = || args.next()?.into_string().ok();
     let all = match word()?.as_str() {
@@ -63,32 +63,32 @@ fn parse(args: Vec<OsString>) -> Option<Order> {
     };
     let target = Process { pid: word()?.parse().ok()?, start: word()?.parse().ok()? };
     let argv: Vec<OsString> = (word()? == "--").then(|| args.collect())?;
-    (!argv.is_empty()).then_some(Order { target, all, argv })
+    (!argv.is_empty()).then_some(ExecArgs { target, all, argv })
 }
 
-fn run(order: &Order) -> Result<ExitCode, String> {
+fn run(order: &ExecArgs) -> Result<ExitCode, String> {
     let handle = order.target.handle().ok_or("the server has ended")?;
     let groups = groups_of(order.target.pid).map_err(|e| e.to_string())?;
     if !order.all {
         enter(&handle, &groups, CloneFlags::CLONE_NEWNET)?;
-        return Ok(become_program(&order.argv));
+        return Ok(exec_program(&order.argv));
     }
     // Process numbers are a matter of children: hence a child, and this process as its stand-in.
     setns(&handle, CloneFlags::CLONE_NEWPID).map_err(|e| format!("enter the server's process numbers: {e}"))?;
     let terminal = Terminal::find();
-    let before = block_signals().map_err(|e| format!("block signals: {e}"))?;
+    let original_mask = block_signals().map_err(|e| format!("block signals: {e}"))?;
     let (alive, hold) = pipe2(OFlag::O_CLOEXEC).map_err(|e| format!("make a pipe: {e}"))?;
     // SAFETY: this program has one thread.
     match unsafe { fork() }.map_err(|e| format!("fork: {e}"))? {
         ForkResult::Child => {
             drop(hold);
-            Ok(inside(&Inside { order, handle: &handle, groups: &groups, terminal, before, alive }))
+            Ok(run_child(&ChildContext { order, handle: &handle, groups: &groups, terminal, original_mask, alive }))
         }
         ForkResult::Parent { child } => {
             drop(alive);
             // Both sides do this, because either may be first.
             let _ = setpgid(child, child);
-            let code = stand_in(child, terminal);
+            let code = supervise_child(child, terminal);
             drop(hold);
             code
         }
@@ -96,25 +96,25 @@ fn run(order: &Order) -> Result<ExitCode, String> {
 }
 
 /// What the child needs.
-struct Inside<'a> {
-    order: &'a Order,
+struct ChildContext<'a> {
+    order: &'a ExecArgs,
     handle: &'a OwnedFd,
     groups: &'a [PathBuf],
     terminal: Option<Terminal>,
-    before: SigSet,
+    original_mask: SigSet,
     alive: OwnedFd,
 }
 
-fn inside(with: &Inside) -> ExitCode {
-    match prepare(with) {
-        Ok(()) => become_program(&with.order.argv),
-        Err(why) => complain(&why, CANNOT_RUN),
+fn run_child(context: &ChildContext) -> ExitCode {
+    match prepare(context) {
+        Ok(()) => exec_program(&context.order.argv),
+        Err(why) => report_failure(&why, CANNOT_RUN),
     }
 }
 
-fn prepare(with: &Inside) -> Result<(), String> {
+fn prepare(context: &ChildContext) -> Result<(), String> {
     nix::sys::prctl::set_pdeathsig(Signal::SIGKILL).map_err(|e| format!("tie to the caller: {e}"))?;
-    orphaned(&with.alive)?;
+    check_parent_alive(&context.alive)?;
     let here = Pid::from_raw(0);
     setpgid(here, here).map_err(|e| format!("make a process group: {e}"))?;
     let directory = std::env::current_dir().ok();
@@ -123,17 +123,17 @@ fn prepare(with: &Inside) -> Result<(), String> {
         | CloneFlags::CLONE_NEWUTS
         | CloneFlags::CLONE_NEWIPC
         | CloneFlags::CLONE_NEWCGROUP;
-    enter(with.handle, with.groups, spaces)?;
+    enter(context.handle, context.groups, spaces)?;
     // The directory of the caller if the server has it too; entering the mounts has led to `/`.
     directory.filter(|dir| dir.is_dir()).and_then(|dir| std::env::set_current_dir(dir).ok());
-    if let Some(terminal) = &with.terminal {
-        terminal.give(getpgrp());
+    if let Some(terminal) = &context.terminal {
+        terminal.set_foreground(getpgrp());
     }
-    with.before.thread_set_mask().map_err(|e| format!("unblock signals: {e}"))
+    context.original_mask.thread_set_mask().map_err(|e| format!("unblock signals: {e}"))
 }
 
 /// The caller may have been killed before the tie to it was made.
-fn orphaned(alive: &OwnedFd) -> Result<(), String> {
+fn check_parent_alive(alive: &OwnedFd) -> Result<(), String> {
     use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
     use std::os::fd::AsFd;
     match poll(&mut [PollFd::new(alive.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO) {
@@ -150,11 +150,11 @@ fn enter(handle: &OwnedFd, groups: &[PathBuf], spaces: CloneFlags) -> Result<(),
     setns(handle, spaces).map_err(|e| format!("enter the server's namespaces: {e}"))
 }
 
-fn become_program(argv: &[OsString]) -> ExitCode {
+fn exec_program(argv: &[OsString]) -> ExitCode {
     let Some((program, rest)) = argv.split_first() else { return ExitCode::from(CANNOT_RUN) };
     let error = Command::new(program).args(rest).exec();
     let code = if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { CANNOT_RUN };
-    complain(&format!("run {}: {error}", Path::new(program).display()), code)
+    report_failure(&format!("run {}: {error}", Path::new(program).display()), code)
 }
 
 /// The control groups a process is in, as directories of the hierarchies this process sees.
@@ -188,7 +188,7 @@ impl Terminal {
     }
 
     /// Hands the terminal over. Who is not in front is stopped for that, unless it ignores or blocks the signal.
-    fn give(self, group: Pid) {
+    fn set_foreground(self, group: Pid) {
         let _ = tcsetpgrp(io::stdin(), group);
     }
 }
@@ -208,13 +208,13 @@ fn block_signals() -> nix::Result<SigSet> {
 }
 
 /// Passes signals on and waits; the child's exit code.
-fn stand_in(child: Pid, terminal: Option<Terminal>) -> Result<ExitCode, String> {
+fn supervise_child(child: Pid, terminal: Option<Terminal>) -> Result<ExitCode, String> {
     let mut awaited = SigSet::from_iter(FORWARDED);
     awaited.add(Signal::SIGCHLD);
     loop {
         match awaited.wait().map_err(|e| format!("wait: {e}"))? {
             Signal::SIGCHLD => {
-                if let Some(code) = look(child, terminal)? {
+                if let Some(code) = poll_child(child, terminal)? {
                     return Ok(code);
                 }
             }
@@ -224,30 +224,30 @@ fn stand_in(child: Pid, terminal: Option<Terminal>) -> Result<ExitCode, String> 
 }
 
 /// Looks what the child has come to: an exit code, or a pause that the caller's shell has to know of.
-fn look(child: Pid, terminal: Option<Terminal>) -> Result<Option<ExitCode>, String> {
+fn poll_child(child: Pid, terminal: Option<Terminal>) -> Result<Option<ExitCode>, String> {
     let status = waitpid(child, Some(WaitPidFlag::WNOHANG | WaitPidFlag::WUNTRACED)).map_err(|e| format!("wait: {e}"))?;
     let code = match status {
         WaitStatus::Exited(_, code) => code,
-        WaitStatus::Signaled(_, signal, _) => BY_SIGNAL + signal as i32,
+        WaitStatus::Signaled(_, signal, _) => SIGNAL_EXIT_BASE + signal as i32,
         WaitStatus::Stopped(..) => {
             if let Some(terminal) = terminal {
-                pause_with(child, terminal);
+                suspend_with_child(child, terminal);
             }
             return Ok(None);
         }
         _ => return Ok(None),
     };
     if let Some(terminal) = terminal {
-        terminal.give(terminal.own);
+        terminal.set_foreground(terminal.own);
     }
     Ok(Some(ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX))))
 }
 
 /// The program was stopped at the terminal (Ctrl-Z): stops everything that stands for it, then goes on with it.
-fn pause_with(child: Pid, terminal: Terminal) {
-    terminal.give(terminal.own);
+fn suspend_with_child(child: Pid, terminal: Terminal) {
+    terminal.set_foreground(terminal.own);
     let _ = kill(Pid::from_raw(0), Signal::SIGSTOP);
-    terminal.give(child);
+    terminal.set_foreground(child);
     let _ = killpg(child, Signal::SIGCONT);
 }
 
@@ -256,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn orders_are_read_whole_or_not_at_all() {
+    fn incomplete_arguments_are_rejected() {
         let words = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
         let order = parse(words("all 7 99 -- ls -l")).unwrap();
         assert!(order.all && order.target == Process { pid: 7, start: 99 } && order.argv == words("ls -l"));

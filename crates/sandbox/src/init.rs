@@ -29,7 +29,7 @@ pub const CONSOLE_FILE: &str = "console.log";
 /// The longest boot file.
 const BOOT_MAX: u64 = 64 * 1024;
 /// What the boot command finds programs with, if whoever made the sandbox had no PATH.
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// `sandbox-init switch` holds the underlay's network namespace; `sandbox-init server DIR NAME [LEAF]` is the first process of
 /// the server NAME that lies in DIR; LEAF is the v2 control group to keep its own processes in. `args` are those after the
@@ -37,22 +37,22 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 pub fn init_main(args: Vec<OsString>) -> ExitCode {
     let word = args.first().and_then(|word| word.to_str()).unwrap_or_default();
     match (word, args.get(1), args.get(2)) {
-        ("switch", None, None) => switch(),
-        ("server", Some(dir), Some(name)) => server(Path::new(dir), &name.to_string_lossy(), args.get(3).map(PathBuf::from)),
-        _ => spawn::say_error("usage: sandbox-init switch | server DIR NAME [LEAF]"),
+        ("switch", None, None) => run_switch(),
+        ("server", Some(dir), Some(name)) => run_server(Path::new(dir), &name.to_string_lossy(), args.get(3).map(PathBuf::from)),
+        _ => spawn::report_error("usage: sandbox-init switch | server DIR NAME [LEAF]"),
     }
 }
 
-fn switch() -> ExitCode {
+fn run_switch() -> ExitCode {
     if let Err(error) = unshare(CloneFlags::CLONE_NEWNET) {
-        return spawn::say_error(&format!("make a network namespace: {error}"));
+        return spawn::report_error(&format!("make a network namespace: {error}"));
     }
     // The underlay speaks IPv4 only; a kernel without IPv6 has no such files.
     for which in ["all", "default"] {
         let _ = fs::write(format!("/proc/sys/net/ipv6/conf/{which}/disable_ipv6"), "1");
     }
-    spawn::leave_behind(|| {
-        if spawn::say_ready().is_err() || !spawn::wait_go() {
+    spawn::daemonize(|| {
+        if spawn::report_ready().is_err() || !spawn::wait_for_resume() {
             return ExitCode::FAILURE;
         }
         loop {
@@ -61,23 +61,23 @@ fn switch() -> ExitCode {
     })
 }
 
-fn server(dir: &Path, name: &str, leaf: Option<PathBuf>) -> ExitCode {
+fn run_server(dir: &Path, name: &str, leaf: Option<PathBuf>) -> ExitCode {
     // Looked for first: in the new namespaces the machine's mounts of them have no root any more.
     let hierarchies = match cgroup::hierarchies() {
         Ok(hierarchies) => hierarchies,
-        Err(error) => return spawn::say_error(&error.to_string()),
+        Err(error) => return spawn::report_error(&error.to_string()),
     };
-    if let Err(why) = separate(leaf.as_deref()) {
-        return spawn::say_error(&why);
+    if let Err(why) = unshare_namespaces(leaf.as_deref()) {
+        return spawn::report_error(&why);
     }
-    spawn::leave_behind(|| match first_process(dir, name, &hierarchies) {
+    spawn::daemonize(|| match run_init(dir, name, &hierarchies) {
         Ok(code) => code,
-        Err(why) => spawn::say_error(&why),
+        Err(why) => spawn::report_error(&why),
     })
 }
 
 /// Leaves the machine's namespaces, its network excepted. The process numbers and the control groups seen as root begin with this process's child.
-fn separate(leaf: Option<&Path>) -> Result<(), String> {
+fn unshare_namespaces(leaf: Option<&Path>) -> Result<(), String> {
     let spaces = CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWUTS
         | CloneFlags::CLONE_NEWIPC
@@ -95,24 +95,24 @@ fn enter_leaf(leaf: &Path) -> Result<(), String> {
         _ => {}
     }
     fs::write(leaf.join("cgroup.procs"), "0").map_err(failed)?;
-    leaf.parent().into_iter().for_each(cgroup::hand_down);
+    leaf.parent().into_iter().for_each(cgroup::enable_controllers);
     Ok(())
 }
 
-fn first_process(dir: &Path, name: &str, hierarchies: &[cgroup::Hierarchy]) -> Result<ExitCode, String> {
+fn run_init(dir: &Path, name: &str, hierarchies: &[cgroup::Hierarchy]) -> Result<ExitCode, String> {
     // Blocked signals wait for us instead of being lost, which is the rule for a first process without handlers.
     let signals = SigSet::from_iter([Signal::SIGCHLD, Signal::SIGUSR1]);
     signals.thread_block().map_err(|e| format!("block signals: {e}"))?;
-    let home = Home::open(dir).map_err(|e| format!("open {}: {e}", dir.display()))?;
+    let home = ServerDir::open(dir).map_err(|e| format!("open {}: {e}", dir.display()))?;
     sethostname(name).map_err(|e| format!("set the host name: {e}"))?;
     let outer = leave_network()?;
-    mounts::arrange(dir, hierarchies, &outer)?;
+    mounts::set_up(dir, hierarchies, &outer)?;
     std::env::set_current_dir("/").map_err(|e| format!("go to /: {e}"))?;
-    spawn::say_ready().map_err(|e| format!("let go of the output: {e}"))?;
-    if !spawn::wait_go() {
+    spawn::report_ready().map_err(|e| format!("let go of the output: {e}"))?;
+    if !spawn::wait_for_resume() {
         return Ok(ExitCode::FAILURE);
     }
-    Ok(watch(&home, &signals))
+    Ok(run_init_loop(&home, &signals))
 }
 
 /// Leaves the machine's network; the way back to it, for what a server fetches from outside (package sources).
@@ -123,7 +123,7 @@ fn leave_network() -> Result<OwnedFd, String> {
 }
 
 /// Reaps orphans for ever, and starts the boot command now and at each SIGUSR1.
-fn watch(home: &Home, signals: &SigSet) -> ExitCode {
+fn run_init_loop(home: &ServerDir, signals: &SigSet) -> ExitCode {
     let mut boot = home.boot(None);
     loop {
         match signals.wait() {
@@ -135,12 +135,12 @@ fn watch(home: &Home, signals: &SigSet) -> ExitCode {
 }
 
 /// Reaps all that have ended; the boot command's number as long as it runs.
-fn reap(home: &Home, mut boot: Option<i32>) -> Option<i32> {
+fn reap(home: &ServerDir, mut boot: Option<i32>) -> Option<i32> {
     loop {
         match waitpid(Pid::from_raw(-1), Some(WaitPidFlag::WNOHANG)) {
             Ok(WaitStatus::StillAlive) | Err(Errno::ECHILD) => return boot,
             Ok(status) if status.pid().map(Pid::as_raw) == boot => {
-                home.note(&format!("the boot command ended: {status:?}"));
+                home.log(&format!("the boot command ended: {status:?}"));
                 boot = None;
             }
             _ => {}
@@ -149,18 +149,18 @@ fn reap(home: &Home, mut boot: Option<i32>) -> Option<i32> {
 }
 
 /// The server's directory on the machine, as seen from inside, where its path may be hidden.
-struct Home {
+struct ServerDir {
     console: File,
     directory: File,
 }
 
-impl Home {
+impl ServerDir {
     fn open(dir: &Path) -> io::Result<Self> {
         let console = File::options().create(true).append(true).open(dir.join(CONSOLE_FILE))?;
         Ok(Self { console, directory: File::open(dir)? })
     }
 
-    fn note(&self, text: &str) {
+    fn log(&self, text: &str) {
         let _ = writeln!(&self.console, "[{} sandbox-init] {text}", base::env::now_millis());
     }
 
@@ -172,7 +172,7 @@ impl Home {
         match self.command().and_then(|command| command.map(|c| self.start(c)).transpose()) {
             Ok(pid) => pid,
             Err(error) => {
-                self.note(&format!("the boot command did not start: {error}"));
+                self.log(&format!("the boot command did not start: {error}"));
                 None
             }
         }
@@ -183,7 +183,7 @@ impl Home {
         let mut command = Command::new(program);
         command.args(rest).stdin(Stdio::null()).stdout(self.console.try_clone()?).stderr(self.console.try_clone()?);
         if std::env::var_os("PATH").is_none() {
-            command.env("PATH", PATH);
+            command.env("PATH", DEFAULT_PATH);
         }
         // SAFETY: two system calls that are allowed between fork and exec.
         unsafe { command.pre_exec(|| nix::unistd::setsid().and(SigSet::empty().thread_set_mask()).map_err(Into::into)) };

@@ -13,9 +13,9 @@ use std::{
 /// Servers that fit on the underlay: 10.200.0.1 to .250; .254 is the switch.
 pub const MAX_SERVERS: u16 = 250;
 /// How long one command waits for another to end its work on the same sandbox.
-const LOCK_WAIT: Duration = Duration::from_secs(60);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Where servers have something of their own, so that a binary there would be hidden.
-const HIDDEN: [&str; 5] = ["/run", "/proc", "/sys", "/dev/shm", "/var/lib/roost"];
+const HIDDEN_DIRS: [&str; 5] = ["/run", "/proc", "/sys", "/dev/shm", "/var/lib/roost"];
 
 /// Which sandbox, where, and made of which binary.
 #[derive(Clone, Debug)]
@@ -85,7 +85,7 @@ impl Layout {
 
     /// Takes the sandbox for this command alone; makes the base directory.
     pub fn lock(&self) -> Result<Lock> {
-        let deadline = base::env::instant() + LOCK_WAIT;
+        let deadline = base::env::instant() + LOCK_TIMEOUT;
         loop {
             if let Some(lock) = self.try_lock()? {
                 return Ok(lock);
@@ -148,7 +148,7 @@ fn cgroup_name(name: &str, base: &Path) -> String {
 /// Refuses a binary that servers would not see at its path.
 pub fn check_binary(binary: &Path) -> Result<PathBuf> {
     let real = fs::canonicalize(binary).map_err(SandboxError::io(format!("find the binary {}", binary.display())))?;
-    if HIDDEN.iter().any(|hidden| real.starts_with(hidden)) {
+    if HIDDEN_DIRS.iter().any(|hidden| real.starts_with(hidden)) {
         return Err(SandboxError::Hidden(real));
     }
     Ok(real)

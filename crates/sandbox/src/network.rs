@@ -20,16 +20,16 @@ const GATEWAY: &str = "10.200.0.254";
 pub const UPLINK: &str = "eth0";
 
 /// A network namespace that commands can be run in.
-pub struct Network {
+pub struct NetNamespace {
     namespace: File,
 }
 
-impl Network {
+impl NetNamespace {
     /// The network of this process.
-    pub fn of(process: Process) -> Result<Self> {
+    pub fn for_process(process: Process) -> Result<Self> {
         let path = format!("/proc/{}/ns/net", process.pid);
         let namespace = File::open(&path).map_err(SandboxError::io(format!("open {path}")))?;
-        if process.alive() {
+        if process.is_alive() {
             return Ok(Self { namespace });
         }
         Err(SandboxError::Start { what: format!("process {}", process.pid), why: "it has ended".to_owned() })
@@ -44,7 +44,7 @@ impl Network {
     }
 
     /// Does something in here, on a thread of its own: a network namespace is a thread's, not a process's.
-    pub fn within<T: Send>(&self, work: impl FnOnce() -> std::io::Result<T> + Send) -> Result<T> {
+    pub fn run_inside<T: Send>(&self, work: impl FnOnce() -> std::io::Result<T> + Send) -> Result<T> {
         let inside = || {
             setns(self.namespace.as_fd(), CloneFlags::CLONE_NEWNET)?;
             work()
@@ -72,8 +72,8 @@ impl Network {
         if output.status.success() {
             return Ok(());
         }
-        let said = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
-        Err(SandboxError::Tool { command: format!("{program} {words}"), said })
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
+        Err(SandboxError::Tool { command: format!("{program} {words}"), stderr })
     }
 }
 
@@ -83,7 +83,7 @@ pub fn port(index: u16) -> String {
 }
 
 /// Makes the switch. Without multicast snooping, which would drop what nobody has asked for yet.
-pub fn make_switch(switch: &Network) -> Result<()> {
+pub fn create_switch(switch: &NetNamespace) -> Result<()> {
     switch.ip("link set lo up")?;
     switch.ip(&format!("link add {BRIDGE} type bridge stp_state 0 mcast_snooping 0"))?;
     switch.ip(&format!("address add {GATEWAY}/24 dev {BRIDGE}"))?;
@@ -91,11 +91,11 @@ pub fn make_switch(switch: &Network) -> Result<()> {
 }
 
 /// Lays a server's cable and gives it its address.
-pub fn connect(switch: &Network, server: Process, index: u16) -> Result<()> {
+pub fn connect(switch: &NetNamespace, server: Process, index: u16) -> Result<()> {
     let (port, mac) = (port(index), hardware_address(index));
     switch.ip(&format!("link add {port} type veth peer name {UPLINK} address {mac} netns {}", server.pid))?;
     plug(switch, &port)?;
-    let inside = Network::of(server)?;
+    let inside = NetNamespace::for_process(server)?;
     inside.ip("link set lo up")?;
     inside.ip(&format!("address add {}/24 dev {UPLINK}", address(index)))?;
     inside.ip(&format!("link set {UPLINK} up"))?;
@@ -103,6 +103,6 @@ pub fn connect(switch: &Network, server: Process, index: u16) -> Result<()> {
 }
 
 /// Puts a link into the switch.
-pub fn plug(switch: &Network, link: &str) -> Result<()> {
+pub fn plug(switch: &NetNamespace, link: &str) -> Result<()> {
     switch.ip(&format!("link set {link} master {BRIDGE} up"))
 }

@@ -1,7 +1,7 @@
 //! Checksum offload of a link. A frame on a virtual cable normally carries no checksum and may be 64 KiB long, because nothing
 //! can happen to it; a relay that reads frames needs them as they would be on a real cable.
 
-use crate::{error::Result, network::Network};
+use crate::{error::Result, network::NetNamespace};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
 use std::{
     io,
@@ -21,11 +21,11 @@ struct Value {
 }
 
 /// Leaves checksums and segmentation to the link, or does them before.
-pub fn set(network: &Network, link: &str, on: bool) -> Result<()> {
-    network.within(|| set_here(link, on))
+pub fn set(network: &NetNamespace, link: &str, on: bool) -> Result<()> {
+    network.run_inside(|| set_in_current_namespace(link, on))
 }
 
-fn set_here(link: &str, on: bool) -> io::Result<()> {
+fn set_in_current_namespace(link: &str, on: bool) -> io::Result<()> {
     let socket: OwnedFd = socket(AddressFamily::Inet, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
     let mut value = Value { command: SET_TX_CHECKSUM, data: u32::from(on) };
     // SAFETY: all zero bytes are a valid `ifreq`.

@@ -1,10 +1,10 @@
 //! A server's power switch.
 
 use crate::{
-    cgroup::Groups,
+    cgroup::Cgroups,
     create::Sandbox,
     error::{Result, SandboxError},
-    network::{self, Network},
+    network::{self, NetNamespace},
     state::{Link, Server, State},
 };
 use std::{fs, io, path::Path};
@@ -34,21 +34,21 @@ impl Sandbox {
         let (_, switch) = self.switch(&state)?;
         // It may have died by itself, which leaves more behind than a kill.
         self.power_off(&server)?;
-        empty(&self.layout.server(&server.name).join("run"))?;
-        let ready = self.start_init(&server.name)?.ready()?;
+        clear_dir(&self.layout.server(&server.name).join("run"))?;
+        let ready = self.start_init(&server.name)?.wait_until_ready()?;
         state.change(server.index, |server| {
             server.init = Some(ready.process);
             server.link = Link::Whole;
         });
         state.save(&self.layout)?;
         network::connect(&switch, ready.process, server.index)?;
-        ready.go()
+        ready.resume()
     }
 
     /// Leaves nothing of a running server.
     fn power_off(&self, server: &Server) -> Result<()> {
-        let (groups, group) = (Groups::find()?, self.layout.group(&server.name));
-        groups.kill_first(&group, server.init.as_slice())?;
+        let (groups, group) = (Cgroups::find()?, self.layout.group(&server.name));
+        groups.kill_inits(&group, server.init.as_slice())?;
         // The kernel kills the rest with the first process; what is left after that is ours to kill.
         if !groups.wait_empty(&group) {
             groups.kill(&group)?;
@@ -62,25 +62,25 @@ impl Sandbox {
         // Without a switch there is no cable either.
         let Ok((_, switch)) = self.switch(&state) else { return Ok(()) };
         self.remove_relay(&switch, server)?;
-        cut_off(&switch, &network::port(server.index))
+        delete_link(&switch, &network::port(server.index))
     }
 }
 
 /// Removes a link that may have gone with the namespace at its other end, or may be about to.
-pub fn cut_off(switch: &Network, link: &str) -> Result<()> {
+pub fn delete_link(switch: &NetNamespace, link: &str) -> Result<()> {
     match switch.ip(&format!("link delete {link}")) {
-        Err(SandboxError::Tool { said, .. }) if is_gone(&said) => Ok(()),
+        Err(SandboxError::Tool { stderr, .. }) if is_missing_device(&stderr) => Ok(()),
         other => other,
     }
 }
 
 /// What `ip` says when it looked for a device in vain, and what the kernel says when the device went after `ip` had found it.
-fn is_gone(said: &str) -> bool {
-    said.contains("Cannot find device") || said.contains("No such device")
+fn is_missing_device(stderr: &str) -> bool {
+    stderr.contains("Cannot find device") || stderr.contains("No such device")
 }
 
 /// Removes what is in a directory, as a reboot does to `/run`.
-fn empty(dir: &Path) -> Result<()> {
+fn clear_dir(dir: &Path) -> Result<()> {
     let failed = |e: io::Error| SandboxError::io(format!("empty {}", dir.display()))(e);
     for entry in fs::read_dir(dir).map_err(failed)? {
         let entry = entry.map_err(failed)?;

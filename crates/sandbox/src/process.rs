@@ -20,20 +20,20 @@ pub struct Process {
 
 impl Process {
     /// The process that has this number now.
-    pub fn of(pid: i32) -> Result<Self> {
+    pub fn from_pid(pid: i32) -> Result<Self> {
         let gone = || SandboxError::Start { what: format!("process {pid}"), why: "it ended at once".to_owned() };
         stat(pid).map(|(_, start)| Self { pid, start }).ok_or_else(gone)
     }
 
     /// Whether it still runs. One that only waits to be reaped does not.
-    pub fn alive(self) -> bool {
+    pub fn is_alive(self) -> bool {
         matches!(stat(self.pid), Some((state, start)) if start == self.start && !matches!(state, 'Z' | 'X'))
     }
 
     /// A handle that can never mean another process; `None` if it has ended.
     pub fn handle(self) -> Option<OwnedFd> {
         let handle = pidfd(self.pid)?;
-        self.alive().then_some(handle)
+        self.is_alive().then_some(handle)
     }
 
     /// Sends a signal, if it still runs.
@@ -46,10 +46,10 @@ impl Process {
     /// Kills it and waits until it is dead.
     pub fn kill(self, limit: Duration) -> Result<()> {
         self.signal(Signal::SIGKILL);
-        if wait_until(limit, || !self.alive()) {
+        if wait_until(limit, || !self.is_alive()) {
             return Ok(());
         }
-        Err(SandboxError::Stays { what: format!("process {}", self.pid), seconds: limit.as_secs() })
+        Err(SandboxError::RemovalTimeout { what: format!("process {}", self.pid), seconds: limit.as_secs() })
     }
 }
 
@@ -93,7 +93,7 @@ pub fn wait_until(limit: Duration, mut done: impl FnMut() -> bool) -> bool {
         if base::env::instant() >= deadline {
             return false;
         }
-        std::thread::sleep(pauses.pause());
+        std::thread::sleep(pauses.next_delay());
     }
 }
 
@@ -109,20 +109,20 @@ mod tests {
     }
 
     #[test]
-    fn a_number_used_anew_is_another_process() {
-        let me = Process::of(std::process::id() as i32).unwrap();
-        assert!(me.alive() && me.handle().is_some());
+    fn a_reused_pid_is_another_process() {
+        let me = Process::from_pid(std::process::id() as i32).unwrap();
+        assert!(me.is_alive() && me.handle().is_some());
         let other = Process { start: me.start + 1, ..me };
-        assert!(!other.alive() && other.handle().is_none());
+        assert!(!other.is_alive() && other.handle().is_none());
         other.kill(Duration::ZERO).unwrap();
     }
 
     #[test]
     fn a_dead_child_that_waits_to_be_reaped_is_not_alive() {
         let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
-        let process = Process::of(child.id() as i32).unwrap();
+        let process = Process::from_pid(child.id() as i32).unwrap();
         process.kill(Duration::from_secs(5)).unwrap();
-        assert!(!process.alive());
+        assert!(!process.is_alive());
         child.wait().unwrap();
     }
 }

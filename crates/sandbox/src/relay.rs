@@ -62,25 +62,25 @@ pub fn relay_main(args: Vec<OsString>) -> ExitCode {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
     let (links, rest) = args.split_at(args.len().min(2));
     let (Some(settings), [one, other]) = (Settings::parse(rest), links) else {
-        return spawn::say_error("usage: sandbox-relay LINK LINK MICROSECONDS LOST-PER-MILLION SEED");
+        return spawn::report_error("usage: sandbox-relay LINK LINK MICROSECONDS LOST-PER-MILLION SEED");
     };
-    spawn::leave_behind(|| match stay(one, other, settings) {
+    spawn::daemonize(|| match run_relay(one, other, settings) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("sandbox-relay {one} {other}: {error}");
-            spawn::say_error(&format!("relay between {one} and {other}: {error}"))
+            spawn::report_error(&format!("relay between {one} and {other}: {error}"))
         }
     })
 }
 
-fn stay(one: &str, other: &str, settings: Settings) -> io::Result<()> {
+fn run_relay(one: &str, other: &str, settings: Settings) -> io::Result<()> {
     let (one_socket, other_socket) = (open(one)?, open(other)?);
     eprintln!("sandbox-relay {one} {other}: {settings:?}");
-    spawn::say_ready()?;
-    if !spawn::wait_go() {
+    spawn::report_ready()?;
+    if !spawn::wait_for_resume() {
         return Ok(());
     }
-    carry(&one_socket, &other_socket, settings)
+    forward_frames(&one_socket, &other_socket, settings)
 }
 
 /// A socket for every frame that comes in at a link.
@@ -118,14 +118,14 @@ fn bind(socket: &OwnedFd, link: &str) -> io::Result<()> {
     if done < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-fn carry(one: &OwnedFd, other: &OwnedFd, settings: Settings) -> io::Result<()> {
-    let mut dice = Dice(settings.seed);
-    let mut ways = [Way::new(one, other, settings), Way::new(other, one, settings)];
+fn forward_frames(one: &OwnedFd, other: &OwnedFd, settings: Settings) -> io::Result<()> {
+    let mut rng = SplitMix64(settings.seed);
+    let mut ways = [Direction::new(one, other, settings), Direction::new(other, one, settings)];
     let mut buffer = vec![0; FRAME_MAX];
     loop {
         let now = base::env::instant();
         ways.iter_mut().for_each(|way| way.send(now));
-        let next = ways.iter().filter_map(|way| way.line.next()).min();
+        let next = ways.iter().filter_map(|way| way.queue.next_due_at()).min();
         let pause = next.map(|at| TimeSpec::from_duration(at.saturating_duration_since(base::env::instant())));
         let mut ready = [PollFd::new(one.as_fd(), PollFlags::POLLIN), PollFd::new(other.as_fd(), PollFlags::POLLIN)];
         match ppoll(&mut ready, pause, None) {
@@ -134,35 +134,35 @@ fn carry(one: &OwnedFd, other: &OwnedFd, settings: Settings) -> io::Result<()> {
         }
         let came = ready.map(|fd| fd.any().unwrap_or(false));
         for (way, _) in ways.iter_mut().zip(came).filter(|(_, came)| *came) {
-            way.receive(&mut buffer, &mut dice)?;
+            way.receive(&mut buffer, &mut rng)?;
         }
     }
 }
 
 /// One direction of the cable.
-struct Way<'a> {
+struct Direction<'a> {
     from: &'a OwnedFd,
     to: &'a OwnedFd,
-    line: Line,
+    queue: DelayQueue,
 }
 
-impl<'a> Way<'a> {
+impl<'a> Direction<'a> {
     fn new(from: &'a OwnedFd, to: &'a OwnedFd, settings: Settings) -> Self {
-        Self { from, to, line: Line { settings, frames: VecDeque::new() } }
+        Self { from, to, queue: DelayQueue { settings, frames: VecDeque::new() } }
     }
 
     /// Sends what is due. A frame the kernel does not take (its link is down, its queue full) is lost.
     fn send(&mut self, now: Instant) {
-        while let Some(frame) = self.line.due(now) {
+        while let Some(frame) = self.queue.pop_due(now) {
             let _ = send(self.to.as_raw_fd(), &frame, MsgFlags::empty());
         }
     }
 
-    fn receive(&mut self, buffer: &mut [u8], dice: &mut Dice) -> io::Result<()> {
+    fn receive(&mut self, buffer: &mut [u8], rng: &mut SplitMix64) -> io::Result<()> {
         use nix::errno::Errno;
         for _ in 0..BATCH {
             match recv(self.from.as_raw_fd(), buffer, MsgFlags::empty()) {
-                Ok(size) => self.line.push(buffer.get(..size).unwrap_or_default(), base::env::instant(), dice),
+                Ok(size) => self.queue.push(buffer.get(..size).unwrap_or_default(), base::env::instant(), rng),
                 // A link that is down says so once, then is silent.
                 Err(Errno::EAGAIN | Errno::EINTR | Errno::ENETDOWN) => return Ok(()),
                 Err(error) => return Err(error.into()),
@@ -173,33 +173,33 @@ impl<'a> Way<'a> {
 }
 
 /// Frames on their way. The delay is the same for all, so the first in is the first out.
-struct Line {
+struct DelayQueue {
     settings: Settings,
     frames: VecDeque<(Instant, Vec<u8>)>,
 }
 
-impl Line {
-    fn push(&mut self, frame: &[u8], now: Instant, dice: &mut Dice) {
-        if !dice.falls(self.settings.loss) && self.frames.len() < QUEUE_MAX {
+impl DelayQueue {
+    fn push(&mut self, frame: &[u8], now: Instant, rng: &mut SplitMix64) {
+        if !rng.chance(self.settings.loss) && self.frames.len() < QUEUE_MAX {
             self.frames.push_back((now + self.settings.each_way, frame.to_vec()));
         }
     }
 
-    fn next(&self) -> Option<Instant> {
+    fn next_due_at(&self) -> Option<Instant> {
         self.frames.front().map(|(at, _)| *at)
     }
 
-    fn due(&mut self, now: Instant) -> Option<Vec<u8>> {
-        let due = self.next().is_some_and(|at| at <= now);
+    fn pop_due(&mut self, now: Instant) -> Option<Vec<u8>> {
+        let due = self.next_due_at().is_some_and(|at| at <= now);
         due.then(|| self.frames.pop_front()).flatten().map(|(_, frame)| frame)
     }
 }
 
 /// SplitMix64 (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014): small, and the same from a seed.
-struct Dice(u64);
+struct SplitMix64(u64);
 
-impl Dice {
-    fn roll(&mut self) -> u64 {
+impl SplitMix64 {
+    fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -207,8 +207,8 @@ impl Dice {
     }
 
     /// True so many times in a million.
-    fn falls(&mut self, per_million: u32) -> bool {
-        self.roll() % 1_000_000 < u64::from(per_million)
+    fn chance(&mut self, per_million: u32) -> bool {
+        self.next_u64() % 1_000_000 < u64::from(per_million)
     }
 }
 
@@ -216,26 +216,26 @@ impl Dice {
 mod tests {
     use super::*;
 
-    fn line(loss: u32) -> Line {
-        Line { settings: Settings::new(Duration::from_millis(10), loss, 1), frames: VecDeque::new() }
+    fn line(loss: u32) -> DelayQueue {
+        DelayQueue { settings: Settings::new(Duration::from_millis(10), loss, 1), frames: VecDeque::new() }
     }
 
     #[test]
     fn holds_each_frame_back_and_keeps_their_order() {
-        let (mut line, mut dice, start) = (line(0), Dice(1), base::env::instant());
-        line.push(b"a", start, &mut dice);
-        line.push(b"b", start + Duration::from_millis(1), &mut dice);
-        assert_eq!(line.due(start + Duration::from_millis(9)), None);
-        assert_eq!(line.due(start + Duration::from_millis(10)), Some(b"a".to_vec()));
-        assert_eq!(line.due(start + Duration::from_millis(10)), None);
-        assert_eq!(line.due(start + Duration::from_millis(11)), Some(b"b".to_vec()));
+        let (mut line, mut rng, start) = (line(0), SplitMix64(1), base::env::instant());
+        line.push(b"a", start, &mut rng);
+        line.push(b"b", start + Duration::from_millis(1), &mut rng);
+        assert_eq!(line.pop_due(start + Duration::from_millis(9)), None);
+        assert_eq!(line.pop_due(start + Duration::from_millis(10)), Some(b"a".to_vec()));
+        assert_eq!(line.pop_due(start + Duration::from_millis(10)), None);
+        assert_eq!(line.pop_due(start + Duration::from_millis(11)), Some(b"b".to_vec()));
     }
 
     #[test]
-    fn loses_about_as_many_as_told_the_same_ones_from_the_same_seed() {
+    fn loss_matches_the_rate_and_is_reproducible_from_the_seed() {
         let passed = |seed| {
-            let (mut line, mut dice, now) = (line(100_000), Dice(seed), base::env::instant());
-            (0..10_000_u32).for_each(|n| line.push(&n.to_be_bytes(), now, &mut dice));
+            let (mut line, mut rng, now) = (line(100_000), SplitMix64(seed), base::env::instant());
+            (0..10_000_u32).for_each(|n| line.push(&n.to_be_bytes(), now, &mut rng));
             line.frames.into_iter().map(|(_, frame)| frame).collect::<Vec<_>>()
         };
         assert!((8_800..9_200).contains(&passed(7).len()), "{}", passed(7).len());
@@ -244,9 +244,9 @@ mod tests {
     }
 
     #[test]
-    fn a_full_line_loses_the_newest() {
-        let (mut line, mut dice, now) = (line(0), Dice(1), base::env::instant());
-        (0..QUEUE_MAX + 10).for_each(|_| line.push(b"x", now, &mut dice));
+    fn a_full_queue_drops_the_newest() {
+        let (mut line, mut rng, now) = (line(0), SplitMix64(1), base::env::instant());
+        (0..QUEUE_MAX + 10).for_each(|_| line.push(b"x", now, &mut rng));
         assert_eq!(line.frames.len(), QUEUE_MAX);
     }
 

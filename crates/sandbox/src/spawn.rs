@@ -23,9 +23,9 @@ use std::{
 };
 
 /// How long a process may take to say it is ready.
-const READY: Duration = Duration::from_secs(20);
+const READY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The longest word a process may say before that.
-const WORD_MAX: usize = 4096;
+const MAX_REPORT_BYTES: usize = 4096;
 
 /// A started process that has not said yet that it is ready.
 pub struct Starting {
@@ -42,13 +42,13 @@ pub struct Ready {
 
 impl Ready {
     /// Everything around it is ready too.
-    pub fn go(mut self) -> Result<()> {
+    pub fn resume(mut self) -> Result<()> {
         self.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(b"g")).map_err(SandboxError::io("speak to a server's init"))
     }
 }
 
 /// Makes a command join these control groups before it begins.
-pub fn join(command: &mut Command, groups: &[PathBuf]) -> Result<()> {
+pub fn join_cgroups(command: &mut Command, groups: &[PathBuf]) -> Result<()> {
     let open = |dir: &PathBuf| {
         let path = dir.join("cgroup.procs");
         File::options().write(true).open(&path).map_err(SandboxError::io(format!("open {}", path.display())))
@@ -68,8 +68,8 @@ pub fn start(what: &str, mut command: Command, log: File) -> Result<Starting> {
 
 impl Starting {
     /// Waits for its word.
-    pub fn ready(mut self) -> Result<Ready> {
-        let word = self.child.stdout.take().map_or(Ok(String::new()), read_word);
+    pub fn wait_until_ready(mut self) -> Result<Ready> {
+        let word = self.child.stdout.take().map_or(Ok(String::new()), read_report);
         let stdin = self.child.stdin.take();
         if word.is_err() {
             let _ = self.child.kill();
@@ -78,20 +78,23 @@ impl Starting {
         let _ = self.child.wait();
         let failed = |why: String| SandboxError::Start { what: self.what.clone(), why };
         let word = word.map_err(|error| failed(error.to_string()))?;
-        let pid = pid_in(&word).map_err(failed)?;
-        Ok(Ready { process: Process::of(pid)?, stdin })
+        let pid = parse_report(&word).map_err(failed)?;
+        Ok(Ready { process: Process::from_pid(pid)?, stdin })
     }
 }
 
 /// Reads until there is an `ok`, an `error`, or the end.
-fn read_word(mut from: std::process::ChildStdout) -> io::Result<String> {
-    let deadline = base::env::instant() + READY;
+fn read_report(mut from: std::process::ChildStdout) -> io::Result<String> {
+    let deadline = base::env::instant() + READY_TIMEOUT;
     let (mut word, mut buffer) = (Vec::new(), [0; 512]);
-    while word.len() < WORD_MAX && !is_whole(&word) {
+    while word.len() < MAX_REPORT_BYTES && !is_complete(&word) {
         let left = deadline.saturating_duration_since(base::env::instant());
         let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX);
         if poll(&mut [PollFd::new(from.as_fd(), PollFlags::POLLIN)], timeout)? == 0 {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, format!("it did not get ready within {} s", READY.as_secs())));
+            return Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                format!("it did not get ready within {} s", READY_TIMEOUT.as_secs()),
+            ));
         }
         match from.read(&mut buffer)? {
             0 => break,
@@ -101,73 +104,73 @@ fn read_word(mut from: std::process::ChildStdout) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&word).into_owned())
 }
 
-fn is_whole(word: &[u8]) -> bool {
-    let word = String::from_utf8_lossy(word);
+fn is_complete(report: &[u8]) -> bool {
+    let word = String::from_utf8_lossy(report);
     // The number comes from one process and the verdict from another, in either order.
     word.split_inclusive('\n').any(|line| line.starts_with("error") && line.ends_with('\n'))
         || (word.contains("ok\n") && word.split_inclusive('\n').any(|line| line.starts_with("pid ") && line.ends_with('\n')))
 }
 
 /// The number in a good word, the reason in a bad one.
-fn pid_in(word: &str) -> Result<i32, String> {
-    if let Some(why) = word.lines().find_map(|line| line.strip_prefix("error ")) {
+fn parse_report(report: &str) -> Result<i32, String> {
+    if let Some(why) = report.lines().find_map(|line| line.strip_prefix("error ")) {
         return Err(why.to_owned());
     }
-    let pid = word.lines().find_map(|line| line.strip_prefix("pid ")).and_then(|pid| pid.parse().ok());
-    pid.filter(|_| word.lines().any(|line| line == "ok")).ok_or_else(|| "it ended without a word".to_owned())
+    let pid = report.lines().find_map(|line| line.strip_prefix("pid ")).and_then(|pid| pid.parse().ok());
+    pid.filter(|_| report.lines().any(|line| line == "ok")).ok_or_else(|| "it ended without a word".to_owned())
 }
 
 /// In the started process: leaves a child behind that does `work`, and ends.
-pub fn leave_behind(work: impl FnOnce() -> ExitCode) -> ExitCode {
+pub fn daemonize(work: impl FnOnce() -> ExitCode) -> ExitCode {
     // SAFETY: these programs have one thread.
     match unsafe { fork() } {
-        Ok(ForkResult::Parent { child }) => say_pid(child),
+        Ok(ForkResult::Parent { child }) => report_pid(child),
         Ok(ForkResult::Child) => {
             let _ = setsid();
-            close_strangers();
+            close_inherited_fds();
             work()
         }
-        Err(error) => say_error(&format!("fork: {error}")),
+        Err(error) => report_error(&format!("fork: {error}")),
     }
 }
 
 /// What the caller's caller left open (locks, pipes) must not stay open for as long as a server is up.
-fn close_strangers() {
+fn close_inherited_fds() {
     // SAFETY: close_range(2); nothing of ours above standard error is open yet.
     unsafe { libc::close_range(3, libc::c_uint::MAX, 0) };
 }
 
-fn say_pid(child: Pid) -> ExitCode {
-    say(&format!("pid {child}\n"))
+fn report_pid(child: Pid) -> ExitCode {
+    write_report(&format!("pid {child}\n"))
 }
 
 /// In the started process: it cannot be.
-pub fn say_error(why: &str) -> ExitCode {
-    say(&format!("error {}\n", why.replace('\n', " ")));
+pub fn report_error(why: &str) -> ExitCode {
+    write_report(&format!("error {}\n", why.replace('\n', " ")));
     ExitCode::FAILURE
 }
 
 /// In the process that stays: ready. Lets go of the command that started it.
-pub fn say_ready() -> io::Result<()> {
-    say("ok\n");
+pub fn report_ready() -> io::Result<()> {
+    write_report("ok\n");
     let null = File::options().write(true).open("/dev/null")?;
-    point(&null, libc::STDOUT_FILENO)
+    redirect_fd(&null, libc::STDOUT_FILENO)
 }
 
-fn say(text: &str) -> ExitCode {
+fn write_report(text: &str) -> ExitCode {
     let mut out = io::stdout().lock();
     if out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// In the process that stays: waits for [`Ready::go`]; false if the command that started it is gone.
-pub fn wait_go() -> bool {
+pub fn wait_for_resume() -> bool {
     let mut byte = [0];
     let went = io::stdin().lock().read_exact(&mut byte).is_ok();
-    went && File::open("/dev/null").and_then(|null| point(&null, libc::STDIN_FILENO)).is_ok()
+    went && File::open("/dev/null").and_then(|null| redirect_fd(&null, libc::STDIN_FILENO)).is_ok()
 }
 
 /// Makes descriptor `to` mean the same as this file.
-pub fn point(file: &File, to: i32) -> io::Result<()> {
+pub fn redirect_fd(file: &File, to: i32) -> io::Result<()> {
     // SAFETY: both are open descriptors of this process.
     if unsafe { libc::dup2(file.as_raw_fd(), to) } < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
@@ -177,19 +180,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_is_whole_with_both_halves_in_any_order() {
-        assert!(!is_whole(b"pid 4"));
-        assert!(!is_whole(b"pid 4\n"));
-        assert!(!is_whole(b"ok\npid 4"));
-        assert!(is_whole(b"ok\npid 4\n"));
-        assert!(is_whole(b"pid 4\nerror no\n"));
+    fn a_report_is_complete_with_both_lines_in_any_order() {
+        assert!(!is_complete(b"pid 4"));
+        assert!(!is_complete(b"pid 4\n"));
+        assert!(!is_complete(b"ok\npid 4"));
+        assert!(is_complete(b"ok\npid 4\n"));
+        assert!(is_complete(b"pid 4\nerror no\n"));
     }
 
     #[test]
-    fn a_word_is_a_number_or_a_reason() {
-        assert_eq!(pid_in("pid 4\nok\n"), Ok(4));
-        assert_eq!(pid_in("ok\npid 4\n"), Ok(4));
-        assert_eq!(pid_in("pid 4\nerror mount: no\n"), Err("mount: no".to_owned()));
-        assert!(pid_in("pid 4\n").is_err());
+    fn a_report_yields_a_pid_or_a_reason() {
+        assert_eq!(parse_report("pid 4\nok\n"), Ok(4));
+        assert_eq!(parse_report("ok\npid 4\n"), Ok(4));
+        assert_eq!(parse_report("pid 4\nerror mount: no\n"), Err("mount: no".to_owned()));
+        assert!(parse_report("pid 4\n").is_err());
     }
 }

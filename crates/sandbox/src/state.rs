@@ -59,7 +59,7 @@ impl State {
     /// A sandbox of so many servers, none of them on.
     pub fn new(servers: u16) -> Self {
         let server = |index| Server { name: format!("s{index}"), index, init: None, link: Link::Whole };
-        Self { version: VERSION, boot: boot(), switch: None, servers: (1..=servers).map(server).collect() }
+        Self { version: VERSION, boot: boot_id(), switch: None, servers: (1..=servers).map(server).collect() }
     }
 
     /// Reads the state of a sandbox.
@@ -76,7 +76,7 @@ impl State {
         if state.version != VERSION {
             return Err(broken(format!("its state file has version {}, not {VERSION}", state.version)));
         }
-        if state.boot != boot() {
+        if state.boot != boot_id() {
             return Err(broken("the machine was rebooted since".to_owned()));
         }
         Ok(state)
@@ -107,7 +107,7 @@ impl State {
     /// The living holder of the underlay.
     pub fn switch(&self, layout: &Layout) -> Result<Process> {
         let gone = || SandboxError::Broken { name: layout.name.clone(), why: "its switch has died".to_owned() };
-        self.switch.filter(|switch| switch.alive()).ok_or_else(gone)
+        self.switch.filter(|switch| switch.is_alive()).ok_or_else(gone)
     }
 
     /// Every process written down here.
@@ -123,11 +123,11 @@ impl State {
 impl Server {
     /// Its first process, if it is up.
     pub fn running(&self) -> Result<Process> {
-        self.init.filter(|init| init.alive()).ok_or_else(|| SandboxError::Off(self.name.clone()))
+        self.init.filter(|init| init.is_alive()).ok_or_else(|| SandboxError::Off(self.name.clone()))
     }
 
     fn info(&self) -> ServerInfo {
-        let init = self.init.filter(|init| init.alive());
+        let init = self.init.filter(|init| init.is_alive());
         let state = match (init, self.link) {
             (None, _) => ServerState::Down,
             (_, Link::Whole) => ServerState::Up,
@@ -138,7 +138,7 @@ impl Server {
     }
 }
 
-fn boot() -> String {
+fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Names by kind, such as the instance's collations, settings and accounts.
 #[derive(Default)]
-pub struct Facts(BTreeMap<String, BTreeSet<String>>);
+pub struct InstanceFacts(BTreeMap<String, BTreeSet<String>>);
 
-const MYSQL: &str = "
+const MYSQL_QUERY: &str = "
     SELECT CONCAT('collation ', collation_name) FROM information_schema.collations;
     SELECT CONCAT('setting ', LOWER(variable_name)) FROM information_schema.system_variables;
     SELECT CONCAT('account ', user, '@', host) FROM mysql.user;
@@ -15,7 +15,7 @@ const MYSQL: &str = "
         FROM information_schema.schemata WHERE schema_name = BINARY '{database}';";
 
 /// The columns for the ICU locale have different names in different versions, so the row is read as JSON.
-const POSTGRESQL: &str = "
+const POSTGRESQL_QUERY: &str = "
     SELECT 'collation ' || collname FROM pg_collation;
     SELECT 'setting ' || lower(name) FROM pg_settings;
     SELECT 'account ' || rolname FROM pg_roles;
@@ -27,10 +27,10 @@ const POSTGRESQL: &str = "
         || coalesce(' ICU_RULES ' || quote_literal(translate(j->>'daticurules', chr(10), ' ')), '')
         FROM pg_database d, to_jsonb(d) j WHERE datname = '{database}';";
 
-impl Facts {
+impl InstanceFacts {
     /// The SQL that prints the facts, one on each line. The database's name must have been validated.
     pub fn query(engine: Engine, database: &str) -> String {
-        (if engine == Engine::Mysql { MYSQL } else { POSTGRESQL }).replace("{database}", database)
+        (if engine == Engine::Mysql { MYSQL_QUERY } else { POSTGRESQL_QUERY }).replace("{database}", database)
     }
 
     /// Reads the output of [`Self::query`].

@@ -18,7 +18,7 @@ mod statement;
 #[cfg(test)]
 mod tests;
 
-pub use facts::Facts;
+pub use facts::InstanceFacts;
 pub use locale::Locale;
 
 use api::{Error, Result, noun::db::Engine};
@@ -34,7 +34,7 @@ pub struct Target {
     /// The users that have rights in it.
     pub users: Vec<String>,
     /// What its instance supports.
-    pub facts: Facts,
+    pub facts: InstanceFacts,
     /// A random word of letters and digits that marks the end of the script.
     pub nonce: String,
     /// The user's choices.
@@ -68,11 +68,11 @@ fn wrong_engine(found: &str, engine: &str) -> Error {
     Error::failed(format!("the file is {found}, and the instance runs {engine}"))
 }
 
-fn unreadable(error: io::Error) -> Error {
+fn read_error(error: io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => Error::failed("the dump is cut off: the file ends in the middle of its data"),
         // The tar crate gives this error no kind.
-        _ if error.to_string().contains("unexpected EOF") => unreadable(io::ErrorKind::UnexpectedEof.into()),
+        _ if error.to_string().contains("unexpected EOF") => read_error(io::ErrorKind::UnexpectedEof.into()),
         _ => Error::failed(format!("the dump is damaged or cannot be read: {error}")),
     }
 }

@@ -1,6 +1,6 @@
 //! The locale and encoding that a user chooses for a new database.
 
-use crate::{Facts, mysql::collation};
+use crate::{InstanceFacts, mysql::collation};
 use api::{Error, Result, noun::db::Engine};
 
 /// A locale (for MariaDB, a collation) and an encoding (a character set). Each may be left to its default.
@@ -13,12 +13,12 @@ pub struct Locale<'a> {
 
 impl Locale<'_> {
     /// The statement that creates the database, or none if it exists with this locale. `database` must have been validated.
-    pub fn create_database(&self, engine: Engine, database: &str, facts: &Facts) -> Result<Option<String>> {
+    pub fn create_database(&self, engine: Engine, database: &str, facts: &InstanceFacts) -> Result<Option<String>> {
         let is_plain = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-.@".contains(&b));
         if let Some(wrong) = self.name.into_iter().chain(self.encoding).find(|text| !is_plain(text)) {
             return Err(Error::usage(format!("{wrong:?} is not the name of a locale or an encoding")));
         }
-        let options = if engine == Engine::Mysql { self.mysql(facts)? } else { self.postgresql(facts)? };
+        let options = if engine == Engine::Mysql { self.mysql_options(facts)? } else { self.postgresql_options(facts)? };
         match facts.locale() {
             None if engine == Engine::Mysql => Ok(Some(format!("CREATE DATABASE `{database}` {options}"))),
             None => Ok(Some(format!("CREATE DATABASE \"{database}\" TEMPLATE template0 {options}"))),
@@ -28,7 +28,7 @@ impl Locale<'_> {
         }
     }
 
-    fn mysql(&self, facts: &Facts) -> Result<String> {
+    fn mysql_options(&self, facts: &InstanceFacts) -> Result<String> {
         let encoding = self.encoding.map(|name| name.to_ascii_lowercase().replace("utf-8", "utf8mb4"));
         let Some(name) = self.name.map(str::to_ascii_lowercase) else {
             return Ok(format!("CHARACTER SET {}", encoding.as_deref().unwrap_or("utf8mb4")));
@@ -42,7 +42,7 @@ impl Locale<'_> {
     }
 
     /// Images seldom have the C library's locales for languages, so ICU provides them.
-    fn postgresql(&self, facts: &Facts) -> Result<String> {
+    fn postgresql_options(&self, facts: &InstanceFacts) -> Result<String> {
         let encoding = self.encoding.unwrap_or("UTF8").to_ascii_uppercase().replace('-', "");
         let neutral = if encoding == "UTF8" { "C.UTF-8" } else { "C" };
         let libc = |name: &str| format!("ENCODING '{encoding}' LC_COLLATE '{name}' LC_CTYPE '{name}'");

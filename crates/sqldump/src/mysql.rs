@@ -70,10 +70,10 @@ pub fn convert(mut text: Text<'_>, script: Script<'_>) -> Result<Vec<String>> {
     let mut scanner = Scanner::new(&mut text.stream, Engine::Mysql, syntax);
     while let Some(item) = scanner.next_item()? {
         match item {
-            Item::Comment(comment) => converter.comment(&comment)?,
+            Item::Comment(comment) => converter.handle_comment(&comment)?,
             Item::Command(command) if command == "\\-" => {}
             Item::Command(_) => return Err(client_command(scanner.line.saturating_sub(1).max(1))),
-            Item::Statement(statement) => converter.statement(statement)?,
+            Item::Statement(statement) => converter.handle_statement(statement)?,
         }
         scanner.syntax = converter.syntax;
     }
@@ -89,14 +89,14 @@ fn client_command(line: u64) -> Error {
 }
 
 impl Converter<'_> {
-    fn comment(&mut self, comment: &str) -> Result<()> {
+    fn handle_comment(&mut self, comment: &str) -> Result<()> {
         let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| comment.starts_with(prefix));
         if starts(&["-- PostgreSQL database"]) {
             return Err(wrong_engine("a dump of PostgreSQL", "MariaDB"));
         } else if starts(&["-- MySQL dump 1", "-- MariaDB dump 1", "-- Dump created by MySQL pump"]) {
-            self.script.awaited.insert(COMPLETED);
+            self.script.pending_endings.insert(COMPLETED);
         } else if starts(&["-- Dump completed", "-- Dump end time"]) {
-            self.script.awaited.clear();
+            self.script.pending_endings.clear();
             self.script.has_footer = true;
         } else if let Some((_, name)) = comment.split_once("Database: ").filter(|_| starts(&["-- Host: "])) {
             name.clone_into(&mut self.header_name);
@@ -105,7 +105,7 @@ impl Converter<'_> {
         Ok(())
     }
 
-    fn statement(&mut self, mut statement: Statement) -> Result<()> {
+    fn handle_statement(&mut self, mut statement: Statement) -> Result<()> {
         if statement.starts("SYSTEM|SOURCE|CONNECT|TEE|PAGER|EDIT") {
             return Err(client_command(statement.line));
         }
@@ -124,26 +124,26 @@ impl Converter<'_> {
         if statement.starts("FLUSH") || statement.starts("DROP DATABASE|SCHEMA") || statement.text.starts_with(b"/*!50112") {
             return self.script.check_terminated(&statement);
         } else if INSTANCE_STATEMENTS.iter().any(|pattern| statement.starts(pattern)) {
-            self.script.leave_out(&statement);
+            self.script.note_omitted(&statement);
             return self.script.check_terminated(&statement);
         }
         for (old, new) in collation::replace_unknown(&mut statement, &self.script.target.facts) {
             self.script.note("collations that this MariaDB lacks were replaced", format!("{old} with {new}"));
         }
-        if statement.starts("CREATE") && statement.at(after_create, "DATABASE|SCHEMA") {
+        if statement.starts("CREATE") && statement.matches_at(after_create, "DATABASE|SCHEMA") {
             self.create_database(&statement, statement.skip(after_create + 1, "IF NOT EXISTS"))
         } else if statement.starts("SET") && !statement.starts("SET STATEMENT") && !statement.contains("SELECT") {
-            self.set(statement)
+            self.handle_set(statement)
         } else if statement.starts("ALTER DATABASE|SCHEMA") {
             self.alter_database(statement)
         } else {
-            self.content(statement)
+            self.write_content(statement)
         }
     }
 
     /// Tools open a transaction, lock a table or save settings, and undo that later. A dump that ends in between is cut off.
     fn track_completeness(&mut self, statement: &Statement) {
-        let awaited = &mut self.script.awaited;
+        let awaited = &mut self.script.pending_endings;
         if statement.starts("START TRANSACTION") || is_begin(statement) {
             awaited.insert(COMMIT);
         } else if statement.starts("COMMIT|ROLLBACK") {
@@ -155,7 +155,7 @@ impl Converter<'_> {
         } else if statement.starts("SET")
             && let Some(at) = statement.find("@ OLD_CHARACTER_SET_CLIENT|OLD_SQL_MODE|OLD_FOREIGN_KEY_CHECKS")
         {
-            if statement.at(at + 2, "=") {
+            if statement.matches_at(at + 2, "=") {
                 awaited.insert(RESTORED_SETTINGS);
             } else {
                 self.script.has_footer |= awaited.remove(RESTORED_SETTINGS);
@@ -166,7 +166,7 @@ impl Converter<'_> {
     fn create_database(&mut self, statement: &Statement, name_at: usize) -> Result<()> {
         self.script.check_terminated(statement)?;
         let (name, locale) = (statement.value(name_at), collation::database_options(statement, name_at + 1));
-        self.script.selection.created(&name);
+        self.script.selection.record_create(&name);
         if !locale.is_empty() && !self.script.target.options.keep_locale {
             self.locales.insert(name, locale);
         }
@@ -175,21 +175,22 @@ impl Converter<'_> {
 
     /// mysqldump wraps a routine in `ALTER DATABASE` if the database had another collation when the routine was created.
     fn alter_database(&mut self, mut statement: Statement) -> Result<()> {
-        if !statement.at(2, "DEFAULT|CHARACTER|CHARSET|COLLATE|COMMENT") {
+        if !statement.matches_at(2, "DEFAULT|CHARACTER|CHARSET|COLLATE|COMMENT") {
             let (name, current) = (statement.value(2), &self.script.selection.current);
             if !current.is_empty() && name != *current && name != self.header_name {
-                self.script.leave_out(&statement);
+                self.script.note_omitted(&statement);
                 return Ok(());
             }
             statement.replace(2..3, "");
         }
-        if self.script.target.options.keep_locale { Ok(()) } else { self.content(statement) }
+        if self.script.target.options.keep_locale { Ok(()) } else { self.write_content(statement) }
     }
 
-    fn set(&mut self, mut statement: Statement) -> Result<()> {
+    fn handle_set(&mut self, mut statement: Statement) -> Result<()> {
         self.script.check_terminated(&statement)?;
-        if let Some(at) =
-            statement.find("sql_mode =").filter(|at| !statement.before(*at, 1, "@") || statement.before(*at, 2, "@"))
+        if let Some(at) = statement
+            .find("sql_mode =")
+            .filter(|at| !statement.matches_before(*at, 1, "@") || statement.matches_before(*at, 2, "@"))
         {
             self.syntax.backslash_escapes = !statement.value(at + 2).to_ascii_uppercase().contains("NO_BACKSLASH_ESCAPES");
             self.has_set_sql_mode = true;
@@ -207,7 +208,7 @@ impl Converter<'_> {
             self.syntax.set_encoding(&statement.value(2));
         }
         edits::disable_foreign_settings(&mut statement, &self.script.target.facts);
-        self.script.setting(statement)
+        self.script.write_setting(statement)
     }
 
     fn admit(&mut self) -> Result<Admission> {
@@ -220,7 +221,7 @@ impl Converter<'_> {
     }
 
     /// Writes a statement that belongs to the current database, if that is the chosen one.
-    fn content(&mut self, mut statement: Statement) -> Result<()> {
+    fn write_content(&mut self, mut statement: Statement) -> Result<()> {
         let is_transaction = statement.starts("START TRANSACTION") || statement.starts("COMMIT") || is_begin(&statement);
         // phpMyAdmin starts a transaction before it names the first database, and commits after the last one.
         if is_transaction && !self.script.selection.has_chosen() {
@@ -264,11 +265,11 @@ impl Converter<'_> {
 
     fn write(&mut self, mut statement: Statement) -> Result<()> {
         if !statement.tokens.iter().any(|token| token.kind == Kind::Symbol && statement.text[token.range.start] == b';') {
-            return self.script.statement(statement);
+            return self.script.write_statement(statement);
         }
         // MySQL 8 keeps the semicolon after a trigger's body, and dumps it inside the comment, where it is a syntax error.
         let last = statement.len() - 1;
-        if statement.at(last, ";") {
+        if statement.matches_at(last, ";") {
             statement.replace(last..last + 1, "");
         }
         self.script.move_to(statement.line.saturating_sub(1))?;

@@ -20,7 +20,7 @@ use roles::{Roles, Verdict};
 use std::{collections::BTreeMap, io::Read};
 
 /// The name under which the instance loads the database.
-const SCRATCH: &str = "roost_scratch";
+const SCRATCH_DATABASE: &str = "roost_scratch";
 
 const COMPLETE: &str = "the line \"-- PostgreSQL database dump complete\"";
 const CLUSTER_COMPLETE: &str = "the line \"-- PostgreSQL database cluster dump complete\"";
@@ -52,12 +52,12 @@ struct Converter<'a> {
     roles: Roles<'a>,
     /// The options of each database that the dump creates.
     locales: BTreeMap<String, locale::Options>,
-    chosen: Chosen,
+    chosen: ChosenDatabase,
 }
 
 /// What is collected about the chosen database.
 #[derive(Default)]
-struct Chosen {
+struct ChosenDatabase {
     locale: Option<locale::Options>,
     extensions: Vec<String>,
     deferred: Vec<String>,
@@ -72,7 +72,7 @@ pub fn convert(source: Source<'_>, script: Script<'_>) -> Result<Vec<String>> {
         syntax: Syntax { backslash_escapes: false, is_lead_byte: None },
         is_transcoded: matches!(&source, Source::Text(text) if text.is_transcoded),
         locales: BTreeMap::new(),
-        chosen: Chosen::default(),
+        chosen: ChosenDatabase::default(),
     };
     match source {
         Source::Text(mut text) => converter.read(&mut text.stream)?,
@@ -89,12 +89,12 @@ pub fn convert(source: Source<'_>, script: Script<'_>) -> Result<Vec<String>> {
     script.finish(&[locales.join("\n"), chosen.extensions.concat(), [chosen.deferred, chosen.event_triggers].concat().concat()])
 }
 
-fn identifier(name: &str) -> String {
+fn quote_identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// A string literal on one line, which means the same under every setting.
-fn literal(text: &str) -> String {
+fn quote_literal(text: &str) -> String {
     let escaped = text.replace('\\', "\\\\").replace('\n', "\\n");
     format!("{}'{}'", if escaped == text { "" } else { "E" }, escaped.replace('\'', "''"))
 }
@@ -116,24 +116,24 @@ impl Converter<'_> {
         loop {
             match scanner.next_item()? {
                 None => return Ok(()),
-                Some(Item::Comment(comment)) => self.comment(&comment)?,
-                Some(Item::Command(command)) => self.command(&command, scanner.line.saturating_sub(1).max(1))?,
+                Some(Item::Comment(comment)) => self.handle_comment(&comment)?,
+                Some(Item::Command(command)) => self.handle_command(&command, scanner.line.saturating_sub(1).max(1))?,
                 Some(Item::Statement(statement)) if statement.starts("COPY") && statement.contains("FROM stdin") => {
                     self.script.check_terminated(&statement)?;
                     let is_kept = self.admit()?;
                     if is_kept {
-                        self.script.statement(statement)?;
+                        self.script.write_statement(statement)?;
                     }
                     scanner.copy_rows(|row| if is_kept { self.script.write(row) } else { Ok(()) })?;
                 }
-                Some(Item::Statement(statement)) => self.statement(statement)?,
+                Some(Item::Statement(statement)) => self.handle_statement(statement)?,
             }
             scanner.syntax = self.syntax;
         }
     }
 
-    fn comment(&mut self, comment: &str) -> Result<()> {
-        let awaited = &mut self.script.awaited;
+    fn handle_comment(&mut self, comment: &str) -> Result<()> {
+        let awaited = &mut self.script.pending_endings;
         match comment {
             "-- PostgreSQL database dump" => _ = awaited.insert(COMPLETE),
             "-- PostgreSQL database cluster dump" => _ = awaited.insert(CLUSTER_COMPLETE),
@@ -148,11 +148,11 @@ impl Converter<'_> {
     }
 
     /// No command reaches psql. Those that dumps use are interpreted or ignored here, and all others are refused.
-    fn command(&mut self, command: &str, line: u64) -> Result<()> {
+    fn handle_command(&mut self, command: &str, line: u64) -> Result<()> {
         match command.split_once(char::is_whitespace).unwrap_or((command, "")) {
             ("\\connect" | "\\c", arguments) => self.script.selection.switch(&connected_database(arguments)),
-            ("\\restrict", _) => _ = self.script.awaited.insert(UNRESTRICT),
-            ("\\unrestrict", _) => _ = self.script.awaited.remove(UNRESTRICT),
+            ("\\restrict", _) => _ = self.script.pending_endings.insert(UNRESTRICT),
+            ("\\unrestrict", _) => _ = self.script.pending_endings.remove(UNRESTRICT),
             ("\\encoding" | "\\set" | "\\unset" | "\\echo" | "\\timing" | "\\pset", arguments) if !arguments.contains('`') => {}
             _ => {
                 return Err(Error::failed(format!(
@@ -163,35 +163,35 @@ impl Converter<'_> {
         Ok(())
     }
 
-    fn statement(&mut self, statement: Statement) -> Result<()> {
+    fn handle_statement(&mut self, statement: Statement) -> Result<()> {
         self.script.check_terminated(&statement)?;
         if statement.starts("BEGIN|START") {
-            self.script.awaited.insert(COMMIT);
+            self.script.pending_endings.insert(COMMIT);
         } else if statement.starts("COMMIT|END|ROLLBACK") {
-            self.script.awaited.remove(COMMIT);
+            self.script.pending_endings.remove(COMMIT);
         }
         let is_about_instance = INSTANCE_STATEMENTS.iter().any(|pattern| statement.starts(pattern))
-            && !statement.at(1, "USER MAPPING")
+            && !statement.matches_at(1, "USER MAPPING")
             || statement.starts("GRANT|REVOKE") && (!statement.contains("ON") || statement.contains("ON TABLESPACE|PARAMETER"));
         // Each backup has this statement for each user, and the instance writes it again.
         if statement.starts("ALTER ROLE")
-            && statement.at(3, "IN DATABASE")
-            && statement.at(6, "SET")
+            && statement.matches_at(3, "IN DATABASE")
+            && statement.matches_at(6, "SET")
             && statement.value(7) == "role"
         {
             return Ok(());
         }
         if is_about_instance {
-            self.script.leave_out(&statement);
+            self.script.note_omitted(&statement);
         } else if statement.starts("CREATE DATABASE") {
-            self.script.selection.created(&statement.folded(2));
-            self.locales.insert(statement.folded(2), locale::Options::parse(&statement));
+            self.script.selection.record_create(&statement.folded_name(2));
+            self.locales.insert(statement.folded_name(2), locale::Options::parse(&statement));
         } else if statement.starts("SET") || statement.starts("SELECT pg_catalog . set_config") {
-            self.set(statement)?;
+            self.handle_set(statement)?;
         } else if statement.starts("ALTER DATABASE") || statement.starts("COMMENT ON DATABASE") {
-            self.database_property(statement)?;
+            self.handle_database_property(statement)?;
         } else if !self.is_needless(&statement) && self.admit()? {
-            self.content(statement)?;
+            self.write_content(statement)?;
         }
         Ok(())
     }
@@ -207,14 +207,14 @@ impl Converter<'_> {
             || statement.starts("GRANT|REVOKE") && statement.contains("ON DATABASE")
     }
 
-    fn set(&mut self, mut statement: Statement) -> Result<()> {
+    fn handle_set(&mut self, mut statement: Statement) -> Result<()> {
         if statement.starts("SET SESSION AUTHORIZATION") || statement.starts("SET ROLE") {
-            self.roles.add_owner(statement.folded(statement.len() - 1));
+            self.roles.add_owner(statement.folded_name(statement.len() - 1));
             return Ok(());
         }
         let at = statement.skip(1, "SESSION|LOCAL");
         let (name, value) = (statement.value(at).to_ascii_lowercase(), statement.value(at + 2));
-        let is_unknown = statement.at(at + 1, "=|TO") && !self.script.target.facts.has("setting", &name);
+        let is_unknown = statement.matches_at(at + 1, "=|TO") && !self.script.target.facts.has("setting", &name);
         match name.as_str() {
             _ if is_unknown => return Ok(()),
             "default_tablespace" => return Ok(()),
@@ -223,45 +223,54 @@ impl Converter<'_> {
             "client_encoding" => self.syntax.set_encoding(&value),
             _ => {}
         }
-        self.script.setting(statement)
+        self.script.write_setting(statement)
     }
 
     /// The comment and the settings of the chosen database are kept. Its owner and its limits are the instance's business.
-    fn database_property(&mut self, mut statement: Statement) -> Result<()> {
+    fn handle_database_property(&mut self, mut statement: Statement) -> Result<()> {
         let at = if statement.starts("ALTER") { 2 } else { 3 };
-        let (name, current) = (statement.folded(at), &self.script.selection.current);
-        if statement.at(at + 1, "OWNER TO") {
-            self.roles.add_owner(statement.folded(at + 3));
+        let (name, current) = (statement.folded_name(at), &self.script.selection.current);
+        if statement.matches_at(at + 1, "OWNER TO") {
+            self.roles.add_owner(statement.folded_name(at + 3));
         }
         let is_current = name == *current || current.is_empty() && name == self.script.target.database;
         // pg_dumpall writes a comment for the database postgres even if that is empty.
         let is_default = name == "postgres" && statement.starts("COMMENT");
-        if !is_current || is_default || !statement.at(at + 1, "SET|IS") || statement.at(at + 2, "TABLESPACE") || !self.admit()? {
+        if !is_current
+            || is_default
+            || !statement.matches_at(at + 1, "SET|IS")
+            || statement.matches_at(at + 2, "TABLESPACE")
+            || !self.admit()?
+        {
             return Ok(());
         }
-        statement.replace(at..at + 1, SCRATCH);
-        self.attempt(statement)
+        statement.replace(at..at + 1, SCRATCH_DATABASE);
+        self.write_best_effort(statement)
     }
 
     fn admit(&mut self) -> Result<bool> {
         let admission = self.script.admit(String::new)?;
-        if admission == Admission::Begin {
-            self.chosen = Chosen { locale: self.locales.get(&self.script.selection.current).cloned(), ..Chosen::default() };
+        if admission == Admission::Restart {
+            self.chosen =
+                ChosenDatabase { locale: self.locales.get(&self.script.selection.current).cloned(), ..ChosenDatabase::default() };
         }
         Ok(admission != Admission::Skip)
     }
 
-    fn content(&mut self, mut statement: Statement) -> Result<()> {
+    fn write_content(&mut self, mut statement: Statement) -> Result<()> {
         self.script.creates_objects |= statement.starts("CREATE");
         if statement.starts("CREATE EXTENSION") {
             let at = statement.skip(2, "IF NOT EXISTS");
-            let schema = (at + 1..statement.len()).find(|index| statement.at(*index, "SCHEMA"));
-            let schema = schema.map_or("NULL".to_owned(), |index| literal(&statement.folded(index + 1)));
-            self.chosen.extensions.push(format!("SELECT pg_temp.install({}, {schema});\n", literal(&statement.folded(at))));
+            let schema = (at + 1..statement.len()).find(|index| statement.matches_at(*index, "SCHEMA"));
+            let schema = schema.map_or("NULL".to_owned(), |index| quote_literal(&statement.folded_name(index + 1)));
+            self.chosen
+                .extensions
+                .push(format!("SELECT pg_temp.install({}, {schema});\n", quote_literal(&statement.folded_name(at))));
             return Ok(());
         }
         // The schemas of extensions exist before the script starts, and so does public.
-        if statement.starts("CREATE SCHEMA") && (statement.len() == 3 || statement.len() == 5 && statement.at(3, "AUTHORIZATION"))
+        if statement.starts("CREATE SCHEMA")
+            && (statement.len() == 3 || statement.len() == 5 && statement.matches_at(3, "AUTHORIZATION"))
         {
             statement.replace(1..2, "SCHEMA IF NOT EXISTS");
         }
@@ -281,13 +290,13 @@ impl Converter<'_> {
                 list.push(format!("{};\n", String::from_utf8_lossy(&statement.render())));
                 Ok(())
             }
-            Verdict::Attempt => self.attempt(statement),
-            Verdict::Run => self.script.statement(statement),
+            Verdict::Attempt => self.write_best_effort(statement),
+            Verdict::Run => self.script.write_statement(statement),
         }
     }
 
     /// Writes a statement whose failure for lack of a right or an object is only a warning, such as a grant on an extension's function.
-    fn attempt(&mut self, statement: Statement) -> Result<()> {
+    fn write_best_effort(&mut self, statement: Statement) -> Result<()> {
         let nonce = &self.script.target.nonce;
         self.script.move_to(statement.line)?;
         self.script.write(format!("DO $block{nonce}$ BEGIN EXECUTE $sql{nonce}$").as_bytes())?;

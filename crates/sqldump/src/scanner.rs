@@ -1,21 +1,21 @@
 //! Splits SQL into statements as the engines' own clients do.
 
 use crate::{
+    read_error,
     source::BOM,
     statement::{Kind, Statement, Token},
-    unreadable,
 };
 use api::{Error, Result, noun::db::Engine};
 use std::io::Read;
 
 /// Maximum size of a statement, in bytes. Neither engine accepts a larger one.
-const STATEMENT_MAX: usize = 1 << 30;
+const MAX_STATEMENT_BYTES: usize = 1 << 30;
 /// Maximum number of tokens of a statement other than `INSERT`. It bounds the memory for them.
-const TOKENS_MAX: usize = 4_000_000;
+const MAX_TOKENS: usize = 4_000_000;
 /// Tokens that are listed of an `INSERT`: enough to reach the name of its table.
 const INSERT_TOKENS: usize = 12;
 /// Bytes that are read at once.
-const CHUNK: u64 = 64 << 10;
+const CHUNK_BYTES: u64 = 64 << 10;
 
 /// What stands between two statements, or a statement.
 pub enum Item {
@@ -80,20 +80,20 @@ impl<'a> Scanner<'a> {
         while let Some(byte) = self.byte(0)? {
             if byte.is_ascii_whitespace() {
                 self.advance(1);
-            } else if self.has(0, BOM)? {
+            } else if self.has_text(0, BOM)? {
                 self.advance(BOM.len());
-            } else if self.has(0, b"--")? || self.is_mysql && byte == b'#' {
+            } else if self.has_text(0, b"--")? || self.is_mysql && byte == b'#' {
                 return Ok(Some(Item::Comment(self.take_line()?)));
             } else if byte == b'\\' {
                 return Ok(Some(Item::Command(self.take_line()?)));
             } else if let Some(end) = self.block_comment(0)? {
                 self.advance(end);
-            } else if self.is_mysql && (self.has(0, b"delimiter ")? || self.has(0, b"delimiter\t")?) {
+            } else if self.is_mysql && (self.has_text(0, b"delimiter ")? || self.has_text(0, b"delimiter\t")?) {
                 let line = self.take_line()?;
                 self.delimiter = line.split_whitespace().nth(1).unwrap_or(";").trim_matches(['\'', '"']).into();
             } else if self.is_tool_warning()? {
                 self.take_line()?;
-            } else if let Some(statement) = Some(self.statement()?).filter(|statement| statement.len() > 0) {
+            } else if let Some(statement) = Some(self.scan_statement()?).filter(|statement| statement.len() > 0) {
                 return Ok(Some(Item::Statement(statement)));
             }
         }
@@ -112,7 +112,7 @@ impl<'a> Scanner<'a> {
                 self.advance(end);
                 return write(b"\n");
             }
-            write(self.buffer.get(self.start..=self.start + end).ok_or_else(|| cut_off("the rows of the COPY", first))?)?;
+            write(self.buffer.get(self.start..=self.start + end).ok_or_else(|| truncated_error("the rows of the COPY", first))?)?;
             self.advance(end + 1);
         }
     }
@@ -127,16 +127,16 @@ impl<'a> Scanner<'a> {
             b"Enter password:",
         ];
         for start in STARTS {
-            if self.is_mysql && self.has(0, start)? {
+            if self.is_mysql && self.has_text(0, start)? {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    fn statement(&mut self) -> Result<Statement> {
+    fn scan_statement(&mut self) -> Result<Statement> {
         let mut statement = Statement { line: self.line, ..Statement::default() };
-        let (mut at, mut end, mut nesting, mut limit) = (0, 0, Nesting::default(), TOKENS_MAX);
+        let (mut at, mut end, mut nesting, mut limit) = (0, 0, Nesting::default(), MAX_TOKENS);
         while let Some(byte) = self.byte(at)? {
             if let Some(length) = self.terminator(at, byte, &statement, &nesting)? {
                 statement.is_terminated = true;
@@ -151,16 +151,16 @@ impl<'a> Scanner<'a> {
                 (at, end) = (after, after);
                 continue;
             }
-            let token = self.token(at, byte)?;
+            let token = self.scan_token(at, byte)?;
             (at, end) = (token.range.end, token.range.end);
-            self.nest(&token, &statement, &mut nesting);
-            if statement.len() == 0 && (self.is(&token, "INSERT") || self.is(&token, "REPLACE")) {
+            self.update_nesting(&token, &statement, &mut nesting);
+            if statement.len() == 0 && (self.is_keyword(&token, "INSERT") || self.is_keyword(&token, "REPLACE")) {
                 limit = INSERT_TOKENS;
             }
             if statement.len() < limit {
                 statement.tokens.push(token);
-            } else if limit == TOKENS_MAX {
-                return Err(Error::failed(format!("line {}: the statement has more than {TOKENS_MAX} tokens", self.line)));
+            } else if limit == MAX_TOKENS {
+                return Err(Error::failed(format!("line {}: the statement has more than {MAX_TOKENS} tokens", self.line)));
             }
         }
         statement.text = self.buffer[self.start..self.start + end].to_vec();
@@ -177,7 +177,7 @@ impl<'a> Scanner<'a> {
             return Ok(Some(self.delimiter.len()));
         }
         // The client ends USE at the end of its line. The server splits simple statements at semicolons under any delimiter.
-        let starts = |word: &str| statement.tokens.first().is_some_and(|first| self.is(first, word));
+        let starts = |word: &str| statement.tokens.first().is_some_and(|first| self.is_keyword(first, word));
         let ends = match byte {
             b'\n' => statement.len() > 1 && starts("USE"),
             b';' => ["SET", "USE", "DROP", "INSERT", "LOCK", "UNLOCK", "COMMIT"].into_iter().any(starts),
@@ -194,15 +194,15 @@ impl<'a> Scanner<'a> {
         Ok(self.buffer[self.start + at..].starts_with(&self.delimiter))
     }
 
-    fn nest(&self, token: &Token, statement: &Statement, nesting: &mut Nesting) {
+    fn update_nesting(&self, token: &Token, statement: &Statement, nesting: &mut Nesting) {
         match (token.kind, self.buffer[self.start + token.range.start]) {
             (Kind::Symbol, b'(') => nesting.parentheses += 1,
             (Kind::Symbol, b')') => nesting.parentheses = nesting.parentheses.saturating_sub(1),
             (Kind::Word, _) if !self.is_mysql && nesting.parentheses == 0 => {
-                let follows = |word| statement.tokens.last().is_some_and(|last| self.is(last, word));
-                if self.is(token, "ATOMIC") && follows("BEGIN") || nesting.blocks > 0 && self.is(token, "CASE") {
+                let follows = |word| statement.tokens.last().is_some_and(|last| self.is_keyword(last, word));
+                if self.is_keyword(token, "ATOMIC") && follows("BEGIN") || nesting.blocks > 0 && self.is_keyword(token, "CASE") {
                     nesting.blocks += 1;
-                } else if self.is(token, "END") {
+                } else if self.is_keyword(token, "END") {
                     nesting.blocks = nesting.blocks.saturating_sub(1);
                 }
             }
@@ -214,7 +214,7 @@ impl<'a> Scanner<'a> {
         match byte {
             b' ' | b'\t' | b'\n' | b'\r' | 0x0c => Ok(Some(at + 1)),
             b'#' if self.is_mysql => self.line_end(at).map(Some),
-            b'-' if self.has(at, b"--")? && (!self.is_mysql || self.byte(at + 2)?.is_none_or(|next| next <= b' ')) => {
+            b'-' if self.has_text(at, b"--")? && (!self.is_mysql || self.byte(at + 2)?.is_none_or(|next| next <= b' ')) => {
                 self.line_end(at).map(Some)
             }
             b'/' => self.block_comment(at),
@@ -224,15 +224,15 @@ impl<'a> Scanner<'a> {
 
     /// The end of a block comment at this place that the server ignores.
     fn block_comment(&mut self, at: usize) -> Result<Option<usize>> {
-        if !self.has(at, b"/*")? || self.executable_comment(at)?.is_some() {
+        if !self.has_text(at, b"/*")? || self.executable_comment(at)?.is_some() {
             return Ok(None);
         }
         let (mut at, mut depth) = (at + 2, 1);
         while depth > 0 {
             match self.byte(at)? {
-                None => return Err(cut_off("a comment", self.line)),
-                Some(b'*') if self.has(at, b"*/")? => (at, depth) = (at + 2, depth - 1),
-                Some(b'/') if !self.is_mysql && self.has(at, b"/*")? => (at, depth) = (at + 2, depth + 1),
+                None => return Err(truncated_error("a comment", self.line)),
+                Some(b'*') if self.has_text(at, b"*/")? => (at, depth) = (at + 2, depth - 1),
+                Some(b'/') if !self.is_mysql && self.has_text(at, b"/*")? => (at, depth) = (at + 2, depth + 1),
                 Some(_) => at += 1,
             }
         }
@@ -241,8 +241,8 @@ impl<'a> Scanner<'a> {
 
     /// The end of the opening of a comment that MariaDB executes. It ignores those for MySQL 5.7 and later.
     fn executable_comment(&mut self, at: usize) -> Result<Option<usize>> {
-        let is_for_mariadb = self.has(at, b"/*M!")?;
-        if !self.is_mysql || !is_for_mariadb && !self.has(at, b"/*!")? {
+        let is_for_mariadb = self.has_text(at, b"/*M!")?;
+        if !self.is_mysql || !is_for_mariadb && !self.has_text(at, b"/*!")? {
             return Ok(None);
         }
         let (mut end, mut version) = (at + 3 + usize::from(is_for_mariadb), 0_u32);
@@ -256,7 +256,7 @@ impl<'a> Scanner<'a> {
     fn executable_comment_marker(&mut self, at: usize, byte: u8, nesting: &mut Nesting) -> Result<Option<usize>> {
         let end = match byte {
             b'/' => self.executable_comment(at)?,
-            b'*' if nesting.is_in_executable_comment && self.has(at, b"*/")? => Some(at + 2),
+            b'*' if nesting.is_in_executable_comment && self.has_text(at, b"*/")? => Some(at + 2),
             _ => None,
         };
         if end.is_some() {
@@ -265,25 +265,25 @@ impl<'a> Scanner<'a> {
         Ok(end)
     }
 
-    fn token(&mut self, at: usize, byte: u8) -> Result<Token> {
+    fn scan_token(&mut self, at: usize, byte: u8) -> Result<Token> {
         let escapes = self.syntax.backslash_escapes;
         let (kind, end) = match byte {
-            b'\'' => (Kind::Literal, self.quoted(at, escapes)?),
-            b'"' => (Kind::Quoted, self.quoted(at, escapes && self.is_mysql)?),
-            b'`' if self.is_mysql => (Kind::Quoted, self.quoted(at, false)?),
-            b'E' | b'e' if !self.is_mysql && self.has(at + 1, b"'")? => (Kind::Literal, self.quoted(at + 1, true)?),
-            b'$' if !self.is_mysql => self.dollar_quoted(at)?.map_or((Kind::Symbol, at + 1), |end| (Kind::Literal, end)),
+            b'\'' => (Kind::Literal, self.scan_quoted(at, escapes)?),
+            b'"' => (Kind::Quoted, self.scan_quoted(at, escapes && self.is_mysql)?),
+            b'`' if self.is_mysql => (Kind::Quoted, self.scan_quoted(at, false)?),
+            b'E' | b'e' if !self.is_mysql && self.has_text(at + 1, b"'")? => (Kind::Literal, self.scan_quoted(at + 1, true)?),
+            b'$' if !self.is_mysql => self.scan_dollar_quoted(at)?.map_or((Kind::Symbol, at + 1), |end| (Kind::Literal, end)),
             b'\\' if !self.is_mysql || self.byte(at + 1)? != Some(b'N') => {
                 return Err(Error::failed(format!("line {}: the statement contains a command for the client", self.line)));
             }
             0..=8 => return Err(Error::failed(format!("line {}: the file contains binary data instead of SQL", self.line))),
-            _ if is_word(byte) => (Kind::Word, self.word(at)?),
+            _ if is_word(byte) => (Kind::Word, self.scan_word(at)?),
             _ => (Kind::Symbol, at + 1),
         };
         Ok(Token { kind, range: at..end })
     }
 
-    fn word(&mut self, start: usize) -> Result<usize> {
+    fn scan_word(&mut self, start: usize) -> Result<usize> {
         let mut at = start;
         while let Some(byte) = self.byte(at)?.filter(|byte| is_word(*byte)) {
             if at > start && self.is_delimiter(at, byte)? {
@@ -300,7 +300,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// The end of the quoted text that starts at this place.
-    fn quoted(&mut self, start: usize, escapes: bool) -> Result<usize> {
+    fn scan_quoted(&mut self, start: usize, escapes: bool) -> Result<usize> {
         let (quote, mut at) = (self.buffer[self.start + start], start + 1);
         while let Some(byte) = self.byte(at)? {
             if byte == quote && self.byte(at + 1)? != Some(quote) {
@@ -315,10 +315,10 @@ impl<'a> Scanner<'a> {
                 1 + memchr::memchr2(quote, b'\\', rest).unwrap_or(rest.len())
             };
         }
-        Err(cut_off("a quoted text of the statement", self.line))
+        Err(truncated_error("a quoted text of the statement", self.line))
     }
 
-    fn dollar_quoted(&mut self, start: usize) -> Result<Option<usize>> {
+    fn scan_dollar_quoted(&mut self, start: usize) -> Result<Option<usize>> {
         let mut at = start + 1;
         while self.byte(at)?.is_some_and(|byte| is_word(byte) && byte != b'$') {
             at += 1;
@@ -330,7 +330,7 @@ impl<'a> Scanner<'a> {
         loop {
             at += 1;
             if self.byte(at + tag.len() - 1)?.is_none() {
-                return Err(cut_off("a quoted text of the statement", self.line));
+                return Err(truncated_error("a quoted text of the statement", self.line));
             }
             if self.buffer[self.start + at..].starts_with(&tag) {
                 return Ok(Some(at + tag.len()));
@@ -338,12 +338,12 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn is(&self, token: &Token, word: &str) -> bool {
+    fn is_keyword(&self, token: &Token, word: &str) -> bool {
         self.buffer[self.start + token.range.start..self.start + token.range.end].eq_ignore_ascii_case(word.as_bytes())
     }
 
     /// Whether this text, in any case, stands at this place.
-    fn has(&mut self, at: usize, text: &[u8]) -> Result<bool> {
+    fn has_text(&mut self, at: usize, text: &[u8]) -> Result<bool> {
         for (offset, expected) in text.iter().enumerate() {
             if !self.byte(at + offset)?.is_some_and(|byte| byte.eq_ignore_ascii_case(expected)) {
                 return Ok(false);
@@ -377,10 +377,10 @@ impl<'a> Scanner<'a> {
     fn byte(&mut self, at: usize) -> Result<Option<u8>> {
         while self.start + at >= self.buffer.len() {
             self.buffer.drain(..std::mem::take(&mut self.start));
-            if self.buffer.len() > STATEMENT_MAX {
+            if self.buffer.len() > MAX_STATEMENT_BYTES {
                 return Err(Error::failed(format!("line {}: the statement is larger than 1 GiB", self.line)));
             }
-            if Read::take(&mut *self.input, CHUNK).read_to_end(&mut self.buffer).map_err(unreadable)? == 0 {
+            if Read::take(&mut *self.input, CHUNK_BYTES).read_to_end(&mut self.buffer).map_err(read_error)? == 0 {
                 return Ok(None);
             }
         }
@@ -388,6 +388,6 @@ impl<'a> Scanner<'a> {
     }
 }
 
-fn cut_off(what: &str, line: u64) -> Error {
+fn truncated_error(what: &str, line: u64) -> Error {
     Error::failed(format!("the dump is cut off: it ends in {what} on line {line}"))
 }

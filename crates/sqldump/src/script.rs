@@ -2,7 +2,7 @@
 
 use crate::{
     Target,
-    selection::{Admission, Selection, listed},
+    selection::{Admission, Selection, join_names},
     statement::Statement,
 };
 use api::{Error, Result};
@@ -13,7 +13,7 @@ use std::{
 };
 
 /// Maximum number of different `SET` statements that are remembered. Dump tools write a few dozen.
-const SETTINGS_MAX: usize = 1024;
+const MAX_SETTINGS: usize = 1024;
 
 pub struct Script<'a> {
     pub target: &'a Target,
@@ -23,7 +23,7 @@ pub struct Script<'a> {
     /// Whether a dump tool's closing lines were seen. Only then is a dump without objects believed to be one of an empty database.
     pub has_footer: bool,
     /// The closing lines that the dump has announced and not yet delivered.
-    pub awaited: BTreeSet<&'static str>,
+    pub pending_endings: BTreeSet<&'static str>,
     output: &'a mut dyn Write,
     written: u64,
     /// The offset at which the chosen database starts. The instance ignores what comes before.
@@ -41,7 +41,7 @@ impl<'a> Script<'a> {
             selection: Selection::new(target),
             creates_objects: false,
             has_footer: false,
-            awaited: BTreeSet::new(),
+            pending_endings: BTreeSet::new(),
             output,
             written: 0,
             start: 0,
@@ -62,14 +62,14 @@ impl<'a> Script<'a> {
         (self.line..line).try_for_each(|_| self.write(b"\n"))
     }
 
-    pub fn statement(&mut self, statement: Statement) -> Result<()> {
+    pub fn write_statement(&mut self, statement: Statement) -> Result<()> {
         self.move_to(statement.line)?;
         self.write(&statement.render())?;
         self.write(b";\n")
     }
 
     /// Writes a statement that changes only the session. It is repeated when a database is chosen later.
-    pub fn setting(&mut self, statement: Statement) -> Result<()> {
+    pub fn write_setting(&mut self, statement: Statement) -> Result<()> {
         let (line, mut text) = (statement.line, statement.render());
         text.extend_from_slice(b";\n");
         if self.selection.has_chosen() {
@@ -77,7 +77,7 @@ impl<'a> Script<'a> {
             self.write(&text)?;
         }
         self.settings.retain(|earlier| *earlier != text);
-        if self.settings.len() < SETTINGS_MAX {
+        if self.settings.len() < MAX_SETTINGS {
             self.settings.push(text);
         }
         Ok(())
@@ -86,7 +86,7 @@ impl<'a> Script<'a> {
     /// Decides about a statement of the current database, and starts the script again if that database is chosen now.
     pub fn admit(&mut self, preamble: impl FnOnce() -> String) -> Result<Admission> {
         let admission = self.selection.admit();
-        if admission == Admission::Begin {
+        if admission == Admission::Restart {
             (self.start, self.line, self.creates_objects) = (self.written, 1, false);
             self.write(preamble().as_bytes())?;
             let settings = self.settings.concat();
@@ -100,7 +100,7 @@ impl<'a> Script<'a> {
     }
 
     /// Notes that a statement about the whole instance was left out. Only its keywords are shown: it may contain a password.
-    pub fn leave_out(&mut self, statement: &Statement) {
+    pub fn note_omitted(&mut self, statement: &Statement) {
         let words = if statement.starts("GRANT|REVOKE") { 1 } else { 2 };
         let keywords: Vec<String> = (0..words).map(|index| statement.value(index).to_ascii_uppercase()).collect();
         self.note("statements about the whole instance were left out", keywords.join(" "));
@@ -111,13 +111,13 @@ impl<'a> Script<'a> {
         if statement.is_terminated || self.target.options.allow_incomplete || statement.len() == 1 && statement.starts("COMMIT") {
             return Ok(());
         }
-        Err(incomplete(&format!("the statement on line {} has no semicolon", statement.line)))
+        Err(incomplete_error(&format!("the statement on line {} has no semicolon", statement.line)))
     }
 
     /// Checks that the dump is whole, and writes the last line: the nonce, the start offset, the trust, and these texts in Base64.
     pub fn finish(mut self, attachments: &[String]) -> Result<Vec<String>> {
-        if let Some(missing) = self.awaited.first().filter(|_| !self.target.options.allow_incomplete) {
-            return Err(incomplete(&format!("it lacks {missing}")));
+        if let Some(missing) = self.pending_endings.first().filter(|_| !self.target.options.allow_incomplete) {
+            return Err(incomplete_error(&format!("it lacks {missing}")));
         }
         let others = self.selection.finish()?;
         if !self.creates_objects && (!self.has_footer || !others.is_empty()) {
@@ -130,10 +130,10 @@ impl<'a> Script<'a> {
         let trailer = format!("\n-- {} {} {trust}{fields}\n", self.target.nonce, self.start);
         self.write(trailer.as_bytes())?;
         self.output.flush().map_err(|error| Error::failed(format!("cannot send the dump: {error}")))?;
-        Ok(self.notes.into_iter().map(|(heading, names)| format!("{heading}: {}", listed(names.into_iter()))).collect())
+        Ok(self.notes.into_iter().map(|(heading, names)| format!("{heading}: {}", join_names(names.into_iter()))).collect())
     }
 }
 
-fn incomplete(reason: &str) -> Error {
+fn incomplete_error(reason: &str) -> Error {
     Error::failed(format!("the dump is cut off: {reason}")).hint("if you know that the file is whole, add --allow-incomplete")
 }

@@ -7,7 +7,7 @@ use api::{Error, Result, noun::db::Engine};
 use std::collections::BTreeSet;
 
 /// Maximum number of names in a message.
-const NAMES_MAX: usize = 12;
+const MAX_LISTED_NAMES: usize = 12;
 
 /// What to do with a statement that changes the current database.
 #[derive(PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub enum Admission {
     Skip,
     Keep,
     /// Keep it, and discard everything that was kept before.
-    Begin,
+    Restart,
 }
 
 pub struct Selection {
@@ -70,7 +70,7 @@ impl Selection {
     }
 
     /// Notes a `CREATE DATABASE`. A dump that never switches databases means the one that it creates first.
-    pub fn created(&mut self, name: &str) {
+    pub fn record_create(&mut self, name: &str) {
         if !self.has_switched && self.with_content.is_empty() {
             self.name_current(name);
         }
@@ -90,7 +90,7 @@ impl Selection {
             return Admission::Skip;
         }
         self.chosen = Some(self.current.clone());
-        Admission::Begin
+        Admission::Restart
     }
 
     pub fn has_chosen(&self) -> bool {
@@ -100,7 +100,7 @@ impl Selection {
     /// Fails if the choice is not clear. Returns the databases that were left out.
     pub fn finish(&self) -> Result<Vec<String>> {
         let label = |name: &String| if name.is_empty() { "(unnamed)".to_owned() } else { name.clone() };
-        let (all, wanted) = (listed(self.with_content.iter().map(label)), &self.wanted);
+        let (all, wanted) = (join_names(self.with_content.iter().map(label)), &self.wanted);
         match &self.chosen {
             Some(chosen) if chosen == wanted => Ok(self.with_content.iter().filter(|name| *name != wanted).map(label).collect()),
             _ if self.is_explicit => Err(Error::not_found(format!("the dump has no data of a database {wanted}: it has {all}"))),
@@ -113,9 +113,9 @@ impl Selection {
 }
 
 /// Joins names for a message. They come from the dump, so control characters are replaced.
-pub fn listed(names: impl ExactSizeIterator<Item = String>) -> String {
-    let more = names.len().saturating_sub(NAMES_MAX);
-    let shown: Vec<String> = names.take(NAMES_MAX).map(|name| name.replace(char::is_control, "?")).collect();
+pub fn join_names(names: impl ExactSizeIterator<Item = String>) -> String {
+    let more = names.len().saturating_sub(MAX_LISTED_NAMES);
+    let shown: Vec<String> = names.take(MAX_LISTED_NAMES).map(|name| name.replace(char::is_control, "?")).collect();
     match (shown.len(), more) {
         (0, _) => "none".to_owned(),
         (_, 0) => shown.join(", "),

@@ -1,15 +1,15 @@
 //! Recognises a dump's form by its content, and undoes compression, UTF-16 and other systems' line ends.
 
-use crate::unreadable;
+use crate::read_error;
 use api::{Error, Result};
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 /// Bytes that are read at once, and that are examined to recognise a form.
-const CHUNK: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 /// Maximum layers of compression. Web servers sometimes compress a compressed export again.
-const LAYERS_MAX: usize = 3;
+const MAX_COMPRESSION_LAYERS: usize = 3;
 /// Maximum memory for unpacking xz, in KiB: `xz -9` needs 65 MiB.
-const XZ_MEMORY: u32 = 256 << 10;
+const MAX_XZ_MEMORY_KIB: u32 = 256 << 10;
 /// The logarithm of the largest window that `zstd --long` uses.
 const ZSTD_WINDOW_LOG: u32 = 31;
 
@@ -39,13 +39,13 @@ pub enum Archive<'a> {
 
 pub fn open<'a>(input: impl Read + 'a) -> Result<Source<'a>> {
     let (mut head, mut stream) = peek(input)?;
-    for _ in 0..LAYERS_MAX {
+    for _ in 0..MAX_COMPRESSION_LAYERS {
         (head, stream) = match head.as_slice() {
             [0x1f, 0x8b, ..] => peek(flate2::bufread::MultiGzDecoder::new(stream))?,
             [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
-                peek(zstd_decoder(stream).map_err(unreadable)?)?
+                peek(zstd_decoder(stream).map_err(read_error)?)?
             }
-            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => peek(lzma_rust2::XzReader::new_mem_limit(stream, true, XZ_MEMORY))?,
+            [0xfd, b'7', b'z', b'X', b'Z', 0, ..] => peek(lzma_rust2::XzReader::new_mem_limit(stream, true, MAX_XZ_MEMORY_KIB))?,
             [b'B', b'Z', b'h', b'1'..=b'9', ..] => peek(bzip2::bufread::MultiBzDecoder::new(stream))?,
             _ => break,
         };
@@ -59,9 +59,9 @@ pub fn open<'a>(input: impl Read + 'a) -> Result<Source<'a>> {
         _ if is_tar => unsupported("a tar archive that pg_dump did not make", "unpack it, and restore the dump that it contains"),
         [b'P', b'K', 3, 4, ..] => unsupported("a zip archive", "unzip it, and restore the dump that it contains"),
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => unsupported("in UTF-32", "save it as UTF-8"),
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, 1..=0xff, 0, ..] => text(Filter::new(stream, utf16(u16::from_le_bytes)), true),
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, 0, 1..=0xff, ..] => text(Filter::new(stream, utf16(u16::from_be_bytes)), true),
-        _ => text(stream, false),
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, 1..=0xff, 0, ..] => open_text(Filter::new(stream, utf16(u16::from_le_bytes)), true),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, 0, 1..=0xff, ..] => open_text(Filter::new(stream, utf16(u16::from_be_bytes)), true),
+        _ => open_text(stream, false),
     }
 }
 
@@ -74,12 +74,12 @@ fn zstd_decoder<'a>(stream: Stream<'a>) -> io::Result<impl Read + 'a> {
 /// Returns the first bytes of the input, and the whole input.
 fn peek<'a>(mut input: impl Read + 'a) -> Result<(Vec<u8>, Stream<'a>)> {
     let mut head = Vec::new();
-    input.by_ref().take(CHUNK as u64).read_to_end(&mut head).map_err(unreadable)?;
-    Ok((head.clone(), Box::new(BufReader::with_capacity(CHUNK, Cursor::new(head).chain(input)))))
+    input.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut head).map_err(read_error)?;
+    Ok((head.clone(), Box::new(BufReader::with_capacity(CHUNK_BYTES, Cursor::new(head).chain(input)))))
 }
 
 /// Line ends are converted only if every line at the start of the file has them. In any other file, a CR is part of a value.
-fn text<'a>(input: impl Read + 'a, is_transcoded: bool) -> Result<Source<'a>> {
+fn open_text<'a>(input: impl Read + 'a, is_transcoded: bool) -> Result<Source<'a>> {
     let (head, mut stream) = peek(input)?;
     if head.strip_prefix(BOM).unwrap_or(&head).starts_with(ARCHIVE_MAGIC) {
         return Err(Error::failed("the file is an archive of pg_dump that was saved as text, as > in PowerShell does")
@@ -141,7 +141,7 @@ impl<F: Fn(&[u8], bool, &mut Vec<u8>) -> io::Result<usize>> BufRead for Filter<'
         while self.position == self.output.len() {
             self.output.clear();
             self.position = 0;
-            let is_last = self.input.by_ref().take(CHUNK as u64).read_to_end(&mut self.pending)? == 0;
+            let is_last = self.input.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut self.pending)? == 0;
             let used = (self.convert)(&self.pending, is_last, &mut self.output)?;
             self.pending.drain(..used);
             match (is_last, self.pending.is_empty()) {

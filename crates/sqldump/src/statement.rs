@@ -46,22 +46,22 @@ impl Statement {
     }
 
     /// Whether the tokens from `index` on match a pattern such as `CREATE DATABASE|SCHEMA`, in any case.
-    pub fn at(&self, index: usize, pattern: &str) -> bool {
+    pub fn matches_at(&self, index: usize, pattern: &str) -> bool {
         let matches = |choices: &str, index| choices.split('|').any(|word| self.raw(index).eq_ignore_ascii_case(word.as_bytes()));
         pattern.split(' ').enumerate().all(|(offset, choices)| matches(choices, index.saturating_add(offset)))
     }
 
     pub fn starts(&self, pattern: &str) -> bool {
-        self.at(0, pattern)
+        self.matches_at(0, pattern)
     }
 
     /// Whether the token `distance` places before `index` matches.
-    pub fn before(&self, index: usize, distance: usize, pattern: &str) -> bool {
-        index.checked_sub(distance).is_some_and(|index| self.at(index, pattern))
+    pub fn matches_before(&self, index: usize, distance: usize, pattern: &str) -> bool {
+        index.checked_sub(distance).is_some_and(|index| self.matches_at(index, pattern))
     }
 
     pub fn find(&self, pattern: &str) -> Option<usize> {
-        (0..self.len()).find(|&index| self.at(index, pattern))
+        (0..self.len()).find(|&index| self.matches_at(index, pattern))
     }
 
     pub fn contains(&self, pattern: &str) -> bool {
@@ -70,7 +70,7 @@ impl Statement {
 
     /// The index after an optional pattern.
     pub fn skip(&self, index: usize, pattern: &str) -> usize {
-        if self.at(index, pattern) { index + pattern.split(' ').count() } else { index }
+        if self.matches_at(index, pattern) { index + pattern.split(' ').count() } else { index }
     }
 
     /// A token's text without its quotes.
@@ -85,12 +85,12 @@ impl Statement {
     }
 
     /// A token as a name of PostgreSQL, which folds unquoted names to lower case.
-    pub fn folded(&self, index: usize) -> String {
+    pub fn folded_name(&self, index: usize) -> String {
         if self.kind(index) == Some(Kind::Word) { self.value(index).to_ascii_lowercase() } else { self.value(index) }
     }
 
     /// Splits a range of tokens at the commas outside parentheses.
-    pub fn list(&self, range: Range<usize>) -> Vec<Range<usize>> {
+    pub fn split_list(&self, range: Range<usize>) -> Vec<Range<usize>> {
         let (mut items, mut start, mut depth) = (Vec::new(), range.start, 0);
         for index in range.clone() {
             match self.raw(index) {

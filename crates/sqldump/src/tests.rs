@@ -10,7 +10,7 @@ const POSTGRESQL: &str = "setting client_encoding\nsetting standard_conforming_s
     collation C\ncollation de-DE-x-icu\nversion 150018\nlocale ENCODING 'UTF8' LC_COLLATE 'C' LC_CTYPE 'C'";
 
 fn target(engine: Engine, options: Options) -> Target {
-    let facts = Facts::parse(if engine == Engine::Mysql { MARIADB } else { POSTGRESQL });
+    let facts = InstanceFacts::parse(if engine == Engine::Mysql { MARIADB } else { POSTGRESQL });
     Target { engine, database: "app".into(), users: vec!["ann".into()], facts, nonce: "nonce".into(), options }
 }
 
@@ -28,7 +28,7 @@ impl Converted {
     }
 
     #[track_caller]
-    fn has(&self, present: &[&str], absent: &[&str]) {
+    fn assert_contains(&self, present: &[&str], absent: &[&str]) {
         let text = self.text();
         present.iter().for_each(|part| assert!(text.contains(part), "{part} is not in {text}"));
         absent.iter().for_each(|part| assert!(!text.contains(part), "{part} is in {text}"));
@@ -57,7 +57,7 @@ fn postgresql(dump: impl AsRef<[u8]>) -> Converted {
 }
 
 #[track_caller]
-fn refused(engine: Engine, dump: impl AsRef<[u8]>, reason: &str) {
+fn assert_rejected(engine: Engine, dump: impl AsRef<[u8]>, reason: &str) {
     let error = run(engine, &dump, Options::default()).err();
     let message = error.map(|error| error.message).unwrap_or_default();
     assert!(message.contains(reason), "{}: {message:?}", String::from_utf8_lossy(dump.as_ref()));
@@ -113,7 +113,7 @@ fn a_dump_is_refused_wherever_it_is_cut_before_its_last_line() {
             .for_each(|length| assert!(run(engine, &dump[..length], Options::default()).is_err(), "{}", &dump[..length]));
     }
     let edited = "-- MySQL dump 10.13\nCREATE TABLE t (s text)";
-    refused(Engine::Mysql, edited, "cut off");
+    assert_rejected(Engine::Mysql, edited, "cut off");
     assert!(run(Engine::Mysql, edited, Options { allow_incomplete: true, ..Options::default() }).is_ok());
 }
 
@@ -132,12 +132,12 @@ fn files_that_are_no_dump_of_this_engine_are_refused() {
         ("CREATE TABLE t (a int) \\! date\n;", "command for the client"),
         ("CREATE TABLE t (a int);\nEXECUTE IMMEDIATE @sql;", "computed SQL"),
     ] {
-        refused(Engine::Mysql, dump, reason);
+        assert_rejected(Engine::Mysql, dump, reason);
     }
     for dump in ["\\! date", "\\i other.sql", "\\copy t from program 'date'", "\\echo `date`", "SELECT 1 \\gexec"] {
-        refused(Engine::Postgresql, format!("CREATE TABLE t ();\n{dump}\n"), "command for");
+        assert_rejected(Engine::Postgresql, format!("CREATE TABLE t ();\n{dump}\n"), "command for");
     }
-    refused(Engine::Postgresql, "-- MySQL dump 10.13\n", "MySQL");
+    assert_rejected(Engine::Postgresql, "-- MySQL dump 10.13\n", "MySQL");
 }
 
 #[test]
@@ -146,20 +146,23 @@ fn one_database_is_chosen_from_several() {
         |name: &str| format!("CREATE DATABASE {name} CHARSET {name}_set;\nUSE `{name}`\nCREATE TABLE in_{name} (a int);\n");
     let dump = |names: &[&str]| format!("SET NAMES latin1;\n{}", names.iter().map(|name| database(name)).collect::<String>());
     let chosen = mysql(dump(&["a", "mysql", "app", "z"]));
-    chosen.has(&["CHARACTER SET `app_set`", "SET NAMES latin1; CREATE TABLE in_app"], &["in_a ", "in_z", "in_mysql", "USE"]);
+    chosen.assert_contains(
+        &["CHARACTER SET `app_set`", "SET NAMES latin1; CREATE TABLE in_app"],
+        &["in_a ", "in_z", "in_mysql", "USE"],
+    );
     assert!(chosen.notes.contains("left out: a, z"), "{}", chosen.notes);
-    mysql(dump(&["mysql", "old"])).has(&["in_old"], &["in_mysql"]);
-    refused(Engine::Mysql, dump(&["a", "b"]), "it has a, b");
-    refused(Engine::Mysql, format!("{SMALL}USE other;\nDROP TABLE t;"), "several databases");
+    mysql(dump(&["mysql", "old"])).assert_contains(&["in_old"], &["in_mysql"]);
+    assert_rejected(Engine::Mysql, dump(&["a", "b"]), "it has a, b");
+    assert_rejected(Engine::Mysql, format!("{SMALL}USE other;\nDROP TABLE t;"), "several databases");
     let from =
         |name: &str| run(Engine::Mysql, dump(&["a", "app", "b"]), Options { source: Some(name.into()), ..Options::default() });
-    from("b").unwrap().has(&["in_b"], &["in_a"]);
+    from("b").unwrap().assert_contains(&["in_b"], &["in_a"]);
     assert!(from("c").is_err());
     let all = "CREATE ROLE bob PASSWORD 'secret';\n\\connect template1\nCREATE TABLE junk ();\n\
         CREATE DATABASE \"old shop\" WITH ENCODING = 'LATIN1' LOCALE = 'de_DE';\n\\connect -reuse-previous=on \"dbname='old shop'\"\n\
         CREATE TABLE t ();\n\\connect postgres\n";
     let converted = postgresql(all);
-    converted.has(&["TABLE t"], &["junk", "bob"]);
+    converted.assert_contains(&["TABLE t"], &["junk", "bob"]);
     assert!(converted.attachments[0].starts_with("ENCODING 'LATIN1' LOCALE 'de_DE'\nENCODING 'LATIN1' LC_COLLATE 'C'"));
     assert!(converted.notes.contains("CREATE ROLE") && !converted.notes.contains("secret"));
 }
@@ -175,7 +178,7 @@ fn statements_of_mysql_are_adapted() {
          /*!50003 CREATE*/ /*!50017 DEFINER=`root`@`localhost`*/ /*!50003 TRIGGER x AFTER INSERT ON t FOR EACH ROW DO 1; */$$\n\
          DELIMITER ;\nGRANT ALL ON *.* TO bob;\n",
     );
-    converted.has(
+    converted.assert_contains(
         &[
             "time_zone = '+00:00'",
             "COLLATE utf8mb4_uca1400_german2_nopad_as_cs, utf8mb4_0900_bin int",
@@ -199,7 +202,7 @@ fn statements_of_postgresql_are_adapted() {
          CREATE FUNCTION f() RETURNS int BEGIN ATOMIC SELECT CASE WHEN true THEN 1 END; DROP OWNED; END;\n\
          ALTER DEFAULT PRIVILEGES FOR ROLE bob GRANT SELECT ON TABLES TO viewer;\n",
     );
-    converted.has(
+    converted.assert_contains(
         &[
             "SCHEMA IF NOT EXISTS s ;",
             "RENAME owner TO holder",
@@ -217,7 +220,7 @@ fn statements_of_postgresql_are_adapted() {
 fn a_new_database_gets_the_locale_that_the_instance_has() {
     let create = |engine, name, encoding| {
         let lines = if engine == Engine::Mysql { MARIADB } else { POSTGRESQL };
-        let facts = Facts::parse(lines.split("\nlocale").next().unwrap());
+        let facts = InstanceFacts::parse(lines.split("\nlocale").next().unwrap());
         Locale { name, encoding }.create_database(engine, "new", &facts).map(Option::unwrap)
     };
     assert!(create(Engine::Postgresql, Some("de_DE.UTF-8"), None).unwrap().ends_with("ICU_LOCALE 'de-DE'"));
@@ -226,13 +229,14 @@ fn a_new_database_gets_the_locale_that_the_instance_has() {
     for wrong in ["xx-XX", "C'; --", ""] {
         assert!(create(Engine::Postgresql, Some(wrong), None).is_err() && create(Engine::Mysql, Some(wrong), None).is_err());
     }
-    let existing =
-        |name| Locale { name: Some(name), encoding: None }.create_database(Engine::Postgresql, "app", &Facts::parse(POSTGRESQL));
+    let existing = |name| {
+        Locale { name: Some(name), encoding: None }.create_database(Engine::Postgresql, "app", &InstanceFacts::parse(POSTGRESQL))
+    };
     assert!(existing("C").unwrap().is_none() && existing("de-DE").is_err());
 }
 
 /// Text that looks like the statements and commands that are rewritten.
-fn misleading() -> impl Strategy<Value = String> {
+fn misleading_text() -> impl Strategy<Value = String> {
     const PARTS: &[&str] = &[
         "\n",
         "\r\n",
@@ -260,7 +264,7 @@ fn misleading() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn values_are_never_changed(value in misleading()) {
+    fn values_are_never_changed(value in misleading_text()) {
         let escaped = value.replace('\\', "\\\\").replace('\'', "\\'");
         let kept = format!("CREATE TABLE t (s text DEFAULT '{escaped}');\nINSERT INTO t VALUES ('{escaped}');\n");
         let script = String::from_utf8(mysql(&kept).script).unwrap();
@@ -273,7 +277,7 @@ proptest! {
     }
 
     #[test]
-    fn no_input_panics(text in misleading(), bytes in proptest::collection::vec(any::<u8>(), 0..60)) {
+    fn no_input_panics(text in misleading_text(), bytes in proptest::collection::vec(any::<u8>(), 0..60)) {
         for engine in [Engine::Mysql, Engine::Postgresql] {
             for start in ["", "SET ", "GRANT ", "ALTER DATABASE ", "CREATE DEFINER=", "PGDMP\x01\x0e\0\x04\x08\x01"] {
                 drop(run(engine, [start.as_bytes(), text.as_bytes(), &bytes].concat(), Options::default()));

@@ -5,7 +5,7 @@ mod pool;
 
 use crate::dir::Dir;
 use api::volume::Driver;
-use driver::volume::{Copier, Site, Volumes};
+use driver::volume::{Copier, VolumeLocation, Volumes};
 use nix::sys::statfs::{BTRFS_SUPER_MAGIC, statfs};
 use std::{
     fs::File,
@@ -21,7 +21,7 @@ impl Volumes for Btrfs {
         Driver::Btrfs
     }
 
-    fn create(&self, site: &Site) -> io::Result<()> {
+    fn create(&self, site: &VolumeLocation) -> io::Result<()> {
         Dir.create(site)?;
         match site.storage.size {
             Some(size) => pool::ensure(site, size),
@@ -30,17 +30,17 @@ impl Volumes for Btrfs {
         }
     }
 
-    fn attach(&self, site: &Site) -> io::Result<()> {
+    fn attach(&self, site: &VolumeLocation) -> io::Result<()> {
         if site.storage.size.is_some() { pool::mount(site) } else { Ok(()) }
     }
 
-    fn destroy(&self, site: &Site) -> io::Result<()> {
+    fn destroy(&self, site: &VolumeLocation) -> io::Result<()> {
         pool::unmount(site)?;
         self.remove_tree(&site.live())?;
         Dir.destroy(site)
     }
 
-    fn make_tree(&self, tree: &Path) -> io::Result<()> {
+    fn create_tree(&self, tree: &Path) -> io::Result<()> {
         run("btrfs", &["subvolume", "create"], &[tree]).map(drop)
     }
 
@@ -83,7 +83,7 @@ impl Copier for Snapshotter {
         if is_flat && run("btrfs", &["subvolume", "snapshot"], &[&self.from, &self.to]).is_ok() {
             return Ok(());
         }
-        Btrfs.make_tree(&self.to)?;
+        Btrfs.create_tree(&self.to)?;
         self.by_file.insert(Dir.copier(&self.from, &self.to)?).capture()
     }
 

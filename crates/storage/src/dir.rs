@@ -1,7 +1,7 @@
 //! The driver `dir`: trees are directories on any file system.
 
 use api::volume::Driver;
-use driver::volume::{Copier, Site, Volumes};
+use driver::volume::{Copier, VolumeLocation, Volumes};
 use std::{fs, io, os::unix::fs::DirBuilderExt as _, path::Path, process::Command};
 use treesync::LocalCopy;
 
@@ -12,22 +12,22 @@ impl Volumes for Dir {
         Driver::Dir
     }
 
-    fn create(&self, site: &Site) -> io::Result<()> {
+    fn create(&self, site: &VolumeLocation) -> io::Result<()> {
         fs::create_dir_all(&site.volumes)?;
         fs::DirBuilder::new().recursive(true).mode(0o700).create(site.trees())
     }
 
-    fn attach(&self, _: &Site) -> io::Result<()> {
+    fn attach(&self, _: &VolumeLocation) -> io::Result<()> {
         Ok(())
     }
 
     /// The name goes last, so an interrupted deletion is still listed and can be repeated.
-    fn destroy(&self, site: &Site) -> io::Result<()> {
-        self.remove_tree(&site.home())?;
+    fn destroy(&self, site: &VolumeLocation) -> io::Result<()> {
+        self.remove_tree(&site.store_dir())?;
         self.remove_tree(&site.path())
     }
 
-    fn make_tree(&self, tree: &Path) -> io::Result<()> {
+    fn create_tree(&self, tree: &Path) -> io::Result<()> {
         fs::create_dir(tree)
     }
 

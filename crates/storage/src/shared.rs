@@ -26,7 +26,7 @@ use api::{
     volume::Driver,
 };
 use base::sync::IgnorePoison as _;
-use context::{Context, put};
+use context::{Context, write_if_changed};
 use driver::{shared::SharedStorage, volume::Volumes};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,23 +35,23 @@ use std::{
 };
 
 /// The shares and pools of this server.
-pub struct Shared {
+pub struct SharedDriver {
     layout: Layout,
-    told: Mutex<Option<Arc<Told>>>,
-    memories: Mutex<BTreeMap<Name, Memory>>,
+    desired: Mutex<Option<Arc<DesiredSources>>>,
+    states: Mutex<BTreeMap<Name, SourceState>>,
     /// Held while the one ganesha of all shares is configured.
     ganesha: Mutex<()>,
 }
 
-struct Told {
+struct DesiredSources {
     server: Name,
     sources: BTreeMap<Name, AssignedSource>,
 }
 
 /// What is kept about a source from one look to the next. All that must outlive the agent is in files.
 #[derive(Default)]
-struct Memory {
-    mount: mount::Watch,
+struct SourceState {
+    mount: mount::MountMonitor,
     gluster: gluster::Gluster,
 }
 
@@ -59,10 +59,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().ignore_poison()
 }
 
-impl Shared {
+impl SharedDriver {
     /// Touches nothing yet.
     pub fn new(layout: Layout) -> Self {
-        Self { layout, told: Mutex::default(), memories: Mutex::default(), ganesha: Mutex::default() }
+        Self { layout, desired: Mutex::default(), states: Mutex::default(), ganesha: Mutex::default() }
     }
 
     /// The volume drivers `nfs`, `gluster` and `moosefs`.
@@ -74,75 +74,75 @@ impl Shared {
     /// Reads the assignment under the lock, so that an older one never overwrites a newer one.
     fn export_all(&self) -> io::Result<()> {
         let _alone = lock(&self.ganesha);
-        let told = lock(&self.told).clone();
+        let told = lock(&self.desired).clone();
         let all = told.iter().flat_map(|all| {
-            all.sources.iter().map(|(name, told)| Context { layout: &self.layout, server: &all.server, name, told })
+            all.sources.iter().map(|(name, assigned)| Context { layout: &self.layout, server: &all.server, name, assigned })
         });
-        nfs::ganesha(&self.layout, all)
+        nfs::ensure_ganesha(&self.layout, all)
     }
 
     /// Nothing is started before its fence stands.
     fn prepare(&self, here: Context<'_>) -> io::Result<()> {
-        let (file, created) = (here.file("created"), here.told.created.0.to_string());
+        let (file, created) = (here.file("created"), here.assigned.created.0.to_string());
         if fs::read_to_string(&file).is_ok_and(|known| known != created) {
             self.remove(here.name)?;
         }
-        put(&file, &created)?;
-        volumes::sweep(&self.layout, here.name, &here.told.volumes)?;
+        write_if_changed(&file, &created)?;
+        volumes::detach_except(&self.layout, here.name, &here.assigned.volumes)?;
         fence::ensure(here)
     }
 
-    fn look(&self, here: Context<'_>, memory: &mut Memory, in_use: bool) -> io::Result<SourceReport> {
-        let (parts, client) = match &here.told.source {
+    fn reconcile(&self, here: Context<'_>, state: &mut SourceState, in_use: bool) -> io::Result<SourceReport> {
+        let (parts, client) = match &here.assigned.source {
             Source::Share(share) => (nfs::serve(here, share, || self.export_all()), nfs::client(here, share)),
             Source::Pool(pool) if pool.kind == PoolType::Gluster => {
-                (memory.gluster.serve(here, pool)?, gluster::client(here, pool))
+                (state.gluster.serve(here, pool)?, gluster::client(here, pool))
             }
             Source::Pool(pool) => (moosefs::serve(here, pool)?, moosefs::client(here, pool)),
         };
-        let mount = client.and_then(|client| memory.mount.ensure(here, client, in_use));
+        let mount = client.and_then(|client| state.mount.ensure(here, client, in_use));
         Ok(SourceReport {
-            changed: here.told.changed,
+            changed: here.assigned.changed,
             parts,
-            mount: mount.unwrap_or_else(|error| MountState::Failed(child::said(&error))),
+            mount: mount.unwrap_or_else(|error| MountState::Failed(child::error_message(&error))),
         })
     }
 }
 
-impl SharedStorage for Shared {
+impl SharedStorage for SharedDriver {
     fn check(&self, check: &Check) -> api::Result<Export> {
-        worker::ask(&worker::Order::Check(check.clone())).map_err(child::typed)
+        worker::call(&worker::Operation::Check(check.clone())).map_err(child::to_api_error)
     }
 
     fn assign(&self, server: &Name, sources: &BTreeMap<Name, AssignedSource>) {
-        *lock(&self.told) = Some(Arc::new(Told { server: server.clone(), sources: sources.clone() }));
+        *lock(&self.desired) = Some(Arc::new(DesiredSources { server: server.clone(), sources: sources.clone() }));
     }
 
     fn present(&self) -> BTreeSet<Name> {
-        let running = context::entries(&self.layout.homes()).filter_map(|name| name.parse().ok());
+        let running = context::entries(&self.layout.sources_dir()).filter_map(|name| name.parse().ok());
         running.chain(volumes::links(&self.layout).map(|(source, _)| source)).chain(nfs::kernel_exports()).collect()
     }
 
     fn ensure(&self, name: &Name, in_use: bool) -> Option<SourceReport> {
-        let all = lock(&self.told).clone()?;
-        let here = Context { layout: &self.layout, server: &all.server, name, told: all.sources.get(name)? };
+        let all = lock(&self.desired).clone()?;
+        let here = Context { layout: &self.layout, server: &all.server, name, assigned: all.sources.get(name)? };
         let prepared = self.prepare(here);
-        let mut memory = lock(&self.memories).remove(name).unwrap_or_default();
-        let report = prepared.and_then(|()| self.look(here, &mut memory, in_use));
-        lock(&self.memories).insert(name.clone(), memory);
+        let mut memory = lock(&self.states).remove(name).unwrap_or_default();
+        let report = prepared.and_then(|()| self.reconcile(here, &mut memory, in_use));
+        lock(&self.states).insert(name.clone(), memory);
         Some(report.unwrap_or_else(|error| SourceReport {
-            changed: here.told.changed,
-            mount: MountState::Failed(child::said(&error)),
+            changed: here.assigned.changed,
+            mount: MountState::Failed(child::error_message(&error)),
             parts: Vec::new(),
         }))
     }
 
     fn remove(&self, name: &Name) -> io::Result<()> {
-        let home = self.layout.home(name);
-        mount::release(&self.layout, name, !mount::answers(&self.layout, name))?;
-        volumes::sweep(&self.layout, name, &BTreeSet::new())?;
+        let home = self.layout.source_dir(name);
+        mount::release(&self.layout, name, !mount::is_responsive(&self.layout, name))?;
+        volumes::detach_except(&self.layout, name, &BTreeSet::new())?;
         daemon::retain(&home, |_| false)?;
-        lock(&self.memories).remove(name);
+        lock(&self.states).remove(name);
         nfs::unexport_from_kernel(name)?;
         self.export_all()?;
         fence::remove(name)?;
@@ -152,6 +152,6 @@ impl SharedStorage for Shared {
     }
 
     fn predates_mount(&self, name: &Name, pid: u32) -> bool {
-        daemon::start_ticks(pid).zip(mount::since(&self.layout, name)).is_some_and(|(started, mounted)| started < mounted)
+        daemon::start_ticks(pid).zip(mount::mounted_since(&self.layout, name)).is_some_and(|(started, mounted)| started < mounted)
     }
 }

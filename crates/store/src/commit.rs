@@ -1,6 +1,6 @@
 //! What is stored, and what a commit is made of: guards and writes, checked against limits before anything is queued.
 
-use crate::{Result, Revision, State, StoreError};
+use crate::{KeyState, Result, Revision, StoreError};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -50,19 +50,19 @@ impl Guard {
         }
     }
 
-    const fn expected(&self) -> State {
+    const fn expected(&self) -> KeyState {
         match self {
-            Self::Unchanged { revision, .. } => State::of(*revision),
-            Self::Absent(_) => State::Absent,
-            Self::Exists(_) => State::Present,
+            Self::Unchanged { revision, .. } => KeyState::from_revision(*revision),
+            Self::Absent(_) => KeyState::Absent,
+            Self::Exists(_) => KeyState::Present,
         }
     }
 
     /// Holds the guard, if the key was last changed by `found` (0: not there)?
     fn check(&self, found: Revision) -> Result<()> {
-        let (expected, found) = (self.expected(), State::of(found));
+        let (expected, found) = (self.expected(), KeyState::from_revision(found));
         let holds = match expected {
-            State::Present => found != State::Absent,
+            KeyState::Present => found != KeyState::Absent,
             exact => found == exact,
         };
         if holds { Ok(()) } else { Err(StoreError::Refused { key: self.key().to_owned(), expected, found }) }
@@ -156,27 +156,27 @@ impl Commit {
     }
 
     fn check_limits(&self) -> Result<usize> {
-        within("number of guards", self.guards.len(), MAX_GUARDS)?;
-        within("number of writes", self.writes.len(), MAX_WRITES)?;
+        check_limit("number of guards", self.guards.len(), MAX_GUARDS)?;
+        check_limit("number of writes", self.writes.len(), MAX_WRITES)?;
         for guard in &self.guards {
             check_key(guard.key().len())?;
         }
         let mut bytes = 0;
         for (key, value) in self.writes.iter().map(Write::size) {
             check_key(key)?;
-            within("value in bytes", value, MAX_VALUE)?;
+            check_limit("value in bytes", value, MAX_VALUE)?;
             bytes += key + value;
         }
-        within("commit in bytes", bytes, MAX_COMMIT_BYTES)?;
+        check_limit("commit in bytes", bytes, MAX_COMMIT_BYTES)?;
         Ok(bytes)
     }
 }
 
 fn check_key(length: usize) -> Result<()> {
-    if length == 0 { Err(StoreError::EmptyKey) } else { within("key in bytes", length, MAX_KEY) }
+    if length == 0 { Err(StoreError::EmptyKey) } else { check_limit("key in bytes", length, MAX_KEY) }
 }
 
-const fn within(what: &'static str, found: usize, limit: usize) -> Result<()> {
+const fn check_limit(what: &'static str, found: usize, limit: usize) -> Result<()> {
     if found <= limit { Ok(()) } else { Err(StoreError::TooLarge { what, found, limit }) }
 }
 
@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_a_sentence() {
+    fn a_rejected_commit_has_a_clear_message() {
         let refused = |guard: Guard, found| guard.check(found).unwrap_err().to_string();
         assert_eq!(
             refused(Guard::Unchanged { key: "job/web".into(), revision: 7 }, 9),

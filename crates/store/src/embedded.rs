@@ -8,7 +8,7 @@ mod file;
 mod room;
 mod writer;
 
-use crate::{BoxFuture, Commit, Entry, Result, Revision, Store, StoreError, Watch, log::Log, watch::Source};
+use crate::{BoxFuture, Commit, Entry, Result, Revision, Store, StoreError, Watch, log::ChangeLog, watch::Source};
 use base::supervise::Scope;
 use redb::Database;
 use std::{
@@ -29,7 +29,7 @@ pub const MAX_QUEUED: usize = 1_024;
 ///
 /// Dropping it waits for the commits that are queued, ends its watches, and closes the file.
 pub struct Embedded {
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     history: u64,
     /// None only while being dropped.
     queue: Option<mpsc::Sender<Queued>>,
@@ -37,14 +37,14 @@ pub struct Embedded {
 }
 
 /// What readers, watchers and the writer share.
-struct Shared {
+struct SharedState {
     database: Database,
     path: String,
-    log: Arc<Log>,
+    log: Arc<ChangeLog>,
 }
 
-impl Shared {
-    fn failed(&self, error: impl Into<redb::Error>) -> StoreError {
+impl SharedState {
+    fn io_error(&self, error: impl Into<redb::Error>) -> StoreError {
         StoreError::Io { path: self.path.clone(), cause: error.into().to_string() }
     }
 
@@ -52,13 +52,13 @@ impl Shared {
         self: Arc<Self>,
         work: impl FnOnce(&Database) -> Result<T, redb::Error> + Send + 'static,
     ) -> Result<T> {
-        Scope::blocking(move || work(&self.database).map_err(|e| self.failed(e))).await.map_err(|_| StoreError::Closed)?
+        Scope::blocking(move || work(&self.database).map_err(|e| self.io_error(e))).await.map_err(|_| StoreError::Closed)?
     }
 }
 
-impl Source for Shared {
-    fn snapshot(self: Arc<Self>, prefix: String) -> BoxFuture<'static, Result<(Revision, Vec<Entry>)>> {
-        Box::pin(self.blocking(move |database| file::below(database, &prefix)))
+impl Source for SharedState {
+    fn read_all(self: Arc<Self>, prefix: String) -> BoxFuture<'static, Result<(Revision, Vec<Entry>)>> {
+        Box::pin(self.blocking(move |database| file::read_prefix(database, &prefix)))
     }
 }
 
@@ -69,15 +69,15 @@ impl Embedded {
     /// is not a store, or if the disk fails.
     pub fn open(path: &Path) -> Result<Self> {
         let opened = file::open(path)?;
-        let log = Arc::new(Log::new(opened.revision));
-        let shared = Arc::new(Shared { database: opened.database, path: path.display().to_string(), log });
+        let log = Arc::new(ChangeLog::new(opened.revision));
+        let shared = Arc::new(SharedState { database: opened.database, path: path.display().to_string(), log });
         let (queue, queued) = mpsc::channel(MAX_QUEUED);
         let writer = writer::start(Arc::clone(&shared), queued)?;
         Ok(Self { shared, history: opened.history, queue: Some(queue), writer: Some(writer) })
     }
 
     /// A random number this store was given when it was made: revisions of different histories mean nothing to each other.
-    pub const fn history(&self) -> u64 {
+    pub const fn history_id(&self) -> u64 {
         self.history
     }
 
@@ -92,7 +92,7 @@ impl Embedded {
 
 impl Store for Embedded {
     fn read(&self, prefix: &str) -> BoxFuture<'_, Result<(Revision, Vec<Entry>)>> {
-        Arc::clone(&self.shared).snapshot(prefix.to_owned())
+        Arc::clone(&self.shared).read_all(prefix.to_owned())
     }
 
     fn get(&self, key: &str) -> BoxFuture<'_, Result<Option<Entry>>> {
@@ -109,7 +109,7 @@ impl Store for Embedded {
         Box::pin(async move {
             // The file's revision, not the log's: a reader may have seen a commit that is on its way into the log.
             let revision = Arc::clone(&self.shared).blocking(file::revision).await?;
-            let source: Weak<Shared> = Arc::downgrade(&self.shared);
+            let source: Weak<SharedState> = Arc::downgrade(&self.shared);
             Ok(Watch::new(&prefix, (from > 0 && from <= revision).then_some(from), &self.shared.log, source))
         })
     }

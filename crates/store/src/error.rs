@@ -1,6 +1,6 @@
 //! What can go wrong with a store, in sentences.
 
-use crate::State;
+use crate::KeyState;
 
 /// Shorthand.
 pub type Result<T, E = StoreError> = std::result::Result<T, E>;
@@ -14,9 +14,9 @@ pub enum StoreError {
         /// The key of the first guard that did not hold.
         key: String,
         /// What the guard wanted.
-        expected: State,
+        expected: KeyState,
         /// What is there.
-        found: State,
+        found: KeyState,
     },
     /// The commit is over a limit. Nothing was written.
     #[error("commit refused: {what} of {found} is over the limit of {limit}")]

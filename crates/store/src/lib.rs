@@ -22,7 +22,7 @@ mod watch;
 pub use commit::{Commit, Entry, Guard, MAX_COMMIT_BYTES, MAX_GUARDS, MAX_KEY, MAX_VALUE, MAX_WRITES, Write};
 pub use error::{Result, StoreError};
 pub use futures_util::future::BoxFuture;
-pub use revision::{Revision, State};
+pub use revision::{KeyState, Revision};
 pub use watch::{Event, Watch};
 
 /// The contract. Object-safe; shared as `Arc<dyn Store>`.

@@ -10,11 +10,11 @@ use std::{
 use tokio::sync::watch;
 
 /// Most changes kept: some seconds of the busiest cluster.
-pub(crate) const KEPT_CHANGES: usize = 4_096;
+pub(crate) const MAX_CHANGES: usize = 4_096;
 /// Most bytes kept: 8 MiB.
-pub(crate) const KEPT_BYTES: usize = 8 << 20;
+pub(crate) const MAX_BYTES: usize = 8 << 20;
 /// Longest time that a change is kept, so that a store stays small however long it is used: no watcher is further behind.
-const KEPT_FOR: Duration = Duration::from_secs(10);
+const MAX_AGE: Duration = Duration::from_secs(10);
 
 /// What one commit changed, both ordered by key.
 #[derive(Debug)]
@@ -33,13 +33,13 @@ impl Change {
 }
 
 /// What follows a revision.
-pub(crate) enum After {
+pub(crate) enum NextChange {
     /// This change is the next.
     Change(Arc<Change>),
     /// Nothing yet.
-    Nothing,
+    Pending,
     /// The next change is forgotten.
-    Forgotten,
+    Expired,
     /// Nothing, and there will be nothing more.
     Closed,
 }
@@ -48,30 +48,30 @@ struct Ring {
     /// With the time at which each came.
     changes: VecDeque<(Instant, Arc<Change>)>,
     /// Revision of the newest change that is forgotten: everything after it is in `changes`, without gaps.
-    forgotten: Revision,
+    last_dropped: Revision,
     bytes: usize,
     closed: bool,
 }
 
 impl Ring {
     /// Whether the oldest change has to go.
-    fn too_much(&self, now: Instant) -> bool {
-        let old = self.changes.front().is_some_and(|(at, _)| now.saturating_duration_since(*at) > KEPT_FOR);
-        self.changes.len() > 1 && (old || self.changes.len() > KEPT_CHANGES || self.bytes > KEPT_BYTES)
+    fn is_over_limit(&self, now: Instant) -> bool {
+        let old = self.changes.front().is_some_and(|(at, _)| now.saturating_duration_since(*at) > MAX_AGE);
+        self.changes.len() > 1 && (old || self.changes.len() > MAX_CHANGES || self.bytes > MAX_BYTES)
     }
 }
 
 /// The ring of recent changes and the signal that it moved.
-pub(crate) struct Log {
+pub(crate) struct ChangeLog {
     ring: Mutex<Ring>,
-    moved: watch::Sender<()>,
+    updated: watch::Sender<()>,
 }
 
-impl Log {
+impl ChangeLog {
     /// Knows nothing of what came up to `revision`.
     pub(crate) fn new(revision: Revision) -> Self {
-        let ring = Ring { changes: VecDeque::new(), forgotten: revision, bytes: 0, closed: false };
-        Self { ring: Mutex::new(ring), moved: watch::Sender::new(()) }
+        let ring = Ring { changes: VecDeque::new(), last_dropped: revision, bytes: 0, closed: false };
+        Self { ring: Mutex::new(ring), updated: watch::Sender::new(()) }
     }
 
     fn ring(&self) -> MutexGuard<'_, Ring> {
@@ -87,36 +87,36 @@ impl Log {
         let mut ring = self.ring();
         ring.bytes += change.size();
         ring.changes.push_back((now, Arc::new(change)));
-        while ring.too_much(now) {
+        while ring.is_over_limit(now) {
             if let Some((_, oldest)) = ring.changes.pop_front() {
                 ring.bytes -= oldest.size();
-                ring.forgotten = oldest.revision;
+                ring.last_dropped = oldest.revision;
             }
         }
         drop(ring);
-        self.moved.send_replace(());
+        self.updated.send_replace(());
     }
 
     /// No more changes will come: watchers end when they have seen what is here.
     pub(crate) fn close(&self) {
         self.ring().closed = true;
-        self.moved.send_replace(());
+        self.updated.send_replace(());
     }
 
     /// What follows `revision`. A revision that this log has not reached yet has nothing after it.
-    pub(crate) fn after(&self, revision: Revision) -> After {
+    pub(crate) fn after(&self, revision: Revision) -> NextChange {
         let ring = self.ring();
-        let Some(index) = revision.checked_sub(ring.forgotten) else { return After::Forgotten };
+        let Some(index) = revision.checked_sub(ring.last_dropped) else { return NextChange::Expired };
         match usize::try_from(index).ok().and_then(|index| ring.changes.get(index)) {
-            Some((_, change)) => After::Change(Arc::clone(change)),
-            None if ring.closed => After::Closed,
-            None => After::Nothing,
+            Some((_, change)) => NextChange::Change(Arc::clone(change)),
+            None if ring.closed => NextChange::Closed,
+            None => NextChange::Pending,
         }
     }
 
     /// Tells when something was pushed, or the log closed.
     pub(crate) fn listen(&self) -> watch::Receiver<()> {
-        self.moved.subscribe()
+        self.updated.subscribe()
     }
 }
 
@@ -130,55 +130,55 @@ mod tests {
         Change { revision, puts: vec![entry], deletes: Vec::new() }
     }
 
-    fn next(log: &Log, revision: Revision) -> Option<Revision> {
+    fn next(log: &ChangeLog, revision: Revision) -> Option<Revision> {
         match log.after(revision) {
-            After::Change(change) => Some(change.revision),
-            After::Nothing | After::Forgotten | After::Closed => None,
+            NextChange::Change(change) => Some(change.revision),
+            NextChange::Pending | NextChange::Expired | NextChange::Closed => None,
         }
     }
 
     #[test]
     fn forgets_the_oldest_by_number() {
-        let log = Log::new(10);
-        for revision in 11..=10 + KEPT_CHANGES as u64 + 3 {
+        let log = ChangeLog::new(10);
+        for revision in 11..=10 + MAX_CHANGES as u64 + 3 {
             log.push(change(revision, 1));
         }
-        assert!(matches!(log.after(12), After::Forgotten));
+        assert!(matches!(log.after(12), NextChange::Expired));
         assert_eq!(next(&log, 13), Some(14));
-        assert_eq!(next(&log, 10 + KEPT_CHANGES as u64 + 2), Some(10 + KEPT_CHANGES as u64 + 3));
-        assert!(matches!(log.after(10 + KEPT_CHANGES as u64 + 3), After::Nothing));
+        assert_eq!(next(&log, 10 + MAX_CHANGES as u64 + 2), Some(10 + MAX_CHANGES as u64 + 3));
+        assert!(matches!(log.after(10 + MAX_CHANGES as u64 + 3), NextChange::Pending));
     }
 
     #[test]
     fn forgets_the_oldest_by_bytes_but_keeps_the_newest() {
-        let log = Log::new(0);
+        let log = ChangeLog::new(0);
         log.push(change(1, 100));
-        log.push(change(2, KEPT_BYTES + 1));
-        assert!(matches!(log.after(0), After::Forgotten));
+        log.push(change(2, MAX_BYTES + 1));
+        assert!(matches!(log.after(0), NextChange::Expired));
         assert_eq!(next(&log, 1), Some(2));
         log.push(change(3, 1));
-        assert!(matches!(log.after(1), After::Forgotten));
+        assert!(matches!(log.after(1), NextChange::Expired));
         assert_eq!(next(&log, 2), Some(3));
     }
 
     #[test]
     fn forgets_what_is_old_once_something_newer_comes() {
-        let (log, began) = (Log::new(0), base::env::instant());
+        let (log, began) = (ChangeLog::new(0), base::env::instant());
         log.push_at(began, change(1, 1));
-        log.push_at(began + KEPT_FOR, change(2, 1));
+        log.push_at(began + MAX_AGE, change(2, 1));
         assert_eq!(next(&log, 0), Some(1));
-        log.push_at(began + KEPT_FOR * 2, change(3, 1));
-        assert!(matches!(log.after(0), After::Forgotten));
-        log.push_at(began + KEPT_FOR * 9, change(4, 1));
+        log.push_at(began + MAX_AGE * 2, change(3, 1));
+        assert!(matches!(log.after(0), NextChange::Expired));
+        log.push_at(began + MAX_AGE * 9, change(4, 1));
         assert_eq!((next(&log, 2), next(&log, 3)), (None, Some(4)));
     }
 
     #[test]
     fn what_is_there_is_seen_before_the_end() {
-        let log = Log::new(0);
+        let log = ChangeLog::new(0);
         log.push(change(1, 1));
         log.close();
         assert_eq!(next(&log, 0), Some(1));
-        assert!(matches!(log.after(1), After::Closed));
+        assert!(matches!(log.after(1), NextChange::Closed));
     }
 }

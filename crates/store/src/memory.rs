@@ -3,7 +3,7 @@
 use crate::{
     BoxFuture, Commit, Entry, Result, Revision, Store, Watch,
     commit::Prepared,
-    log::{Change, Log},
+    log::{Change, ChangeLog},
     watch::Source,
 };
 use base::sync::IgnorePoison as _;
@@ -14,12 +14,12 @@ use std::{
 
 /// A store in memory. Dropping it ends its watches.
 pub struct Memory {
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
 }
 
-struct Shared {
+struct SharedState {
     state: Mutex<State>,
-    log: Arc<Log>,
+    log: Arc<ChangeLog>,
 }
 
 #[derive(Default)]
@@ -29,7 +29,7 @@ struct State {
 }
 
 impl State {
-    fn below(&self, prefix: &str) -> (Revision, Vec<Entry>) {
+    fn read_prefix(&self, prefix: &str) -> (Revision, Vec<Entry>) {
         let from = self.entries.range::<str, _>((std::ops::Bound::Included(prefix), std::ops::Bound::Unbounded));
         (self.revision, from.map(|(_, entry)| entry).take_while(|entry| entry.key.starts_with(prefix)).cloned().collect())
     }
@@ -51,7 +51,7 @@ impl State {
     }
 }
 
-impl Shared {
+impl SharedState {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().ignore_poison()
     }
@@ -68,16 +68,16 @@ impl Shared {
     }
 }
 
-impl Source for Shared {
-    fn snapshot(self: Arc<Self>, prefix: String) -> BoxFuture<'static, Result<(Revision, Vec<Entry>)>> {
-        Box::pin(async move { Ok(self.state().below(&prefix)) })
+impl Source for SharedState {
+    fn read_all(self: Arc<Self>, prefix: String) -> BoxFuture<'static, Result<(Revision, Vec<Entry>)>> {
+        Box::pin(async move { Ok(self.state().read_prefix(&prefix)) })
     }
 }
 
 impl Memory {
     /// An empty store.
     pub fn new() -> Self {
-        Self { shared: Arc::new(Shared { state: Mutex::default(), log: Arc::new(Log::new(0)) }) }
+        Self { shared: Arc::new(SharedState { state: Mutex::default(), log: Arc::new(ChangeLog::new(0)) }) }
     }
 }
 
@@ -95,7 +95,7 @@ impl Drop for Memory {
 
 impl Store for Memory {
     fn read(&self, prefix: &str) -> BoxFuture<'_, Result<(Revision, Vec<Entry>)>> {
-        Arc::clone(&self.shared).snapshot(prefix.to_owned())
+        Arc::clone(&self.shared).read_all(prefix.to_owned())
     }
 
     fn get(&self, key: &str) -> BoxFuture<'_, Result<Option<Entry>>> {
@@ -108,7 +108,7 @@ impl Store for Memory {
     }
 
     fn watch(&self, prefix: &str, from: Revision) -> BoxFuture<'_, Result<Watch>> {
-        let source: Weak<Shared> = Arc::downgrade(&self.shared);
+        let source: Weak<SharedState> = Arc::downgrade(&self.shared);
         let told = (from > 0 && from <= self.shared.state().revision).then_some(from);
         let watch = Watch::new(prefix, told, &self.shared.log, source);
         Box::pin(async move { Ok(watch) })

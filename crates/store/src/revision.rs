@@ -7,7 +7,7 @@ pub type Revision = u64;
 
 /// What a guard wants of a key, or what it found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub enum KeyState {
     /// The key is not there.
     Absent,
     /// The key is there, at whatever revision.
@@ -16,14 +16,14 @@ pub enum State {
     At(Revision),
 }
 
-impl State {
+impl KeyState {
     /// What a revision means in a guard: 0 is "not there".
-    pub(crate) const fn of(revision: Revision) -> Self {
+    pub(crate) const fn from_revision(revision: Revision) -> Self {
         if revision == 0 { Self::Absent } else { Self::At(revision) }
     }
 }
 
-impl fmt::Display for State {
+impl fmt::Display for KeyState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Absent => f.write_str("absent"),

@@ -2,7 +2,7 @@
 
 use crate::{
     BoxFuture, Entry, Result, Revision, StoreError,
-    log::{After, Change, Log},
+    log::{Change, ChangeLog, NextChange},
 };
 use std::sync::{Arc, Weak};
 use tokio::sync::watch::Receiver;
@@ -31,7 +31,7 @@ pub enum Event {
 
 impl Event {
     /// The part of a change that is below a prefix; None if there is none.
-    fn below(prefix: &str, change: &Change) -> Option<Self> {
+    fn for_prefix(prefix: &str, change: &Change) -> Option<Self> {
         let puts: Vec<_> = change.puts.iter().filter(|entry| entry.key.starts_with(prefix)).cloned().collect();
         let deletes: Vec<_> = change.deletes.iter().filter(|key| key.starts_with(prefix)).cloned().collect();
         let touched = !(puts.is_empty() && deletes.is_empty());
@@ -49,7 +49,7 @@ impl Event {
 /// Where a watcher gets everything below a prefix when it has to start over.
 pub(crate) trait Source: Send + Sync {
     /// Everything below a prefix at one revision.
-    fn snapshot(self: Arc<Self>, prefix: String) -> BoxFuture<'static, Result<(Revision, Vec<Entry>)>>;
+    fn read_all(self: Arc<Self>, prefix: String) -> BoxFuture<'static, Result<(Revision, Vec<Entry>)>>;
 }
 
 /// A watch from [`crate::Store::watch`]. Holds no place in any queue: one that is not read costs nothing and starts over
@@ -57,42 +57,42 @@ pub(crate) trait Source: Send + Sync {
 pub struct Watch {
     prefix: String,
     /// Everything up to here has been told. None: start over.
-    told: Option<Revision>,
-    log: Arc<Log>,
-    moved: Receiver<()>,
+    delivered: Option<Revision>,
+    log: Arc<ChangeLog>,
+    updated: Receiver<()>,
     /// Weak, so that a forgotten watch does not keep the store open.
     source: Weak<dyn Source>,
 }
 
 impl Watch {
-    pub(crate) fn new(prefix: &str, told: Option<Revision>, log: &Arc<Log>, source: Weak<dyn Source>) -> Self {
-        Self { prefix: prefix.to_owned(), told, log: Arc::clone(log), moved: log.listen(), source }
+    pub(crate) fn new(prefix: &str, delivered: Option<Revision>, log: &Arc<ChangeLog>, source: Weak<dyn Source>) -> Self {
+        Self { prefix: prefix.to_owned(), delivered, log: Arc::clone(log), updated: log.listen(), source }
     }
 
     /// The next event; waits for one. [`StoreError::Closed`] when the store is gone. Nothing is lost if the future is
     /// dropped before it is ready.
     pub async fn next(&mut self) -> Result<Event> {
         loop {
-            let Some(told) = self.told else { return self.start_over().await };
-            self.moved.mark_unchanged();
+            let Some(told) = self.delivered else { return self.start_over().await };
+            self.updated.mark_unchanged();
             match self.log.after(told) {
-                After::Change(change) => {
-                    self.told = Some(change.revision);
-                    if let Some(event) = Event::below(&self.prefix, &change) {
+                NextChange::Change(change) => {
+                    self.delivered = Some(change.revision);
+                    if let Some(event) = Event::for_prefix(&self.prefix, &change) {
                         return Ok(event);
                     }
                 }
-                After::Nothing => self.moved.changed().await.map_err(|_| StoreError::Closed)?,
-                After::Forgotten => self.told = None,
-                After::Closed => return Err(StoreError::Closed),
+                NextChange::Pending => self.updated.changed().await.map_err(|_| StoreError::Closed)?,
+                NextChange::Expired => self.delivered = None,
+                NextChange::Closed => return Err(StoreError::Closed),
             }
         }
     }
 
     async fn start_over(&mut self) -> Result<Event> {
         let source = self.source.upgrade().ok_or(StoreError::Closed)?;
-        let (revision, entries) = source.snapshot(self.prefix.clone()).await?;
-        self.told = Some(revision);
+        let (revision, entries) = source.read_all(self.prefix.clone()).await?;
+        self.delivered = Some(revision);
         Ok(Event::StartOver { revision, entries })
     }
 }

@@ -5,11 +5,11 @@
 use store::{Commit, Event, MAX_VALUE, Store, embedded::Embedded, memory::Memory};
 
 /// A store in a fresh file; the directory goes with the store.
-struct Fresh {
+struct TempStore {
     directory: tempfile::TempDir,
 }
 
-impl Fresh {
+impl TempStore {
     fn new() -> Self {
         Self { directory: tempfile::tempdir().unwrap() }
     }
@@ -53,13 +53,13 @@ async fn too_far_behind(store: &dyn Store) {
 #[tokio::test]
 async fn a_watcher_of_either_that_is_too_far_behind_starts_over() {
     too_far_behind(&Memory::new()).await;
-    too_far_behind(&Fresh::new().open()).await;
+    too_far_behind(&TempStore::new().open()).await;
 }
 
-mod alike {
+mod equivalence {
     //! Random histories of batches of concurrent commits, refusals and restarts.
 
-    use super::Fresh;
+    use super::TempStore;
     use futures_util::future::join_all;
     use proptest::prelude::*;
     use store::{
@@ -71,7 +71,7 @@ mod alike {
 
     /// A guard whose revision is taken relative to what the key has when the batch begins: 0 is true, others are not.
     #[derive(Clone, Debug)]
-    enum Assume {
+    enum GuardSpec {
         Unchanged { key: usize, off_by: Revision },
         Absent(usize),
         Exists(usize),
@@ -82,21 +82,21 @@ mod alike {
 
     #[derive(Clone, Debug)]
     enum Step {
-        Commits(Vec<(Vec<Assume>, Writes)>),
+        Commits(Vec<(Vec<GuardSpec>, Writes)>),
         Reopen,
     }
 
-    fn assume() -> impl Strategy<Value = Assume> {
+    fn guard_spec() -> impl Strategy<Value = GuardSpec> {
         let key = 0..KEYS.len();
         prop_oneof![
-            4 => (key.clone(), prop_oneof![3 => Just(0u64), 1 => 1..3u64]).prop_map(|(key, off_by)| Assume::Unchanged { key, off_by }),
-            1 => key.clone().prop_map(Assume::Absent),
-            1 => key.prop_map(Assume::Exists),
+            4 => (key.clone(), prop_oneof![3 => Just(0u64), 1 => 1..3u64]).prop_map(|(key, off_by)| GuardSpec::Unchanged { key, off_by }),
+            1 => key.clone().prop_map(GuardSpec::Absent),
+            1 => key.prop_map(GuardSpec::Exists),
         ]
     }
 
     fn step() -> impl Strategy<Value = Step> {
-        let guards = prop::collection::vec(assume(), 0..3);
+        let guards = prop::collection::vec(guard_spec(), 0..3);
         let writes = prop::collection::vec((0..KEYS.len(), any::<Option<u8>>()), 0..4);
         prop_oneof![
             6 => prop::collection::vec((guards, writes), 1..5).prop_map(Step::Commits),
@@ -104,12 +104,12 @@ mod alike {
         ]
     }
 
-    fn commit(guards: &[Assume], writes: &[(usize, Option<u8>)], seen: &[Entry]) -> Commit {
+    fn commit(guards: &[GuardSpec], writes: &[(usize, Option<u8>)], seen: &[Entry]) -> Commit {
         let revision = |key: usize| seen.iter().find(|e| e.key == KEYS[key]).map_or(0, |e| e.revision);
         let guards = guards.iter().map(|guard| match *guard {
-            Assume::Unchanged { key, off_by } => Guard::Unchanged { key: KEYS[key].into(), revision: revision(key) + off_by },
-            Assume::Absent(key) => Guard::Absent(KEYS[key].into()),
-            Assume::Exists(key) => Guard::Exists(KEYS[key].into()),
+            GuardSpec::Unchanged { key, off_by } => Guard::Unchanged { key: KEYS[key].into(), revision: revision(key) + off_by },
+            GuardSpec::Absent(key) => Guard::Absent(KEYS[key].into()),
+            GuardSpec::Exists(key) => Guard::Exists(KEYS[key].into()),
         });
         let writes = writes.iter().map(|&(key, value)| match value {
             Some(value) => Write::Put { key: KEYS[key].into(), value: vec![value].into() },
@@ -118,7 +118,7 @@ mod alike {
         Commit { guards: guards.collect(), writes: writes.collect() }
     }
 
-    async fn all(store: &dyn Store, commits: &[Commit]) -> Vec<Result<Revision>> {
+    async fn commit_all(store: &dyn Store, commits: &[Commit]) -> Vec<Result<Revision>> {
         join_all(commits.iter().map(|c| store.commit(c.clone()))).await
     }
 
@@ -134,7 +134,7 @@ mod alike {
     struct Pair {
         memory: Memory,
         embedded: Option<Embedded>,
-        fresh: Fresh,
+        fresh: TempStore,
     }
 
     impl Pair {
@@ -146,7 +146,7 @@ mod alike {
             let from = self.memory.read("").await.unwrap().0;
             // From 0 when nothing was committed yet: both start over.
             let mut watches = (self.memory.watch("a/", from).await.unwrap(), self.embedded().watch("a/", from).await.unwrap());
-            let outcomes = (all(&self.memory, commits).await, all(self.embedded(), commits).await);
+            let outcomes = (commit_all(&self.memory, commits).await, commit_all(self.embedded(), commits).await);
             prop_assert_eq!(&outcomes.0, &outcomes.1);
             let failed = outcomes.0.iter().any(|o| !matches!(o, Ok(_) | Err(StoreError::Refused { .. })));
             prop_assert!(!failed, "{:?}", outcomes.0);
@@ -160,10 +160,10 @@ mod alike {
         }
 
         fn reopen(&mut self) {
-            let history = self.embedded().history();
+            let history = self.embedded().history_id();
             self.embedded = None;
             self.embedded = Some(self.fresh.open());
-            assert_eq!(self.embedded().history(), history);
+            assert_eq!(self.embedded().history_id(), history);
         }
 
         async fn compare(&self) -> Result<(), TestCaseError> {
@@ -177,8 +177,8 @@ mod alike {
         }
     }
 
-    async fn history(steps: Vec<Step>) -> Result<(), TestCaseError> {
-        let fresh = Fresh::new();
+    async fn run_steps(steps: Vec<Step>) -> Result<(), TestCaseError> {
+        let fresh = TempStore::new();
         let mut pair = Pair { memory: Memory::new(), embedded: Some(fresh.open()), fresh };
         for step in steps {
             match step {
@@ -200,7 +200,7 @@ mod alike {
         #[test]
         fn memory_and_embedded_cannot_be_told_apart(steps in prop::collection::vec(step(), 1..12)) {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(history(steps))?;
+            runtime.block_on(run_steps(steps))?;
         }
     }
 }

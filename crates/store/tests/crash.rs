@@ -15,17 +15,17 @@ use store::{Commit, Entry, Revision, Store, embedded::Embedded};
 
 const THIS_TEST: &str = "a_killed_store_keeps_what_it_acknowledged";
 /// Says which file to commit to, and thereby that this process is the one to be killed.
-const VICTIM: &str = "ROOST_TEST_STORE_VICTIM";
+const VICTIM_ENV: &str = "ROOST_TEST_STORE_VICTIM";
 const ROUNDS: u64 = 12;
 /// Further rounds are added on a machine so busy that little happens in each.
 const MAX_ROUNDS: u64 = 200;
 /// Fewer acknowledged commits than this prove nothing.
-const ENOUGH: u64 = 100;
+const MIN_COMMITS: u64 = 100;
 const CLIENTS: u64 = 4;
 
 #[test]
 fn a_killed_store_keeps_what_it_acknowledged() {
-    if let Ok(path) = std::env::var(VICTIM) {
+    if let Ok(path) = std::env::var(VICTIM_ENV) {
         victim(Path::new(&path));
         return;
     }
@@ -33,20 +33,20 @@ fn a_killed_store_keeps_what_it_acknowledged() {
     let path = directory.path().join("store");
     let mut acknowledged = BTreeMap::new();
     for round in 0..MAX_ROUNDS {
-        if round >= ROUNDS && acknowledged.values().sum::<u64>() >= ENOUGH {
+        if round >= ROUNDS && acknowledged.values().sum::<u64>() >= MIN_COMMITS {
             return;
         }
-        for (client, n) in kill_after(&path, pause(round)) {
+        for (client, n) in kill_after(&path, kill_delay(round)) {
             let before = acknowledged.insert(client, n);
             assert!(before < Some(n), "client {client} committed {n} after {before:?}");
         }
-        runtime().block_on(examine(&path, &acknowledged));
+        runtime().block_on(verify_store(&path, &acknowledged));
     }
     panic!("too little happened in {MAX_ROUNDS} rounds to mean anything: {acknowledged:?}");
 }
 
 /// The first rounds end while the file is being made or opened, later ones anywhere in the work.
-fn pause(round: u64) -> Duration {
+fn kill_delay(round: u64) -> Duration {
     let seed = u64::from_le_bytes(base::env::random_bytes());
     Duration::from_micros(if round < 4 { seed % 20_000 } else { 20_000 + seed % 200_000 })
 }
@@ -56,9 +56,9 @@ fn runtime() -> tokio::runtime::Runtime {
 }
 
 /// Killed and collected, whatever happens.
-struct Killed(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Killed {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -68,8 +68,8 @@ impl Drop for Killed {
 /// Lets a victim work for so long. What each client was told, in order.
 fn kill_after(path: &Path, pause: Duration) -> Vec<(u64, u64)> {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args([THIS_TEST, "--exact", "--nocapture"]).env(VICTIM, path);
-    let mut child = Killed(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
+    command.args([THIS_TEST, "--exact", "--nocapture"]).env(VICTIM_ENV, path);
+    let mut child = KillOnDrop(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap());
     let pipe = child.0.stderr.take().unwrap();
     let reader = std::thread::spawn(move || acknowledgements(pipe));
     std::thread::sleep(pause);
@@ -93,12 +93,12 @@ fn acknowledgements(mut pipe: ChildStderr) -> Vec<(u64, u64)> {
 fn victim(path: &Path) {
     let store = Embedded::open(path).unwrap();
     runtime().block_on(async {
-        futures_util::future::join_all((0..CLIENTS).map(|client| work(&store, client))).await;
+        futures_util::future::join_all((0..CLIENTS).map(|client| run_client(&store, client))).await;
     });
 }
 
 /// Commit number n of a client puts two keys and its own number, and deletes the two keys of number n - 3.
-async fn work(store: &Embedded, client: u64) {
+async fn run_client(store: &Embedded, client: u64) {
     let last = format!("last/{client}");
     let found = store.get(&last).await.unwrap();
     let mut revision = found.as_ref().map_or(0, |entry| entry.revision);
@@ -121,7 +121,7 @@ fn number(entry: &Entry) -> u64 {
     std::str::from_utf8(&entry.value).unwrap().parse().unwrap()
 }
 
-async fn examine(path: &Path, acknowledged: &BTreeMap<u64, u64>) {
+async fn verify_store(path: &Path, acknowledged: &BTreeMap<u64, u64>) {
     let store = Embedded::open(path).unwrap();
     let mut commits: Revision = 0;
     for client in 0..CLIENTS {

@@ -11,17 +11,17 @@ use std::{
 /// File capabilities (capability.h).
 const CAPABILITY: &[u8] = b"security.capability";
 /// Access control lists (acl(5)).
-const LISTS: [&[u8]; 2] = [b"system.posix_acl_access", b"system.posix_acl_default"];
+const ACL_NAMES: [&[u8]; 2] = [b"system.posix_acl_access", b"system.posix_acl_default"];
 /// What overlays note beside files (overlayfs documentation), on behalf of root, and of root in a user namespace.
-const OVERLAY: [&[u8]; 2] = [b"trusted.overlay.", b"user.overlay."];
+const OVERLAY_PREFIXES: [&[u8]; 2] = [b"trusted.overlay.", b"user.overlay."];
 /// Longest list of names, and longest value (XATTR_LIST_MAX, XATTR_SIZE_MAX in limits.h).
-const LONGEST: usize = 64 << 10;
+const MAX_XATTR_BYTES: usize = 64 << 10;
 /// Who is seen inside for users that nobody inside is (kernel.overflowuid).
-const NOBODY: u32 = 65_534;
+const OVERFLOW_ID: u32 = 65_534;
 
 /// Users and groups of a container with a range of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ids {
+pub struct IdMap {
     /// Who root inside is outside.
     pub first: u32,
     /// How many there are.
@@ -32,7 +32,7 @@ pub struct Ids {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Attributes {
     /// To be kept, in order of their names.
-    pub kept: Vec<(Vec<u8>, Vec<u8>)>,
+    pub xattrs: Vec<(Vec<u8>, Vec<u8>)>,
     /// The directory hides those of lower layers.
     pub opaque: bool,
     /// The file hides a name of lower layers.
@@ -42,24 +42,24 @@ pub struct Attributes {
 }
 
 /// The attributes of an open file or directory.
-pub fn read(file: BorrowedFd<'_>, ids: Option<Ids>) -> io::Result<Attributes> {
+pub fn read(file: BorrowedFd<'_>, ids: Option<IdMap>) -> io::Result<Attributes> {
     let mut found = Attributes::default();
-    for name in names(file)? {
-        let mark = OVERLAY.iter().find_map(|prefix| name.strip_prefix(*prefix));
-        if mark.is_none() && name != CAPABILITY && !name.starts_with(b"user.") && !LISTS.contains(&name.as_slice()) {
+    for name in list_names(file)? {
+        let mark = OVERLAY_PREFIXES.iter().find_map(|prefix| name.strip_prefix(*prefix));
+        if mark.is_none() && name != CAPABILITY && !name.starts_with(b"user.") && !ACL_NAMES.contains(&name.as_slice()) {
             continue;
         }
-        let Some(value) = value(file, &name)? else { continue };
+        let Some(value) = read_value(file, &name)? else { continue };
         match mark {
             Some(b"opaque") => found.opaque = value == b"y",
             Some(b"whiteout") => found.whiteout = true,
             Some(b"redirect") => found.incomplete = Some("redirect"),
             Some(b"metacopy") => found.incomplete = Some("metacopy"),
             Some(_) => {}
-            None => found.kept.push((name.clone(), inside(&name, value, ids))),
+            None => found.xattrs.push((name.clone(), map_to_container(&name, value, ids))),
         }
     }
-    found.kept.sort();
+    found.xattrs.sort();
     Ok(found)
 }
 
@@ -75,15 +75,15 @@ pub fn write(file: BorrowedFd<'_>, name: &[u8], value: &[u8]) -> nix::Result<()>
 }
 
 /// A user or group as it is inside.
-pub fn id(outside: u32, ids: Option<Ids>) -> u32 {
+pub fn container_id(host_id: u32, ids: Option<IdMap>) -> u32 {
     match ids {
-        None => outside,
-        Some(range) => outside.checked_sub(range.first).filter(|inside| *inside < range.count).unwrap_or(NOBODY),
+        None => host_id,
+        Some(range) => host_id.checked_sub(range.first).filter(|inside| *inside < range.count).unwrap_or(OVERFLOW_ID),
     }
 }
 
-fn names(file: BorrowedFd<'_>) -> io::Result<Vec<Vec<u8>>> {
-    let mut list = vec![0u8; LONGEST];
+fn list_names(file: BorrowedFd<'_>) -> io::Result<Vec<Vec<u8>>> {
+    let mut list = vec![0u8; MAX_XATTR_BYTES];
     // SAFETY: the buffer outlives the call, which writes at most its length.
     let length = unsafe { libc::flistxattr(file.as_raw_fd(), list.as_mut_ptr().cast(), list.len()) };
     match Errno::result(length) {
@@ -95,9 +95,9 @@ fn names(file: BorrowedFd<'_>) -> io::Result<Vec<Vec<u8>>> {
 }
 
 /// None when it went meanwhile.
-fn value(file: BorrowedFd<'_>, name: &[u8]) -> io::Result<Option<Vec<u8>>> {
+fn read_value(file: BorrowedFd<'_>, name: &[u8]) -> io::Result<Option<Vec<u8>>> {
     let name = CString::new(name).map_err(io::Error::other)?;
-    let mut value = vec![0u8; LONGEST];
+    let mut value = vec![0u8; MAX_XATTR_BYTES];
     // SAFETY: name and buffer outlive the call, which writes at most the buffer's length.
     let length = unsafe { libc::fgetxattr(file.as_raw_fd(), name.as_ptr(), value.as_mut_ptr().cast(), value.len()) };
     match Errno::result(length) {
@@ -108,30 +108,30 @@ fn value(file: BorrowedFd<'_>, name: &[u8]) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(value))
 }
 
-fn inside(name: &[u8], value: Vec<u8>, ids: Option<Ids>) -> Vec<u8> {
+fn map_to_container(name: &[u8], value: Vec<u8>, ids: Option<IdMap>) -> Vec<u8> {
     match ids {
-        Some(range) if name == CAPABILITY => capability(value, range),
-        Some(range) if LISTS.contains(&name) => list(value, |outside| id(outside, Some(range))),
+        Some(range) if name == CAPABILITY => plain_capability(value, range),
+        Some(range) if ACL_NAMES.contains(&name) => map_acl(value, |outside| container_id(outside, Some(range))),
         _ => value,
     }
 }
 
 /// An attribute of a file for a container whose root is `first` outside.
-pub fn outside(name: &[u8], value: &[u8], first: u32) -> Vec<u8> {
+pub fn map_to_host(name: &[u8], value: &[u8], first: u32) -> Vec<u8> {
     if first == 0 {
         return value.to_vec();
     }
     if name == CAPABILITY {
-        return of_root(value, first);
+        return namespace_capability(value, first);
     }
-    if LISTS.contains(&name) { list(value.to_vec(), |inside| first.saturating_add(inside)) } else { value.to_vec() }
+    if ACL_NAMES.contains(&name) { map_acl(value.to_vec(), |inside| first.saturating_add(inside)) } else { value.to_vec() }
 }
 
 /// Plain capabilities as root in a user namespace gives them: only there they count.
-fn of_root(value: &[u8], root: u32) -> Vec<u8> {
+fn namespace_capability(value: &[u8], root: u32) -> Vec<u8> {
     match value.first_chunk().map(|magic| u32::from_le_bytes(*magic)) {
-        Some(magic) if magic & REVISIONS == REVISION_2 && value.len() == SIZE_2 => {
-            let magic = (magic & !REVISIONS | REVISION_3).to_le_bytes();
+        Some(magic) if magic & REVISION_MASK == REVISION_2 && value.len() == SIZE_2 => {
+            let magic = (magic & !REVISION_MASK | REVISION_3).to_le_bytes();
             let rest = value.get(4..).unwrap_or_default();
             [&magic[..], rest, &root.to_le_bytes()].concat()
         }
@@ -140,17 +140,17 @@ fn of_root(value: &[u8], root: u32) -> Vec<u8> {
 }
 
 /// Revisions of file capabilities, and how long the second is (capability.h, `vfs_cap_data`).
-const REVISIONS: u32 = 0xff00_0000;
+const REVISION_MASK: u32 = 0xff00_0000;
 const REVISION_2: u32 = 0x0200_0000;
 const REVISION_3: u32 = 0x0300_0000;
 const SIZE_2: usize = 20;
 
 /// Capabilities given by root in a user namespace name that root (revision 3); for root inside they are plain (revision 2).
-fn capability(value: Vec<u8>, ids: Ids) -> Vec<u8> {
+fn plain_capability(value: Vec<u8>, ids: IdMap) -> Vec<u8> {
     let number = |at: usize| value.get(at..at + 4).and_then(|b| b.try_into().ok()).map(u32::from_le_bytes);
     match (number(0), number(SIZE_2)) {
-        (Some(magic), Some(root)) if magic & REVISIONS == REVISION_3 && root == ids.first => {
-            let magic = (magic & !REVISIONS | REVISION_2).to_le_bytes();
+        (Some(magic), Some(root)) if magic & REVISION_MASK == REVISION_3 && root == ids.first => {
+            let magic = (magic & !REVISION_MASK | REVISION_2).to_le_bytes();
             magic.into_iter().chain(value.get(4..SIZE_2).unwrap_or_default().iter().copied()).collect()
         }
         _ => value,
@@ -158,14 +158,14 @@ fn capability(value: Vec<u8>, ids: Ids) -> Vec<u8> {
 }
 
 /// Entries of eight bytes behind a head of four: tag, permissions, and whose (posix_acl_xattr.h).
-fn list(mut value: Vec<u8>, other: impl Fn(u32) -> u32) -> Vec<u8> {
+fn map_acl(mut value: Vec<u8>, map_id: impl Fn(u32) -> u32) -> Vec<u8> {
     const USER: u16 = 0x02;
     const GROUP: u16 = 0x08;
     for entry in value.get_mut(4..).unwrap_or_default().chunks_exact_mut(8) {
         let tag = u16::from_le_bytes([entry[0], entry[1]]);
         if matches!(tag, USER | GROUP) {
             let id = u32::from_le_bytes([entry[4], entry[5], entry[6], entry[7]]);
-            entry[4..].copy_from_slice(&other(id).to_le_bytes());
+            entry[4..].copy_from_slice(&map_id(id).to_le_bytes());
         }
     }
     value
@@ -175,33 +175,33 @@ fn list(mut value: Vec<u8>, other: impl Fn(u32) -> u32) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    const IDS: Ids = Ids { first: 100_000, count: 65_536 };
+    const IDS: IdMap = IdMap { first: 100_000, count: 65_536 };
 
     #[test]
-    fn users_are_as_inside() {
-        assert_eq!(id(0, None), 0);
-        assert_eq!(id(100_000, Some(IDS)), 0);
-        assert_eq!(id(165_535, Some(IDS)), 65_535);
-        assert_eq!((id(0, Some(IDS)), id(165_536, Some(IDS))), (NOBODY, NOBODY));
+    fn host_ids_map_to_container_ids() {
+        assert_eq!(container_id(0, None), 0);
+        assert_eq!(container_id(100_000, Some(IDS)), 0);
+        assert_eq!(container_id(165_535, Some(IDS)), 65_535);
+        assert_eq!((container_id(0, Some(IDS)), container_id(165_536, Some(IDS))), (OVERFLOW_ID, OVERFLOW_ID));
     }
 
     #[test]
-    fn capabilities_of_root_inside_become_plain() {
+    fn capabilities_of_the_containers_root_become_plain() {
         let plain: Vec<u8> = [0x0200_0001u32, 0x400, 0, 0, 0].iter().flat_map(|n| n.to_le_bytes()).collect();
         let named = |root: u32| [0x0300_0001u32, 0x400, 0, 0, 0, root].iter().flat_map(|n| n.to_le_bytes()).collect::<Vec<_>>();
-        assert_eq!(capability(named(100_000), IDS), plain);
-        assert_eq!(capability(named(5), IDS), named(5), "another root's");
-        assert_eq!(capability(plain.clone(), IDS), plain);
-        assert_eq!(capability(vec![1], IDS), [1]);
-        assert_eq!(outside(CAPABILITY, &plain, 100_000), named(100_000));
-        assert_eq!(outside(CAPABILITY, &plain, 0), plain);
+        assert_eq!(plain_capability(named(100_000), IDS), plain);
+        assert_eq!(plain_capability(named(5), IDS), named(5), "another root's");
+        assert_eq!(plain_capability(plain.clone(), IDS), plain);
+        assert_eq!(plain_capability(vec![1], IDS), [1]);
+        assert_eq!(map_to_host(CAPABILITY, &plain, 100_000), named(100_000));
+        assert_eq!(map_to_host(CAPABILITY, &plain, 0), plain);
     }
 
     #[test]
-    fn access_lists_name_users_as_inside() {
+    fn ids_in_acls_are_mapped_both_ways() {
         let entry = |tag: u16, id: u32| [&tag.to_le_bytes()[..], &[6, 0], &id.to_le_bytes()].concat();
         let of = |user: u32| [vec![2, 0, 0, 0], entry(1, u32::MAX), entry(2, user), entry(0x10, u32::MAX)].concat();
-        assert_eq!(inside(LISTS[0], of(101_000), Some(IDS)), of(1_000));
-        assert_eq!(outside(LISTS[0], &of(1_000), IDS.first), of(101_000));
+        assert_eq!(map_to_container(ACL_NAMES[0], of(101_000), Some(IDS)), of(1_000));
+        assert_eq!(map_to_host(ACL_NAMES[0], &of(1_000), IDS.first), of(101_000));
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::{
     Time,
-    attributes::{self, Ids},
-    sparse::{self, Pieces},
+    attributes::{self, IdMap},
+    sparse::{self, PieceReader},
     write::{Archive, Meta},
 };
 use nix::{
@@ -29,29 +29,29 @@ use std::{
 use tar::EntryType;
 
 /// Deepest nesting of directories: each level holds a file descriptor.
-const DEEPEST: usize = 256;
-const OPEN: OFlag = OFlag::O_RDONLY.union(OFlag::O_NOFOLLOW).union(OFlag::O_NONBLOCK).union(OFlag::O_CLOEXEC);
+const MAX_DEPTH: usize = 256;
+const OPEN_FLAGS: OFlag = OFlag::O_RDONLY.union(OFlag::O_NOFOLLOW).union(OFlag::O_NONBLOCK).union(OFlag::O_CLOEXEC);
 
 /// What is taken of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Take {
+pub enum Inclusion {
     /// It, and what is in it as far as that is taken.
-    Whole,
+    Include,
     /// Not the directory, but perhaps something in it.
-    Below,
+    Descend,
     /// Nothing.
-    Nothing,
+    Skip,
 }
 
 /// How files are described.
 #[derive(Clone, Copy, Default)]
 pub struct Options<'a> {
     /// Users and groups of the container that the files belong to; as they are here when absent.
-    pub ids: Option<Ids>,
+    pub ids: Option<IdMap>,
     /// Times without fractions: each of those takes as much room as a small file.
     pub whole_seconds: bool,
     /// What is taken, by its path in the archive; everything when absent.
-    pub choose: Option<&'a dyn Fn(&Path) -> Take>,
+    pub filter: Option<&'a dyn Fn(&Path) -> Inclusion>,
     /// Of what is mounted there only the place is taken: an empty directory or file.
     pub one_mount: bool,
 }
@@ -67,7 +67,7 @@ pub struct Packer<'a, W> {
 }
 
 /// A name in an open directory, and what it is called in the archive.
-struct Place<'a> {
+struct Location<'a> {
     parent: BorrowedFd<'a>,
     name: &'a OsStr,
     label: PathBuf,
@@ -82,19 +82,19 @@ impl<'a, W: Write> Packer<'a, W> {
 
     /// Adds what has this name in a directory, with all that is in it, as `label`; an empty one is the top of the archive.
     pub fn add(&mut self, parent: BorrowedFd<'_>, name: &OsStr, label: &Path) -> io::Result<()> {
-        self.mount = if self.options.one_mount { mount(parent, name) } else { None };
-        self.entry(&Place { parent, name, label: label.to_owned(), depth: 0 })
+        self.mount = if self.options.one_mount { mount_id(parent, name) } else { None };
+        self.add_entry(&Location { parent, name, label: label.to_owned(), depth: 0 })
     }
 
     /// Adds what is in a directory, without the directory itself, below `label`.
-    pub fn contents(&mut self, directory: BorrowedFd<'_>, label: &Path) -> io::Result<()> {
-        self.below(directory, label, 1)
+    pub fn add_contents(&mut self, directory: BorrowedFd<'_>, label: &Path) -> io::Result<()> {
+        self.add_children(directory, label, 1)
     }
 
     /// Adds a file that is at hand.
-    pub fn bytes(&mut self, label: &Path, content: &[u8]) -> io::Result<()> {
+    pub fn add_bytes(&mut self, label: &Path, content: &[u8]) -> io::Result<()> {
         let meta = Meta { path: label.as_os_str().as_bytes().to_vec(), mode: 0o644, ..Meta::default() };
-        self.out.file(&meta, content.len() as u64, content)
+        self.out.write_file(&meta, content.len() as u64, content)
     }
 
     /// The end marker.
@@ -102,56 +102,56 @@ impl<'a, W: Write> Packer<'a, W> {
         self.out.finish()
     }
 
-    fn entry(&mut self, place: &Place<'_>) -> io::Result<()> {
-        let stat = match fstatat(place.parent, place.name, AtFlags::AT_SYMLINK_NOFOLLOW) {
+    fn add_entry(&mut self, location: &Location<'_>) -> io::Result<()> {
+        let stat = match fstatat(location.parent, location.name, AtFlags::AT_SYMLINK_NOFOLLOW) {
             // Gone since its directory was read.
-            Err(Errno::ENOENT) if place.depth > 0 => return Ok(()),
-            stat => stat.map_err(place.failed())?,
+            Err(Errno::ENOENT) if location.depth > 0 => return Ok(()),
+            stat => stat.map_err(location.with_path())?,
         };
-        let take = self.options.choose.map_or(Take::Whole, |choose| choose(&place.label));
-        let elsewhere = self.mount.is_some() && mount(place.parent, place.name) != self.mount;
+        let take = self.options.filter.map_or(Inclusion::Include, |choose| choose(&location.label));
+        let elsewhere = self.mount.is_some() && mount_id(location.parent, location.name) != self.mount;
         match kind(&stat) {
-            SFlag::S_IFDIR if elsewhere => self.empty(place, &stat),
-            SFlag::S_IFREG if elsewhere => self.out.file(&self.meta(place, &stat), 0, io::empty()),
-            SFlag::S_IFDIR if take != Take::Nothing => self.directory(place, take),
-            _ if take != Take::Whole => Ok(()),
-            SFlag::S_IFREG | SFlag::S_IFLNK | SFlag::S_IFIFO if self.linked(place, &stat)? => Ok(()),
-            SFlag::S_IFREG => self.file(place),
-            SFlag::S_IFLNK => self.symlink(place, &stat),
-            SFlag::S_IFIFO => self.out.plain(EntryType::Fifo, &self.meta(place, &stat)),
-            _ if place.depth == 0 => Err(place.failed()(io::Error::other("sockets and devices cannot be copied"))),
+            SFlag::S_IFDIR if elsewhere => self.add_empty_directory(location, &stat),
+            SFlag::S_IFREG if elsewhere => self.out.write_file(&self.meta(location, &stat), 0, io::empty()),
+            SFlag::S_IFDIR if take != Inclusion::Skip => self.add_directory(location, take),
+            _ if take != Inclusion::Include => Ok(()),
+            SFlag::S_IFREG | SFlag::S_IFLNK | SFlag::S_IFIFO if self.try_add_hard_link(location, &stat)? => Ok(()),
+            SFlag::S_IFREG => self.add_file(location),
+            SFlag::S_IFLNK => self.add_symlink(location, &stat),
+            SFlag::S_IFIFO => self.out.write_entry(EntryType::Fifo, &self.meta(location, &stat)),
+            _ if location.depth == 0 => Err(location.with_path()(io::Error::other("sockets and devices cannot be copied"))),
             // Sockets belong to programs that run, and devices mean nothing elsewhere.
             _ => Ok(()),
         }
     }
 
-    fn empty(&mut self, place: &Place<'_>, stat: &FileStat) -> io::Result<()> {
-        let mut meta = self.meta(place, stat);
+    fn add_empty_directory(&mut self, location: &Location<'_>, stat: &FileStat) -> io::Result<()> {
+        let mut meta = self.meta(location, stat);
         meta.path.push(b'/');
-        self.out.plain(EntryType::Directory, &meta)
+        self.out.write_entry(EntryType::Directory, &meta)
     }
 
-    fn directory(&mut self, place: &Place<'_>, take: Take) -> io::Result<()> {
-        if place.depth >= DEEPEST {
-            return Err(place.failed()(io::Error::other(format!("more than {DEEPEST} directories deep"))));
+    fn add_directory(&mut self, location: &Location<'_>, inclusion: Inclusion) -> io::Result<()> {
+        if location.depth >= MAX_DEPTH {
+            return Err(location.with_path()(io::Error::other(format!("more than {MAX_DEPTH} directories deep"))));
         }
-        let Some(opened) = place.open(OFlag::O_DIRECTORY)? else { return Ok(()) };
-        if place.depth > 0 && is_of_the_kernel(&opened) {
-            return self.empty(place, &fstat(&opened).map_err(place.failed())?);
+        let Some(opened) = location.open(OFlag::O_DIRECTORY)? else { return Ok(()) };
+        if location.depth > 0 && is_proc_or_sysfs(&opened) {
+            return self.add_empty_directory(location, &fstat(&opened).map_err(location.with_path())?);
         }
-        if take == Take::Whole {
-            let stat = fstat(&opened).map_err(place.failed())?;
-            let mut meta = self.meta(place, &stat);
+        if inclusion == Inclusion::Include {
+            let stat = fstat(&opened).map_err(location.with_path())?;
+            let mut meta = self.meta(location, &stat);
             meta.path = if meta.path.is_empty() { b"./".to_vec() } else { [&meta.path[..], b"/"].concat() };
-            meta.xattrs = attributes::read(opened.as_fd(), self.options.ids).map_err(place.failed())?.kept;
-            self.out.plain(EntryType::Directory, &meta)?;
+            meta.xattrs = attributes::read(opened.as_fd(), self.options.ids).map_err(location.with_path())?.xattrs;
+            self.out.write_entry(EntryType::Directory, &meta)?;
         }
-        self.below(opened.as_fd(), &place.label, place.depth + 1)
+        self.add_children(opened.as_fd(), &location.label, location.depth + 1)
     }
 
-    fn below(&mut self, directory: BorrowedFd<'_>, label: &Path, depth: usize) -> io::Result<()> {
-        for name in names(directory).map_err(failed(label))? {
-            self.entry(&Place {
+    fn add_children(&mut self, directory: BorrowedFd<'_>, label: &Path, depth: usize) -> io::Result<()> {
+        for name in sorted_names(directory).map_err(with_path(label))? {
+            self.add_entry(&Location {
                 parent: directory,
                 name: OsStr::from_bytes(&name),
                 label: label.join(OsStr::from_bytes(&name)),
@@ -162,55 +162,55 @@ impl<'a, W: Write> Packer<'a, W> {
     }
 
     /// A file that grows or shrinks meanwhile is cut, or filled with zeros, to the length it had.
-    fn file(&mut self, place: &Place<'_>) -> io::Result<()> {
-        let Some(opened) = place.open(OFlag::empty())? else { return Ok(()) };
-        let stat = fstat(&opened).map_err(place.failed())?;
+    fn add_file(&mut self, location: &Location<'_>) -> io::Result<()> {
+        let Some(opened) = location.open(OFlag::empty())? else { return Ok(()) };
+        let stat = fstat(&opened).map_err(location.with_path())?;
         if kind(&stat) != SFlag::S_IFREG {
             return Ok(());
         }
-        self.remember(place, &stat);
-        let xattrs = attributes::read(opened.as_fd(), self.options.ids).map_err(place.failed())?.kept;
-        let meta = Meta { xattrs, ..self.meta(place, &stat) };
+        self.record_inode(location, &stat);
+        let xattrs = attributes::read(opened.as_fd(), self.options.ids).map_err(location.with_path())?.xattrs;
+        let meta = Meta { xattrs, ..self.meta(location, &stat) };
         let (file, size) = (File::from(opened), u64::try_from(stat.st_size).unwrap_or_default());
-        let written = match sparse::pieces(&file, size).map_err(place.failed())? {
+        let written = match sparse::pieces(&file, size).map_err(location.with_path())? {
             Some(pieces) => {
-                let data = Pieces { file: &file, pieces: &pieces, done: 0 };
-                self.out.sparse(&meta, size, &pieces, data)
+                let data = PieceReader { file: &file, pieces: &pieces, done: 0 };
+                self.out.write_sparse(&meta, size, &pieces, data)
             }
-            None => self.out.file(&meta, size, Pieces { file: &file, pieces: &[(0, size)], done: 0 }),
+            None => self.out.write_file(&meta, size, PieceReader { file: &file, pieces: &[(0, size)], done: 0 }),
         };
-        written.map_err(place.failed())
+        written.map_err(location.with_path())
     }
 
-    fn symlink(&mut self, place: &Place<'_>, stat: &FileStat) -> io::Result<()> {
-        let link = match readlinkat(place.parent, place.name) {
-            Err(Errno::ENOENT | Errno::EINVAL) if place.depth > 0 => return Ok(()),
-            link => link.map_err(place.failed())?,
+    fn add_symlink(&mut self, location: &Location<'_>, stat: &FileStat) -> io::Result<()> {
+        let link = match readlinkat(location.parent, location.name) {
+            Err(Errno::ENOENT | Errno::EINVAL) if location.depth > 0 => return Ok(()),
+            link => link.map_err(location.with_path())?,
         };
-        self.remember(place, stat);
-        self.out.plain(EntryType::Symlink, &Meta { link: link.as_bytes().to_vec(), ..self.meta(place, stat) })
+        self.record_inode(location, stat);
+        self.out.write_entry(EntryType::Symlink, &Meta { link: link.as_bytes().to_vec(), ..self.meta(location, stat) })
     }
 
     /// A further name of a file that has been written.
-    fn linked(&mut self, place: &Place<'_>, stat: &FileStat) -> io::Result<bool> {
+    fn try_add_hard_link(&mut self, location: &Location<'_>, stat: &FileStat) -> io::Result<bool> {
         let Some(first) = self.links.get(&(stat.st_dev, stat.st_ino)).cloned() else { return Ok(false) };
-        let meta = Meta { link: first, ..self.meta(place, stat) };
-        self.out.plain(EntryType::Link, &meta).map(|()| true)
+        let meta = Meta { link: first, ..self.meta(location, stat) };
+        self.out.write_entry(EntryType::Link, &meta).map(|()| true)
     }
 
-    fn remember(&mut self, place: &Place<'_>, stat: &FileStat) {
+    fn record_inode(&mut self, location: &Location<'_>, stat: &FileStat) {
         if stat.st_nlink > 1 {
-            self.links.insert((stat.st_dev, stat.st_ino), place.label.as_os_str().as_bytes().to_vec());
+            self.links.insert((stat.st_dev, stat.st_ino), location.label.as_os_str().as_bytes().to_vec());
         }
     }
 
-    fn meta(&self, place: &Place<'_>, stat: &FileStat) -> Meta {
+    fn meta(&self, location: &Location<'_>, stat: &FileStat) -> Meta {
         let nanos = if self.options.whole_seconds { 0 } else { u32::try_from(stat.st_mtime_nsec).unwrap_or_default() };
         Meta {
-            path: place.label.as_os_str().as_bytes().to_vec(),
+            path: location.label.as_os_str().as_bytes().to_vec(),
             mode: stat.st_mode & 0o7777,
-            uid: attributes::id(stat.st_uid, self.options.ids),
-            gid: attributes::id(stat.st_gid, self.options.ids),
+            uid: attributes::container_id(stat.st_uid, self.options.ids),
+            gid: attributes::container_id(stat.st_gid, self.options.ids),
             mtime: Time { seconds: stat.st_mtime, nanos },
             ..Meta::default()
         }
@@ -218,27 +218,27 @@ impl<'a, W: Write> Packer<'a, W> {
 }
 
 /// `/proc` and `/sys` hold no files to copy: their sizes are wrong, and many cannot be read.
-fn is_of_the_kernel(directory: &OwnedFd) -> bool {
+fn is_proc_or_sysfs(directory: &OwnedFd) -> bool {
     fstatfs(directory).is_ok_and(|found| [PROC_SUPER_MAGIC, SYSFS_MAGIC].contains(&found.filesystem_type()))
 }
 
-impl Place<'_> {
-    fn failed<E: Into<io::Error>>(&self) -> impl Fn(E) -> io::Error {
-        failed(&self.label)
+impl Location<'_> {
+    fn with_path<E: Into<io::Error>>(&self) -> impl Fn(E) -> io::Error {
+        with_path(&self.label)
     }
 
     /// None when it is not there any more, or something else by now.
     fn open(&self, kind: OFlag) -> io::Result<Option<OwnedFd>> {
-        match openat(self.parent, self.name, OPEN | kind, Mode::empty()) {
+        match openat(self.parent, self.name, OPEN_FLAGS | kind, Mode::empty()) {
             Ok(opened) => Ok(Some(opened)),
             Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP | Errno::ENXIO) if self.depth > 0 => Ok(None),
-            Err(error) => Err(self.failed()(error)),
+            Err(error) => Err(self.with_path()(error)),
         }
     }
 }
 
 /// An error that says of which file it is.
-fn failed<E: Into<io::Error>>(label: &Path) -> impl Fn(E) -> io::Error {
+fn with_path<E: Into<io::Error>>(label: &Path) -> impl Fn(E) -> io::Error {
     let shown = if label.as_os_str().is_empty() { "/".to_owned() } else { label.display().to_string() };
     move |error| {
         let error = error.into();
@@ -247,7 +247,7 @@ fn failed<E: Into<io::Error>>(label: &Path) -> impl Fn(E) -> io::Error {
 }
 
 /// Which mount a name is on (statx(2)). None before Linux 5.8, where nobody can tell.
-fn mount(parent: BorrowedFd<'_>, name: &OsStr) -> Option<u64> {
+fn mount_id(parent: BorrowedFd<'_>, name: &OsStr) -> Option<u64> {
     let name = CString::new(name.as_bytes()).ok()?;
     // SAFETY: all-zero is a valid statx, which is only written to.
     let mut found: libc::statx = unsafe { std::mem::zeroed() };
@@ -262,8 +262,8 @@ fn kind(stat: &FileStat) -> SFlag {
 }
 
 /// Names in a directory, in order of their bytes.
-fn names(directory: BorrowedFd<'_>) -> io::Result<Vec<Vec<u8>>> {
-    let mut listing = Dir::openat(directory, ".", OPEN | OFlag::O_DIRECTORY, Mode::empty())?;
+fn sorted_names(directory: BorrowedFd<'_>) -> io::Result<Vec<Vec<u8>>> {
+    let mut listing = Dir::openat(directory, ".", OPEN_FLAGS | OFlag::O_DIRECTORY, Mode::empty())?;
     let mut names = Vec::new();
     for entry in listing.iter() {
         let name = entry?.file_name().to_bytes().to_vec();

@@ -115,7 +115,7 @@ impl<R: Read> Walker<R> {
     }
 
     /// Whether the archive's end marker (a block of zeros) has been seen. Without one it may have been cut between entries.
-    pub const fn marked_end(&self) -> bool {
+    pub const fn has_end_marker(&self) -> bool {
         self.marked_end
     }
 
@@ -135,14 +135,14 @@ impl<R: Read> Walker<R> {
         self.blocks.clear();
         let mut extension = extension::Extension::default();
         loop {
-            let Some(header) = self.header(&extension)? else { return Ok(None) };
+            let Some(header) = self.read_header(&extension)? else { return Ok(None) };
             let (limit, kind) = match header.entry_type() {
                 EntryType::GNULongName | EntryType::GNULongLink => (MAX_NAME, header.entry_type()),
                 EntryType::XHeader | EntryType::XGlobalHeader => (MAX_PAX, header.entry_type()),
-                _ => return self.entry(&header, extension).map(Some),
+                _ => return self.begin_entry(&header, extension).map(Some),
             };
             let text = self.extension_data(&header, limit)?;
-            extension.take(kind, text).map_err(|why| self.damaged(why))?;
+            extension.parse_header(kind, text).map_err(|why| self.damaged(why))?;
         }
     }
 
@@ -156,9 +156,9 @@ impl<R: Read> Walker<R> {
         if whole { Ok(()) } else { Err(TarError::Truncated(self.position)) }
     }
 
-    fn header(&mut self, extension: &extension::Extension) -> Result<Option<Header>, TarError> {
+    fn read_header(&mut self, extension: &extension::Extension) -> Result<Option<Header>, TarError> {
         let mut header = Header::new_old();
-        if !self.block(header.as_mut_bytes())? {
+        if !self.read_block(header.as_mut_bytes())? {
             return if extension.is_empty() { Ok(None) } else { Err(TarError::Truncated(self.position)) };
         }
         if header.as_bytes().iter().all(|b| *b == 0) {
@@ -175,7 +175,7 @@ impl<R: Read> Walker<R> {
     }
 
     /// Fills one block; false at the very end.
-    fn block(&mut self, block: &mut [u8; BLOCK]) -> Result<bool, TarError> {
+    fn read_block(&mut self, block: &mut [u8; BLOCK]) -> Result<bool, TarError> {
         let mut filled = 0;
         while let Some(rest) = block.get_mut(filled..).filter(|rest| !rest.is_empty()) {
             match self.reader.read(rest) {
@@ -207,16 +207,16 @@ impl<R: Read> Walker<R> {
         Ok(text)
     }
 
-    fn entry(&mut self, header: &Header, extension: extension::Extension) -> Result<Entry, TarError> {
+    fn begin_entry(&mut self, header: &Header, extension: extension::Extension) -> Result<Entry, TarError> {
         let mut entry = extension::entry(header, extension).map_err(|why| self.damaged(why))?;
         if header.entry_type().is_gnu_sparse() {
-            self.sparse(header, &mut entry)?;
+            self.read_sparse_map(header, &mut entry)?;
         }
         (self.data, self.padding) = (entry.stored, padding(entry.stored));
         Ok(entry)
     }
 
-    fn sparse(&mut self, header: &Header, entry: &mut Entry) -> Result<(), TarError> {
+    fn read_sparse_map(&mut self, header: &Header, entry: &mut Entry) -> Result<(), TarError> {
         let Some(gnu) = header.as_gnu() else { return Err(self.damaged("a sparse file without GNU header")) };
         let mut map = extension::SparseMap::default();
         map.add(&gnu.sparse).map_err(|why| self.damaged(why))?;
@@ -226,7 +226,7 @@ impl<R: Read> Walker<R> {
                 break;
             }
             let mut next = tar::GnuExtSparseHeader::new();
-            if !self.block(next.as_mut_bytes())? {
+            if !self.read_block(next.as_mut_bytes())? {
                 return Err(TarError::Truncated(self.position));
             }
             self.blocks.extend_from_slice(next.as_bytes());
@@ -242,7 +242,7 @@ impl<R: Read> Walker<R> {
     }
 
     fn damaged(&self, why: impl Into<String>) -> TarError {
-        TarError::Damaged { at: self.position, why: api::error::sentence(why) }
+        TarError::Damaged { at: self.position, why: api::error::sanitise_message(why) }
     }
 }
 

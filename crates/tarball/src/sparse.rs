@@ -10,13 +10,13 @@ use std::{
 };
 
 /// Holes shorter than this are written as zeros, so that how a file system places small files makes no other archive.
-const SHORTEST: u64 = 64 << 10;
+const MIN_HOLE_BYTES: u64 = 64 << 10;
 /// Most pieces of one file, well below what readers take; a file with more is written whole.
-const MOST: usize = 50_000;
+const MAX_PIECES: usize = 50_000;
 
 /// Offset and length of each piece with data, in order; None for a file without a hole worth it.
 pub fn pieces(file: &File, size: u64) -> io::Result<Option<Vec<(u64, u64)>>> {
-    if size < SHORTEST {
+    if size < MIN_HOLE_BYTES {
         return Ok(None);
     }
     let mut found: Vec<(u64, u64)> = Vec::new();
@@ -25,17 +25,17 @@ pub fn pieces(file: &File, size: u64) -> io::Result<Option<Vec<(u64, u64)>>> {
         let Some(start) = seek(file, at, Whence::SeekData)?.filter(|start| *start < size) else { break };
         let end = seek(file, start, Whence::SeekHole)?.unwrap_or(size).min(size);
         match found.last_mut() {
-            Some((offset, length)) if start - (*offset + *length) < SHORTEST => *length = end - *offset,
-            None if start < SHORTEST => found.push((0, end)),
+            Some((offset, length)) if start - (*offset + *length) < MIN_HOLE_BYTES => *length = end - *offset,
+            None if start < MIN_HOLE_BYTES => found.push((0, end)),
             _ => found.push((start, end - start)),
         }
-        if found.len() > MOST || end <= start {
+        if found.len() > MAX_PIECES || end <= start {
             return Ok(None);
         }
         at = end;
     }
     let holes = size - found.iter().map(|(_, length)| length).sum::<u64>();
-    Ok((holes >= SHORTEST).then_some(found))
+    Ok((holes >= MIN_HOLE_BYTES).then_some(found))
 }
 
 /// None: there is nothing of the kind from here to the end, or the file system cannot tell.
@@ -49,7 +49,7 @@ fn seek(file: &File, from: u64, what: Whence) -> io::Result<Option<u64>> {
 }
 
 /// The pieces of a file, one after the other. What is missing by now is zeros.
-pub struct Pieces<'a> {
+pub struct PieceReader<'a> {
     /// The file.
     pub file: &'a File,
     /// What is left of them.
@@ -58,7 +58,7 @@ pub struct Pieces<'a> {
     pub done: u64,
 }
 
-impl Read for Pieces<'_> {
+impl Read for PieceReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while let Some((offset, length)) = self.pieces.first().copied() {
             let left = usize::try_from(length - self.done).unwrap_or(usize::MAX).min(into.len());
@@ -88,7 +88,7 @@ mod tests {
     use std::io::Write as _;
 
     #[test]
-    fn holes_are_found_and_small_ones_are_not() {
+    fn data_regions_are_found_between_large_holes() {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(b"begin").unwrap();
         file.seek(SeekFrom::Start(1 << 20)).unwrap();
@@ -98,7 +98,7 @@ mod tests {
         let found = pieces(&file, size).unwrap().unwrap();
         assert_eq!(found.len(), 2, "{found:?}");
         let mut read = Vec::new();
-        Pieces { file: &file, pieces: &found, done: 0 }.read_to_end(&mut read).unwrap();
+        PieceReader { file: &file, pieces: &found, done: 0 }.read_to_end(&mut read).unwrap();
         assert_eq!(read.len() as u64, found.iter().map(|(_, length)| length).sum::<u64>());
         assert!(read.starts_with(b"begin") && read.windows(6).any(|w| w == b"middle"));
         let mut whole = tempfile::tempfile().unwrap();

@@ -2,8 +2,8 @@
 
 use crate::{
     attributes,
-    pack::{Options, Packer, Take},
-    unpack::{Failure, Ground, unpack},
+    pack::{Inclusion, Options, Packer},
+    unpack::{Destination, UnpackError, unpack},
 };
 use nix::{
     fcntl::{OFlag, open},
@@ -27,21 +27,21 @@ use std::{
 };
 use tempfile::TempDir;
 
-struct Folder(PathBuf);
+struct TestDestination(PathBuf);
 
-impl Ground for Folder {
+impl Destination for TestDestination {
     fn open(&self, path: &Path) -> nix::Result<OwnedFd> {
         open(&self.0.join(path), OFlag::O_PATH | OFlag::O_DIRECTORY, Mode::empty())
     }
-    fn owner(&self, _: u64) -> Option<u32> {
+    fn map_id(&self, _: u64) -> Option<u32> {
         None
     }
-    fn confined(&self) -> bool {
+    fn is_confined(&self) -> bool {
         false
     }
 }
 
-fn packed(top: &TempDir, name: &str, options: Options<'_>) -> io::Result<Vec<u8>> {
+fn pack_to_bytes(top: &TempDir, name: &str, options: Options<'_>) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut packer = Packer::new(&mut bytes, options);
     packer.add(File::open(top.path())?.as_fd(), OsStr::new(name), Path::new(name))?;
@@ -49,12 +49,12 @@ fn packed(top: &TempDir, name: &str, options: Options<'_>) -> io::Result<Vec<u8>
     Ok(bytes)
 }
 
-fn into(folder: &Path, archive: impl Read) -> Result<(), Failure> {
-    unpack(&Folder(folder.to_owned()), archive)
+fn unpack_into(directory: &Path, archive: impl Read) -> Result<(), UnpackError> {
+    unpack(&TestDestination(directory.to_owned()), archive)
 }
 
 #[test]
-fn a_tree_is_the_same_again() {
+fn a_tree_survives_a_round_trip() {
     let top = tempfile::tempdir().unwrap();
     let at = |path: &str| top.path().join(path);
     fs::create_dir_all(at("in/shut")).unwrap();
@@ -74,10 +74,10 @@ fn a_tree_is_the_same_again() {
     fs::write(at("in/shut/file"), "x").unwrap();
     fs::set_permissions(at("in/shut"), fs::Permissions::from_mode(0o511)).unwrap();
 
-    let archive = packed(&top, "in", Options::default()).unwrap();
+    let archive = pack_to_bytes(&top, "in", Options::default()).unwrap();
     assert!(archive.len() < 1 << 20, "a hole is no data: {} bytes", archive.len());
     fs::create_dir(at("out")).unwrap();
-    into(&at("out"), &archive[..]).unwrap();
+    unpack_into(&at("out"), &archive[..]).unwrap();
 
     let came = at("out/in");
     assert_eq!(fs::read(came.join(latin)).unwrap(), b"name");
@@ -94,18 +94,18 @@ fn a_tree_is_the_same_again() {
     let mut middle = [0; 6];
     disk.read_exact_at(&mut middle, 100 << 20).unwrap();
     assert_eq!(&middle, b"middle");
-    assert_eq!(attributes::read(disk.as_fd(), None).unwrap().kept, [(b"user.note".to_vec(), b"kept".to_vec())]);
+    assert_eq!(attributes::read(disk.as_fd(), None).unwrap().xattrs, [(b"user.note".to_vec(), b"kept".to_vec())]);
     assert_eq!(fs::metadata(came.join("shut")).unwrap().mode() & 0o7777, 0o511);
     assert_eq!(fs::read(came.join("shut/file")).unwrap(), b"x");
 }
 
 /// Writes on, or cuts, a file as soon as its header has been written.
-struct Busy<'a> {
+struct HookWriter<'a> {
     bytes: Vec<u8>,
     act: Cell<Option<Box<dyn FnOnce() + 'a>>>,
 }
 
-impl Write for Busy<'_> {
+impl Write for HookWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if bytes.starts_with(b"in/log") {
             self.act.take().into_iter().for_each(|act| act());
@@ -119,7 +119,7 @@ impl Write for Busy<'_> {
 }
 
 #[test]
-fn a_file_in_use_has_the_length_it_had() {
+fn a_changing_file_keeps_its_original_length() {
     let top = tempfile::tempdir().unwrap();
     fs::create_dir_all(top.path().join("in")).unwrap();
     let log = top.path().join("in/log");
@@ -127,12 +127,12 @@ fn a_file_in_use_has_the_length_it_had() {
         fs::write(&log, vec![b'a'; 300_000]).unwrap();
         fs::write(top.path().join("in/zz"), "behind it").unwrap();
         let act: Box<dyn FnOnce()> = Box::new(|| fs::write(&log, vec![b'a'; then]).unwrap());
-        let mut busy = Busy { bytes: Vec::new(), act: Cell::new(Some(act)) };
+        let mut busy = HookWriter { bytes: Vec::new(), act: Cell::new(Some(act)) };
         let mut packer = Packer::new(&mut busy, Options::default());
         packer.add(File::open(top.path()).unwrap().as_fd(), OsStr::new("in"), Path::new("in")).unwrap();
         packer.finish().unwrap();
         assert!(busy.act.take().is_none(), "it changed meanwhile");
-        into(top.path(), &busy.bytes[..]).unwrap();
+        unpack_into(top.path(), &busy.bytes[..]).unwrap();
         let came = fs::read(&log).unwrap();
         assert_eq!((came.len(), came[0], came[299_999]), (300_000, b'a', rest));
         assert_eq!(fs::read(top.path().join("in/zz")).unwrap(), b"behind it");
@@ -140,16 +140,16 @@ fn a_file_in_use_has_the_length_it_had() {
 }
 
 #[test]
-fn what_is_cut_off_costs_nothing_that_was_there() {
+fn a_truncated_archive_does_not_damage_existing_files() {
     let top = tempfile::tempdir().unwrap();
     fs::create_dir_all(top.path().join("in")).unwrap();
     fs::write(top.path().join("in/a"), vec![b'n'; 5_000]).unwrap();
-    let archive = packed(&top, "in", Options { whole_seconds: true, ..Options::default() }).unwrap();
+    let archive = pack_to_bytes(&top, "in", Options { whole_seconds: true, ..Options::default() }).unwrap();
     let old = top.path().join("old");
     for end in [600, 1_500, 3_000, 5_900, archive.len() - 1_024] {
         fs::create_dir_all(old.join("in")).unwrap();
         fs::write(old.join("in/a"), "old").unwrap();
-        let error = into(&old, &archive[..end]).unwrap_err().to_string();
+        let error = unpack_into(&old, &archive[..end]).unwrap_err().to_string();
         assert!(error.contains("cut off") || error.contains("truncated"), "{end}: {error}");
         // The last one was complete, and only the archive's own end is missing.
         let length = if end == archive.len() - 1_024 { 5_000 } else { 3 };
@@ -159,27 +159,27 @@ fn what_is_cut_off_costs_nothing_that_was_there() {
 }
 
 #[test]
-fn what_has_the_name_is_replaced_and_never_written_through() {
+fn existing_entries_are_replaced_without_following_symlinks() {
     let top = tempfile::tempdir().unwrap();
     let at = |path: &str| top.path().join(path);
     fs::create_dir_all(at("in")).unwrap();
     fs::write(at("in/a"), "new").unwrap();
     fs::hard_link(at("in/a"), at("in/b")).unwrap();
-    let archive = packed(&top, "in", Options::default()).unwrap();
+    let archive = pack_to_bytes(&top, "in", Options::default()).unwrap();
     fs::create_dir_all(at("out/in")).unwrap();
     fs::write(at("secret"), "mine").unwrap();
     symlink("../../secret", at("out/in/a")).unwrap();
     fs::write(at("out/in/b"), "old").unwrap();
     // Again: both are names of one file by then.
     for _ in 0..2 {
-        into(&at("out"), &archive[..]).unwrap();
+        unpack_into(&at("out"), &archive[..]).unwrap();
         assert_eq!(fs::read_dir(at("out/in")).unwrap().count(), 2);
         assert_eq!((fs::read(at("out/in/a")).unwrap(), fs::read(at("out/in/b")).unwrap()), (b"new".to_vec(), b"new".to_vec()));
     }
     assert_eq!(fs::read(at("secret")).unwrap(), b"mine");
     fs::remove_file(at("out/in/a")).unwrap();
     fs::create_dir(at("out/in/a")).unwrap();
-    assert!(into(&at("out"), &archive[..]).unwrap_err().to_string().starts_with("in/a: "), "a folder is not taken away");
+    assert!(unpack_into(&at("out"), &archive[..]).unwrap_err().to_string().starts_with("in/a: "), "a folder is not taken away");
     // A link that the archive brought itself leads nowhere.
     let mut tar = tar::Builder::new(Vec::new());
     let mut link = tar::Header::new_gnu();
@@ -189,27 +189,27 @@ fn what_has_the_name_is_replaced_and_never_written_through() {
     let mut file = tar::Header::new_gnu();
     file.set_size(3);
     tar.append_data(&mut file, "way/secret", &b"bad"[..]).unwrap();
-    assert!(into(&at("out"), &tar.into_inner().unwrap()[..]).unwrap_err().to_string().contains("through a link"));
+    assert!(unpack_into(&at("out"), &tar.into_inner().unwrap()[..]).unwrap_err().to_string().contains("through a link"));
     assert_eq!(fs::read(at("secret")).unwrap(), b"mine");
 }
 
 #[test]
-fn only_what_is_chosen_is_taken() {
+fn the_filter_selects_the_packed_entries() {
     let top = tempfile::tempdir().unwrap();
     fs::create_dir_all(top.path().join("in/a/b")).unwrap();
     fs::write(top.path().join("in/a/b/file"), "x").unwrap();
     fs::write(top.path().join("in/a/other"), "x").unwrap();
     let choose = |path: &Path| match path.to_str() {
-        Some("in/a") => Take::Below,
-        Some("in/a/other") => Take::Nothing,
-        _ => Take::Whole,
+        Some("in/a") => Inclusion::Descend,
+        Some("in/a/other") => Inclusion::Skip,
+        _ => Inclusion::Include,
     };
-    let archive = packed(&top, "in", Options { choose: Some(&choose), ..Options::default() }).unwrap();
+    let archive = pack_to_bytes(&top, "in", Options { filter: Some(&choose), ..Options::default() }).unwrap();
     let mut walker = crate::Walker::new(&archive[..]);
     let mut names = Vec::new();
     while let Some(entry) = walker.advance().unwrap() {
         names.push(String::from_utf8(entry.path).unwrap());
     }
     assert_eq!(names, ["in/", "in/a/b/", "in/a/b/file"]);
-    assert!(packed(&top, "none", Options::default()).unwrap_err().to_string().starts_with("none: "));
+    assert!(pack_to_bytes(&top, "none", Options::default()).unwrap_err().to_string().starts_with("none: "));
 }

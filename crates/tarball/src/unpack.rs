@@ -24,32 +24,32 @@ use std::{
 };
 
 /// Bytes read and written at once.
-const PIECE: usize = 256 << 10;
+const BUFFER_BYTES: usize = 256 << 10;
 /// What follows an archive's end marker, at most: tar(1) fills blocks of 10 KiB.
-const TRAILER: u64 = 1 << 20;
+const MAX_TRAILER_BYTES: u64 = 1 << 20;
 /// Permissions that files have when they change hands: who runs as somebody is not a stranger's to say.
-const PLAIN: u32 = 0o1777;
+const SAFE_MODE_MASK: u32 = 0o1777;
 
 /// Where an archive is unpacked.
-pub trait Ground {
+pub trait Destination {
     /// Opens a directory below it.
     fn open(&self, path: &Path) -> nix::Result<OwnedFd>;
 
     /// Who a user or group of the archive is here. None: files belong to whoever unpacks them.
-    fn owner(&self, id: u64) -> Option<u32>;
+    fn map_id(&self, id: u64) -> Option<u32>;
 
     /// Whether no link leads out of it. If not, nothing goes through a link that the archive itself brought.
-    fn confined(&self) -> bool;
+    fn is_confined(&self) -> bool;
 
     /// Where an entry goes, by its path; None for nowhere.
-    fn place(&self, path: PathBuf) -> Option<PathBuf> {
+    fn map_path(&self, path: PathBuf) -> Option<PathBuf> {
         Some(path)
     }
 }
 
 /// Why unpacking stopped.
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
+pub enum UnpackError {
     /// The archive cannot be read.
     #[error(transparent)]
     Archive(#[from] TarError),
@@ -58,7 +58,7 @@ pub enum Failure {
     Refused(String),
     /// A file cannot be made.
     #[error("{}: {source}", path.display())]
-    Place {
+    Create {
         /// Which, below the ground.
         path: PathBuf,
         /// Why not.
@@ -66,18 +66,18 @@ pub enum Failure {
     },
 }
 
-impl Failure {
-    fn at<E: Into<io::Error>>(path: &Path) -> impl Fn(E) -> Self + '_ {
-        |error| Self::Place { path: path.to_owned(), source: error.into() }
+impl UnpackError {
+    fn for_path<E: Into<io::Error>>(path: &Path) -> impl Fn(E) -> Self + '_ {
+        |error| Self::Create { path: path.to_owned(), source: error.into() }
     }
 }
 
 /// Puts every entry below the ground. An entry that would lead out is refused, and so is a device. What was complete before an
 /// error stays.
-pub fn unpack(ground: &dyn Ground, archive: impl Read) -> Result<(), Failure> {
-    let mut work = Unpacking { ground, made: Vec::new(), links: BTreeSet::new(), buffer: vec![0; PIECE] };
+pub fn unpack(destination: &dyn Destination, archive: impl Read) -> Result<(), UnpackError> {
+    let mut work = Unpacker { destination, created_dirs: Vec::new(), links: BTreeSet::new(), buffer: vec![0; BUFFER_BYTES] };
     let mut walker = Walker::new(archive);
-    let done = work.entries(&mut walker);
+    let done = work.unpack_entries(&mut walker);
     // Also of what was cut off: nobody could enter them else.
     let finished = work.finish();
     done.and(finished)
@@ -85,124 +85,127 @@ pub fn unpack(ground: &dyn Ground, archive: impl Read) -> Result<(), Failure> {
 
 /// Where an entry is made: a name in an open directory.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct Location<'a> {
     parent: BorrowedFd<'a>,
     name: &'a OsStr,
     /// Below the ground.
     path: &'a Path,
 }
 
-struct Unpacking<'a> {
-    ground: &'a dyn Ground,
+struct Unpacker<'a> {
+    destination: &'a dyn Destination,
     /// Directories that were made. Their times are set last, since making what is in them changes them.
-    made: Vec<(PathBuf, Look)>,
+    created_dirs: Vec<(PathBuf, FileMeta)>,
     /// Links that were made.
     links: BTreeSet<PathBuf>,
     buffer: Vec<u8>,
 }
 
 /// What a file looks like from outside.
-struct Look {
+struct FileMeta {
     mode: Mode,
     owner: Option<(Uid, Gid)>,
     modified: TimeSpec,
     xattrs: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-impl Unpacking<'_> {
-    fn entries(&mut self, walker: &mut Walker<impl Read>) -> Result<(), Failure> {
+impl Unpacker<'_> {
+    fn unpack_entries(&mut self, walker: &mut Walker<impl Read>) -> Result<(), UnpackError> {
         while let Some(entry) = walker.advance()? {
-            let Some(path) = self.place(&entry.path)? else { continue };
-            self.entry(&path, &entry, walker)?;
+            let Some(path) = self.resolve_path(&entry.path)? else { continue };
+            self.unpack_entry(&path, &entry, walker)?;
         }
-        if !walker.marked_end() {
-            return Err(Failure::Refused("no end marker: it was cut off".to_owned()));
+        if !walker.has_end_marker() {
+            return Err(UnpackError::Refused("no end marker: it was cut off".to_owned()));
         }
         // Whoever writes it is not to be told that nobody reads.
-        let _ = io::copy(&mut walker.rest().take(TRAILER), &mut io::sink());
+        let _ = io::copy(&mut walker.rest().take(MAX_TRAILER_BYTES), &mut io::sink());
         Ok(())
     }
 
     /// Where an entry goes; None for the ground itself, which is there.
-    fn place(&self, name: &[u8]) -> Result<Option<PathBuf>, Failure> {
+    fn resolve_path(&self, name: &[u8]) -> Result<Option<PathBuf>, UnpackError> {
         let path = Path::new(OsStr::from_bytes(name));
         if path.components().any(|part| part == Component::ParentDir) {
-            return Err(Failure::Refused(format!("{:?}, which leads out of its directory", path.display().to_string())));
+            return Err(UnpackError::Refused(format!("{:?}, which leads out of its directory", path.display().to_string())));
         }
-        Ok(self.ground.place(base::root::relative(path)).filter(|path| !path.as_os_str().is_empty()))
+        Ok(self.destination.map_path(base::root::relative(path)).filter(|path| !path.as_os_str().is_empty()))
     }
 
-    fn entry(&mut self, path: &Path, entry: &Entry, data: &mut impl Read) -> Result<(), Failure> {
+    fn unpack_entry(&mut self, path: &Path, entry: &Entry, data: &mut impl Read) -> Result<(), UnpackError> {
         if path.ancestors().skip(1).any(|above| self.links.contains(above)) {
-            return Err(Failure::Refused(format!("{:?}, which goes through a link", path.display().to_string())));
+            return Err(UnpackError::Refused(format!("{:?}, which goes through a link", path.display().to_string())));
         }
         let name = path.file_name().unwrap_or_default();
-        let parent = self.parents(path.parent().unwrap_or(Path::new(""))).map_err(Failure::at(path))?;
-        let look = self.look(entry)?;
+        let parent = self.ensure_directory(path.parent().unwrap_or(Path::new(""))).map_err(UnpackError::for_path(path))?;
+        let meta = self.file_meta(entry)?;
         let at = parent.as_fd();
-        let place = Place { parent: at, name, path };
+        let location = Location { parent: at, name, path };
         let done = match entry.kind {
-            Kind::File => return self.file(place, entry, &look, data),
-            Kind::Directory => return self.directory(place, look),
+            Kind::File => return self.unpack_file(location, entry, &meta, data),
+            Kind::Directory => return self.unpack_directory(location, meta),
             Kind::Symlink if entry.link.is_empty() => {
-                return Err(Failure::Refused(format!("{:?}, a link that leads nowhere", path.display().to_string())));
+                return Err(UnpackError::Refused(format!("{:?}, a link that leads nowhere", path.display().to_string())));
             }
             Kind::Symlink => {
-                if !self.ground.confined() {
+                if !self.destination.is_confined() {
                     self.links.insert(path.to_owned());
                 }
-                put(at, name, |name| {
+                create_or_replace(at, name, |name| {
                     symlinkat(OsStr::from_bytes(&entry.link), at, name)?;
-                    look.owner
+                    meta.owner
                         .map_or(Ok(()), |(uid, gid)| fchownat(at, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW))?;
-                    utimensat(at, name, &look.modified, &look.modified, UtimensatFlags::NoFollowSymlink)
+                    utimensat(at, name, &meta.modified, &meta.modified, UtimensatFlags::NoFollowSymlink)
                 })
             }
             Kind::Hardlink => {
-                let Some(target) = self.place(&entry.link)? else { return Err(Failure::at(path)(Errno::EISDIR)) };
-                let from = self.ground.open(target.parent().unwrap_or(Path::new(""))).map_err(Failure::at(&target))?;
+                let Some(target) = self.resolve_path(&entry.link)? else {
+                    return Err(UnpackError::for_path(path)(Errno::EISDIR));
+                };
+                let from =
+                    self.destination.open(target.parent().unwrap_or(Path::new(""))).map_err(UnpackError::for_path(&target))?;
                 let last = target.file_name().unwrap_or_default();
-                put(at, name, |name| linkat(&from, last, at, name, AtFlags::empty()))
+                create_or_replace(at, name, |name| linkat(&from, last, at, name, AtFlags::empty()))
             }
-            Kind::Fifo => put(at, name, |name| {
+            Kind::Fifo => create_or_replace(at, name, |name| {
                 mknodat(at, name, SFlag::S_IFIFO, Mode::from_bits_truncate(0o600), 0)?;
                 let made = openat(at, name, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC, Mode::empty())?;
-                look.owner.map_or(Ok(()), |(uid, gid)| fchownat(&made, "", Some(uid), Some(gid), AtFlags::AT_EMPTY_PATH))?;
-                fchmodat(AT_FDCWD, open_file(&made).as_str(), look.mode, FchmodatFlags::FollowSymlink)
+                meta.owner.map_or(Ok(()), |(uid, gid)| fchownat(&made, "", Some(uid), Some(gid), AtFlags::AT_EMPTY_PATH))?;
+                fchmodat(AT_FDCWD, proc_fd_path(&made).as_str(), meta.mode, FchmodatFlags::FollowSymlink)
             }),
             Kind::Character | Kind::Block => {
-                return Err(Failure::Refused(format!("{:?}, a device: devices are not copied", path.display().to_string())));
+                return Err(UnpackError::Refused(format!("{:?}, a device: devices are not copied", path.display().to_string())));
             }
         };
-        done.map_err(Failure::at(path))
+        done.map_err(UnpackError::for_path(path))
     }
 
-    fn look(&self, entry: &Entry) -> Result<Look, Failure> {
-        let owner = self.ground.owner(entry.uid).zip(self.ground.owner(entry.gid));
+    fn file_meta(&self, entry: &Entry) -> Result<FileMeta, UnpackError> {
+        let owner = self.destination.map_id(entry.uid).zip(self.destination.map_id(entry.gid));
         let owner = owner.map(|(uid, gid)| (Uid::from_raw(uid), Gid::from_raw(gid)));
-        let mode = if owner.is_some() { entry.mode } else { entry.mode & PLAIN };
-        let first = self.ground.owner(0);
+        let mode = if owner.is_some() { entry.mode } else { entry.mode & SAFE_MODE_MASK };
+        let first = self.destination.map_id(0);
         let xattrs = match first {
             Some(first) => {
-                entry.xattrs.iter().map(|(name, value)| (name.clone(), attributes::outside(name, value, first))).collect()
+                entry.xattrs.iter().map(|(name, value)| (name.clone(), attributes::map_to_host(name, value, first))).collect()
             }
             None => entry.xattrs.iter().filter(|(name, _)| name.starts_with(b"user.")).cloned().collect(),
         };
-        Ok(Look { mode: Mode::from_bits_truncate(mode), owner, modified: entry.mtime.into(), xattrs })
+        Ok(FileMeta { mode: Mode::from_bits_truncate(mode), owner, modified: entry.mtime.into(), xattrs })
     }
 
     /// The directory at a path below the ground, made where it is missing.
-    fn parents(&self, path: &Path) -> nix::Result<OwnedFd> {
-        match self.ground.open(path) {
+    fn ensure_directory(&self, path: &Path) -> nix::Result<OwnedFd> {
+        match self.destination.open(path) {
             Err(Errno::ENOENT) => {}
             found => return found,
         }
         let mut walked = PathBuf::new();
         for part in path.components() {
-            let parent = self.ground.open(&walked)?;
+            let parent = self.destination.open(&walked)?;
             match mkdirat(&parent, part.as_os_str(), Mode::from_bits_truncate(0o755)) {
                 Ok(()) => {
-                    let owner = self.ground.owner(0).map(|id| (Uid::from_raw(id), Gid::from_raw(id)));
+                    let owner = self.destination.map_id(0).map(|id| (Uid::from_raw(id), Gid::from_raw(id)));
                     owner.map_or(Ok(()), |(uid, gid)| {
                         fchownat(&parent, part.as_os_str(), Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)
                     })?;
@@ -212,51 +215,57 @@ impl Unpacking<'_> {
             }
             walked.push(part);
         }
-        self.ground.open(path)
+        self.destination.open(path)
     }
 
     /// One that is there stays as it is, and so does a link to one: what follows goes where it leads.
-    fn directory(&mut self, Place { parent, name, path }: Place<'_>, look: Look) -> Result<(), Failure> {
+    fn unpack_directory(&mut self, Location { parent, name, path }: Location<'_>, meta: FileMeta) -> Result<(), UnpackError> {
         match mkdirat(parent, name, Mode::from_bits_truncate(0o700)) {
             Ok(()) => {}
-            Err(Errno::EEXIST) => return self.ground.open(path).map(drop).map_err(Failure::at(path)),
-            Err(errno) => return Err(Failure::at(path)(errno)),
+            Err(Errno::EEXIST) => return self.destination.open(path).map(drop).map_err(UnpackError::for_path(path)),
+            Err(errno) => return Err(UnpackError::for_path(path)(errno)),
         }
-        let made = open_directory(parent, name).map_err(Failure::at(path))?;
+        let made = open_directory(parent, name).map_err(UnpackError::for_path(path))?;
         // Whoever unpacks has to be able to write in it for the time being.
-        let open = Look { mode: look.mode | Mode::S_IRWXU, xattrs: Vec::new(), ..look };
-        open.give(made.as_fd()).map_err(Failure::at(path))?;
-        self.made.push((path.to_owned(), look));
+        let open = FileMeta { mode: meta.mode | Mode::S_IRWXU, xattrs: Vec::new(), ..meta };
+        open.apply(made.as_fd()).map_err(UnpackError::for_path(path))?;
+        self.created_dirs.push((path.to_owned(), meta));
         Ok(())
     }
 
-    fn finish(self) -> Result<(), Failure> {
-        for (path, look) in self.made.iter().rev() {
-            let parent = self.ground.open(path.parent().unwrap_or(Path::new("")));
+    fn finish(self) -> Result<(), UnpackError> {
+        for (path, meta) in self.created_dirs.iter().rev() {
+            let parent = self.destination.open(path.parent().unwrap_or(Path::new("")));
             match parent.and_then(|parent| open_directory(parent.as_fd(), path.file_name().unwrap_or_default())) {
-                Ok(made) => look.give(made.as_fd()).map_err(Failure::at(path))?,
+                Ok(made) => meta.apply(made.as_fd()).map_err(UnpackError::for_path(path))?,
                 // Removed by somebody else since.
                 Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP) => {}
-                Err(errno) => return Err(Failure::at(path)(errno)),
+                Err(errno) => return Err(UnpackError::for_path(path)(errno)),
             }
         }
         Ok(())
     }
 
-    fn file(&mut self, place: Place<'_>, entry: &Entry, look: &Look, data: &mut impl Read) -> Result<(), Failure> {
-        let Place { parent, name, path } = place;
-        let mut new = New::make(parent).map_err(Failure::at(path))?;
-        fill(&mut new.file, entry, data, &mut self.buffer).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => Failure::Refused(format!("only a part of {}: it was cut off", path.display())),
-            _ => Failure::at(path)(error),
+    fn unpack_file(
+        &mut self,
+        location: Location<'_>,
+        entry: &Entry,
+        meta: &FileMeta,
+        data: &mut impl Read,
+    ) -> Result<(), UnpackError> {
+        let Location { parent, name, path } = location;
+        let mut new = PendingFile::create(parent).map_err(UnpackError::for_path(path))?;
+        write_content(&mut new.file, entry, data, &mut self.buffer).map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => UnpackError::Refused(format!("only a part of {}: it was cut off", path.display())),
+            _ => UnpackError::for_path(path)(error),
         })?;
-        look.give(new.file.as_fd()).and_then(|()| new.publish(name)).map_err(Failure::at(path))
+        meta.apply(new.file.as_fd()).and_then(|()| new.publish(name)).map_err(UnpackError::for_path(path))
     }
 }
 
-impl Look {
+impl FileMeta {
     /// Owner, then mode, then attributes: each clears the next when changed after it. The time last.
-    fn give(&self, file: BorrowedFd<'_>) -> nix::Result<()> {
+    fn apply(&self, file: BorrowedFd<'_>) -> nix::Result<()> {
         if let Some((uid, gid)) = self.owner {
             fchown(file, Some(uid), Some(gid))?;
         }
@@ -269,7 +278,7 @@ impl Look {
 }
 
 /// Content with its holes.
-fn fill(file: &mut File, entry: &Entry, data: &mut impl Read, buffer: &mut [u8]) -> io::Result<()> {
+fn write_content(file: &mut File, entry: &Entry, data: &mut impl Read, buffer: &mut [u8]) -> io::Result<()> {
     if entry.size == entry.stored {
         return copy(file, data, entry.stored, buffer);
     }
@@ -298,20 +307,20 @@ fn copy(file: &mut File, data: &mut impl Read, mut left: u64, buffer: &mut [u8])
 }
 
 /// A file that has no name until it is complete, where the file system can do that (`O_TMPFILE`, open(2)); else a hidden one.
-struct New<'a> {
+struct PendingFile<'a> {
     parent: BorrowedFd<'a>,
     file: File,
     hidden: Option<OsString>,
 }
 
-impl<'a> New<'a> {
-    fn make(parent: BorrowedFd<'a>) -> nix::Result<Self> {
+impl<'a> PendingFile<'a> {
+    fn create(parent: BorrowedFd<'a>) -> nix::Result<Self> {
         let mode = Mode::from_bits_truncate(0o600);
         match openat(parent, ".", OFlag::O_TMPFILE | OFlag::O_WRONLY | OFlag::O_CLOEXEC, mode) {
             Err(Errno::EOPNOTSUPP | Errno::EISDIR | Errno::EINVAL | Errno::ENOENT) => {}
             file => return file.map(|file| Self { parent, file: file.into(), hidden: None }),
         }
-        let hidden = hidden();
+        let hidden = temporary_name();
         let flags = OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let file = openat(parent, hidden.as_os_str(), flags, mode)?;
         Ok(Self { parent, file: file.into(), hidden: Some(hidden) })
@@ -324,12 +333,12 @@ impl<'a> New<'a> {
             self.hidden = None;
             return Ok(());
         }
-        let own = open_file(&self.file);
-        put(self.parent, name, |name| linkat(AT_FDCWD, own.as_str(), self.parent, name, AtFlags::AT_SYMLINK_FOLLOW))
+        let own = proc_fd_path(&self.file);
+        create_or_replace(self.parent, name, |name| linkat(AT_FDCWD, own.as_str(), self.parent, name, AtFlags::AT_SYMLINK_FOLLOW))
     }
 }
 
-impl Drop for New<'_> {
+impl Drop for PendingFile<'_> {
     fn drop(&mut self) {
         if let Some(hidden) = &self.hidden {
             let _ = unlinkat(self.parent, hidden.as_os_str(), UnlinkatFlags::NoRemoveDir);
@@ -338,26 +347,26 @@ impl Drop for New<'_> {
 }
 
 /// Makes something under a name that is free, or beside it and then in place of what has the name.
-fn put(parent: BorrowedFd<'_>, name: &OsStr, make: impl Fn(&OsStr) -> nix::Result<()>) -> nix::Result<()> {
+fn create_or_replace(parent: BorrowedFd<'_>, name: &OsStr, create: impl Fn(&OsStr) -> nix::Result<()>) -> nix::Result<()> {
     if fstatat(parent, name, AtFlags::AT_SYMLINK_NOFOLLOW) == Err(Errno::ENOENT) {
-        match make(name) {
+        match create(name) {
             Err(Errno::EEXIST) => {}
             done => return done,
         }
     }
-    let hidden = hidden();
-    let moved = make(&hidden).and_then(|()| renameat(parent, hidden.as_os_str(), parent, name));
+    let hidden = temporary_name();
+    let moved = create(&hidden).and_then(|()| renameat(parent, hidden.as_os_str(), parent, name));
     // Two names of one file are both left by a rename.
     let _ = unlinkat(parent, hidden.as_os_str(), UnlinkatFlags::NoRemoveDir);
     moved
 }
 
-fn hidden() -> OsString {
+fn temporary_name() -> OsString {
     format!(".new-{:016x}", base::env::seed()).into()
 }
 
 /// A path to a file that is open.
-fn open_file(file: &impl AsRawFd) -> String {
+fn proc_fd_path(file: &impl AsRawFd) -> String {
     format!("/proc/self/fd/{}", file.as_raw_fd())
 }
 

@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use tar::{EntryType, GnuExtSparseHeader, GnuSparseHeader, Header};
 
 /// Longest name that fits a header.
-const SHORT: usize = 100;
+const NAME_FIELD_BYTES: usize = 100;
 /// Zeros for padding, and for files that shrank under us.
 const ZEROS: [u8; 512] = [0; 512];
 
@@ -41,43 +41,43 @@ impl<W: Write> Archive<W> {
     }
 
     /// An entry without data.
-    pub fn plain(&mut self, kind: EntryType, meta: &Meta) -> io::Result<()> {
-        self.records(meta)?;
-        self.header(Header::new_ustar(), kind, meta, 0)
+    pub fn write_entry(&mut self, kind: EntryType, meta: &Meta) -> io::Result<()> {
+        self.write_pax_header(meta)?;
+        self.write_header(Header::new_ustar(), kind, meta, 0)
     }
 
     /// A file of `size` bytes. One that is shorter by now is filled with zeros.
-    pub fn file(&mut self, meta: &Meta, size: u64, data: impl Read) -> io::Result<()> {
-        self.records(meta)?;
-        self.header(Header::new_ustar(), EntryType::Regular, meta, size)?;
-        self.data(data, size)?;
+    pub fn write_file(&mut self, meta: &Meta, size: u64, data: impl Read) -> io::Result<()> {
+        self.write_pax_header(meta)?;
+        self.write_header(Header::new_ustar(), EntryType::Regular, meta, size)?;
+        self.write_data(data, size)?;
         self.pad(size)
     }
 
     /// A file of `size` bytes with holes: its pieces with data are offset and length, in order. `data` is all of them.
-    pub fn sparse(&mut self, meta: &Meta, size: u64, pieces: &[(u64, u64)], data: impl Read) -> io::Result<()> {
+    pub fn write_sparse(&mut self, meta: &Meta, size: u64, pieces: &[(u64, u64)], data: impl Read) -> io::Result<()> {
         let stored = pieces.iter().map(|(_, length)| length).sum();
-        self.records(meta)?;
+        self.write_pax_header(meta)?;
         let mut header = Header::new_gnu();
         // An empty piece at the end says where a file ends that ends in a hole.
         let end = pieces.last().map_or(0, |(offset, length)| offset + length);
         let all: Vec<(u64, u64)> = pieces.iter().copied().chain((end < size).then_some((size, 0))).collect();
         let gnu = header.as_gnu_mut().ok_or_else(|| io::Error::other("a header without GNU form"))?;
         let (first, rest) = all.split_at(all.len().min(gnu.sparse.len()));
-        describe(&mut gnu.sparse, first);
+        fill_sparse_map(&mut gnu.sparse, first);
         gnu.set_real_size(size);
         gnu.set_is_extended(!rest.is_empty());
-        self.header(header, EntryType::GNUSparse, meta, stored)?;
+        self.write_header(header, EntryType::GNUSparse, meta, stored)?;
         let mut rest = rest;
         while !rest.is_empty() {
             let mut block = GnuExtSparseHeader::new();
             let (now, later) = rest.split_at(rest.len().min(block.sparse.len()));
-            describe(&mut block.sparse, now);
+            fill_sparse_map(&mut block.sparse, now);
             block.set_is_extended(!later.is_empty());
             self.out.write_all(block.as_bytes())?;
             rest = later;
         }
-        self.data(data, stored)?;
+        self.write_data(data, stored)?;
         self.pad(stored)
     }
 
@@ -88,7 +88,7 @@ impl<W: Write> Archive<W> {
         self.out.flush()
     }
 
-    fn header(&mut self, mut header: Header, kind: EntryType, meta: &Meta, size: u64) -> io::Result<()> {
+    fn write_header(&mut self, mut header: Header, kind: EntryType, meta: &Meta, size: u64) -> io::Result<()> {
         header.set_entry_type(kind);
         header.set_size(size);
         header.set_mode(meta.mode);
@@ -96,38 +96,38 @@ impl<W: Write> Archive<W> {
         header.set_gid(meta.gid.into());
         header.set_mtime(u64::try_from(meta.mtime.seconds).unwrap_or_default());
         let old = header.as_old_mut();
-        fill(&mut old.name, &meta.path);
-        fill(&mut old.linkname, &meta.link);
+        fill_name_field(&mut old.name, &meta.path);
+        fill_name_field(&mut old.linkname, &meta.link);
         header.set_cksum();
         self.out.write_all(header.as_bytes())
     }
 
     /// What a header has no room for.
-    fn records(&mut self, meta: &Meta) -> io::Result<()> {
+    fn write_pax_header(&mut self, meta: &Meta) -> io::Result<()> {
         let mut text = Vec::new();
-        if meta.path.len() > SHORT {
-            record(&mut text, b"path", &meta.path);
+        if meta.path.len() > NAME_FIELD_BYTES {
+            append_record(&mut text, b"path", &meta.path);
         }
-        if meta.link.len() > SHORT {
-            record(&mut text, b"linkpath", &meta.link);
+        if meta.link.len() > NAME_FIELD_BYTES {
+            append_record(&mut text, b"linkpath", &meta.link);
         }
         if meta.mtime.seconds < 0 || meta.mtime.nanos > 0 {
-            record(&mut text, b"mtime", meta.mtime.to_string().as_bytes());
+            append_record(&mut text, b"mtime", meta.mtime.to_string().as_bytes());
         }
         for (name, value) in &meta.xattrs {
-            record(&mut text, &[b"SCHILY.xattr.", &name[..]].concat(), value);
+            append_record(&mut text, &[b"SCHILY.xattr.", &name[..]].concat(), value);
         }
         if text.is_empty() {
             return Ok(());
         }
         let own = Meta { path: b"PaxHeaders/x".to_vec(), mode: 0o644, ..Meta::default() };
         let size = text.len() as u64;
-        self.header(Header::new_ustar(), EntryType::XHeader, &own, size)?;
+        self.write_header(Header::new_ustar(), EntryType::XHeader, &own, size)?;
         self.out.write_all(&text)?;
         self.pad(size)
     }
 
-    fn data(&mut self, data: impl Read, size: u64) -> io::Result<()> {
+    fn write_data(&mut self, data: impl Read, size: u64) -> io::Result<()> {
         let mut left = size - io::copy(&mut data.take(size), &mut self.out)?;
         while left > 0 {
             let now = left.min(ZEROS.len() as u64);
@@ -142,7 +142,7 @@ impl<W: Write> Archive<W> {
     }
 }
 
-fn describe(fields: &mut [GnuSparseHeader], pieces: &[(u64, u64)]) {
+fn fill_sparse_map(fields: &mut [GnuSparseHeader], pieces: &[(u64, u64)]) {
     for (field, (offset, length)) in fields.iter_mut().zip(pieces) {
         field.set_offset(*offset);
         field.set_length(*length);
@@ -150,14 +150,14 @@ fn describe(fields: &mut [GnuSparseHeader], pieces: &[(u64, u64)]) {
 }
 
 /// As much as fits; the pax record has all of it then.
-fn fill(field: &mut [u8; SHORT], text: &[u8]) {
+fn fill_name_field(field: &mut [u8; NAME_FIELD_BYTES], text: &[u8]) {
     for (to, from) in field.iter_mut().zip(text) {
         *to = *from;
     }
 }
 
 /// A record is preceded by its own length, which counts its own digits.
-fn record(text: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+fn append_record(text: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     let rest = key.len() + value.len() + 3;
     let mut length = rest + 1;
     while length != rest + length.to_string().len() {
@@ -176,7 +176,7 @@ mod tests {
     use crate::{Entry, Kind, Walker};
     use proptest::prelude::*;
 
-    fn written(write: impl FnOnce(&mut Archive<&mut Vec<u8>>) -> io::Result<()>) -> Vec<u8> {
+    fn build_archive(write: impl FnOnce(&mut Archive<&mut Vec<u8>>) -> io::Result<()>) -> Vec<u8> {
         let mut bytes = Vec::new();
         let mut archive = Archive::new(&mut bytes);
         write(&mut archive).unwrap();
@@ -184,20 +184,20 @@ mod tests {
         bytes
     }
 
-    fn only(bytes: &[u8]) -> (Entry, Vec<u8>) {
+    fn read_single_entry(bytes: &[u8]) -> (Entry, Vec<u8>) {
         let mut walker = Walker::new(bytes);
         let entry = walker.advance().unwrap().unwrap();
         let mut data = Vec::new();
         walker.read_to_end(&mut data).unwrap();
         assert!(walker.advance().unwrap().is_none());
-        assert!(walker.marked_end());
+        assert!(walker.has_end_marker());
         (entry, data)
     }
 
     #[test]
     fn a_file_that_shrank_keeps_its_size() {
         let meta = Meta { path: b"log".to_vec(), mode: 0o640, uid: 7, ..Meta::default() };
-        let (entry, data) = only(&written(|archive| archive.file(&meta, 600, &b"short"[..])));
+        let (entry, data) = read_single_entry(&build_archive(|archive| archive.write_file(&meta, 600, &b"short"[..])));
         assert_eq!((entry.kind, entry.size, entry.mode, entry.uid), (Kind::File, 600, 0o640, 7));
         assert_eq!((&data[..5], data.len()), (&b"short"[..], 600));
     }
@@ -209,7 +209,8 @@ mod tests {
             let data = vec![b'x'; usize::try_from(count * 10).unwrap()];
             let meta = Meta { path: b"disk".to_vec(), ..Meta::default() };
             let size = 20_000_000_000;
-            let (mut entry, read) = only(&written(|archive| archive.sparse(&meta, size, &pieces, &data[..])));
+            let (mut entry, read) =
+                read_single_entry(&build_archive(|archive| archive.write_sparse(&meta, size, &pieces, &data[..])));
             entry.pieces.retain(|(_, length)| *length > 0);
             assert_eq!((entry.size, entry.pieces, read), (size, pieces, data), "{count} pieces");
         }
@@ -217,7 +218,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_an_entry_says_is_read_back(
+        fn entry_metadata_survives_a_round_trip(
             path in proptest::collection::vec(1u8..255, 1..300),
             link in proptest::collection::vec(1u8..255, 1..300),
             seconds in -5_000_000_000i64..5_000_000_000, nanos in 0u32..1_000_000_000,
@@ -229,7 +230,7 @@ mod tests {
                 path, link, mode: 0o4711, uid: ids.0, gid: ids.1, mtime: Time { seconds, nanos },
                 xattrs: vec![(b"security.capability".to_vec(), value)],
             };
-            let (entry, _) = only(&written(|archive| archive.plain(EntryType::Symlink, &meta)));
+            let (entry, _) = read_single_entry(&build_archive(|archive| archive.write_entry(EntryType::Symlink, &meta)));
             prop_assert_eq!((entry.path, entry.link, entry.mode), (meta.path, meta.link, meta.mode));
             prop_assert_eq!((entry.uid, entry.gid), (u64::from(meta.uid), u64::from(meta.gid)));
             prop_assert_eq!(entry.mtime, meta.mtime);

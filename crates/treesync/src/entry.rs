@@ -45,19 +45,19 @@ impl Directory {
     }
 
     /// The path of an entry, valid while this is open.
-    pub fn at(&self, name: &[u8]) -> io::Result<PathBuf> {
+    pub fn entry_path(&self, name: &[u8]) -> io::Result<PathBuf> {
         if matches!(name, b"" | b"." | b"..") || name.contains(&b'/') {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a name leads out of its directory"));
         }
-        Ok(path_of(&self.0).join(OsStr::from_bytes(name)))
+        Ok(proc_fd_path(&self.0).join(OsStr::from_bytes(name)))
     }
 
     pub fn names(&self) -> io::Result<BTreeSet<FileName>> {
-        fs::read_dir(path_of(&self.0))?.map(|entry| Ok(entry?.file_name().into_vec())).collect()
+        fs::read_dir(proc_fd_path(&self.0))?.map(|entry| Ok(entry?.file_name().into_vec())).collect()
     }
 }
 
-fn path_of(file: &File) -> PathBuf {
+fn proc_fd_path(file: &File) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
@@ -67,7 +67,7 @@ pub fn open_file(path: &Path, write: bool) -> io::Result<File> {
     if !handle.metadata()?.is_file() {
         return Err(io::Error::from_raw_os_error(libc::ENOENT));
     }
-    File::options().read(true).write(write).open(path_of(&handle))
+    File::options().read(true).write(write).open(proc_fd_path(&handle))
 }
 
 /// None if the entry was removed, or replaced by one of another type, since it was listed.
@@ -79,7 +79,7 @@ pub fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 /// Adds a path to an error. Of a deep one only the first names are shown.
-pub fn located<'a>(path: impl IntoIterator<Item = &'a FileName>, error: &io::Error) -> io::Error {
+pub fn error_with_path<'a>(path: impl IntoIterator<Item = &'a FileName>, error: &io::Error) -> io::Error {
     let mut names = path.into_iter().map(|name| OsStr::from_bytes(name));
     let mut path: PathBuf = names.by_ref().take(NAMES_SHOWN).collect();
     path.extend(names.next().map(|_| "…"));
@@ -143,9 +143,9 @@ fn attribute_names(path: &Path) -> io::Result<Vec<OsString>> {
 
 /// Security labels, XFS's second names for ACLs, and an overlay's references to lower inodes are valid on one machine only.
 fn is_portable(name: &[u8]) -> bool {
-    const KEPT: [&str; 4] = ["user.", "trusted.", "system.posix_acl_", "security.capability"];
+    const PORTABLE_PREFIXES: [&str; 4] = ["user.", "trusted.", "system.posix_acl_", "security.capability"];
     match name.strip_prefix(b"trusted.overlay.") {
         Some(mark) => !matches!(mark, b"origin" | b"impure" | b"uuid" | b"nlink" | b"upper"),
-        None => KEPT.iter().any(|prefix| name.starts_with(prefix.as_bytes())) && !name.starts_with(b"trusted.SGI_"),
+        None => PORTABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix.as_bytes())) && !name.starts_with(b"trusted.SGI_"),
     }
 }

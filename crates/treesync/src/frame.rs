@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::io::{self, Read, Write};
 
 /// Bytes of a frame's head.
-pub const HEAD: usize = 5;
+pub const HEADER_BYTES: usize = 5;
 /// Longest payload in bytes. The largest frames hold all extended attributes of a file.
 const PAYLOAD_MAX: usize = 16 << 20;
 
@@ -42,13 +42,13 @@ impl Signal {
     }
 
     /// The signal in a frame, if it is one.
-    pub fn of(head: [u8; HEAD], payload: &[u8]) -> io::Result<Option<Self>> {
+    pub fn from_frame(head: [u8; HEADER_BYTES], payload: &[u8]) -> io::Result<Option<Self>> {
         Ok((head[0] == SIGNAL).then(|| serde_json::from_slice(payload)).transpose()?)
     }
 }
 
 /// The length of the payload that follows a head.
-pub fn length([_, length @ ..]: [u8; HEAD]) -> io::Result<usize> {
+pub fn payload_length([_, length @ ..]: [u8; HEADER_BYTES]) -> io::Result<usize> {
     Some(u32::from_be_bytes(length) as usize).filter(|length| *length <= PAYLOAD_MAX).ok_or_else(unexpected)
 }
 
@@ -82,11 +82,11 @@ pub(crate) enum Frame<T> {
     Data(u64, Vec<u8>),
 }
 
-pub(crate) fn message(to: &mut dyn Write, message: &impl Serialize) -> io::Result<()> {
+pub(crate) fn write_message(to: &mut dyn Write, message: &impl Serialize) -> io::Result<()> {
     write(to, MESSAGE, &[&serde_json::to_vec(message)?])
 }
 
-pub(crate) fn data(to: &mut dyn Write, number: u64, content: &[u8]) -> io::Result<()> {
+pub(crate) fn write_data(to: &mut dyn Write, number: u64, content: &[u8]) -> io::Result<()> {
     write(to, DATA, &[content, &number.to_be_bytes()])
 }
 
@@ -98,9 +98,9 @@ fn write(to: &mut dyn Write, kind: u8, parts: &[&[u8]]) -> io::Result<()> {
 }
 
 pub(crate) fn read<T: DeserializeOwned>(from: &mut dyn Read) -> io::Result<Frame<T>> {
-    let mut head = [0; HEAD];
+    let mut head = [0; HEADER_BYTES];
     from.read_exact(&mut head)?;
-    let mut payload = vec![0; length(head)?];
+    let mut payload = vec![0; payload_length(head)?];
     from.read_exact(&mut payload)?;
     match head[0] {
         SIGNAL => Ok(Frame::Signal(serde_json::from_slice(&payload)?)),

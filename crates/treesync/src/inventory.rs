@@ -46,7 +46,7 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    pub fn of(stat: &Metadata) -> Self {
+    pub fn from_metadata(stat: &Metadata) -> Self {
         Self { inode: stat.ino(), size: stat.len(), changed: (stat.ctime(), stat.ctime_nsec()) }
     }
 }
@@ -78,18 +78,18 @@ impl Lister<'_> {
     fn list(&mut self, name: FileName, path: &Path, depth: usize) -> io::Result<()> {
         let Some(stat) = unless_gone(fs::symlink_metadata(path))? else { return Ok(()) };
         let item = if stat.is_dir() {
-            frame::message(self.to, &Item::Enter)?;
+            frame::write_message(self.to, &Item::Enter)?;
             let directory = Directory::open(path, depth)?;
-            directory.names()?.iter().try_for_each(|name| self.list(name.clone(), &directory.at(name)?, depth + 1))?;
+            directory.names()?.iter().try_for_each(|name| self.list(name.clone(), &directory.entry_path(name)?, depth + 1))?;
             Item::Directory(name)
         } else if stat.is_file() && (stat.nlink() == 1 || self.inodes.insert((stat.dev(), stat.ino()))) {
             let file = open_file(path, false)?;
-            blocks::scan(&file, stat.len(), &Hashes::new(), |block| frame::data(self.to, block.number, &block.hash))?;
+            blocks::scan(&file, stat.len(), &Hashes::new(), |block| frame::write_data(self.to, block.number, &block.hash))?;
             Item::File(name)
         } else {
             Item::Other(name)
         };
-        frame::message(self.to, &item)
+        frame::write_message(self.to, &item)
     }
 }
 

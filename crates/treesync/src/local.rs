@@ -18,7 +18,7 @@ impl LocalCopy {
     pub fn new(from: &Path, to: &Path) -> io::Result<Self> {
         let (tree, mut inventory) = (|path: &Path| Trees::from([(".".to_owned(), path.to_owned())]), Vec::new());
         let receiver = Receiver::new(tree(to), &mut inventory)?;
-        Ok(Self { from: from.to_owned(), sender: Sender::unmeasured(tree(from), &mut inventory.as_slice())?, receiver })
+        Ok(Self { from: from.to_owned(), sender: Sender::without_estimate(tree(from), &mut inventory.as_slice())?, receiver })
     }
 
     /// Copies what has changed. A missing source is an error, and leaves the target as it is.

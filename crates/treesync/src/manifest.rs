@@ -2,7 +2,7 @@
 
 use crate::{
     blocks::{self, BLOCK, Hashes},
-    entry::{Directory, FileName, Meta, located, open_file, unless_gone},
+    entry::{Directory, FileName, Meta, error_with_path, open_file, unless_gone},
 };
 use nix::sys::stat::{Mode, SFlag, mknod};
 use serde::{Deserialize, Serialize};
@@ -42,9 +42,9 @@ enum Fragile {
 
 impl Manifest {
     /// Reads a directory or file.
-    pub fn of(top: &Path) -> io::Result<Self> {
+    pub fn from_path(top: &Path) -> io::Result<Self> {
         let mut walk = Walk::default();
-        walk.visit(top).map_err(|error| located(&walk.path, &error))?;
+        walk.visit(top).map_err(|error| error_with_path(&walk.path, &error))?;
         Ok(Self { digest: walk.hash.finalize().as_bytes().to_vec(), ..walk.manifest })
     }
 
@@ -52,7 +52,7 @@ impl Manifest {
     pub fn repair(&self, top: &Path) -> io::Result<()> {
         self.fragile
             .iter()
-            .try_for_each(|(names, meta, kind)| repair(top, names, meta, kind).map_err(|error| located(names, &error)))
+            .try_for_each(|(names, meta, kind)| repair(top, names, meta, kind).map_err(|error| error_with_path(names, &error)))
     }
 }
 
@@ -69,20 +69,20 @@ impl Walk {
     fn visit(&mut self, path: &Path) -> io::Result<()> {
         let stat = fs::symlink_metadata(path)?;
         let meta = Meta::read(path, &stat)?;
-        self.note(&(self.path.len(), self.path.last().cloned(), meta.canonical()))?;
-        let fragile = if stat.is_dir() { self.directory(path).map(|()| None) } else { self.leaf(path, &stat) }?;
+        self.add_to_digest(&(self.path.len(), self.path.last().cloned(), meta.canonical()))?;
+        let fragile = if stat.is_dir() { self.visit_directory(path).map(|()| None) } else { self.visit_leaf(path, &stat) }?;
         if !stat.is_file() && !stat.is_dir() {
-            self.note(&fragile)?;
+            self.add_to_digest(&fragile)?;
         }
         let fragile = fragile.filter(|_| !self.path.is_empty()).or(meta.is_unusual().then_some(Fragile::Meta));
         self.manifest.fragile.extend(fragile.map(|kind| (self.path.clone(), meta, kind)));
         Ok(())
     }
 
-    fn directory(&mut self, path: &Path) -> io::Result<()> {
+    fn visit_directory(&mut self, path: &Path) -> io::Result<()> {
         let directory = Directory::open(path, self.path.len())?;
         for name in directory.names()? {
-            let path = directory.at(&name)?;
+            let path = directory.entry_path(&name)?;
             self.path.push(name);
             self.visit(&path)?;
             self.path.pop();
@@ -90,9 +90,9 @@ impl Walk {
         Ok(())
     }
 
-    fn leaf(&mut self, path: &Path, stat: &Metadata) -> io::Result<Option<Fragile>> {
+    fn visit_leaf(&mut self, path: &Path, stat: &Metadata) -> io::Result<Option<Fragile>> {
         if let Some(first) = self.links.get(&stat.ino()).cloned() {
-            return self.note(&first).map(|()| (!stat.is_file()).then_some(Fragile::Link(first)));
+            return self.add_to_digest(&first).map(|()| (!stat.is_file()).then_some(Fragile::Link(first)));
         }
         self.links.extend((stat.nlink() > 1).then(|| (stat.ino(), self.path.clone())));
         if stat.is_symlink() {
@@ -102,29 +102,32 @@ impl Walk {
             return Ok(Some(Fragile::Special(stat.rdev())));
         }
         self.manifest.bytes += stat.len();
-        self.note(&[stat.len()])?;
-        blocks::scan(&open_file(path, false)?, stat.len(), &Hashes::new(), |block| self.note(&(block.number, block.hash)))?;
+        self.add_to_digest(&[stat.len()])?;
+        blocks::scan(&open_file(path, false)?, stat.len(), &Hashes::new(), |block| {
+            self.add_to_digest(&(block.number, block.hash))
+        })?;
         Ok((stat.blocks() * 512 < stat.len()).then_some(Fragile::Sparse))
     }
 
-    fn note(&mut self, fact: &impl Serialize) -> io::Result<()> {
+    fn add_to_digest(&mut self, fact: &impl Serialize) -> io::Result<()> {
         self.hash.update(&serde_json::to_vec(fact)?);
         Ok(())
     }
 }
 
 /// An entry's path, and the open directory that keeps it valid. No link is followed.
-fn reach(top: &Path, names: &[FileName]) -> io::Result<(Directory, PathBuf)> {
+fn resolve_entry(top: &Path, names: &[FileName]) -> io::Result<(Directory, PathBuf)> {
     let (name, above) = names.split_last().ok_or(io::ErrorKind::InvalidData)?;
-    let parent = above.iter().try_fold(Directory::open(top, 0)?, |directory, name| Directory::open(&directory.at(name)?, 0))?;
-    parent.at(name).map(|path| (parent, path))
+    let parent =
+        above.iter().try_fold(Directory::open(top, 0)?, |directory, name| Directory::open(&directory.entry_path(name)?, 0))?;
+    parent.entry_path(name).map(|path| (parent, path))
 }
 
 fn repair(top: &Path, names: &[FileName], meta: &Meta, kind: &Fragile) -> io::Result<()> {
     if names.is_empty() {
         return meta.apply(top);
     }
-    let (parent, path) = reach(top, names)?;
+    let (parent, path) = resolve_entry(top, names)?;
     let modified = parent.0.metadata()?.modified()?;
     if !matches!(kind, Fragile::Sparse | Fragile::Meta) {
         unless_gone(fs::remove_file(&path))?;
@@ -134,7 +137,7 @@ fn repair(top: &Path, names: &[FileName], meta: &Meta, kind: &Fragile) -> io::Re
         Fragile::Sparse => punch_holes(&path)?,
         Fragile::Symlink(to) => symlink(OsStr::from_bytes(to), &path)?,
         Fragile::Special(device) => mknod(&path, SFlag::from_bits_truncate(meta.mode & libc::S_IFMT), Mode::empty(), *device)?,
-        Fragile::Link(first) => reach(top, first).and_then(|(_open, first)| fs::hard_link(first, &path))?,
+        Fragile::Link(first) => resolve_entry(top, first).and_then(|(_open, first)| fs::hard_link(first, &path))?,
     }
     meta.apply(&path)?;
     parent.0.set_modified(modified)
@@ -156,14 +159,14 @@ mod tests {
     use std::{fs::File, os::unix::fs::PermissionsExt as _, time::UNIX_EPOCH};
 
     #[test]
-    fn the_digest_sees_changes_that_keep_size_and_time() {
+    fn the_digest_detects_changes_that_keep_size_and_time() {
         let top = tempfile::tempdir().unwrap();
         let at = |name: &str| top.path().join(name);
         let mut seen = std::collections::BTreeSet::new();
         let mut is_new = |change: io::Result<()>| {
             change.unwrap();
             ["", "a", "b"].iter().for_each(|name| File::open(at(name)).unwrap().set_modified(UNIX_EPOCH).unwrap());
-            seen.insert(Manifest::of(top.path()).unwrap().digest)
+            seen.insert(Manifest::from_path(top.path()).unwrap().digest)
         };
         assert!(is_new(fs::write(at("a"), "1").and(fs::write(at("b"), "2"))));
         assert!(!is_new(fs::write(at("a"), "1")));
@@ -173,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn far_times_and_odd_attribute_names_are_put_back() {
+    fn distant_times_and_non_utf8_attribute_names_are_restored() {
         let top = tempfile::tempdir().unwrap();
         let at = |name: &str| top.path().join(name);
         let (odd, far) = (OsStr::from_bytes(b"user.caf\xe9"), UNIX_EPOCH + std::time::Duration::from_secs(10_500_000_000));
@@ -181,10 +184,10 @@ mod tests {
         let date = |time| ["", "d", "d/far"].iter().for_each(|name| File::open(at(name)).unwrap().set_modified(time).unwrap());
         xattr::set(at("odd"), odd, b"x").unwrap();
         date(far);
-        let saved = Manifest::of(top.path()).unwrap();
+        let saved = Manifest::from_path(top.path()).unwrap();
         xattr::remove(at("odd"), odd).unwrap();
         date(UNIX_EPOCH);
         saved.repair(top.path()).unwrap();
-        assert_eq!(Manifest::of(top.path()).unwrap().digest, saved.digest);
+        assert_eq!(Manifest::from_path(top.path()).unwrap().digest, saved.digest);
     }
 }

@@ -3,7 +3,7 @@
 use crate::{
     Trees,
     blocks::{self, BLOCK, ZEROS},
-    entry::{Directory, FileName, Meta, located, open_file, unless_gone},
+    entry::{Directory, FileName, Meta, error_with_path, open_file, unless_gone},
     frame::{self, Change, Frame, Signal, unexpected},
     inventory,
     sink::Sink,
@@ -25,9 +25,9 @@ use std::{
 };
 
 /// Up to so many changed entries are flushed one by one. Flushing the file system also waits for what other programs wrote.
-const FLUSHED_SINGLY: usize = 64;
+const MAX_FILES_TO_FSYNC: usize = 64;
 /// A copy leaves this part of a disk free for the programs that use it, but no more than [`RESERVE_MAX`] bytes.
-const RESERVE_PART: u64 = 20;
+const RESERVE_DIVISOR: u64 = 20;
 const RESERVE_MAX: u64 = 2 << 30;
 
 /// The receiving side of a session. After an error the session is over.
@@ -55,13 +55,13 @@ impl Receiver {
         loop {
             let applied = match frame::read(from)? {
                 Frame::Message(change) => self.apply(change),
-                Frame::Data(number, content) => self.block(number, &content),
+                Frame::Data(number, content) => self.write_block(number, &content),
                 Frame::Signal(Signal::Progress { .. }) => Ok(()),
                 Frame::Signal(Signal::End { last }) => return self.flush().map(|()| last),
                 Frame::Signal(_) => Err(unexpected()),
             };
             let path = self.directories.iter().map(|(name, _)| name).chain(self.file.iter().map(|(name, ..)| name));
-            applied.map_err(|error| located(path, &error))?;
+            applied.map_err(|error| error_with_path(path, &error))?;
         }
     }
 
@@ -72,35 +72,35 @@ impl Receiver {
                 let (name, directory) = self.directories.pop().ok_or_else(unexpected)?;
                 self.finish(&name, directory.0, &meta)
             }
-            Change::Remove(name) => remove(&self.at(&name)?),
+            Change::Remove(name) => remove(&self.entry_path(&name)?),
             Change::Open { name, size } => self.open(name, size),
-            Change::Clear(number) => self.block(number, &ZEROS),
+            Change::Clear(number) => self.write_block(number, &ZEROS),
             Change::Close(meta) => {
                 let (name, file, _) = self.file.take().ok_or_else(unexpected)?;
                 self.finish(&name, file, &meta)
             }
             Change::Symlink { name, to, meta } => {
-                symlink(OsStr::from_bytes(&to), self.at(&name)?)?;
-                meta.apply(&self.at(&name)?)
+                symlink(OsStr::from_bytes(&to), self.entry_path(&name)?)?;
+                meta.apply(&self.entry_path(&name)?)
             }
             Change::Special { name, device, meta } => {
-                mknod(&self.at(&name)?, SFlag::from_bits_truncate(meta.mode & libc::S_IFMT), Mode::empty(), device)?;
-                meta.apply(&self.at(&name)?)
+                mknod(&self.entry_path(&name)?, SFlag::from_bits_truncate(meta.mode & libc::S_IFMT), Mode::empty(), device)?;
+                meta.apply(&self.entry_path(&name)?)
             }
             Change::Link { name, to } => self.link(&name, &to),
         }
     }
 
-    fn at(&self, name: &[u8]) -> io::Result<PathBuf> {
-        self.directories.last().map_or_else(|| self.tree(name), |(_, directory)| directory.at(name))
+    fn entry_path(&self, name: &[u8]) -> io::Result<PathBuf> {
+        self.directories.last().map_or_else(|| self.tree_path(name), |(_, directory)| directory.entry_path(name))
     }
 
-    fn tree(&self, label: &[u8]) -> io::Result<PathBuf> {
+    fn tree_path(&self, label: &[u8]) -> io::Result<PathBuf> {
         str::from_utf8(label).ok().and_then(|label| self.trees.get(label)).cloned().ok_or_else(unexpected)
     }
 
     fn enter(&mut self, name: FileName) -> io::Result<()> {
-        let path = self.at(&name)?;
+        let path = self.entry_path(&name)?;
         match fs::DirBuilder::new().mode(0o700).create(&path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             other => other?,
@@ -110,31 +110,31 @@ impl Receiver {
     }
 
     fn open(&mut self, name: FileName, size: u64) -> io::Result<()> {
-        let path = self.at(&name)?;
+        let path = self.entry_path(&name)?;
         let file = unless_gone(open_file(&path, true))?.map_or_else(|| File::create_new(&path), Ok)?;
         file.set_len(size)?;
         self.file = Some((name, file, size));
         Ok(())
     }
 
-    fn block(&self, number: u64, content: &[u8]) -> io::Result<()> {
+    fn write_block(&self, number: u64, content: &[u8]) -> io::Result<()> {
         let (_, file, size) = self.file.as_ref().ok_or_else(unexpected)?;
         let offset = number.checked_mul(BLOCK).filter(|offset| offset < size).ok_or_else(unexpected)?;
-        check_room(file)?;
+        check_free_space(file)?;
         blocks::write(file, offset, &content[..content.len().min(BLOCK.min(size - offset) as usize)])
     }
 
     fn link(&self, name: &[u8], to: &[FileName]) -> io::Result<()> {
         let [label, between @ .., first] = to else { return Err(unexpected()) };
-        let top = Directory::open(&self.tree(label)?, 0)?;
-        let parent = between.iter().try_fold(top, |directory, name| Directory::open(&directory.at(name)?, 0))?;
-        fs::hard_link(parent.at(first)?, self.at(name)?)
+        let top = Directory::open(&self.tree_path(label)?, 0)?;
+        let parent = between.iter().try_fold(top, |directory, name| Directory::open(&directory.entry_path(name)?, 0))?;
+        fs::hard_link(parent.entry_path(first)?, self.entry_path(name)?)
     }
 
     fn finish(&mut self, name: &FileName, file: File, meta: &Meta) -> io::Result<()> {
-        meta.apply(&self.at(name)?).map_err(|error| located([name], &error))?;
+        meta.apply(&self.entry_path(name)?).map_err(|error| error_with_path([name], &error))?;
         match &mut self.changed {
-            Some(changed) if changed.len() < FLUSHED_SINGLY => changed.push(file),
+            Some(changed) if changed.len() < MAX_FILES_TO_FSYNC => changed.push(file),
             _ => self.changed = None,
         }
         Ok(())
@@ -155,7 +155,7 @@ impl Sink for Receiver {
     }
 
     fn data(&mut self, number: u64, content: &[u8]) -> io::Result<()> {
-        self.block(number, content)
+        self.write_block(number, content)
     }
 
     fn reflink(&mut self, source: &File) -> io::Result<bool> {
@@ -178,9 +178,9 @@ fn remove(path: &Path) -> io::Result<()> {
     if fs::symlink_metadata(path)?.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
 }
 
-fn check_room(file: &File) -> io::Result<()> {
+fn check_free_space(file: &File) -> io::Result<()> {
     let disk = fstatvfs(file)?;
-    let reserve = (disk.blocks() * disk.fragment_size() / RESERVE_PART).min(RESERVE_MAX);
+    let reserve = (disk.blocks() * disk.fragment_size() / RESERVE_DIVISOR).min(RESERVE_MAX);
     if disk.blocks_available() * disk.fragment_size() < reserve {
         return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is nearly full"));
     }

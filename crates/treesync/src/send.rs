@@ -5,7 +5,7 @@ mod stamps;
 use crate::{
     Trees,
     blocks::{self, BLOCK, Hashes},
-    entry::{Directory, FileName, Meta, located, open_file, unless_gone},
+    entry::{Directory, FileName, Meta, error_with_path, open_file, unless_gone},
     frame::{Change, Signal},
     inventory::{self, Content, Entries, Node, Stamp},
     sink::Sink,
@@ -19,7 +19,7 @@ use std::{
 };
 
 /// Bytes that are compared between two signals of progress.
-const PROGRESS: u64 = 4 << 20;
+const PROGRESS_INTERVAL_BYTES: u64 = 4 << 20;
 
 /// The sending side of a session. After an error the session is over.
 pub struct Sender {
@@ -33,18 +33,18 @@ pub struct Sender {
 impl Sender {
     /// Reads the receiver's inventory.
     pub fn new(trees: Trees, from: &mut dyn Read) -> io::Result<Self> {
-        let total = trees.values().filter_map(|path| estimate(&path.canonicalize().ok()?, 0).ok()).sum();
-        Ok(Self { total, ..Self::unmeasured(trees, from)? })
+        let total = trees.values().filter_map(|path| estimate_size(&path.canonicalize().ok()?, 0).ok()).sum();
+        Ok(Self { total, ..Self::without_estimate(trees, from)? })
     }
 
     /// The same without the walk that only the progress needs.
-    pub(crate) fn unmeasured(trees: Trees, from: &mut dyn Read) -> io::Result<Self> {
+    pub(crate) fn without_estimate(trees: Trees, from: &mut dyn Read) -> io::Result<Self> {
         let (known, serial) = inventory::read(from)?;
         Ok(Self { trees, known, serial, total: 0, as_of: None })
     }
 
     /// The trees are a snapshot from this time, in milliseconds since 1970. Later snapshots may take their place between rounds.
-    pub const fn as_of(&mut self, taken: u64) {
+    pub const fn set_snapshot_time(&mut self, taken: u64) {
         self.as_of = Some(taken);
     }
 
@@ -62,7 +62,8 @@ impl Sender {
             let path = unless_gone(path.canonicalize())?.unwrap_or_else(|| path.clone());
             // The receiver may have each tree on another file system.
             walk.links.clear();
-            walk.visit(label.clone().into_bytes(), &path, &mut self.known).map_err(|error| located(&walk.path, &error))?;
+            walk.visit(label.clone().into_bytes(), &path, &mut self.known)
+                .map_err(|error| error_with_path(&walk.path, &error))?;
         }
         self.total = walk.done;
         to.signal(Signal::Progress { done: self.total, total: self.total })?;
@@ -71,18 +72,18 @@ impl Sender {
 }
 
 /// Bytes of a file without its holes.
-fn weight(stat: &Metadata) -> u64 {
+fn data_size(stat: &Metadata) -> u64 {
     stat.len().min(stat.blocks() * 512)
 }
 
 /// Bytes of a tree, for showing progress.
-fn estimate(path: &Path, depth: usize) -> io::Result<u64> {
+fn estimate_size(path: &Path, depth: usize) -> io::Result<u64> {
     let stat = fs::symlink_metadata(path)?;
     if !stat.is_dir() {
-        return Ok(weight(&stat) / stat.nlink().max(1));
+        return Ok(data_size(&stat) / stat.nlink().max(1));
     }
     let directory = Directory::open(path, depth)?;
-    Ok(directory.names()?.iter().filter_map(|name| estimate(&directory.at(name).ok()?, depth + 1).ok()).sum())
+    Ok(directory.names()?.iter().filter_map(|name| estimate_size(&directory.entry_path(name).ok()?, depth + 1).ok()).sum())
 }
 
 /// One round. Its methods take the receiver's entry out of `old` when they reuse or remove it, and return None for an entry that has
@@ -107,8 +108,8 @@ impl Walk<'_> {
         let mut old = known.remove(&name);
         self.path.push(name.clone());
         let node = match unless_gone(fs::symlink_metadata(path))? {
-            Some(stat) if stat.is_dir() => self.directory(path, &stat, &mut old)?,
-            Some(stat) => self.leaf(path, &stat, &mut old)?,
+            Some(stat) if stat.is_dir() => self.visit_directory(path, &stat, &mut old)?,
+            Some(stat) => self.visit_leaf(path, &stat, &mut old)?,
             None => None,
         };
         self.remove(&mut old)?;
@@ -117,8 +118,8 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn directory(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
-        let (stamp, depth) = (stamps::settled(stat, self.as_of), self.path.len());
+    fn visit_directory(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
+        let (stamp, depth) = (stamps::reliable_stamp(stat, self.as_of), self.path.len());
         let opened = Directory::open(path, depth - 1).and_then(|open| Ok((open.names()?, Meta::read(path, stat)?, open)));
         let Some((names, meta, directory)) = unless_gone(opened)? else { return Ok(None) };
         let (before, mut entries) = match old.take() {
@@ -128,10 +129,10 @@ impl Walk<'_> {
         // Removals come first, to make room.
         let gone: Vec<FileName> = entries.keys().filter(|name| !names.contains(*name)).cloned().collect();
         for name in gone.into_iter().chain(names) {
-            let path = directory.at(&name)?;
+            let path = directory.entry_path(&name)?;
             self.visit(name, &path, &mut entries)?;
         }
-        if self.entered == depth || before != Some(Stamp::of(stat)) {
+        if self.entered == depth || before != Some(Stamp::from_metadata(stat)) {
             self.enter(depth)?;
             self.to.change(Change::Leave(meta))?;
             self.entered -= 1;
@@ -139,61 +140,62 @@ impl Walk<'_> {
         Ok(Some(self.node(stamp, Content::Directory(entries))))
     }
 
-    fn leaf(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
+    fn visit_leaf(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
         let (inode, before) = ((stat.dev(), stat.ino()), self.done);
         if let Some((first, serial)) = self.links.get(&inode).cloned() {
-            return self.link(first, serial, old).map(Some);
+            return self.send_link(first, serial, old).map(Some);
         }
-        let node = match old.take_if(|old| old.stamp == Some(Stamp::of(stat))) {
+        let node = match old.take_if(|old| old.stamp == Some(Stamp::from_metadata(stat))) {
             Some(unchanged) => Some(unchanged),
-            None if stat.is_file() => self.file(path, old)?,
-            None => self.special(path, stat, old)?,
+            None if stat.is_file() => self.send_file(path, old)?,
+            None => self.send_special(path, stat, old)?,
         };
         if let Some(node) = node.as_ref().filter(|_| stat.nlink() > 1) {
             self.links.insert(inode, (self.path.clone(), node.serial));
         }
-        self.progress(before + weight(stat))?;
+        self.report_progress(before + data_size(stat))?;
         Ok(node)
     }
 
-    fn link(&mut self, to: Vec<FileName>, serial: u64, old: &mut Option<Node>) -> io::Result<Node> {
+    fn send_link(&mut self, to: Vec<FileName>, serial: u64, old: &mut Option<Node>) -> io::Result<Node> {
         if old.take_if(|old| old.serial == serial).is_none() {
             self.remove(old)?;
-            self.change(|name| Change::Link { name, to })?;
+            self.send_change(|name| Change::Link { name, to })?;
         }
         Ok(Node { stamp: None, serial, content: Content::Link })
     }
 
-    fn file(&mut self, path: &Path, old: &mut Option<Node>) -> io::Result<Option<Node>> {
+    fn send_file(&mut self, path: &Path, old: &mut Option<Node>) -> io::Result<Option<Node>> {
         let Some(file) = unless_gone(open_file(path, false))? else { return Ok(None) };
         let stat = file.metadata()?;
-        let stamp = stamps::settled(&stat, self.as_of).filter(|_| !self.last && stamps::watch(&file));
+        let stamp = stamps::reliable_stamp(&stat, self.as_of).filter(|_| !self.last && stamps::track_writes(&file));
         let Some(meta) = unless_gone(Meta::read(path, &stat))? else { return Ok(None) };
         let (serial, known) = match old.take() {
             Some(Node { serial, content: Content::File(hashes), .. }) => (serial, hashes),
             mut other => self.remove(&mut other).map(|()| (self.next_serial(), Hashes::new()))?,
         };
-        self.change(|name| Change::Open { name, size: stat.len() })?;
+        self.send_change(|name| Change::Open { name, size: stat.len() })?;
         // A reflink has no hashes, and is replaced when it changes.
-        let content = if self.to.reflink(&file)? { Content::Other } else { Content::File(self.blocks(&file, &stat, &known)?) };
+        let content =
+            if self.to.reflink(&file)? { Content::Other } else { Content::File(self.send_blocks(&file, &stat, &known)?) };
         self.to.change(Change::Close(meta))?;
         Ok(Some(Node { stamp, serial, content }))
     }
 
-    fn blocks(&mut self, file: &fs::File, stat: &Metadata, known: &Hashes) -> io::Result<Hashes> {
-        let (mut hashes, end) = (Hashes::new(), self.done + weight(stat));
+    fn send_blocks(&mut self, file: &fs::File, stat: &Metadata, known: &Hashes) -> io::Result<Hashes> {
+        let (mut hashes, end) = (Hashes::new(), self.done + data_size(stat));
         blocks::scan(file, stat.len(), known, |block| {
             hashes.insert(block.number, block.hash);
             block.changed.map_or(Ok(()), |content| self.to.data(block.number, &content))?;
-            self.progress(end.min(self.done + BLOCK))
+            self.report_progress(end.min(self.done + BLOCK))
         })?;
         let mut cleared = known.range(..stat.len().div_ceil(BLOCK)).filter(|(number, _)| !hashes.contains_key(number));
         cleared.try_for_each(|(number, _)| self.to.change(Change::Clear(*number)))?;
         Ok(hashes)
     }
 
-    fn special(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
-        let stamp = stamps::settled(stat, self.as_of);
+    fn send_special(&mut self, path: &Path, stat: &Metadata, old: &mut Option<Node>) -> io::Result<Option<Node>> {
+        let stamp = stamps::reliable_stamp(stat, self.as_of);
         let read = match stat.is_symlink().then(|| fs::read_link(path)).transpose() {
             // It is no link any more.
             Err(error) if error.raw_os_error() == Some(libc::EINVAL) => None,
@@ -201,7 +203,7 @@ impl Walk<'_> {
         };
         let Some((target, meta)) = read else { return Ok(None) };
         self.remove(old)?;
-        self.change(|name| match target {
+        self.send_change(|name| match target {
             Some(target) => Change::Symlink { name, to: target.into_os_string().into_vec(), meta },
             None => Change::Special { name, device: stat.rdev(), meta },
         })?;
@@ -218,14 +220,14 @@ impl Walk<'_> {
     }
 
     fn remove(&mut self, old: &mut Option<Node>) -> io::Result<()> {
-        old.take().map_or(Ok(()), |_| self.change(Change::Remove))
+        old.take().map_or(Ok(()), |_| self.send_change(Change::Remove))
     }
 
     /// Sends a change of the entry being visited.
-    fn change(&mut self, of: impl FnOnce(FileName) -> Change) -> io::Result<()> {
+    fn send_change(&mut self, build: impl FnOnce(FileName) -> Change) -> io::Result<()> {
         let depth = self.path.len() - 1;
         self.enter(depth)?;
-        self.to.change(of(self.path[depth].clone()))
+        self.to.change(build(self.path[depth].clone()))
     }
 
     fn enter(&mut self, depth: usize) -> io::Result<()> {
@@ -233,8 +235,8 @@ impl Walk<'_> {
         missing.iter().try_for_each(|name| self.to.change(Change::Enter(name.clone())))
     }
 
-    fn progress(&mut self, done: u64) -> io::Result<()> {
-        if std::mem::replace(&mut self.done, done) / PROGRESS == done / PROGRESS {
+    fn report_progress(&mut self, done: u64) -> io::Result<()> {
+        if std::mem::replace(&mut self.done, done) / PROGRESS_INTERVAL_BYTES == done / PROGRESS_INTERVAL_BYTES {
             return Ok(());
         }
         self.to.signal(Signal::Progress { done, total: self.total.max(done) })

@@ -23,11 +23,11 @@ pub(crate) trait Sink {
 
 impl Sink for &mut dyn Write {
     fn change(&mut self, change: Change) -> io::Result<()> {
-        frame::message(*self, &change)
+        frame::write_message(*self, &change)
     }
 
     fn data(&mut self, number: u64, content: &[u8]) -> io::Result<()> {
-        frame::data(*self, number, content)
+        frame::write_data(*self, number, content)
     }
 
     fn signal(&mut self, signal: Signal) -> io::Result<()> {

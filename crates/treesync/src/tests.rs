@@ -68,12 +68,12 @@ fn assert_equal(top: &Path) {
 }
 
 /// In memory, so that rounds do not wait for a disk.
-fn quick() -> tempfile::TempDir {
+fn memory_tempdir() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap()
 }
 
 /// One of the things that programs do. Many fail, as on a name of the wrong type.
-fn meddle(top: &Path, (what, one, other, number): (u8, usize, usize, u64)) -> io::Result<()> {
+fn mutate_tree(top: &Path, (what, one, other, number): (u8, usize, usize, u64)) -> io::Result<()> {
     let [one, other] = [one, other].map(|index| top.join(["a/x", "a/y", "a/z", "a/x/x", "a/y/x"][index]));
     let open = || File::options().write(true).create(true).truncate(false).open(&one);
     match what {
@@ -94,10 +94,10 @@ proptest! {
     fn a_whole_round_always_makes_the_trees_equal(
         history in prop::collection::vec((prop::collection::vec((0..10u8, 0..5usize, 0..5usize, 0..3 * BLOCK), 0..10), 0..300usize), 1..8)
     ) {
-        let top = quick();
+        let top = memory_tempdir();
         let mut session = Session::new(top.path());
         for (changes, percent) in history {
-            changes.into_iter().for_each(|change| drop(meddle(top.path(), change)));
+            changes.into_iter().for_each(|change| drop(mutate_tree(top.path(), change)));
             if percent < 100 {
                 session.round(percent);
                 session = Session::new(top.path());
@@ -111,9 +111,9 @@ proptest! {
 
 #[test]
 fn entries_may_change_and_vanish_during_a_round() {
-    let top = quick();
+    let top = memory_tempdir();
     let mut session = Session::new(top.path());
-    let change = |n: usize| drop(meddle(top.path(), ((n % 11) as u8, n % 13 % 5, n % 17 % 5, n as u64 * 997 % (3 * BLOCK))));
+    let change = |n: usize| drop(mutate_tree(top.path(), ((n % 11) as u8, n % 13 % 5, n % 17 % 5, n as u64 * 997 % (3 * BLOCK))));
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| (0..20_000).for_each(change));
         while !writer.is_finished() {
@@ -125,8 +125,8 @@ fn entries_may_change_and_vanish_during_a_round() {
 }
 
 #[test]
-fn only_missing_blocks_travel() {
-    let top = quick();
+fn only_missing_blocks_are_sent() {
+    let top = memory_tempdir();
     let mut session = Session::new(top.path());
     let file = File::create(top.path().join("a/file")).unwrap();
     file.write_all_at(&vec![7; 100 * BLOCK as usize], 20 * BLOCK).unwrap();
@@ -170,12 +170,12 @@ fn a_sender_cannot_reach_outside_the_tree() {
         ("..", Change::Remove(name("../outside"))),
         ("..", Change::Enter(name(".."))),
     ] {
-        let top = quick();
+        let top = memory_tempdir();
         fs::write(top.path().join("outside"), "kept").unwrap();
         let meta = Meta::read(top.path(), &top.path().metadata().unwrap()).unwrap();
         let mut stream = Vec::new();
         for change in [Change::Enter(name("tree")), Change::Symlink { name: name("link"), to: name(target), meta }, attack] {
-            frame::message(&mut stream, &change).unwrap();
+            frame::write_message(&mut stream, &change).unwrap();
         }
         Signal::End { last: true }.write(&mut stream).unwrap();
         Session::new(top.path()).receiver.round(&mut &stream[..]).unwrap_err();

@@ -49,15 +49,16 @@ impl Account {
         let new = NewAccount { contact: &[&contact], terms_of_service_agreed: true, only_return_existing: false };
         let binding = acme.key_id().zip(hmac_key).map(|(id, key)| ExternalAccountKey::new(id.to_owned(), key));
         let created = transport.account_builder().create(&new, acme.url.clone(), binding.as_ref()).await;
-        let (inner, credentials) = created.map_err(|error| transport.failure(failed(error)))?;
-        Ok((Self { inner, transport }, serde_json::to_vec(&credentials).map_err(failed)?))
+        let (inner, credentials) = created.map_err(|error| transport.failure(to_api_error(error)))?;
+        Ok((Self { inner, transport }, serde_json::to_vec(&credentials).map_err(to_api_error)?))
     }
 
     /// Opens the account of these credentials.
     pub async fn open(acme: &Acme, credentials: &[u8]) -> Result<Self, Failure> {
         let transport = Transport::new(acme)?;
-        let opened = transport.account_builder().from_credentials(serde_json::from_slice(credentials).map_err(failed)?).await;
-        Ok(Self { inner: opened.map_err(|error| transport.failure(failed(error)))?, transport })
+        let opened =
+            transport.account_builder().from_credentials(serde_json::from_slice(credentials).map_err(to_api_error)?).await;
+        Ok(Self { inner: opened.map_err(|error| transport.failure(to_api_error(error)))?, transport })
     }
 
     /// What the answer to an HTTP-01 challenge ends with.
@@ -76,7 +77,8 @@ impl Account {
                 Some(address) => Some(dns::Responder::bind(address, host).await?),
                 None => None,
             };
-            let proof = accept(&mut order, if dns.is_some() { ChallengeType::Dns01 } else { ChallengeType::Http01 }).await?;
+            let proof =
+                start_challenge(&mut order, if dns.is_some() { ChallengeType::Dns01 } else { ChallengeType::Http01 }).await?;
             let Some((responder, proof)) = responder.zip(proof) else { return self.finish(&mut order).await };
             tokio::select! {
                 issued = self.finish(&mut order) => issued,
@@ -102,16 +104,18 @@ impl Account {
                 Ok(order) => return Ok(order),
             }
         }
-        self.inner.new_order(&NewOrder::new(&names)).await.map_err(failed)
+        self.inner.new_order(&NewOrder::new(&names)).await.map_err(to_api_error)
     }
 
     async fn finish(&self, order: &mut Order) -> Result<(String, String)> {
         if self.poll_while(order, OrderStatus::Pending).await? != OrderStatus::Ready {
-            return Err(Error::failed(refusal(order).await.unwrap_or_else(|| "the CA could not validate the name".to_owned())));
+            return Err(Error::failed(
+                challenge_error(order).await.unwrap_or_else(|| "the CA could not validate the name".to_owned()),
+            ));
         }
-        let key = order.finalize().await.map_err(failed)?;
+        let key = order.finalize().await.map_err(to_api_error)?;
         self.poll_while(order, OrderStatus::Processing).await?;
-        let chain = order.certificate().await.map_err(failed)?;
+        let chain = order.certificate().await.map_err(to_api_error)?;
         Ok((chain.ok_or_else(|| Error::failed("the CA sent no certificate"))?, key))
     }
 
@@ -129,31 +133,31 @@ impl Account {
             let pause = self.transport.retry_after().map_or(backoff, |span| span.duration().max(backoff));
             tokio::time::sleep(pause.min(left)).await;
             backoff = (backoff * 2).min(POLL_PAUSE.1);
-            order.refresh().await.map_err(failed)?;
+            order.refresh().await.map_err(to_api_error)?;
         }
         let state = order.state();
-        state.error.clone().map_or(Ok(state.status), |problem| Err(failed(problem)))
+        state.error.clone().map_or(Ok(state.status), |problem| Err(to_api_error(problem)))
     }
 }
 
 /// Asks the CA to validate. Gives the text that DNS would have to answer; None if the name is proved already.
-async fn accept(order: &mut Order, kind: ChallengeType) -> Result<Option<String>> {
+async fn start_challenge(order: &mut Order, kind: ChallengeType) -> Result<Option<String>> {
     let mut all = order.authorizations();
-    let first = all.next().await.transpose().map_err(failed)?;
+    let first = all.next().await.transpose().map_err(to_api_error)?;
     let Some(mut pending) = first.filter(|one| one.status == AuthorizationStatus::Pending) else { return Ok(None) };
     let mut challenge = pending.challenge(kind).ok_or_else(|| Error::failed("the CA does not offer this kind of challenge"))?;
-    challenge.set_ready().await.map_err(failed)?;
+    challenge.set_ready().await.map_err(to_api_error)?;
     Ok(Some(challenge.key_authorization().dns_value()))
 }
 
 /// What the CA saw when it tried the challenge.
-async fn refusal(order: &mut Order) -> Option<String> {
+async fn challenge_error(order: &mut Order) -> Option<String> {
     let mut all = order.authorizations();
     let mut first = all.next().await?.ok()?;
     first.refresh().await.ok()?.challenges.iter().find_map(|challenge| challenge.error.as_ref()?.detail.clone())
 }
 
-fn failed(error: impl Into<instant_acme::Error>) -> Error {
+fn to_api_error(error: impl Into<instant_acme::Error>) -> Error {
     match error.into() {
         instant_acme::Error::Api(problem) => {
             let said = problem.detail.clone().unwrap_or_else(|| problem.to_string());
@@ -166,6 +170,6 @@ fn failed(error: impl Into<instant_acme::Error>) -> Error {
             }
         }
         instant_acme::Error::Other(error) if error.is::<Unavailable>() => Error::failed(error.to_string()),
-        other => Error::failed(format!("cannot speak with the CA: {}", web::cause(&other))),
+        other => Error::failed(format!("cannot speak with the CA: {}", web::root_cause(&other))),
     }
 }

@@ -10,7 +10,7 @@ mod pool;
 pub use crate::io::Upgraded;
 pub use lines::{Download, LINE_MAX, Lines};
 
-use crate::{identity::Identity, io::carry, tls::Remote, token::JoinToken};
+use crate::{identity::Identity, io::copy_duplex, tls::Remote, token::JoinToken};
 use api::{Error, Name, Result, access::Link, path::AGENT_RELAY, stream::PROTOCOL};
 use axum::body::Body;
 use bytes::Bytes;
@@ -26,19 +26,19 @@ use tokio_util::io::ReaderStream;
 
 /// How long a small request may take until it is answered in full, unless [`Client::within`] says otherwise: longer than
 /// anything that is done while a request waits, so that only a peer that hangs runs into it.
-pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 /// Bytes of a body sent at a time.
-const CHUNK: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 /// Longest time in which an agent that is started again listens again; half a second is usual.
-const RESTART: Duration = Duration::from_secs(2);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Speaks with one server. Cheap to clone; clones share their kept connections. Every error is one for a person:
 /// [`api::Kind::Unreachable`] if nobody answers, else what the server said.
 #[derive(Clone)]
 pub struct Client {
     pool: Arc<Pool>,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Client {
@@ -66,7 +66,7 @@ impl Client {
     /// to do so.
     pub fn tls_to_known(address: SocketAddr, identity: &Identity, expect: &Name) -> Result<Self> {
         let mut remote = Remote::new(address, identity, Some(expect.clone()))?;
-        remote.patience = RESTART;
+        remote.retry_for = RESTART_TIMEOUT;
         Ok(Self::new(Endpoint::Tls(remote)))
     }
 
@@ -76,12 +76,12 @@ impl Client {
     }
 
     /// With the manager that a link names, as the holder of its token.
-    pub fn linked(link: Link) -> Result<Self> {
-        Ok(Self::new(Endpoint::Linked(link::Linked::new(link)?)))
+    pub fn from_link(link: Link) -> Result<Self> {
+        Ok(Self::new(Endpoint::Linked(link::LinkConnector::new(link)?)))
     }
 
     /// Like [`Client::tls_to`], but `dial` opens the connections. The address only names the server in errors.
-    pub fn dialled<F>(
+    pub fn with_dialer<F>(
         address: SocketAddr,
         identity: &Identity,
         expect: &Name,
@@ -97,20 +97,20 @@ impl Client {
     /// Like [`Client::tls_to`], for a server that accepts no inbound connection: this client's manager passes the encrypted bytes on.
     pub fn relayed_to(&self, address: SocketAddr, identity: &Identity, expect: &Name) -> Result<Self> {
         let (manager, path) = (self.clone(), format!("{AGENT_RELAY}/{expect}"));
-        Self::dialled(address, identity, expect, move || {
+        Self::with_dialer(address, identity, expect, move || {
             let (manager, path) = (manager.clone(), path.clone());
             async move { manager.upgrade(&path, &()).await }
         })
     }
 
     pub(crate) fn new(endpoint: Endpoint) -> Self {
-        Self { pool: Arc::new(Pool::new(endpoint)), patience: ANSWER_TIMEOUT }
+        Self { pool: Arc::new(Pool::new(endpoint)), timeout: RESPONSE_TIMEOUT }
     }
 
     /// The same, with another bound on how long a small request may take.
     #[must_use]
-    pub fn within(mut self, patience: Duration) -> Self {
-        self.patience = patience;
+    pub fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
         self
     }
 
@@ -124,12 +124,12 @@ impl Client {
 
     /// `GET`s a value.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
-        self.small(&Call::new(Method::GET, path), Bytes::new()).await
+        self.request_json(&Call::new(Method::GET, path), Bytes::new()).await
     }
 
     /// Sends a value, gets a value. `()` stands for an empty answer, and for an empty body.
     pub async fn send<B: Serialize + Sync, T: DeserializeOwned>(&self, method: Method, path: &str, body: &B) -> Result<T> {
-        self.small(&Call::new(method, path), encode(body)?).await
+        self.request_json(&Call::new(method, path), encode(body)?).await
     }
 
     /// Passes a small request on over a kept connection. An answer that is an error is passed back as an answer; `Err` means that there
@@ -139,17 +139,17 @@ impl Client {
     }
 
     async fn exchange(&self, call: &Call, body: Bytes) -> Result<(StatusCode, Bytes)> {
-        let exchange = tokio::time::timeout(self.patience, self.pool.exchange(call, body));
+        let exchange = tokio::time::timeout(self.timeout, self.pool.exchange(call, body));
         exchange.await.map_err(|_| {
-            let (peer, seconds) = (self.pool.endpoint.name(), self.patience.as_secs_f32());
+            let (peer, seconds) = (self.pool.endpoint.name(), self.timeout.as_secs_f32());
             Error::unreachable(format!("{peer} did not answer {call} within {seconds} s"))
         })?
     }
 
-    async fn small<T: DeserializeOwned>(&self, call: &Call, body: Bytes) -> Result<T> {
+    async fn request_json<T: DeserializeOwned>(&self, call: &Call, body: Bytes) -> Result<T> {
         let (status, answer) = self.exchange(call, body).await?;
         if !status.is_success() {
-            return Err(failure::answered(call, status, &answer));
+            return Err(failure::response_error(call, status, &answer));
         }
         let answer = if answer.is_empty() { b"null" } else { &answer[..] };
         serde_json::from_slice(answer).map_err(|e| Error::failed(format!("the answer to {call} is not understood: {e}")))
@@ -181,7 +181,7 @@ impl Client {
         body: impl AsyncRead + Send + Unpin + 'static,
     ) -> Result<Lines<T>> {
         let call = Call::new(method, path);
-        let request = self.bytes(&call, body)?;
+        let request = self.binary_request(&call, body)?;
         Ok(Lines::new(self.stream(&call, request).await?.into_body(), call))
     }
 
@@ -195,7 +195,7 @@ impl Client {
     /// `PUT`s a stream of bytes and waits until it is accepted.
     pub async fn put_stream(&self, path: &str, body: impl AsyncRead + Send + Unpin + 'static) -> Result<()> {
         let call = Call::new(Method::PUT, path);
-        let request = self.bytes(&call, body)?;
+        let request = self.binary_request(&call, body)?;
         let answer = self.stream(&call, request).await?;
         pool::collect(&call, &self.pool.endpoint, answer).await.map(|_| ())
     }
@@ -210,7 +210,7 @@ impl Client {
         if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
             return Err(Error::failed(format!("{call} was answered with {} instead of a stream", answer.status())));
         }
-        let io = hyper::upgrade::on(answer).await.map_err(|e| self.pool.endpoint.lost(&call, &e))?;
+        let io = hyper::upgrade::on(answer).await.map_err(|e| self.pool.endpoint.connection_error(&call, &e))?;
         Ok(Upgraded::new(io, None))
     }
 
@@ -223,32 +223,33 @@ impl Client {
         let call = Call::new(request.method().clone(), &path);
         let (parts, body) = request.into_parts();
         let mut onward = self.request(&call, body)?;
-        *onward.headers_mut() = end_to_end(parts.headers, upgrade.is_some());
+        *onward.headers_mut() = end_to_end_headers(parts.headers, upgrade.is_some());
         onward.headers_mut().insert(header::HOST, self.pool.endpoint.host());
-        let mut answer = self.pool.connect().await?.send_request(onward).await.map_err(|e| self.pool.endpoint.lost(&call, &e))?;
+        let mut answer =
+            self.pool.connect().await?.send_request(onward).await.map_err(|e| self.pool.endpoint.connection_error(&call, &e))?;
         let switched = answer.status() == StatusCode::SWITCHING_PROTOCOLS;
         if let (true, Some(theirs)) = (switched, upgrade) {
             let ours = hyper::upgrade::on(&mut answer);
             self.pool.tasks.job(splice(theirs, ours));
         }
         let (mut parts, body) = answer.into_parts();
-        parts.headers = end_to_end(parts.headers, switched);
+        parts.headers = end_to_end_headers(parts.headers, switched);
         Ok(Response::from_parts(parts, Body::new(body)))
     }
 
     /// Sends a request on a connection of its own; an answer that is an error becomes one.
     async fn stream(&self, call: &Call, request: Request<Body>) -> Result<Response<Incoming>> {
         let mut sender = self.pool.connect_for_stream().await?;
-        let answer = sender.send_request(request).await.map_err(|e| self.pool.endpoint.lost(call, &e))?;
+        let answer = sender.send_request(request).await.map_err(|e| self.pool.endpoint.connection_error(call, &e))?;
         if answer.status().is_success() || answer.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(answer);
         }
         let (status, body) = pool::collect(call, &self.pool.endpoint, answer).await?;
-        Err(failure::answered(call, status, &body))
+        Err(failure::response_error(call, status, &body))
     }
 
-    fn bytes(&self, call: &Call, body: impl AsyncRead + Send + Unpin + 'static) -> Result<Request<Body>> {
-        let mut request = self.request(call, Body::from_stream(ReaderStream::with_capacity(body, CHUNK)))?;
+    fn binary_request(&self, call: &Call, body: impl AsyncRead + Send + Unpin + 'static) -> Result<Request<Body>> {
+        let mut request = self.request(call, Body::from_stream(ReaderStream::with_capacity(body, CHUNK_BYTES)))?;
         request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
         Ok(request)
     }
@@ -259,7 +260,7 @@ impl Client {
 }
 
 /// Without the headers that concern one connection only (RFC 9110, section 7.6.1), save those of an upgrade.
-fn end_to_end(mut headers: HeaderMap, upgrade: bool) -> HeaderMap {
+fn end_to_end_headers(mut headers: HeaderMap, upgrade: bool) -> HeaderMap {
     let protocol = headers.remove(header::UPGRADE).filter(|_| upgrade);
     let listed =
         headers.get_all(header::CONNECTION).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
@@ -277,7 +278,7 @@ fn end_to_end(mut headers: HeaderMap, upgrade: bool) -> HeaderMap {
 /// Carries bytes between two upgraded connections, once both are.
 async fn splice(theirs: OnUpgrade, ours: OnUpgrade) {
     match tokio::try_join!(theirs, ours) {
-        Ok((theirs, ours)) => carry(Upgraded::new(theirs, None), Upgraded::new(ours, None)).await,
+        Ok((theirs, ours)) => copy_duplex(Upgraded::new(theirs, None), Upgraded::new(ours, None)).await,
         Err(error) => tracing::debug!(%error, "an upgrade that was passed on failed"),
     }
 }

@@ -2,20 +2,20 @@
 //!
 //! It is separate from the cluster's authority, so a database's key cannot pass for a server, and a client trusts one instance only.
 
-use crate::authority::{Period, params};
+use crate::authority::{ValidityPeriod, params};
 use api::{Error, Result};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 use std::time::Duration;
 
 /// Clients keep a copy of the authority's certificate, so it outlives the instance.
-const AUTHORITY_VALID: Duration = Duration::from_secs(50 * 365 * 86_400);
+const AUTHORITY_VALIDITY: Duration = Duration::from_secs(50 * 365 * 86_400);
 /// How long an issued certificate is valid.
-const VALID: Duration = Duration::from_secs(365 * 86_400);
+const CERTIFICATE_VALIDITY: Duration = Duration::from_secs(365 * 86_400);
 /// The longest common name, in bytes (RFC 5280).
 const COMMON_NAME_MAX: usize = 64;
 
 /// A certificate and its key, both in PEM form.
-pub struct Pair {
+pub struct CertifiedKey {
     /// The certificate.
     pub certificate: String,
     /// The private key.
@@ -23,30 +23,30 @@ pub struct Pair {
 }
 
 /// Creates an authority. Its name has a random part, because clients that trust several instances find authorities by name.
-pub fn create() -> Result<Pair> {
+pub fn create() -> Result<CertifiedKey> {
     let key = KeyPair::generate().map_err(|error| failed(&error))?;
     let name = format!("Roost database CA {}", hex::encode(base::env::random_bytes::<8>()));
-    let mut params = params(&name, &Period::lasting(AUTHORITY_VALID));
+    let mut params = params(&name, &ValidityPeriod::from_now(AUTHORITY_VALIDITY));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let certificate = params.self_signed(&key).map_err(|error| failed(&error))?;
-    Ok(Pair { certificate: certificate.pem(), key: key.serialize_pem() })
+    Ok(CertifiedKey { certificate: certificate.pem(), key: key.serialize_pem() })
 }
 
 /// Issues a server certificate with a new key for these host names and IP addresses.
-pub fn issue(authority: &Pair, hosts: &[String]) -> Result<Pair> {
-    let sign = || -> std::result::Result<Pair, rcgen::Error> {
+pub fn issue(authority: &CertifiedKey, hosts: &[String]) -> Result<CertifiedKey> {
+    let sign = || -> std::result::Result<CertifiedKey, rcgen::Error> {
         let issuer = Issuer::from_ca_cert_pem(&authority.certificate, KeyPair::from_pem(&authority.key)?)?;
         // Older clients compare the host with the common name only.
         let name = hosts.iter().find(|host| host.len() <= COMMON_NAME_MAX).map_or("database", String::as_str);
-        let mut params = params(name, &Period::lasting(VALID));
+        let mut params = params(name, &ValidityPeriod::from_now(CERTIFICATE_VALIDITY));
         params.subject_alt_names = CertificateParams::new(hosts.to_vec())?.subject_alt_names;
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
-        Ok(Pair { certificate: params.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
+        Ok(CertifiedKey { certificate: params.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
     };
     sign().map_err(|error| failed(&error))
 }

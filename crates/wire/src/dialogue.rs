@@ -16,7 +16,7 @@ pub struct Incoming(FramedRead<Box<dyn AsyncRead + Send + Unpin>, LinesCodec>);
 pub struct Outgoing(Box<dyn AsyncWrite + Send + Unpin>);
 
 /// Both halves of a dialogue.
-pub fn over(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> (Incoming, Outgoing) {
+pub fn split(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> (Incoming, Outgoing) {
     let (from, to) = tokio::io::split(stream);
     (Incoming(FramedRead::new(Box::new(from), LinesCodec::new_with_max_length(LINE_MAX))), Outgoing(Box::new(to)))
 }

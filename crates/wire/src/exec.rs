@@ -11,35 +11,35 @@ use api::{
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 /// Bytes of standard error that are kept.
-const COMPLAINT_MAX: usize = 4_096;
+const MAX_STDERR_BYTES: usize = 4_096;
 
 /// How a command ended.
-pub struct Ended {
+pub struct CommandExit {
     /// Its exit code.
     pub code: i32,
     /// The beginning of its standard error.
-    pub complaint: String,
+    pub stderr: String,
 }
 
-impl Ended {
+impl CommandExit {
     /// Nothing if it ended with 0; else the error, with the command's own words as details.
-    pub fn or(self, error: Error) -> Result<()> {
-        let lines = self.complaint.lines().filter(|line| !line.trim().is_empty());
+    pub fn success_or(self, error: Error) -> Result<()> {
+        let lines = self.stderr.lines().filter(|line| !line.trim().is_empty());
         if self.code == 0 { Ok(()) } else { Err(lines.fold(error, |error, line| error.detail(line))) }
     }
 }
 
 /// Sends all input and writes all output, until the command of this stream has ended.
-pub async fn run(stream: Upgraded, input: impl AsyncRead + Unpin, output: impl AsyncWrite + Unpin) -> Result<Ended> {
+pub async fn run(stream: Upgraded, input: impl AsyncRead + Unpin, output: impl AsyncWrite + Unpin) -> Result<CommandExit> {
     let (reader, writer) = tokio::io::split(stream);
     tokio::select! {
-        ended = listen(reader, output) => ended,
-        error = feed(input, writer) => Err(error),
+        ended = receive_output(reader, output) => ended,
+        error = send_input(input, writer) => Err(error),
     }
 }
 
 /// Ends only when the input cannot be read. That the command takes no more is told by its end.
-async fn feed(mut input: impl AsyncRead + Unpin, mut writer: impl AsyncWrite + Unpin) -> Error {
+async fn send_input(mut input: impl AsyncRead + Unpin, mut writer: impl AsyncWrite + Unpin) -> Error {
     let mut buffer = vec![0; FRAME_MAX];
     loop {
         let length = match input.read(&mut buffer).await {
@@ -52,17 +52,17 @@ async fn feed(mut input: impl AsyncRead + Unpin, mut writer: impl AsyncWrite + U
     }
 }
 
-async fn listen(mut reader: impl AsyncRead + Unpin, mut output: impl AsyncWrite + Unpin) -> Result<Ended> {
+async fn receive_output(mut reader: impl AsyncRead + Unpin, mut output: impl AsyncWrite + Unpin) -> Result<CommandExit> {
     let unwritable = |error| Error::failed(format!("cannot write the output: {error}"));
-    let mut complaint = Vec::new();
+    let mut stderr = Vec::new();
     while let Some((kind, bytes)) = read_frame(&mut reader).await? {
         match kind {
             FrameKind::Stdout => output.write_all(&bytes).await.map_err(unwritable)?,
-            FrameKind::Stderr => complaint.extend(bytes.iter().take(COMPLAINT_MAX - complaint.len())),
+            FrameKind::Stderr => stderr.extend(bytes.iter().take(MAX_STDERR_BYTES - stderr.len())),
             FrameKind::Exit => {
                 output.flush().await.map_err(unwritable)?;
                 let code = bytes.first_chunk().map_or(1, |code| i32::from_be_bytes(*code));
-                return Ok(Ended { code, complaint: String::from_utf8_lossy(&complaint).into_owned() });
+                return Ok(CommandExit { code, stderr: String::from_utf8_lossy(&stderr).into_owned() });
             }
             FrameKind::Error => {
                 return Err(serde_json::from_slice(&bytes).unwrap_or_else(|_| Error::failed("the command could not be run")));

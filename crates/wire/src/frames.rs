@@ -9,16 +9,16 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 /// Kind and length in front of each payload.
-const HEADER: usize = 5;
+const HEADER_LEN: usize = 5;
 
 /// Reads one frame; `None` when the stream ends between two. *Not* cancel safe: in a `select!` use [`FrameReader`].
 pub async fn read_frame<R: AsyncRead + Unpin>(reader: &mut R) -> Result<Option<(FrameKind, Bytes)>> {
-    let mut header = [0; HEADER];
+    let mut header = [0; HEADER_LEN];
     if reader.read(&mut header[..1]).await.map_err(broken)? == 0 {
         return Ok(None);
     }
     reader.read_exact(&mut header[1..]).await.map_err(broken)?;
-    let (kind, length) = parse(header)?;
+    let (kind, length) = parse_header(header)?;
     let mut payload = vec![0; length];
     reader.read_exact(&mut payload).await.map_err(broken)?;
     Ok(Some((kind, payload.into())))
@@ -29,7 +29,7 @@ pub async fn write_frame<W: AsyncWrite + Unpin>(writer: &mut W, kind: FrameKind,
     let length = u32::try_from(payload.len()).ok().filter(|_| payload.len() <= FRAME_MAX);
     let length = length.ok_or_else(|| Error::failed(format!("a frame of {} bytes: at most {FRAME_MAX} fit", payload.len())))?;
     // One write, so that header and payload travel in one packet.
-    let mut frame = Vec::with_capacity(HEADER + payload.len());
+    let mut frame = Vec::with_capacity(HEADER_LEN + payload.len());
     frame.push(kind as u8);
     frame.extend(length.to_be_bytes());
     frame.extend(payload);
@@ -52,28 +52,28 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// The next frame; `None` when the stream ends between two. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<(FrameKind, Bytes)>> {
         loop {
-            if let Some(frame) = self.take()? {
+            if let Some(frame) = self.take_frame()? {
                 return Ok(Some(frame));
             }
-            self.buffer.reserve(HEADER + FRAME_MAX);
+            self.buffer.reserve(HEADER_LEN + FRAME_MAX);
             if self.reader.read_buf(&mut self.buffer).await.map_err(broken)? == 0 {
                 return if self.buffer.is_empty() { Ok(None) } else { Err(broken(io::ErrorKind::UnexpectedEof.into())) };
             }
         }
     }
 
-    fn take(&mut self) -> Result<Option<(FrameKind, Bytes)>> {
-        let Some(header) = self.buffer.first_chunk::<HEADER>() else { return Ok(None) };
-        let (kind, length) = parse(*header)?;
-        if self.buffer.len() < HEADER + length {
+    fn take_frame(&mut self) -> Result<Option<(FrameKind, Bytes)>> {
+        let Some(header) = self.buffer.first_chunk::<HEADER_LEN>() else { return Ok(None) };
+        let (kind, length) = parse_header(*header)?;
+        if self.buffer.len() < HEADER_LEN + length {
             return Ok(None);
         }
-        self.buffer.advance(HEADER);
+        self.buffer.advance(HEADER_LEN);
         Ok(Some((kind, self.buffer.split_to(length).freeze())))
     }
 }
 
-fn parse([kind, length @ ..]: [u8; HEADER]) -> Result<(FrameKind, usize)> {
+fn parse_header([kind, length @ ..]: [u8; HEADER_LEN]) -> Result<(FrameKind, usize)> {
     let kind =
         FrameKind::from_byte(kind).ok_or_else(|| Error::failed(format!("the stream sent a frame of unknown kind {kind}")))?;
     let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
@@ -99,13 +99,13 @@ mod tests {
     use tokio::io::ReadBuf;
 
     /// Gives a few bytes at a time and is not ready every other time.
-    struct Drip<'a> {
+    struct SlowReader<'a> {
         bytes: &'a [u8],
         step: usize,
         ready: bool,
     }
 
-    impl AsyncRead for Drip<'_> {
+    impl AsyncRead for SlowReader<'_> {
         fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
             self.ready = !self.ready;
             if !self.ready {
@@ -133,14 +133,14 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
-        fn come_back_as_they_were(frames in frames(), step in 1usize..5000) {
+        fn frames_round_trip(frames in frames(), step in 1usize..5000) {
             block_on(async {
                 let mut bytes = Vec::new();
                 for (kind, payload) in &frames {
                     write_frame(&mut bytes, *kind, payload).await.unwrap();
                 }
-                let mut plain = Drip { bytes: &bytes, step, ready: false };
-                let mut reader = FrameReader::new(Drip { bytes: &bytes, step, ready: false });
+                let mut plain = SlowReader { bytes: &bytes, step, ready: false };
+                let mut reader = FrameReader::new(SlowReader { bytes: &bytes, step, ready: false });
                 for (kind, payload) in &frames {
                     let expected = Some((*kind, Bytes::copy_from_slice(payload)));
                     assert_eq!(read_frame(&mut plain).await.unwrap(), expected);

@@ -32,10 +32,10 @@ const ACK_MAGIC: &[u8; 4] = b"rha1";
 const ACK_EVERY: u64 = 2;
 /// Most datagrams that a sender reads between two beats, so that a flood cannot delay a beat.
 const ACKS_READ_MAX: usize = 16;
-const TAG: usize = 16;
-const COUNTER: usize = 8;
+const TAG_LEN: usize = 16;
+const COUNTER_LEN: usize = 8;
 /// Longest datagram: everything, with the longest name.
-const DATAGRAM_MAX: usize = MAGIC.len() + COUNTER + api::name::NAME_MAX + TAG;
+const DATAGRAM_MAX: usize = MAGIC.len() + COUNTER_LEN + api::name::NAME_MAX + TAG_LEN;
 
 /// The secret of one session between an agent and its manager.
 #[derive(Clone, PartialEq, Eq)]
@@ -83,14 +83,14 @@ fn seal_as(magic: &[u8; 4], name: &Name, counter: u64, key: &Key) -> Vec<u8> {
     datagram.extend(counter.to_be_bytes());
     datagram.extend(name.as_str().as_bytes());
     let tag = key.mac(&datagram).finalize().into_bytes();
-    datagram.extend(&tag[..TAG]);
+    datagram.extend(&tag[..TAG_LEN]);
     datagram
 }
 
 /// Name, counter, what is covered by the tag, and the tag; nothing of it verified.
 fn split<'a>(magic: &[u8; 4], datagram: &'a [u8]) -> Option<(Name, u64, &'a [u8], &'a [u8])> {
-    let (message, tag) = datagram.split_at_checked(datagram.len().checked_sub(TAG)?)?;
-    let (counter, name) = message.strip_prefix(magic)?.split_first_chunk::<COUNTER>()?;
+    let (message, tag) = datagram.split_at_checked(datagram.len().checked_sub(TAG_LEN)?)?;
+    let (counter, name) = message.strip_prefix(magic)?.split_first_chunk::<COUNTER_LEN>()?;
     let name = std::str::from_utf8(name).ok()?.parse().ok()?;
     Some((name, u64::from_be_bytes(*counter), message, tag))
 }
@@ -128,8 +128,9 @@ impl Sender {
     pub fn with_acks(name: Name, manager: SocketAddr, key: Key, acknowledged: impl Fn() + Send + 'static) -> Self {
         let shared = Arc::new(Shared { state: Mutex::new(State { manager, stop: false }), changed: Condvar::new() });
         let theirs = Arc::clone(&shared);
-        let thread =
-            std::thread::Builder::new().name("heartbeat".to_owned()).spawn(move || beat(&theirs, &name, &key, acknowledged));
+        let thread = std::thread::Builder::new()
+            .name("heartbeat".to_owned())
+            .spawn(move || send_heartbeats(&theirs, &name, &key, acknowledged));
         let thread = thread.inspect_err(|error| tracing::error!(%error, "cannot start the heartbeat thread")).ok();
         Self { shared, thread }
     }
@@ -151,7 +152,7 @@ impl Drop for Sender {
     }
 }
 
-fn beat(shared: &Shared, name: &Name, key: &Key, acknowledged: impl Fn()) {
+fn send_heartbeats(shared: &Shared, name: &Name, key: &Key, acknowledged: impl Fn()) {
     let mut socket = None;
     let mut failing = false;
     let (mut counter, mut newest_ack) = (0, 0);

@@ -2,7 +2,7 @@
 
 pub mod authority;
 
-pub use authority::{Authority, Subject, request};
+pub use authority::{Authority, Subject, signing_request};
 
 use api::{Error, Name, Result, Timestamp};
 use axum::{extract::FromRequestParts, http::request::Parts};
@@ -47,7 +47,7 @@ impl Identity {
                 .hint("begin a cluster with `roost up`, or join one with `roost join`"),
             _ => Error::failed(format!("cannot read {}: {e}", path.display())),
         })?;
-        Self::split(&text).ok_or_else(|| {
+        Self::from_pem(&text).ok_or_else(|| {
             Error::failed(format!("{} is damaged: it should hold a certificate, a key and an authority", path.display()))
                 .hint("run `roost join` again")
         })
@@ -63,24 +63,24 @@ impl Identity {
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         let new = dir.join(format!(".{FILE}.{}", std::process::id()));
         fs::remove_file(&new).or_else(|e| if e.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(e) })?;
-        let kept = Self::fill(&new, &self.join()).and_then(|()| fs::rename(&new, path));
+        let kept = Self::write_new_file(&new, &self.to_pem()).and_then(|()| fs::rename(&new, path));
         if kept.is_err() {
             fs::remove_file(&new).ok();
         }
         kept.and_then(|()| File::open(dir)?.sync_all())
     }
 
-    fn fill(path: &PathBuf, text: &str) -> io::Result<()> {
+    fn write_new_file(path: &PathBuf, text: &str) -> io::Result<()> {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()
     }
 
-    fn join(&self) -> String {
+    fn to_pem(&self) -> String {
         [&self.certificate, &self.key, &self.authority].map(|part| part.trim().to_owned() + "\n").concat()
     }
 
-    fn split(text: &str) -> Option<Self> {
+    fn from_pem(text: &str) -> Option<Self> {
         let mut parts = vec![String::new()];
         for line in text.lines() {
             if let Some(part) = parts.last_mut() {
@@ -93,10 +93,10 @@ impl Identity {
         parts.pop();
         let [certificate, key, authority] = <[String; 3]>::try_from(parts).ok()?;
         let identity = Self { certificate, key, authority };
-        identity.check().then_some(identity)
+        identity.is_parsable().then_some(identity)
     }
 
-    fn check(&self) -> bool {
+    fn is_parsable(&self) -> bool {
         CertificateDer::from_pem_slice(self.certificate.as_bytes()).is_ok()
             && PrivateKeyDer::from_pem_slice(self.key.as_bytes()).is_ok()
             && CertificateDer::from_pem_slice(self.authority.as_bytes()).is_ok()
@@ -115,8 +115,8 @@ impl Identity {
     }
 
     /// Who this is to others.
-    pub fn who(&self) -> Result<Who> {
-        Who::from_certificate(&self.certificate_der()?)
+    pub fn principal(&self) -> Result<Principal> {
+        Principal::from_certificate(&self.certificate_der()?)
     }
 
     pub(crate) fn certificate_der(&self) -> Result<CertificateDer<'static>> {
@@ -134,7 +134,7 @@ impl Identity {
 
 /// Who makes a request; the servers of [`crate::server`] put it into every request's extensions. Also an axum extractor.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum Principal {
     /// Root on this machine, through the Unix socket.
     Root,
     /// A server of the cluster.
@@ -149,10 +149,10 @@ pub enum Who {
     /// The holder of the API token with this id. The manager puts it in when it has checked the token.
     Token(String),
     /// TLS without a client certificate.
-    Nobody,
+    Anonymous,
 }
 
-impl Who {
+impl Principal {
     /// Reads a *verified* certificate.
     pub(crate) fn from_certificate(der: &[u8]) -> Result<Self> {
         let certificate = parse(der)?;
@@ -166,22 +166,22 @@ impl Who {
     }
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Root => f.write_str("root"),
             Self::Server { name, .. } => write!(f, "server {name}"),
             Self::User(name) => write!(f, "user {name}"),
             Self::Token(id) => write!(f, "token {id}"),
-            Self::Nobody => f.write_str("somebody without a certificate"),
+            Self::Anonymous => f.write_str("somebody without a certificate"),
         }
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for Who {
+impl<S: Sync> FromRequestParts<S> for Principal {
     type Rejection = Infallible;
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(parts.extensions.get().cloned().unwrap_or(Self::Nobody))
+        Ok(parts.extensions.get().cloned().unwrap_or(Self::Anonymous))
     }
 }
 
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn is_kept_for_root_alone_and_replaced_whole() {
+    fn the_identity_file_is_private_and_replaced_atomically() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("state/identity");
         let (first, second) = (identity(), identity());
@@ -235,11 +235,11 @@ mod tests {
         assert_ne!(loaded.fingerprint().unwrap(), first.fingerprint().unwrap());
         assert_eq!(loaded.key.trim(), second.key.trim());
         assert_eq!(loaded.authority.trim(), second.authority.trim());
-        assert_eq!(loaded.who().unwrap().to_string(), "server s1");
+        assert_eq!(loaded.principal().unwrap().to_string(), "server s1");
     }
 
     #[test]
-    fn a_missing_one_and_a_damaged_one_are_told_apart() {
+    fn missing_and_damaged_identities_give_different_errors() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(Identity::load(dir.path()).unwrap_err().kind, Kind::NotFound);
         identity().save(dir.path()).unwrap();

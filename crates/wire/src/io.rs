@@ -26,7 +26,7 @@ use tokio::{
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time between two tries to connect to a socket that is there and that nobody listens on: a manager that is started again is back in
 /// less than a second.
-const AGAIN: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Longest TLS handshake, on both sides.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// After the last word, what the peer still sends is read and thrown away for this long, and no more than so many bytes:
@@ -47,17 +47,17 @@ pub(crate) type Connection = Box<dyn Stream>;
 pub struct Upgraded {
     io: TokioIo<hyper::upgrade::Upgraded>,
     /// Whatever has to live as long as the stream: on the server, its place among the connections allowed.
-    _keep: Option<Arc<dyn Any + Send + Sync>>,
+    _guard: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 impl Upgraded {
-    pub(crate) fn new(io: hyper::upgrade::Upgraded, keep: Option<Arc<dyn Any + Send + Sync>>) -> Self {
-        Self { io: TokioIo::new(io), _keep: keep }
+    pub(crate) fn new(io: hyper::upgrade::Upgraded, guard: Option<Arc<dyn Any + Send + Sync>>) -> Self {
+        Self { io: TokioIo::new(io), _guard: guard }
     }
 
     /// Carries bytes between this stream and another until both have ended.
     pub async fn splice(self, other: impl AsyncRead + AsyncWrite + Send + Unpin) {
-        carry(self, other).await;
+        copy_duplex(self, other).await;
     }
 }
 
@@ -80,7 +80,7 @@ impl AsyncWrite for Upgraded {
 }
 
 /// Carries bytes both ways until both sides have ended; the end of one side is passed on as the end of that direction only.
-pub(crate) async fn carry(mut a: impl Stream, mut b: impl Stream) {
+pub(crate) async fn copy_duplex(mut a: impl Stream, mut b: impl Stream) {
     if let Err(error) = tokio::io::copy_bidirectional_with_sizes(&mut a, &mut b, COPY_BUFFER, COPY_BUFFER).await {
         tracing::debug!(%error, "carried stream broke off");
     }
@@ -89,7 +89,7 @@ pub(crate) async fn carry(mut a: impl Stream, mut b: impl Stream) {
 /// Connects to a socket of this machine.
 pub(crate) async fn connect_unix(path: &Path) -> Result<UnixStream> {
     let shown = path.display();
-    match timeout(CONNECT_TIMEOUT, connect_again(path)).await {
+    match timeout(CONNECT_TIMEOUT, connect_unix_with_retries(path)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(e)) if e.kind() == io::ErrorKind::PermissionDenied => {
             Err(Error::not_allowed(format!("only root may use {shown}")).hint("run it as root"))
@@ -103,7 +103,7 @@ pub(crate) async fn connect_unix(path: &Path) -> Result<UnixStream> {
 }
 
 /// Connects, and is patient with a socket that somebody listened on not long ago.
-async fn connect_again(path: &Path) -> io::Result<UnixStream> {
+async fn connect_unix_with_retries(path: &Path) -> io::Result<UnixStream> {
     let began = base::env::timer();
     let mut was_there = false;
     loop {
@@ -113,28 +113,28 @@ async fn connect_again(path: &Path) -> io::Result<UnixStream> {
             Err(e) if was_there && e.kind() == io::ErrorKind::NotFound => {}
             other => return other,
         }
-        if began.elapsed() + 2 * AGAIN > CONNECT_TIMEOUT {
+        if began.elapsed() + 2 * RETRY_INTERVAL > CONNECT_TIMEOUT {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
 /// Connects; a refusal is final after `patience` only.
-async fn dial(address: SocketAddr, patience: Duration) -> io::Result<TcpStream> {
+async fn dial(address: SocketAddr, retry_for: Duration) -> io::Result<TcpStream> {
     let began = base::env::timer();
     loop {
         match TcpStream::connect(address).await {
-            Err(e) if e.kind() == io::ErrorKind::ConnectionRefused && began.elapsed() < patience => {
-                tokio::time::sleep(AGAIN).await
+            Err(e) if e.kind() == io::ErrorKind::ConnectionRefused && began.elapsed() < retry_for => {
+                tokio::time::sleep(RETRY_INTERVAL).await
             }
             other => return other,
         }
     }
 }
 
-async fn connect_tcp(address: SocketAddr, patience: Duration) -> Result<Tcp> {
-    let stream = match timeout(CONNECT_TIMEOUT, dial(address, patience)).await {
+async fn connect_tcp(address: SocketAddr, retry_for: Duration) -> Result<Tcp> {
+    let stream = match timeout(CONNECT_TIMEOUT, dial(address, retry_for)).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => {
             return Err(Error::unreachable(format!("server at {address} refuses connections")).hint("is roost running there?"));
@@ -153,8 +153,8 @@ async fn connect_tcp(address: SocketAddr, patience: Duration) -> Result<Tcp> {
 
 /// Connects to a server of the cluster and knows, on return, that it is one.
 pub(crate) async fn connect_tls(remote: &Remote) -> Result<tokio_rustls::client::TlsStream<Tcp>> {
-    remote.check_own()?;
-    handshake(remote, connect_tcp(remote.address, remote.patience).await?).await
+    remote.check_not_expired()?;
+    handshake(remote, connect_tcp(remote.address, remote.retry_for).await?).await
 }
 
 /// The client's TLS handshake on a stream that leads to the server.

@@ -24,38 +24,42 @@ pub struct Page {
 }
 
 /// The series of one subject, which share their labels.
-pub struct Subject<'a> {
+pub struct LabelledSeries<'a> {
     page: &'a mut Page,
     labels: Labels,
 }
 
 impl Page {
     /// Begins the series with these labels.
-    pub fn about(&mut self, labels: &[(&'static str, &str)]) -> Subject<'_> {
-        Subject { page: self, labels: labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect() }
+    pub fn with_labels(&mut self, labels: &[(&'static str, &str)]) -> LabelledSeries<'_> {
+        LabelledSeries { page: self, labels: labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect() }
     }
 
     /// Adds a metric that is kept between scrapes.
-    pub fn kept(&mut self, name: &str, help: &str, metric: impl Metric) {
+    pub fn add_persistent(&mut self, name: &str, help: &str, metric: impl Metric) {
         register(&mut self.registry, name, help, metric);
     }
 }
 
-impl Subject<'_> {
+impl LabelledSeries<'_> {
     /// Adds a value that goes up and down.
     pub fn gauge(&mut self, name: &'static str, help: &str, value: impl Into<f64>) {
         let Page { registry, gauges, .. } = self.page;
-        gauges.entry(name).or_insert_with(|| fresh(registry, name, help)).get_or_create(&self.labels).set(value.into());
+        gauges.entry(name).or_insert_with(|| register_new(registry, name, help)).get_or_create(&self.labels).set(value.into());
     }
 
     /// Adds a value that only grows. Its name ends in `_total`.
     pub fn counter(&mut self, name: &'static str, help: &str, value: impl Into<f64>) {
         let Page { registry, counters, .. } = self.page;
-        counters.entry(name).or_insert_with(|| fresh(registry, name, help)).get_or_create(&self.labels).inc_by(value.into());
+        counters
+            .entry(name)
+            .or_insert_with(|| register_new(registry, name, help))
+            .get_or_create(&self.labels)
+            .inc_by(value.into());
     }
 }
 
-fn fresh<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+fn register_new<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
     let metric = M::default();
     register(registry, name, help, metric.clone());
     metric

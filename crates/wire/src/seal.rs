@@ -12,12 +12,12 @@ use sha2::{Digest as _, Sha256};
 use std::{fmt, sync::Arc};
 
 /// Bytes of a key.
-const KEY: usize = 32;
+const KEY_LEN: usize = 32;
 
 /// The key. Cheap to clone.
 #[derive(Clone)]
 pub struct SealKey {
-    bytes: [u8; KEY],
+    bytes: [u8; KEY_LEN],
     cipher: Arc<LessSafeKey>,
 }
 
@@ -30,11 +30,13 @@ impl fmt::Debug for SealKey {
 impl SealKey {
     /// A new one.
     pub fn random() -> Self {
-        Self::of(env::random_bytes())
+        Self::from_bytes(env::random_bytes())
     }
 
-    fn of(bytes: [u8; KEY]) -> Self {
-        let Ok(key) = UnboundKey::new(&CHACHA20_POLY1305, &bytes) else { unreachable!("a key of this cipher has {KEY} bytes") };
+    fn from_bytes(bytes: [u8; KEY_LEN]) -> Self {
+        let Ok(key) = UnboundKey::new(&CHACHA20_POLY1305, &bytes) else {
+            unreachable!("a key of this cipher has {KEY_LEN} bytes")
+        };
         Self { bytes, cipher: Arc::new(LessSafeKey::new(key)) }
     }
 
@@ -50,9 +52,9 @@ impl SealKey {
 
     /// From what [`Self::to_hex`] gives.
     pub fn from_hex(text: &str) -> Result<Self> {
-        let mut bytes = [0; KEY];
+        let mut bytes = [0; KEY_LEN];
         let read = hex::decode_to_slice(text.trim(), &mut bytes);
-        read.map(|()| Self::of(bytes)).map_err(|_| Error::failed("the key of secrets is damaged"))
+        read.map(|()| Self::from_bytes(bytes)).map_err(|_| Error::failed("the key of secrets is damaged"))
     }
 
     /// The value encrypted, in hexadecimal digits: a nonce of its own, then the text and its proof. Chance gives the same nonce to two of
@@ -88,7 +90,7 @@ mod tests {
     use std::{fs, os::unix::fs::PermissionsExt as _};
 
     #[test]
-    fn what_is_sealed_is_read_with_its_key_only_and_whole() {
+    fn a_sealed_value_opens_only_intact_and_with_its_key() {
         let key = SealKey::random();
         for value in [&b""[..], b"hunter2", &[7; 100_000]] {
             let sealed = key.seal(value);
@@ -101,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_the_same_in_its_file_which_nobody_else_reads() {
+    fn a_key_round_trips_through_a_private_file() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("key");
         assert!(Keys::load(&file).unwrap().ids().is_empty());

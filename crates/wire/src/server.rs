@@ -8,7 +8,7 @@ mod tunnel;
 mod upgrade;
 
 pub use crate::io::Upgraded;
-pub use body::{ApiError, Body, RegistryError, ndjson, ndjson_results, received};
+pub use body::{ApiError, Body, RegistryError, ndjson, ndjson_results, receiver_stream};
 pub use breaker::Breaker;
 pub use certificate::Certificate;
 pub use socket::{UnixSocket, bind_unix};
@@ -16,7 +16,7 @@ pub use tunnel::tunnel;
 pub use upgrade::upgrade;
 
 use crate::{
-    identity::{Identity, Who},
+    identity::{Identity, Principal},
     io::{Connection, HANDSHAKE_TIMEOUT, linger},
     tcp::Tcp,
 };
@@ -40,12 +40,12 @@ pub const CONNECTIONS_MAX: u32 = 4096;
 /// A request's head must be complete this long after the connection was opened, or after the answer before.
 pub const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// What is under way when the scope stops may take this much longer.
-pub const GRACE: Duration = Duration::from_secs(2);
+pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// Pause after `accept` failed, which happens when file descriptors run out: others are being closed meanwhile.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A connection's place among [`CONNECTIONS_MAX`]; given back when the last holder is gone.
-pub(crate) type Place = Arc<OwnedSemaphorePermit>;
+pub(crate) type ConnectionPermit = Arc<OwnedSemaphorePermit>;
 
 /// Serves root on this machine until the scope stops. Replaces the socket of a dead process; refuses if a live one listens.
 pub async fn serve_unix(router: Router, path: &Path, scope: Scope) -> Result<()> {
@@ -57,9 +57,9 @@ pub async fn serve_unix_on(router: Router, socket: UnixSocket, scope: Scope) -> 
     accept(
         || socket.accept(),
         &scope,
-        |stream, place| {
+        |stream, permit| {
             let (router, scope) = (router.clone(), scope.clone());
-            async move { Caller { who: Who::Root, address: None, place }.serve(Box::new(stream), router, scope).await }
+            async move { Caller { principal: Principal::Root, address: None, permit }.serve(Box::new(stream), router, scope).await }
         },
     )
     .await
@@ -80,11 +80,13 @@ pub async fn serve_tls_with(router: Router, listener: TcpListener, certificate: 
     accept(
         || listener.accept(),
         &scope,
-        |(stream, address), place| {
+        |(stream, address), permit| {
             let (router, scope, acceptor) = (router.clone(), scope.clone(), certificate.0());
             async move {
-                match greet(stream, &acceptor).await {
-                    Ok((stream, who)) => Caller { who, address: Some(address), place }.serve(stream, router, scope).await,
+                match accept_tls(stream, &acceptor).await {
+                    Ok((stream, principal)) => {
+                        Caller { principal, address: Some(address), permit }.serve(stream, router, scope).await
+                    }
                     Err(error) => tracing::debug!(%address, %error, "connection refused"),
                 }
             }
@@ -98,12 +100,12 @@ pub async fn serve_plain_on(router: Router, listener: TcpListener, scope: Scope)
     accept(
         || listener.accept(),
         &scope,
-        |(stream, address), place| {
+        |(stream, address), permit| {
             let (router, scope) = (router.clone(), scope.clone());
             async move {
                 match Tcp::new(stream) {
                     Ok(stream) => {
-                        let caller = Caller { who: Who::Nobody, address: Some(address), place };
+                        let caller = Caller { principal: Principal::Anonymous, address: Some(address), permit };
                         caller.serve(Box::new(stream), router, scope).await;
                     }
                     Err(error) => tracing::debug!(%address, %error, "connection lost"),
@@ -130,7 +132,7 @@ pub(crate) fn cannot_listen(address: &str, error: &io::Error) -> Error {
 }
 
 /// Accepts connections until the scope stops; waits for those under way, at most [`GRACE`].
-async fn accept<C, A, H>(next: impl Fn() -> A, scope: &Scope, handle: impl Fn(C, Place) -> H) -> Result<()>
+async fn accept<C, A, H>(next: impl Fn() -> A, scope: &Scope, handle: impl Fn(C, ConnectionPermit) -> H) -> Result<()>
 where
     A: Future<Output = io::Result<C>>,
     H: Future<Output = ()> + Send + 'static,
@@ -146,19 +148,19 @@ where
             accepted = accepted => accepted,
         };
         match accepted {
-            Ok((connection, place)) => scope.graceful(GRACE, handle(connection, place)),
+            Ok((connection, place)) => scope.graceful_job(SHUTDOWN_GRACE, handle(connection, place)),
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a connection");
                 sleep(ACCEPT_PAUSE).await;
             }
         }
     }
-    timeout(GRACE, places.acquire_many(CONNECTIONS_MAX)).await.ok();
+    timeout(SHUTDOWN_GRACE, places.acquire_many(CONNECTIONS_MAX)).await.ok();
     Ok(())
 }
 
 /// The TLS handshake, and who it was.
-async fn greet(stream: TcpStream, acceptor: &TlsAcceptor) -> io::Result<(Connection, Who)> {
+async fn accept_tls(stream: TcpStream, acceptor: &TlsAcceptor) -> io::Result<(Connection, Principal)> {
     let handshake = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(Tcp::new(stream)?).into_fallible());
     let stream = match handshake.await? {
         Ok(stream) => stream,
@@ -169,15 +171,16 @@ async fn greet(stream: TcpStream, acceptor: &TlsAcceptor) -> io::Result<(Connect
         }
     };
     let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let who = certificate.map_or(Ok(Who::Nobody), |der| Who::from_certificate(der)).map_err(io::Error::other)?;
-    Ok((Box::new(stream), who))
+    let principal =
+        certificate.map_or(Ok(Principal::Anonymous), |der| Principal::from_certificate(der)).map_err(io::Error::other)?;
+    Ok((Box::new(stream), principal))
 }
 
 /// The other end of a connection.
 struct Caller {
-    who: Who,
+    principal: Principal,
     address: Option<SocketAddr>,
-    place: Place,
+    permit: ConnectionPermit,
 }
 
 impl Caller {
@@ -187,7 +190,7 @@ impl Caller {
         let service = service_fn(|mut request: Request<Incoming>| {
             breaker.disarm();
             request.extensions_mut().insert(breaker.clone());
-            self.answer(request, router.clone())
+            self.handle_request(request, router.clone())
         });
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
@@ -200,22 +203,22 @@ impl Caller {
             }
         };
         if let Err(error) = ended {
-            tracing::debug!(who = %self.who, %error, "connection broke off");
+            tracing::debug!(who = %self.principal, %error, "connection broke off");
         }
         if let Some(parts) = connection.into_parts() {
             linger(parts.io.into_inner()).await;
         }
     }
 
-    fn answer(
+    fn handle_request(
         &self,
         request: Request<Incoming>,
         router: Router,
     ) -> impl Future<Output = Result<Response<axum::body::Body>, Infallible>> + use<> {
         let mut request = request.map(axum::body::Body::new);
         let extensions = request.extensions_mut();
-        extensions.insert(self.who.clone());
-        extensions.insert(Arc::clone(&self.place));
+        extensions.insert(self.principal.clone());
+        extensions.insert(Arc::clone(&self.permit));
         if let Some(address) = self.address {
             extensions.insert(ConnectInfo(address));
         }

@@ -20,7 +20,7 @@ use tokio::{
 /// A peer that acknowledges nothing for this long is dead.
 pub const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two looks at a connection on which nothing moves.
-const LOOK: Duration = Duration::from_secs(2);
+const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A silent connection is probed after so many seconds, then every [`KEEPALIVE_INTERVAL`], [`KEEPALIVE_PROBES`] times.
 const KEEPALIVE_IDLE: u32 = 4;
 const KEEPALIVE_INTERVAL: u32 = 2;
@@ -29,7 +29,7 @@ const KEEPALIVE_PROBES: u32 = 3;
 /// A connection that ends with [`io::ErrorKind::TimedOut`] when its peer is dead.
 pub struct Tcp {
     stream: TcpStream,
-    look: Interval,
+    liveness_timer: Interval,
 }
 
 impl Tcp {
@@ -40,15 +40,15 @@ impl Tcp {
         setsockopt(&stream, sockopt::TcpKeepIdle, &KEEPALIVE_IDLE)?;
         setsockopt(&stream, sockopt::TcpKeepInterval, &KEEPALIVE_INTERVAL)?;
         setsockopt(&stream, sockopt::TcpKeepCount, &KEEPALIVE_PROBES)?;
-        let mut look = interval_at(base::env::next_look(LOOK), LOOK);
+        let mut liveness_timer = interval_at(base::env::next_tick(LIVENESS_CHECK_INTERVAL), LIVENESS_CHECK_INTERVAL);
         // They stay where those of other connections are.
-        look.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        Ok(Self { stream, look })
+        liveness_timer.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        Ok(Self { stream, liveness_timer })
     }
 
     /// What is done while nothing moves: looks whether anything still can.
-    fn wait<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
-        while self.look.poll_tick(cx).is_ready() {
+    fn poll_liveness<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
+        while self.liveness_timer.poll_tick(cx).is_ready() {
             if is_dead(&self.stream)? {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
@@ -77,7 +77,7 @@ fn is_dead(stream: &TcpStream) -> io::Result<bool> {
 impl AsyncRead for Tcp {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match Pin::new(&mut self.stream).poll_read(cx, buf) {
-            Poll::Pending => self.wait(cx),
+            Poll::Pending => self.poll_liveness(cx),
             done => done,
         }
     }
@@ -86,14 +86,14 @@ impl AsyncRead for Tcp {
 impl AsyncWrite for Tcp {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         match Pin::new(&mut self.stream).poll_write(cx, buf) {
-            Poll::Pending => self.wait(cx),
+            Poll::Pending => self.poll_liveness(cx),
             done => done,
         }
     }
 
     fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bufs: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
         match Pin::new(&mut self.stream).poll_write_vectored(cx, bufs) {
-            Poll::Pending => self.wait(cx),
+            Poll::Pending => self.poll_liveness(cx),
             done => done,
         }
     }

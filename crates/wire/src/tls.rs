@@ -1,6 +1,6 @@
 //! TLS 1.3 among ourselves: who is trusted, and what a refusal means in words.
 
-use crate::identity::{Identity, Who};
+use crate::identity::{Identity, Principal};
 use api::{Error, Name, Result, Timestamp};
 use base::env;
 use rustls::{
@@ -24,14 +24,14 @@ use std::{error::Error as StdError, io, net::SocketAddr, sync::Arc, time::Durati
 pub(crate) struct Remote {
     pub address: SocketAddr,
     pub config: Arc<ClientConfig>,
-    own: Option<Own>,
+    own: Option<ClientCertificate>,
     /// How long a refused connection is tried again.
-    pub patience: Duration,
+    pub retry_for: Duration,
 }
 
 /// What a client knows of its own certificate.
-struct Own {
-    who: Who,
+struct ClientCertificate {
+    principal: Principal,
     expires: Timestamp,
 }
 
@@ -42,18 +42,18 @@ impl Remote {
         let config = client(Verifier { trust, expect })?
             .with_client_auth_cert(vec![identity.certificate_der()?], identity.key_der()?)
             .map_err(|e| Error::failed(format!("certificate and key do not fit: {e}")))?;
-        let own = Own { who: identity.who()?, expires: identity.expires()? };
-        Ok(Self { address, config: without_resumption(config), own: Some(own), patience: Duration::ZERO })
+        let own = ClientCertificate { principal: identity.principal()?, expires: identity.expires()? };
+        Ok(Self { address, config: without_resumption(config), own: Some(own), retry_for: Duration::ZERO })
     }
 
     /// A server whose authority has this fingerprint; we have no certificate yet.
     pub fn pinned(address: SocketAddr, fingerprint: &str) -> Result<Self> {
         let config = client(Verifier { trust: Trust::Fingerprint(fingerprint.to_owned()), expect: None })?.with_no_client_auth();
-        Ok(Self { address, config: without_resumption(config), own: None, patience: Duration::ZERO })
+        Ok(Self { address, config: without_resumption(config), own: None, retry_for: Duration::ZERO })
     }
 
     /// An expired certificate is refused by everybody: say so before asking.
-    pub fn check_own(&self) -> Result<()> {
+    pub fn check_not_expired(&self) -> Result<()> {
         match &self.own {
             Some(own) if own.expires.0 <= env::now_millis() => Err(own.expired()),
             _ => Ok(()),
@@ -61,11 +61,13 @@ impl Remote {
     }
 }
 
-impl Own {
+impl ClientCertificate {
     fn expired(&self) -> Error {
-        let on = day(self.expires);
-        Error::not_allowed(match &self.who {
-            Who::User(name) => format!("the certificate of user {name} expired on {on}: ask an administrator for a new one"),
+        let on = format_time(self.expires);
+        Error::not_allowed(match &self.principal {
+            Principal::User(name) => {
+                format!("the certificate of user {name} expired on {on}: ask an administrator for a new one")
+            }
             _ => format!("the certificate of this server expired on {on}: run `roost join` again"),
         })
     }
@@ -146,7 +148,7 @@ enum Trust {
 #[derive(Debug, thiserror::Error)]
 #[error("it is {is}, not server {expected}")]
 struct WrongServer {
-    is: Who,
+    is: Principal,
     expected: Name,
 }
 
@@ -164,12 +166,12 @@ impl Trust {
 
 impl Verifier {
     fn check_name(&self, leaf: &CertificateDer<'_>) -> Result<(), rustls::Error> {
-        let who = Who::from_certificate(leaf).map_err(|_| CertificateError::ApplicationVerificationFailure)?;
-        match (&who, &self.expect) {
-            (Who::Server { .. }, None) => Ok(()),
-            (Who::Server { name, .. }, Some(expected)) if name == expected => Ok(()),
+        let principal = Principal::from_certificate(leaf).map_err(|_| CertificateError::ApplicationVerificationFailure)?;
+        match (&principal, &self.expect) {
+            (Principal::Server { .. }, None) => Ok(()),
+            (Principal::Server { name, .. }, Some(expected)) if name == expected => Ok(()),
             (_, Some(expected)) => {
-                let wrong = WrongServer { expected: expected.clone(), is: who };
+                let wrong = WrongServer { expected: expected.clone(), is: principal };
                 Err(CertificateError::Other(OtherError(Arc::new(wrong))).into())
             }
             _ => Err(CertificateError::ApplicationVerificationFailure.into()),
@@ -233,7 +235,7 @@ fn explain_certificate(why: &CertificateError, remote: &Remote) -> Error {
     let address = remote.address;
     match why {
         CertificateError::ExpiredContext { not_after, .. } => {
-            let on = day(Timestamp(not_after.as_secs().saturating_mul(1000)));
+            let on = format_time(Timestamp(not_after.as_secs().saturating_mul(1000)));
             Error::not_allowed(format!("the certificate of the server at {address} expired on {on}"))
                 .hint("run `roost join` again on it")
         }
@@ -281,7 +283,7 @@ pub(crate) fn find_tls<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a ru
 }
 
 /// A time as people read it.
-pub(crate) fn day(at: Timestamp) -> String {
+pub(crate) fn format_time(at: Timestamp) -> String {
     let millis = i64::try_from(at.0).unwrap_or(i64::MAX);
     jiff::Timestamp::from_millisecond(millis).map_or_else(|_| "?".to_owned(), |at| at.strftime("%Y-%m-%d %H:%M UTC").to_string())
 }

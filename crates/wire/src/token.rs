@@ -13,8 +13,8 @@ use std::{
 };
 
 const PREFIX: &str = "roost-1-";
-const CHECKSUM: usize = 4;
-const FINGERPRINT: usize = 32;
+const CHECKSUM_LEN: usize = 4;
+const FINGERPRINT_LEN: usize = 32;
 /// Longest token text read; a real one has about 130 characters.
 const TEXT_MAX: usize = 1024;
 /// RFC 4648, section 6, in lower case: no two signs look alike, and the whole is one word to a terminal.
@@ -75,7 +75,7 @@ impl FromStr for JoinToken {
         })?;
         let damaged = || Error::usage("the join token is damaged: copy the whole word that `roost token create` printed");
         let bytes = Some(word).filter(|word| word.len() <= TEXT_MAX).and_then(decode).ok_or_else(damaged)?;
-        let (payload, sum) = bytes.split_last_chunk::<CHECKSUM>().ok_or_else(damaged)?;
+        let (payload, sum) = bytes.split_last_chunk::<CHECKSUM_LEN>().ok_or_else(damaged)?;
         if checksum(payload) != *sum {
             return Err(damaged());
         }
@@ -92,12 +92,13 @@ fn parse(payload: &[u8]) -> Option<JoinToken> {
     };
     let (port, rest) = rest.split_first_chunk::<2>()?;
     let (length, rest) = rest.split_first()?;
-    let (fingerprint, secret) = rest.split_first_chunk::<FINGERPRINT>().filter(|_| usize::from(*length) == FINGERPRINT)?;
+    let (fingerprint, secret) =
+        rest.split_first_chunk::<FINGERPRINT_LEN>().filter(|_| usize::from(*length) == FINGERPRINT_LEN)?;
     let secret = String::from_utf8(secret.to_vec()).ok().filter(|secret| !secret.is_empty())?;
     Some(JoinToken { address: SocketAddr::new(ip, u16::from_be_bytes(*port)), authority: hex::encode(fingerprint), secret })
 }
 
-fn checksum(bytes: &[u8]) -> [u8; CHECKSUM] {
+fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_LEN] {
     let digest = Sha256::digest(bytes);
     std::array::from_fn(|i| digest[i])
 }
@@ -174,14 +175,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn comes_back_as_it_was(ip: IpAddr, port: u16, authority: [u8; 32], secret in ".{1,100}") {
+        fn tokens_round_trip(ip: IpAddr, port: u16, authority: [u8; 32], secret in ".{1,100}") {
             let token = JoinToken { address: SocketAddr::new(ip, port), authority: hex::encode(authority), secret };
             prop_assert_eq!(token.to_string().parse::<JoinToken>().unwrap(), token.clone());
             prop_assert_eq!(format!(" {token}\n").parse::<JoinToken>().unwrap(), token);
         }
 
         #[test]
-        fn one_wrong_or_missing_sign_is_noticed(at in 8usize..100, sign in 1usize..32) {
+        fn a_wrong_or_missing_character_is_detected(at in 8usize..100, sign in 1usize..32) {
             let mut text = token().to_string().into_bytes();
             let old = ALPHABET.iter().position(|known| *known == text[at]).unwrap();
             let cut = String::from_utf8(text[..at].to_vec()).unwrap();

@@ -10,29 +10,29 @@ pub struct Get<'a> {
     /// What is asked for. Its host goes into the Host header and into the TLS handshake.
     pub url: &'a str,
     /// Where the connection goes, whatever DNS says about the host.
-    pub at: SocketAddr,
+    pub address: SocketAddr,
     /// Verify the certificate against the CAs of this machine.
     pub verify: bool,
 }
 
 /// What a web server answered.
-pub struct Answer {
+pub struct WebResponse {
     /// The status code.
     pub status: u16,
 }
 
 impl Get<'_> {
     /// Sends the request. The error is its innermost cause, in words.
-    pub async fn send(&self) -> Result<Answer, String> {
+    pub async fn send(&self) -> Result<WebResponse, String> {
         let mut url = reqwest::Url::parse(self.url).map_err(|error| error.to_string())?;
         let mut client = builder().no_proxy().redirect(reqwest::redirect::Policy::none());
         match url.domain() {
-            Some(host) => client = client.resolve(host, self.at),
-            None => url.set_ip_host(self.at.ip()).map_err(|()| format!("{} has no host", self.url))?,
+            Some(host) => client = client.resolve(host, self.address),
+            None => url.set_ip_host(self.address.ip()).map_err(|()| format!("{} has no host", self.url))?,
         }
-        let client = client.danger_accept_invalid_certs(!self.verify).build().map_err(|error| cause(&error))?;
-        let response = client.get(url).send().await.map_err(|error| cause(&error))?;
-        Ok(Answer { status: response.status().as_u16() })
+        let client = client.danger_accept_invalid_certs(!self.verify).build().map_err(|error| root_cause(&error))?;
+        let response = client.get(url).send().await.map_err(|error| root_cause(&error))?;
+        Ok(WebResponse { status: response.status().as_u16() })
     }
 }
 
@@ -44,12 +44,14 @@ pub(crate) fn builder() -> reqwest::ClientBuilder {
 }
 
 /// The innermost cause of an error: the outer ones only say that a request failed.
-pub(crate) fn cause(error: &(dyn std::error::Error + 'static)) -> String {
-    tls::find_tls(error).and_then(in_words).unwrap_or_else(|| error.source().map_or_else(|| error.to_string(), cause))
+pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
+    tls::find_tls(error)
+        .and_then(describe_tls_error)
+        .unwrap_or_else(|| error.source().map_or_else(|| error.to_string(), root_cause))
 }
 
 /// A sentence for the failures of TLS that the library knows only by their names.
-fn in_words(error: &rustls::Error) -> Option<String> {
+fn describe_tls_error(error: &rustls::Error) -> Option<String> {
     use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage};
     Some(match error {
         InvalidCertificate(CertificateError::UnknownIssuer) => {
@@ -60,7 +62,7 @@ fn in_words(error: &rustls::Error) -> Option<String> {
             format!("the certificate is self-signed or not made for a web server ({why})")
         }
         InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
-            format!("the certificate expired on {}", tls::day(Timestamp(not_after.as_secs().saturating_mul(1000))))
+            format!("the certificate expired on {}", tls::format_time(Timestamp(not_after.as_secs().saturating_mul(1000))))
         }
         InvalidCertificate(CertificateError::NotValidForNameContext { expected, .. }) => {
             format!("the certificate is not for {}", expected.to_str())

@@ -60,7 +60,7 @@ impl Receiver {
             .header("webhook-id", id)
             .header("webhook-timestamp", seconds)
             .header("webhook-signature", self.signature(id, seconds, &body));
-        let answer = request.body(body).send().await.map_err(|error| web::cause(&error.without_url()))?;
+        let answer = request.body(body).send().await.map_err(|error| web::root_cause(&error.without_url()))?;
         let status = answer.status();
         if status.is_success() {
             return Ok(());
@@ -81,5 +81,5 @@ fn client() -> Result<&'static reqwest::Client, String> {
         return Ok(client);
     }
     let made = web::builder().redirect(reqwest::redirect::Policy::none()).timeout(TIMEOUT).build();
-    made.map(|made| CLIENT.get_or_init(|| made)).map_err(|error| web::cause(&error))
+    made.map(|made| CLIENT.get_or_init(|| made)).map_err(|error| web::root_cause(&error))
 }

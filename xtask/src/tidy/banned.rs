@@ -2,7 +2,7 @@
 
 use super::{
     Finding,
-    house::House,
+    house::Workspace,
     source::{Source, is_for_tests},
 };
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
@@ -12,32 +12,32 @@ use syn::{
 };
 
 /// Macros, with what to do instead.
-const MACROS: [(&str, &str); 3] = [
+const BANNED_MACROS: [(&str, &str); 3] = [
     ("todo", "finish it, or leave it out"),
     ("unimplemented", "finish it, or return an error that says so"),
     ("dbg", "remove it, or use tracing"),
 ];
 
 /// Looks through all sources.
-pub fn check(house: &House) -> Vec<Finding> {
+pub fn check(workspace: &Workspace) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (path, source) in &house.sources {
-        ignored_tests(path, source, &mut findings);
+    for (path, source) in &workspace.sources {
+        check_ignored_tests(path, source, &mut findings);
         if !source.test {
-            Walk { path, findings: &mut findings }.visit_file(&source.syntax);
+            Visitor { path, findings: &mut findings }.visit_file(&source.syntax);
         }
     }
     findings
 }
 
-struct Walk<'a> {
+struct Visitor<'a> {
     path: &'a str,
     findings: &'a mut Vec<Finding>,
 }
 
-impl Walk<'_> {
-    fn name(&mut self, name: &proc_macro2::Ident) {
-        if let Some((banned, instead)) = MACROS.iter().find(|(banned, _)| name == banned) {
+impl Visitor<'_> {
+    fn check_name(&mut self, name: &proc_macro2::Ident) {
+        if let Some((banned, instead)) = BANNED_MACROS.iter().find(|(banned, _)| name == banned) {
             let line = name.span().start().line;
             self.findings.push(Finding::new(
                 self.path,
@@ -49,21 +49,21 @@ impl Walk<'_> {
     }
 
     /// What is handed to macros is not parsed, so `select! { … }` is looked through token by token.
-    fn tokens(&mut self, stream: TokenStream) {
+    fn check_tokens(&mut self, stream: TokenStream) {
         let tokens: Vec<_> = stream.into_iter().collect();
         for (index, token) in tokens.iter().enumerate() {
             match token {
                 TokenTree::Ident(name) if is_punct(tokens.get(index + 1), '!') && is_group(tokens.get(index + 2)) => {
-                    self.name(name)
+                    self.check_name(name)
                 }
-                TokenTree::Group(group) => self.tokens(group.stream()),
+                TokenTree::Group(group) => self.check_tokens(group.stream()),
                 _ => {}
             }
         }
     }
 }
 
-impl<'ast> Visit<'ast> for Walk<'_> {
+impl<'ast> Visit<'ast> for Visitor<'_> {
     fn visit_item_mod(&mut self, module: &'ast ItemMod) {
         if !is_for_tests(&module.attrs) {
             visit::visit_item_mod(self, module);
@@ -84,9 +84,9 @@ impl<'ast> Visit<'ast> for Walk<'_> {
 
     fn visit_macro(&mut self, call: &'ast Macro) {
         if let Some(segment) = call.path.segments.last() {
-            self.name(&segment.ident);
+            self.check_name(&segment.ident);
         }
-        self.tokens(call.tokens.clone());
+        self.check_tokens(call.tokens.clone());
     }
 }
 
@@ -98,7 +98,7 @@ const fn is_group(token: Option<&TokenTree>) -> bool {
     matches!(token, Some(TokenTree::Group(_)))
 }
 
-fn ignored_tests(path: &str, source: &Source, findings: &mut Vec<Finding>) {
+fn check_ignored_tests(path: &str, source: &Source, findings: &mut Vec<Finding>) {
     let stream: TokenStream = source.text.parse().unwrap_or_default();
     let mut lines = Vec::new();
     find_ignore(stream, &mut lines);

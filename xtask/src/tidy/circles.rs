@@ -4,7 +4,7 @@
 
 use super::{
     Finding,
-    house::{House, Package},
+    house::{Package, Workspace},
     source::{Source, is_for_tests},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use syn::{
 };
 
 /// Most arrows of a circle that are named.
-const NAMED: usize = 8;
+const MAX_LISTED_EDGES: usize = 8;
 /// Longest chain of `use` that is followed from a name to its definition.
 const MAX_STEPS: usize = 8;
 
@@ -22,8 +22,8 @@ const MAX_STEPS: usize = 8;
 type ModulePath = Vec<String>;
 
 /// Finds the circles of all packages.
-pub fn check(house: &House) -> Vec<Finding> {
-    house.packages.iter().flat_map(|package| Crate::read(house, package).circles()).collect()
+pub fn check(workspace: &Workspace) -> Vec<Finding> {
+    workspace.packages.iter().flat_map(|package| Crate::read(workspace, package).find_cycles()).collect()
 }
 
 /// A file as a module.
@@ -40,12 +40,12 @@ struct Crate<'a> {
 }
 
 impl<'a> Crate<'a> {
-    fn read(house: &'a House, package: &Package) -> Self {
+    fn read(workspace: &'a Workspace, package: &Package) -> Self {
         let src = format!("{}/src/", package.directory);
-        let sources = house.sources_of(package).filter(|(_, source)| !source.test);
+        let sources = workspace.sources_of(package).filter(|(_, source)| !source.test);
         let modules: BTreeMap<_, _> =
-            sources.filter_map(|(path, source)| Some((module(path.strip_prefix(&src)?)?, (path, source)))).collect();
-        let files = modules.iter().map(|(module, (path, source))| (module.clone(), file(path, source, module, &modules)));
+            sources.filter_map(|(path, source)| Some((module_path(path.strip_prefix(&src)?)?, (path, source)))).collect();
+        let files = modules.iter().map(|(module, (path, source))| (module.clone(), scan_file(path, source, module, &modules)));
         Self { files: files.collect() }
     }
 
@@ -61,31 +61,31 @@ impl<'a> Crate<'a> {
     }
 
     /// The other files that each file uses, with the names that it takes from them.
-    fn arrows(&self) -> BTreeMap<&ModulePath, BTreeMap<&ModulePath, BTreeSet<&str>>> {
-        let mut arrows: BTreeMap<_, BTreeMap<_, BTreeSet<_>>> = BTreeMap::new();
+    fn edges(&self) -> BTreeMap<&ModulePath, BTreeMap<&ModulePath, BTreeSet<&str>>> {
+        let mut edges: BTreeMap<_, BTreeMap<_, BTreeSet<_>>> = BTreeMap::new();
         for (from, file) in &self.files {
-            let own = arrows.entry(from).or_default();
+            let own = edges.entry(from).or_default();
             for path in &file.used {
                 if let Some(to) = self.definition(path, MAX_STEPS).filter(|to| *to != from) {
                     own.entry(to).or_default().extend(path.last().map(String::as_str));
                 }
             }
         }
-        arrows
+        edges
     }
 
     /// A cycle within one module and its descendants is allowed, if the descendants form no cycle without that module.
-    fn circles(&self) -> Vec<Finding> {
-        let arrows = self.arrows();
+    fn find_cycles(&self) -> Vec<Finding> {
+        let edges = self.edges();
         let mut findings = Vec::new();
-        let mut unchecked = cycles(&arrows, &arrows.keys().copied().collect());
+        let mut unchecked = cycles(&edges, &edges.keys().copied().collect());
         while let Some(mut cycle) = unchecked.pop() {
             match cycle.first().copied().filter(|top| cycle.iter().all(|other| other.starts_with(top))) {
                 Some(top) => {
                     cycle.remove(top);
-                    unchecked.extend(cycles(&arrows, &cycle));
+                    unchecked.extend(cycles(&edges, &cycle));
                 }
-                None => findings.push(self.finding(&cycle, &arrows)),
+                None => findings.push(self.finding(&cycle, &edges)),
             }
         }
         findings
@@ -93,40 +93,40 @@ impl<'a> Crate<'a> {
 
     fn finding(
         &self,
-        circle: &BTreeSet<&ModulePath>,
-        arrows: &BTreeMap<&ModulePath, BTreeMap<&ModulePath, BTreeSet<&str>>>,
+        cycle: &BTreeSet<&ModulePath>,
+        edges: &BTreeMap<&ModulePath, BTreeMap<&ModulePath, BTreeSet<&str>>>,
     ) -> Finding {
         let show = |module: &ModulePath| module.join("::");
-        let own = circle.iter().flat_map(|from| arrows[from].iter().map(move |(to, names)| (*from, *to, names)));
+        let own = cycle.iter().flat_map(|from| edges[from].iter().map(move |(to, names)| (*from, *to, names)));
         let mut named: Vec<_> = own
-            .filter(|(_, to, _)| circle.contains(to))
+            .filter(|(_, to, _)| cycle.contains(to))
             .map(|(from, to, names)| {
                 format!("{} → {} ({})", show(from), show(to), names.iter().copied().collect::<Vec<_>>().join(", "))
             })
             .collect();
-        let more = named.len().saturating_sub(NAMED);
-        named.truncate(NAMED);
+        let more = named.len().saturating_sub(MAX_LISTED_EDGES);
+        named.truncate(MAX_LISTED_EDGES);
         let more = if more > 0 { format!("; and {more} more") } else { String::new() };
         let says = format!(
             "{} files use each other in a circle: {}{more}: give what they share a file of its own",
-            circle.len(),
+            cycle.len(),
             named.join("; ")
         );
-        let path = circle.first().and_then(|first| self.files.get(*first)).map_or("", |file| file.path);
-        Finding::new(path, 1, "circle", says).measured(circle.len())
+        let path = cycle.first().and_then(|first| self.files.get(*first)).map_or("", |file| file.path);
+        Finding::new(path, 1, "circle", says).with_size(cycle.len())
     }
 }
 
 /// The strongly connected components with several files, in the part of the graph that consists of `files`.
 fn cycles<'m>(
-    arrows: &BTreeMap<&'m ModulePath, BTreeMap<&'m ModulePath, BTreeSet<&str>>>,
+    edges: &BTreeMap<&'m ModulePath, BTreeMap<&'m ModulePath, BTreeSet<&str>>>,
     files: &BTreeSet<&'m ModulePath>,
 ) -> Vec<BTreeSet<&'m ModulePath>> {
     let reachable_from = |from: &'m ModulePath| {
         let mut reached = BTreeSet::new();
         let mut waiting = vec![from];
         while let Some(next) = waiting.pop() {
-            let used = arrows.get(next).into_iter().flat_map(BTreeMap::keys);
+            let used = edges.get(next).into_iter().flat_map(BTreeMap::keys);
             waiting.extend(used.filter(|to| files.contains(**to) && reached.insert(**to)));
         }
         reached
@@ -139,7 +139,7 @@ fn cycles<'m>(
 }
 
 /// The module that a file below `src` is. None: a program of its own.
-fn module(file: &str) -> Option<ModulePath> {
+fn module_path(file: &str) -> Option<ModulePath> {
     let path = file.strip_suffix(".rs")?;
     let path = path.strip_suffix("/mod").unwrap_or(path);
     match path {
@@ -149,22 +149,27 @@ fn module(file: &str) -> Option<ModulePath> {
     }
 }
 
-fn file<'a>(path: &'a str, source: &Source, module: &ModulePath, all: &BTreeMap<ModulePath, (&String, &Source)>) -> File<'a> {
+fn scan_file<'a>(
+    path: &'a str,
+    source: &Source,
+    module: &ModulePath,
+    all: &BTreeMap<ModulePath, (&String, &Source)>,
+) -> File<'a> {
     let is_module = |path: &[String]| all.contains_key(path);
-    let mut walk = Walk { module: module.clone(), is_module: &is_module, imported: BTreeMap::new(), used: BTreeSet::new() };
+    let mut walk = Visitor { module: module.clone(), is_module: &is_module, imported: BTreeMap::new(), used: BTreeSet::new() };
     walk.visit_file(&source.syntax);
     File { path, imported: walk.imported, used: walk.used }
 }
 
 /// Goes through a file, leaving out its tests.
-struct Walk<'a> {
+struct Visitor<'a> {
     module: ModulePath,
     is_module: &'a dyn Fn(&[String]) -> bool,
     imported: BTreeMap<String, ModulePath>,
     used: BTreeSet<ModulePath>,
 }
 
-impl Walk<'_> {
+impl Visitor<'_> {
     /// A path from the root of the crate. None: it leads out of it, or to something of this file.
     fn absolute(&self, path: &[String]) -> Option<ModulePath> {
         let (first, rest) = path.split_first()?;
@@ -200,7 +205,7 @@ impl Walk<'_> {
     }
 }
 
-impl<'ast> Visit<'ast> for Walk<'_> {
+impl<'ast> Visit<'ast> for Visitor<'_> {
     fn visit_item_mod(&mut self, module: &'ast ItemMod) {
         if !is_for_tests(&module.attrs) && module.content.is_some() {
             self.module.push(module.ident.to_string());

@@ -1,6 +1,6 @@
 //! The workspace as it lies on the disk: packages, their manifests, their sources.
 
-use super::{Failure, Finding, Result, source::Source};
+use super::{FileError, Finding, Result, source::Source};
 use std::{
     collections::BTreeMap,
     fs,
@@ -28,38 +28,38 @@ pub struct Package {
 }
 
 /// Everything the rules look at. All paths are below the root.
-pub struct House {
+pub struct Workspace {
     /// By directory.
     pub packages: Vec<Package>,
     /// Sources that can be parsed, by path.
     pub sources: BTreeMap<String, Source>,
     /// Those that cannot.
-    pub unreadable: Vec<Finding>,
+    pub syntax_errors: Vec<Finding>,
     /// `Cargo.toml` of the workspace.
-    pub workspace: Table,
+    pub manifest: Table,
     /// Its text.
-    pub workspace_text: String,
+    pub manifest_text: String,
     /// `ARCHITECTURE.md`; None: there is none.
     pub architecture: Option<String>,
     /// `docs/dependencies.md`; None: there is none.
     pub dependencies: Option<String>,
 }
 
-impl House {
+impl Workspace {
     /// Reads the workspace at this root.
     pub fn read(root: &Path) -> Result<Self> {
-        let workspace_text = text(&root.join("Cargo.toml"))?;
-        let mut house = Self {
-            packages: packages(root)?,
+        let manifest_text = read_text(&root.join("Cargo.toml"))?;
+        let mut workspace = Self {
+            packages: read_packages(root)?,
             sources: BTreeMap::new(),
-            unreadable: Vec::new(),
-            workspace: table(&root.join("Cargo.toml"), &workspace_text)?,
-            workspace_text,
-            architecture: optional(&root.join("ARCHITECTURE.md"))?,
-            dependencies: optional(&root.join("docs/dependencies.md"))?,
+            syntax_errors: Vec::new(),
+            manifest: parse_table(&root.join("Cargo.toml"), &manifest_text)?,
+            manifest_text,
+            architecture: read_optional(&root.join("ARCHITECTURE.md"))?,
+            dependencies: read_optional(&root.join("docs/dependencies.md"))?,
         };
-        house.read_sources(root)?;
-        Ok(house)
+        workspace.read_sources(root)?;
+        Ok(workspace)
     }
 
     fn read_sources(&mut self, root: &Path) -> Result<()> {
@@ -71,9 +71,9 @@ impl House {
         }
         for path in paths {
             let name = relative(root, &path);
-            match Source::parse(&name, text(&path)?) {
+            match Source::parse(&name, read_text(&path)?) {
                 Ok(source) => drop(self.sources.insert(name, source)),
-                Err(finding) => self.unreadable.push(finding),
+                Err(finding) => self.syntax_errors.push(finding),
             }
         }
         Ok(())
@@ -86,21 +86,21 @@ impl House {
     }
 }
 
-fn packages(root: &Path) -> Result<Vec<Package>> {
+fn read_packages(root: &Path) -> Result<Vec<Package>> {
     let mut directories = entries(&root.join("crates"))?;
     directories.push(root.join("xtask"));
     directories.retain(|directory| directory.join("Cargo.toml").is_file());
-    directories.iter().map(|directory| package(root, directory)).collect()
+    directories.iter().map(|directory| read_package(root, directory)).collect()
 }
 
-fn package(root: &Path, directory: &Path) -> Result<Package> {
+fn read_package(root: &Path, directory: &Path) -> Result<Package> {
     let path = directory.join("Cargo.toml");
-    let manifest_text = text(&path)?;
-    let manifest = table(&path, &manifest_text)?;
+    let manifest_text = read_text(&path)?;
+    let manifest = parse_table(&path, &manifest_text)?;
     let named = |part: &str| manifest.get(part)?.get("name")?.as_str();
     // A library may be called otherwise than its package, whose name is everybody's.
     let name = named("lib").or_else(|| named("package"));
-    let name = name.ok_or_else(|| Failure::new(&path, "has no package name"))?.to_owned();
+    let name = name.ok_or_else(|| FileError::new(&path, "has no package name"))?.to_owned();
     Ok(Package { name, directory: relative(root, directory), manifest_path: relative(root, &path), manifest_text, manifest })
 }
 
@@ -120,7 +120,7 @@ fn rust_files(directory: &Path, depth: usize, found: &mut Vec<PathBuf>) -> Resul
 
 /// What is in a directory, ordered.
 fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
-    let failed = |e| Failure::new(directory, e);
+    let failed = |e| FileError::new(directory, e);
     let mut paths = Vec::new();
     for entry in fs::read_dir(directory).map_err(failed)? {
         paths.push(entry.map_err(failed)?.path());
@@ -129,16 +129,16 @@ fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-fn text(path: &Path) -> Result<String> {
-    fs::read_to_string(path).map_err(|e| Failure::new(path, e))
+fn read_text(path: &Path) -> Result<String> {
+    fs::read_to_string(path).map_err(|e| FileError::new(path, e))
 }
 
-fn optional(path: &Path) -> Result<Option<String>> {
-    if path.exists() { text(path).map(Some) } else { Ok(None) }
+fn read_optional(path: &Path) -> Result<Option<String>> {
+    if path.exists() { read_text(path).map(Some) } else { Ok(None) }
 }
 
-fn table(path: &Path, text: &str) -> Result<Table> {
-    text.parse().map_err(|e: toml::de::Error| Failure::new(path, e.message()))
+fn parse_table(path: &Path, text: &str) -> Result<Table> {
+    text.parse().map_err(|e: toml::de::Error| FileError::new(path, e.message()))
 }
 
 fn relative(root: &Path, path: &Path) -> String {

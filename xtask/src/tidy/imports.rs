@@ -6,7 +6,7 @@
 
 use super::{
     Finding,
-    house::{House, Package},
+    house::{Package, Workspace},
 };
 use std::collections::{BTreeMap, BTreeSet};
 use toml::{Table, Value};
@@ -18,38 +18,38 @@ const HEADING: &str = "## The import table";
 #[derive(Debug, PartialEq, Eq)]
 struct Row {
     line: usize,
-    may: BTreeSet<String>,
+    allowed: BTreeSet<String>,
 }
 
 /// Compares table and manifests, both ways.
-pub fn check(house: &House) -> Vec<Finding> {
-    let Some(document) = &house.architecture else {
+pub fn check(workspace: &Workspace) -> Vec<Finding> {
+    let Some(document) = &workspace.architecture else {
         let says = format!("is missing: it has the import table, below `{HEADING}`");
         return vec![Finding::new(DOCUMENT, 1, "import-table", says)];
     };
-    let (rows, mut findings) = table(document);
-    let names: BTreeSet<&str> = house.packages.iter().map(|package| package.name.as_str()).collect();
+    let (rows, mut findings) = parse_table(document);
+    let names: BTreeSet<&str> = workspace.packages.iter().map(|package| package.name.as_str()).collect();
     for (name, row) in &rows {
-        for unknown in std::iter::once(name).chain(&row.may).filter(|name| !names.contains(name.as_str())) {
+        for unknown in std::iter::once(name).chain(&row.allowed).filter(|name| !names.contains(name.as_str())) {
             let says = format!("the import table names `{unknown}`, but there is no such crate");
             findings.push(Finding::new(DOCUMENT, row.line, format!("import-table/{unknown}"), says));
         }
     }
-    findings.extend(house.packages.iter().flat_map(|package| edges(package, rows.get(&package.name), &names)));
+    findings.extend(workspace.packages.iter().flat_map(|package| check_package(package, rows.get(&package.name), &names)));
     findings
 }
 
 /// Edges of a package that the table does not have.
-fn edges(package: &Package, row: Option<&Row>, names: &BTreeSet<&str>) -> Vec<Finding> {
+fn check_package(package: &Package, row: Option<&Row>, names: &BTreeSet<&str>) -> Vec<Finding> {
     let imports: Vec<_> = imports(&package.manifest).into_iter().filter(|(_, name)| names.contains(name.as_str())).collect();
     let Some(row) = row else {
         // The workshop imports nothing of the house, and then needs no row.
-        let workshop = package.directory == "xtask" && imports.is_empty();
+        let is_exempt = package.directory == "xtask" && imports.is_empty();
         let says = format!("the crate `{}` is not in the import table of {DOCUMENT}: add a row", package.name);
         let missing = Finding::new(&package.manifest_path, 1, "import-table", says);
-        return if workshop { Vec::new() } else { vec![missing] };
+        return if is_exempt { Vec::new() } else { vec![missing] };
     };
-    let forbidden = imports.into_iter().filter(|(_, name)| !row.may.contains(name));
+    let forbidden = imports.into_iter().filter(|(_, name)| !row.allowed.contains(name));
     let finding = |(key, name): (String, String)| {
         let says = format!("`{}` may not import `{name}`: the import table of {DOCUMENT} has no such edge", package.name);
         Finding::new(&package.manifest_path, line_of(&package.manifest_text, &key), format!("import/{name}"), says)
@@ -74,46 +74,46 @@ pub fn line_of(text: &str, key: &str) -> usize {
 }
 
 /// Rows by crate, and what is wrong with the table itself.
-fn table(document: &str) -> (BTreeMap<String, Row>, Vec<Finding>) {
+fn parse_table(document: &str) -> (BTreeMap<String, Row>, Vec<Finding>) {
     let (mut rows, mut findings) = (BTreeMap::new(), Vec::new());
-    let mut complain = |line, says: String| findings.push(Finding::new(DOCUMENT, line, "import-table", says));
+    let mut report = |line, says: String| findings.push(Finding::new(DOCUMENT, line, "import-table", says));
     let lines = document.lines().enumerate().map(|(index, line)| (index + 1, line.trim()));
     let section = lines.skip_while(|(_, line)| *line != HEADING).skip(1).take_while(|(_, line)| !line.starts_with("## "));
     // The first two are the header and the ruler.
     for (line, text) in section.filter(|(_, line)| line.starts_with('|')).skip(2) {
-        match row(line, text) {
+        match parse_row(line, text) {
             Ok((name, row)) => {
                 if rows.insert(name.clone(), row).is_some() {
-                    complain(line, format!("the import table has two rows for `{name}`"));
+                    report(line, format!("the import table has two rows for `{name}`"));
                 }
             }
-            Err(says) => complain(line, says),
+            Err(says) => report(line, says),
         }
     }
     if rows.is_empty() {
-        complain(1, format!("has no table below `{HEADING}`"));
+        report(1, format!("has no table below `{HEADING}`"));
     }
     (rows, findings)
 }
 
-fn row(line: usize, text: &str) -> Result<(String, Row), String> {
+fn parse_row(line: usize, text: &str) -> Result<(String, Row), String> {
     let cells: Vec<_> = text.trim_matches('|').split('|').map(str::trim).collect();
     let [first, _, last] = cells.as_slice() else {
         return Err(format!("a row of the import table has {} cells instead of 3: crate, purpose, may import", cells.len()));
     };
-    let names = ticked(first);
+    let names = backticked(first);
     let [name] = names.as_slice() else {
         return Err("the first cell of a row of the import table is not one name in backticks".to_owned());
     };
-    let may: BTreeSet<_> = ticked(last).into_iter().collect();
-    if may.is_empty() && *last != "–" {
+    let allowed: BTreeSet<_> = backticked(last).into_iter().collect();
+    if allowed.is_empty() && *last != "–" {
         return Err(format!("the last cell of the row of `{name}` is neither names in backticks nor –"));
     }
-    Ok((name.clone(), Row { line, may }))
+    Ok((name.clone(), Row { line, allowed }))
 }
 
 /// What stands in backticks.
-pub fn ticked(text: &str) -> Vec<String> {
+pub fn backticked(text: &str) -> Vec<String> {
     text.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
@@ -125,20 +125,21 @@ mod tests {
     fn rows_are_read_from_their_section_only() {
         let document = "# A\n\n| `x` | no | – |\n\n## The import table\nWords.\n\n| crate | purpose | may import |\n|---|---|---|\n\
             | `api` | values | – |\n| `store` | keys, `x` | `api`, `base` |\n\n## Next\n| `y` | no | – |\n| `z` | no | – |\n| `w` | no | – |\n";
-        let (rows, findings) = table(document);
+        let (rows, findings) = parse_table(document);
         assert_eq!(findings, []);
         let may = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        let expected = [("api", Row { line: 10, may: may(&[]) }), ("store", Row { line: 11, may: may(&["api", "base"]) })];
+        let expected =
+            [("api", Row { line: 10, allowed: may(&[]) }), ("store", Row { line: 11, allowed: may(&["api", "base"]) })];
         assert_eq!(rows, expected.map(|(name, row)| (name.to_owned(), row)).into());
     }
 
     #[test]
-    fn a_row_that_is_not_understood_is_found() {
-        let says = |text| row(1, text).unwrap_err();
+    fn a_malformed_row_is_reported() {
+        let says = |text| parse_row(1, text).unwrap_err();
         assert_eq!(says("| `a` | b |"), "a row of the import table has 2 cells instead of 3: crate, purpose, may import");
         assert_eq!(says("| a | b | – |"), "the first cell of a row of the import table is not one name in backticks");
         assert_eq!(says("| `a` | b | all but cli |"), "the last cell of the row of `a` is neither names in backticks nor –");
-        assert_eq!(table("# A\n").1[0].sentence, "has no table below `## The import table`");
+        assert_eq!(parse_table("# A\n").1[0].message, "has no table below `## The import table`");
     }
 
     #[test]

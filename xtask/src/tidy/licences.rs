@@ -1,6 +1,6 @@
 //! Every crate that we build, however indirectly, comes from the registry and has a licence that `deny.toml` allows.
 
-use super::{Failure, Finding, Result};
+use super::{FileError, Finding, Result};
 use serde_json::Value;
 use spdx::{Expression, ParseMode};
 use std::{env, fs, path::Path, process::Command};
@@ -13,12 +13,12 @@ pub fn check(root: &Path) -> Result<Vec<Finding>> {
     if !path.exists() {
         return Ok(Vec::new());
     }
-    let text = fs::read_to_string(&path).map_err(|error| Failure::new(&path, error))?;
-    let rules: toml::Table = text.parse().map_err(|error| Failure::new(&path, error))?;
+    let text = fs::read_to_string(&path).map_err(|error| FileError::new(&path, error))?;
+    let rules: toml::Table = text.parse().map_err(|error| FileError::new(&path, error))?;
     let allowed = rules.get("licenses").and_then(|licences| licences.get("allow")?.as_array());
     let allowed: Vec<&str> = allowed.into_iter().flatten().filter_map(toml::Value::as_str).collect();
-    let metadata = metadata(root).map_err(|cause| Failure::new(&root.join("Cargo.lock"), cause))?;
-    Ok(metadata["packages"].as_array().into_iter().flatten().filter_map(|package| judge(package, &allowed)).collect())
+    let metadata = metadata(root).map_err(|cause| FileError::new(&root.join("Cargo.lock"), cause))?;
+    Ok(metadata["packages"].as_array().into_iter().flatten().filter_map(|package| check_package(package, &allowed)).collect())
 }
 
 /// Only crates of this platform: cargo would download the others.
@@ -29,7 +29,7 @@ fn metadata(root: &Path) -> std::result::Result<Value, String> {
     serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-fn judge(package: &Value, allowed: &[&str]) -> Option<Finding> {
+fn check_package(package: &Value, allowed: &[&str]) -> Option<Finding> {
     // Our own crates have no source.
     let (name, source) = (package["name"].as_str()?, package["source"].as_str()?);
     let says = match package["license"].as_str() {
@@ -55,7 +55,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn one_allowed_choice_is_enough_and_every_part_of_it_counts() {
+    fn one_alternative_must_be_fully_allowed() {
         for licence in ["MIT", "MIT/Apache-2.0", "GPL-3.0-only OR MIT", "(Apache-2.0 OR MIT) AND ISC"] {
             assert!(is_allowed(licence, &["MIT", "ISC"]), "{licence}");
         }
@@ -65,9 +65,9 @@ mod tests {
     }
 
     #[test]
-    fn crates_of_others_need_the_registry_and_a_licence() {
+    fn external_crates_need_the_registry_and_a_licence() {
         let says = |source: Value, licence: Value| {
-            judge(&json!({"name": "x", "source": source, "license": licence}), &["MIT"]).map(|finding| finding.sentence)
+            check_package(&json!({"name": "x", "source": source, "license": licence}), &["MIT"]).map(|finding| finding.message)
         };
         assert_eq!(says(Value::Null, Value::Null), None);
         assert_eq!(says(json!("registry+r"), json!("MIT")), None);

@@ -1,7 +1,7 @@
 //! Old sins. `xtask/ratchet.txt` lists them; they are let pass as long as they are exactly as bad as listed. One that grew is
 //! found again, and one that shrank must be lowered in the list, so that it cannot grow back.
 
-use super::{Failure, Finding, Result};
+use super::{FileError, Finding, Result};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     fmt::Write as _,
@@ -14,13 +14,13 @@ const HEADER: &str = "# Old sins, each with how bad it is: path, rule, number. T
     # `cargo xtask tidy --accept` lowers and removes entries; `--accept --grow` adds, which needs a reason in its commit.\n";
 
 /// Path and rule.
-type Sin = (String, String);
+type ViolationKey = (String, String);
 
 /// The list.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Ratchet {
     /// How bad each is, and the line it stands on.
-    listed: BTreeMap<Sin, (usize, usize)>,
+    listed: BTreeMap<ViolationKey, (usize, usize)>,
 }
 
 impl Ratchet {
@@ -30,8 +30,8 @@ impl Ratchet {
         if !path.exists() {
             return Ok(Self::default());
         }
-        let text = fs::read_to_string(&path).map_err(|e| Failure::new(&path, e))?;
-        Self::parse(&text).map_err(|cause| Failure::new(&path, cause))
+        let text = fs::read_to_string(&path).map_err(|e| FileError::new(&path, e))?;
+        Self::parse(&text).map_err(|cause| FileError::new(&path, cause))
     }
 
     fn parse(text: &str) -> std::result::Result<Self, String> {
@@ -49,14 +49,15 @@ impl Ratchet {
     }
 
     /// The list that lets pass exactly these.
-    pub fn of(findings: &[Finding]) -> Self {
-        Self { listed: sins(findings).into_iter().map(|(sin, number)| (sin, (number, 0))).collect() }
+    pub fn from_findings(findings: &[Finding]) -> Self {
+        Self { listed: total_sizes(findings).into_iter().map(|(key, number)| (key, (number, 0))).collect() }
     }
 
     /// This list, lowered to what is left of each entry.
     pub fn lowered(&self, findings: &[Finding]) -> Self {
-        let left = sins(findings);
-        let lower = |(sin, (listed, line)): (&Sin, &(usize, usize))| Some((sin.clone(), (*left.get(sin)?.min(listed), *line)));
+        let left = total_sizes(findings);
+        let lower =
+            |(key, (listed, line)): (&ViolationKey, &(usize, usize))| Some((key.clone(), (*left.get(key)?.min(listed), *line)));
         Self { listed: self.listed.iter().filter_map(lower).collect() }
     }
 
@@ -68,29 +69,31 @@ impl Ratchet {
             let _ = writeln!(text, "{path} {rule} {number}");
         }
         let path = root.join(FILE);
-        fs::write(&path, text).map_err(|e| Failure::new(&path, e))?;
+        fs::write(&path, text).map_err(|e| FileError::new(&path, e))?;
         Self::read(root)
     }
 
     /// What is left: sins that are not listed or have grown, and entries that must be lowered.
-    pub fn judge(&self, findings: Vec<Finding>) -> Vec<Finding> {
-        let found = sins(&findings);
-        let listed = |finding: &Finding| self.listed.get(&sin(finding)).map(|(number, _)| *number);
+    pub fn filter_known(&self, findings: Vec<Finding>) -> Vec<Finding> {
+        let found = total_sizes(&findings);
+        let listed = |finding: &Finding| self.listed.get(&violation_key(finding)).map(|(number, _)| *number);
         let excess = |finding: Finding| match listed(&finding) {
             None => Some(finding),
-            Some(listed) if found[&sin(&finding)] > listed => {
-                let sentence = format!("{} (it has grown: {FILE} lists {listed})", finding.sentence);
-                Some(Finding { sentence, ..finding })
+            Some(listed) if found[&violation_key(&finding)] > listed => {
+                let message = format!("{} (it has grown: {FILE} lists {listed})", finding.message);
+                Some(Finding { message, ..finding })
             }
             Some(_) => None,
         };
         let mut left: Vec<_> = findings.into_iter().filter_map(excess).collect();
-        left.extend(self.listed.iter().filter_map(|(sin, (listed, line))| slack(sin, *listed, found.get(sin).copied(), *line)));
+        left.extend(
+            self.listed.iter().filter_map(|(key, (listed, line))| stale_entry(key, *listed, found.get(key).copied(), *line)),
+        );
         left
     }
 }
 
-fn slack((path, rule): &Sin, listed: usize, found: Option<usize>, line: usize) -> Option<Finding> {
+fn stale_entry((path, rule): &ViolationKey, listed: usize, found: Option<usize>, line: usize) -> Option<Finding> {
     let sentence = match found {
         None => format!("`{rule}` of {path} is gone: remove this entry (cargo xtask tidy --accept)"),
         Some(found) if found < listed => {
@@ -101,17 +104,17 @@ fn slack((path, rule): &Sin, listed: usize, found: Option<usize>, line: usize) -
     Some(Finding::new(FILE, line, "ratchet", sentence))
 }
 
-fn sin(finding: &Finding) -> Sin {
+fn violation_key(finding: &Finding) -> ViolationKey {
     (finding.path.clone(), finding.rule.clone())
 }
 
 /// How bad each sin is. Several findings of one rule in one file are one sin.
-fn sins(findings: &[Finding]) -> BTreeMap<Sin, usize> {
-    let mut sins = BTreeMap::new();
+fn total_sizes(findings: &[Finding]) -> BTreeMap<ViolationKey, usize> {
+    let mut totals = BTreeMap::new();
     for finding in findings {
-        *sins.entry(sin(finding)).or_insert(0) += finding.number;
+        *totals.entry(violation_key(finding)).or_insert(0) += finding.size;
     }
-    sins
+    totals
 }
 
 #[cfg(test)]
@@ -119,34 +122,34 @@ mod tests {
     use super::*;
 
     fn finding(rule: &str, number: usize) -> Finding {
-        Finding::new("a.rs", 7, rule, "is bad").measured(number)
+        Finding::new("a.rs", 7, rule, "is bad").with_size(number)
     }
 
-    fn judge(list: &str, findings: &[Finding]) -> Vec<String> {
-        Ratchet::parse(list).unwrap().judge(findings.to_vec()).iter().map(ToString::to_string).collect()
-    }
-
-    #[test]
-    fn what_is_as_bad_as_listed_passes() {
-        assert_eq!(judge("# c\n\na.rs file-lines 700\n", &[finding("file-lines", 700)]), [""; 0]);
-        assert_eq!(judge("a.rs banned/dbg 2\n", &[finding("banned/dbg", 1), finding("banned/dbg", 1)]), [""; 0]);
+    fn remaining(list: &str, findings: &[Finding]) -> Vec<String> {
+        Ratchet::parse(list).unwrap().filter_known(findings.to_vec()).iter().map(ToString::to_string).collect()
     }
 
     #[test]
-    fn what_is_not_listed_or_has_grown_does_not() {
-        assert_eq!(judge("", &[finding("file-lines", 700)]), ["a.rs:7: is bad"]);
+    fn a_violation_of_the_listed_size_passes() {
+        assert_eq!(remaining("# c\n\na.rs file-lines 700\n", &[finding("file-lines", 700)]), [""; 0]);
+        assert_eq!(remaining("a.rs banned/dbg 2\n", &[finding("banned/dbg", 1), finding("banned/dbg", 1)]), [""; 0]);
+    }
+
+    #[test]
+    fn an_unlisted_or_grown_violation_is_reported() {
+        assert_eq!(remaining("", &[finding("file-lines", 700)]), ["a.rs:7: is bad"]);
         let grown = "a.rs:7: is bad (it has grown: xtask/ratchet.txt lists 699)";
-        assert_eq!(judge("a.rs file-lines 699\n", &[finding("file-lines", 700)]), [grown]);
-        assert_eq!(judge("a.rs file-lines 1\nb.rs x 1\n", &[finding("file-lines", 2)]).len(), 2);
+        assert_eq!(remaining("a.rs file-lines 699\n", &[finding("file-lines", 700)]), [grown]);
+        assert_eq!(remaining("a.rs file-lines 1\nb.rs x 1\n", &[finding("file-lines", 2)]).len(), 2);
     }
 
     #[test]
-    fn what_has_shrunk_must_be_lowered() {
+    fn a_shrunk_entry_must_be_lowered() {
         let shrunk =
             "xtask/ratchet.txt:2: `file-lines` of a.rs has shrunk from 800 to 700: lower this entry (cargo xtask tidy --accept)";
-        assert_eq!(judge("#\na.rs file-lines 800\n", &[finding("file-lines", 700)]), [shrunk]);
+        assert_eq!(remaining("#\na.rs file-lines 800\n", &[finding("file-lines", 700)]), [shrunk]);
         let gone = "xtask/ratchet.txt:1: `file-lines` of a.rs is gone: remove this entry (cargo xtask tidy --accept)";
-        assert_eq!(judge("a.rs file-lines 800\n", &[]), [gone]);
+        assert_eq!(remaining("a.rs file-lines 800\n", &[]), [gone]);
     }
 
     #[test]
@@ -156,12 +159,12 @@ mod tests {
         let after = before.lowered(&now);
         let numbers: Vec<_> = after.listed.iter().map(|((_, rule), (number, _))| (rule.as_str(), *number)).collect();
         assert_eq!(numbers, [("grown", 9), ("shrunk", 8)]);
-        assert_eq!(after.judge(now.to_vec()).len(), 2);
-        assert_eq!(Ratchet::of(&now).judge(now.to_vec()), []);
+        assert_eq!(after.filter_known(now.to_vec()).len(), 2);
+        assert_eq!(Ratchet::from_findings(&now).filter_known(now.to_vec()), []);
     }
 
     #[test]
-    fn a_list_that_is_not_understood_is_refused() {
+    fn a_malformed_list_is_rejected() {
         for wrong in ["a.rs file-lines", "a.rs file-lines many", "a.rs b 1 2", "a.rs b 1\na.rs b 2"] {
             assert!(Ratchet::parse(wrong).unwrap_err().contains("is not `path rule number`"), "{wrong}");
         }

@@ -2,7 +2,7 @@
 
 use super::{
     Finding,
-    house::House,
+    house::Workspace,
     source::{Source, is_for_tests},
     stats::{Size, Stats},
 };
@@ -33,19 +33,19 @@ pub struct Sizes {
 }
 
 /// Measures all sources.
-pub fn measure(house: &House) -> Sizes {
+pub fn measure(workspace: &Workspace) -> Sizes {
     let mut sizes = Sizes { findings: Vec::new(), stats: Stats::default() };
-    for (path, source) in &house.sources {
-        sizes.findings.extend(opening(path, source));
+    for (path, source) in &workspace.sources {
+        sizes.findings.extend(check_header(path, source));
         if !source.test {
             measure_source(path, source, &mut sizes);
         }
     }
-    sizes.findings.extend(base(house));
+    sizes.findings.extend(check_base_size(workspace));
     sizes
 }
 
-fn opening(path: &str, source: &Source) -> Option<Finding> {
+fn check_header(path: &str, source: &Source) -> Option<Finding> {
     let says = "does not open with a module comment: begin with `//!` and what the file is for";
     (!source.text.starts_with("//!")).then(|| Finding::new(path, 1, "opening", says))
 }
@@ -56,72 +56,72 @@ fn measure_source(path: &str, source: &Source, sizes: &mut Sizes) {
     if lines > MAX_FILE_LINES {
         let says =
             format!("the file has {lines} lines without its tests, over the limit of {MAX_FILE_LINES}: split it by subject");
-        sizes.findings.push(Finding::new(path, 1, "file-lines", says).measured(lines));
+        sizes.findings.push(Finding::new(path, 1, "file-lines", says).with_size(lines));
     }
-    Walk { path, owner: None, dictated: false, sizes }.visit_file(&source.syntax);
+    Visitor { path, owner: None, in_trait_impl: false, sizes }.visit_file(&source.syntax);
 }
 
-fn base(house: &House) -> Option<Finding> {
-    let base = house.packages.iter().find(|package| package.directory == "crates/base")?;
-    let lines: usize = house.sources_of(base).filter(|(_, source)| !source.test).map(|(_, source)| source.lines()).sum();
+fn check_base_size(workspace: &Workspace) -> Option<Finding> {
+    let base = workspace.packages.iter().find(|package| package.directory == "crates/base")?;
+    let lines: usize = workspace.sources_of(base).filter(|(_, source)| !source.test).map(|(_, source)| source.lines()).sum();
     let says = format!("base has {lines} lines, over the limit of {MAX_BASE_LINES}: move out what knows too much");
-    (lines > MAX_BASE_LINES).then(|| Finding::new(&base.manifest_path, 1, "base-lines", says).measured(lines))
+    (lines > MAX_BASE_LINES).then(|| Finding::new(&base.manifest_path, 1, "base-lines", says).with_size(lines))
 }
 
 /// Goes through a file, leaving out its tests.
-struct Walk<'a> {
+struct Visitor<'a> {
     path: &'a str,
     /// The type or trait whose functions these are.
     owner: Option<String>,
     /// A trait dictates the signatures here.
-    dictated: bool,
+    in_trait_impl: bool,
     sizes: &'a mut Sizes,
 }
 
-impl Walk<'_> {
-    fn found(&mut self, line: usize, rule: String, sentence: String, number: usize) {
-        self.sizes.findings.push(Finding::new(self.path, line, rule, sentence).measured(number));
+impl Visitor<'_> {
+    fn report(&mut self, line: usize, rule: String, message: String, size: usize) {
+        self.sizes.findings.push(Finding::new(self.path, line, rule, message).with_size(size));
     }
 
     fn name(&self, signature: &Signature) -> String {
         self.owner.as_ref().map_or_else(|| signature.ident.to_string(), |owner| format!("{owner}::{}", signature.ident))
     }
 
-    fn body(&mut self, signature: &Signature, braces: Brace) {
+    fn check_body(&mut self, signature: &Signature, braces: Brace) {
         let (name, line) = (self.name(signature), signature.fn_token.span.start().line);
         let lines = braces.span.close().end().line - line + 1;
         if lines > MAX_FUNCTION_LINES {
             let says =
                 format!("`{name}` has {lines} lines, over the limit of {MAX_FUNCTION_LINES}: split it into steps with names");
-            self.found(line, format!("function-lines/{name}"), says, lines);
+            self.report(line, format!("function-lines/{name}"), says, lines);
         }
         self.sizes.stats.functions.push(Size { lines, name: format!("{}: {name}", self.path) });
     }
 
-    fn parameters(&mut self, signature: &Signature) {
+    fn check_parameters(&mut self, signature: &Signature) {
         let count = signature.inputs.iter().filter(|input| matches!(input, FnArg::Typed(_))).count();
-        if count > MAX_PARAMETERS && !self.dictated {
+        if count > MAX_PARAMETERS && !self.in_trait_impl {
             let name = self.name(signature);
             let says = format!("`{name}` takes {count} parameters, over the limit of {MAX_PARAMETERS}: make them a struct");
-            self.found(signature.fn_token.span.start().line, format!("parameters/{name}"), says, count);
+            self.report(signature.fn_token.span.start().line, format!("parameters/{name}"), says, count);
         }
         let tuples = signature.inputs.iter().filter(|input| is_tuple(input)).count();
-        if tuples > 0 && !self.dictated {
+        if tuples > 0 && !self.in_trait_impl {
             let name = self.name(signature);
             let says = format!("`{name}` takes a tuple as a parameter: make it a struct, whose fields have names");
-            self.found(signature.fn_token.span.start().line, format!("tuple/{name}"), says, tuples);
+            self.report(signature.fn_token.span.start().line, format!("tuple/{name}"), says, tuples);
         }
     }
 
-    fn owned(&mut self, owner: String, dictated: bool, go: impl FnOnce(&mut Self)) {
-        let outside = (self.owner.replace(owner), self.dictated);
-        self.dictated = dictated;
-        go(self);
-        (self.owner, self.dictated) = outside;
+    fn with_owner(&mut self, owner: String, in_trait_impl: bool, visit_items: impl FnOnce(&mut Self)) {
+        let outside = (self.owner.replace(owner), self.in_trait_impl);
+        self.in_trait_impl = in_trait_impl;
+        visit_items(self);
+        (self.owner, self.in_trait_impl) = outside;
     }
 }
 
-impl<'ast> Visit<'ast> for Walk<'_> {
+impl<'ast> Visit<'ast> for Visitor<'_> {
     fn visit_item_mod(&mut self, module: &'ast ItemMod) {
         if !is_for_tests(&module.attrs) {
             visit::visit_item_mod(self, module);
@@ -130,8 +130,8 @@ impl<'ast> Visit<'ast> for Walk<'_> {
 
     fn visit_item_fn(&mut self, function: &'ast ItemFn) {
         if !is_for_tests(&function.attrs) {
-            self.parameters(&function.sig);
-            self.body(&function.sig, function.block.brace_token);
+            self.check_parameters(&function.sig);
+            self.check_body(&function.sig, function.block.brace_token);
             visit::visit_item_fn(self, function);
         }
     }
@@ -139,14 +139,14 @@ impl<'ast> Visit<'ast> for Walk<'_> {
     fn visit_item_impl(&mut self, implementation: &'ast ItemImpl) {
         if !is_for_tests(&implementation.attrs) {
             let owner = type_name(&implementation.self_ty);
-            self.owned(owner, implementation.trait_.is_some(), |walk| visit::visit_item_impl(walk, implementation));
+            self.with_owner(owner, implementation.trait_.is_some(), |walk| visit::visit_item_impl(walk, implementation));
         }
     }
 
     fn visit_impl_item_fn(&mut self, function: &'ast ImplItemFn) {
         if !is_for_tests(&function.attrs) {
-            self.parameters(&function.sig);
-            self.body(&function.sig, function.block.brace_token);
+            self.check_parameters(&function.sig);
+            self.check_body(&function.sig, function.block.brace_token);
             visit::visit_impl_item_fn(self, function);
         }
     }
@@ -158,15 +158,15 @@ impl<'ast> Visit<'ast> for Walk<'_> {
                 "the trait `{}` has {methods} methods, over the limit of {MAX_METHODS}: split it by who calls them",
                 item.ident
             );
-            self.found(item.trait_token.span.start().line, format!("trait-methods/{}", item.ident), says, methods);
+            self.report(item.trait_token.span.start().line, format!("trait-methods/{}", item.ident), says, methods);
         }
-        self.owned(item.ident.to_string(), false, |walk| visit::visit_item_trait(walk, item));
+        self.with_owner(item.ident.to_string(), false, |walk| visit::visit_item_trait(walk, item));
     }
 
     fn visit_trait_item_fn(&mut self, function: &'ast TraitItemFn) {
-        self.parameters(&function.sig);
+        self.check_parameters(&function.sig);
         if let Some(block) = &function.default {
-            self.body(&function.sig, block.brace_token);
+            self.check_body(&function.sig, block.brace_token);
         }
         visit::visit_trait_item_fn(self, function);
     }

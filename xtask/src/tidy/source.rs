@@ -17,7 +17,7 @@ impl Source {
     /// Parses; what cannot be parsed is a finding.
     pub fn parse(path: &str, text: String) -> Result<Self, Finding> {
         match syn::parse_file(&text) {
-            Ok(syntax) => Ok(Self { text, syntax, test: lies_among_tests(path) }),
+            Ok(syntax) => Ok(Self { text, syntax, test: is_test_path(path) }),
             Err(e) => Err(Finding::new(path, e.span().start().line, "syntax", format!("cannot be parsed: {e}"))),
         }
     }
@@ -33,7 +33,7 @@ impl Source {
 }
 
 /// Places whose files are tests: everything but `src`, and `tests` within it.
-fn lies_among_tests(path: &str) -> bool {
+fn is_test_path(path: &str) -> bool {
     let mut parts = path.split('/').skip_while(|part| *part != "src").peekable();
     parts.peek().is_none() || parts.any(|part| part == "tests" || part == "tests.rs")
 }
@@ -63,17 +63,17 @@ mod tests {
     }
 
     #[test]
-    fn tests_are_known_by_their_place() {
+    fn tests_are_recognised_by_their_path() {
         for path in ["crates/a/tests/b.rs", "crates/a/src/b/tests.rs", "crates/a/src/tests/b.rs", "crates/a/benches/b.rs"] {
-            assert!(lies_among_tests(path), "{path}");
+            assert!(is_test_path(path), "{path}");
         }
         for path in ["crates/a/src/lib.rs", "crates/tests/src/lib.rs", "crates/a/src/contests.rs", "xtask/src/main.rs"] {
-            assert!(!lies_among_tests(path), "{path}");
+            assert!(!is_test_path(path), "{path}");
         }
     }
 
     #[test]
-    fn tests_are_known_by_their_attributes() {
+    fn tests_are_recognised_by_their_attributes() {
         let is = |text: &str| is_for_tests(&syn::parse_str::<syn::ItemFn>(&format!("{text} fn f() {{}}")).unwrap().attrs);
         for text in ["#[test]", "#[tokio::test]", "#[cfg(test)]", "#[cfg(all(test, unix))]", "#[must_use] #[test]"] {
             assert!(is(text), "{text}");

@@ -21,14 +21,14 @@ pub struct Stats {
 }
 
 /// What the house aims at, beside the hard limits.
-struct Aims {
+struct Targets {
     median: usize,
     /// 90th percentile.
-    most: usize,
+    p90: usize,
 }
 
-const FILES: Aims = Aims { median: 150, most: 400 };
-const FUNCTIONS: Aims = Aims { median: 9, most: 40 };
+const FILE_TARGETS: Targets = Targets { median: 150, p90: 400 };
+const FUNCTION_TARGETS: Targets = Targets { median: 9, p90: 40 };
 
 /// The smallest size that so many percent do not exceed.
 fn percentile(sizes: &[Size], percent: usize) -> Option<usize> {
@@ -38,21 +38,21 @@ fn percentile(sizes: &[Size], percent: usize) -> Option<usize> {
     lines.get(rank - 1).copied()
 }
 
-fn line(f: &mut fmt::Formatter<'_>, what: &str, sizes: &[Size], aims: &Aims) -> fmt::Result {
+fn write_summary(f: &mut fmt::Formatter<'_>, what: &str, sizes: &[Size], targets: &Targets) -> fmt::Result {
     let largest = sizes.iter().max_by_key(|size| size.lines);
     let (Some(median), Some(most), Some(largest)) = (percentile(sizes, 50), percentile(sizes, 90), largest) else {
         return writeln!(f, "no {what}");
     };
     let judge = |found: usize, aim: usize| if found > aim { format!("{found} (aim: {aim})") } else { found.to_string() };
-    let (median, most) = (judge(median, aims.median), judge(most, aims.most));
+    let (median, most) = (judge(median, targets.median), judge(most, targets.p90));
     let count = sizes.len();
     writeln!(f, "{count} {what}: median {median} lines, 90th percentile {most}, largest {} ({})", largest.lines, largest.name)
 }
 
 impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        line(f, "files", &self.files, &FILES)?;
-        line(f, "functions", &self.functions, &FUNCTIONS)
+        write_summary(f, "files", &self.files, &FILE_TARGETS)?;
+        write_summary(f, "functions", &self.functions, &FUNCTION_TARGETS)
     }
 }
 
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_is_over_its_aim() {
+    fn sizes_over_their_target_are_marked() {
         let stats = Stats { files: sizes(&[10, 20, 500]), functions: sizes(&[10, 12]) };
         insta::assert_snapshot!(stats, @r"
         3 files: median 20 lines, 90th percentile 500 (aim: 400), largest 500 (n500)

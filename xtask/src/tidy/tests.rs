@@ -21,7 +21,7 @@ const GOOD: [(&str, &str); 8] = [
 const TABLE: &str = "# The house\n\n## The import table\n\n| crate | purpose | may import |\n|---|---|---|\n\
     | `api` | values | – |\n| `base` | loops | – |\n| `store` | keys | `api`, `base` |\n";
 
-fn house(changes: &[(&str, &str)]) -> TempDir {
+fn create_workspace(changes: &[(&str, &str)]) -> TempDir {
     let root = tempfile::tempdir().unwrap();
     for (path, text) in GOOD.iter().chain(&[("ARCHITECTURE.md", TABLE)]).chain(changes) {
         let path = root.path().join(path);
@@ -36,15 +36,15 @@ fn check(root: &TempDir, mode: Mode) -> Vec<String> {
 }
 
 /// What is found in the good house with these files added or replaced.
-fn found(changes: &[(&str, &str)]) -> Vec<String> {
-    check(&house(changes), Mode::Check)
+fn findings(changes: &[(&str, &str)]) -> Vec<String> {
+    check(&create_workspace(changes), Mode::Check)
 }
 
 const NONE: [&str; 0] = [];
 
 #[test]
-fn a_good_house_has_nothing_to_find() {
-    assert_eq!(found(&[]), NONE);
+fn a_valid_workspace_has_no_findings() {
+    assert_eq!(findings(&[]), NONE);
 }
 
 #[test]
@@ -54,35 +54,35 @@ fn an_edge_that_is_not_in_the_table() {
         "[package]\nname = \"api\"\n[dependencies]\nserde.workspace = true\nstore.workspace = true\n",
     )];
     let says = "crates/api/Cargo.toml:5: `api` may not import `store`: the import table of ARCHITECTURE.md has no such edge";
-    assert_eq!(found(&changed), [says]);
+    assert_eq!(findings(&changed), [says]);
     let tests = [("crates/api/Cargo.toml", "[package]\nname = \"api\"\n[dev-dependencies]\nstore.workspace = true\n")];
-    assert_eq!(found(&tests), NONE);
+    assert_eq!(findings(&tests), NONE);
 }
 
 #[test]
-fn a_crate_and_a_table_that_do_not_know_each_other() {
+fn a_crate_without_a_row_and_a_row_without_a_crate() {
     let changed = [("crates/new/Cargo.toml", "[package]\nname = \"new\"\n"), ("crates/new/src/lib.rs", "//! New.\n")];
     assert_eq!(
-        found(&changed),
+        findings(&changed),
         ["crates/new/Cargo.toml:1: the crate `new` is not in the import table of ARCHITECTURE.md: add a row"]
     );
     let stale = TABLE.to_owned() + "| `gone` | nothing | `api` |\n";
     let says = "ARCHITECTURE.md:10: the import table names `gone`, but there is no such crate";
-    assert_eq!(found(&[("ARCHITECTURE.md", &stale)]), [says]);
+    assert_eq!(findings(&[("ARCHITECTURE.md", &stale)]), [says]);
 }
 
 #[test]
-fn the_workshop_needs_no_row_unless_it_imports() {
+fn xtask_needs_no_row_unless_it_imports() {
     let main = ("xtask/src/main.rs", "//! Chores.\n\nfn main() {}\n");
-    assert_eq!(found(&[("xtask/Cargo.toml", "[package]\nname = \"xtask\"\n"), main]), NONE);
+    assert_eq!(findings(&[("xtask/Cargo.toml", "[package]\nname = \"xtask\"\n"), main]), NONE);
     let imports = "[package]\nname = \"xtask\"\n[dependencies]\napi.workspace = true\n";
     let says = "xtask/Cargo.toml:1: the crate `xtask` is not in the import table of ARCHITECTURE.md: add a row";
-    assert_eq!(found(&[("xtask/Cargo.toml", imports), main]), [says]);
+    assert_eq!(findings(&[("xtask/Cargo.toml", imports), main]), [says]);
 }
 
 #[test]
 fn documents_that_are_missing() {
-    let root = house(&[]);
+    let root = create_workspace(&[]);
     fs::remove_file(root.path().join("ARCHITECTURE.md")).unwrap();
     fs::remove_file(root.path().join("docs/dependencies.md")).unwrap();
     let says = [
@@ -99,18 +99,18 @@ fn dependencies_and_their_reasons() {
         "Cargo.toml:5: the dependency `libc` has no row in docs/dependencies.md: say why it and not another, and its licence",
         "docs/dependencies.md:2: `toml` is no dependency of the workspace: remove the row",
     ];
-    assert_eq!(found(&changed), says);
+    assert_eq!(findings(&changed), says);
 }
 
 #[test]
 fn a_long_file() {
     let lines = |count: usize| "//! M.\n".to_owned() + &"const _: () = ();\n".repeat(count - 1);
-    assert_eq!(found(&[("crates/api/src/lib.rs", &lines(450))]), NONE);
+    assert_eq!(findings(&[("crates/api/src/lib.rs", &lines(450))]), NONE);
     let says = "crates/api/src/lib.rs:1: the file has 451 lines without its tests, over the limit of 450: split it by subject";
-    assert_eq!(found(&[("crates/api/src/lib.rs", &lines(451))]), [says]);
+    assert_eq!(findings(&[("crates/api/src/lib.rs", &lines(451))]), [says]);
     let tests = lines(450) + "#[cfg(test)]\nmod tests {\n    fn a() {}\n}\n";
-    assert_eq!(found(&[("crates/api/src/lib.rs", &tests)]), NONE);
-    assert_eq!(found(&[("crates/api/tests/long.rs", &lines(451))]), NONE);
+    assert_eq!(findings(&[("crates/api/src/lib.rs", &tests)]), NONE);
+    assert_eq!(findings(&[("crates/api/tests/long.rs", &lines(451))]), NONE);
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn a_base_that_grows() {
         let files = [lines(447) + "mod a;\nmod b;\nmod c;\n", lines(450), lines(450), lines(count)];
         let paths = ["lib", "a", "b", "c"].map(|name| format!("crates/base/src/{name}.rs"));
         let changes: Vec<_> = paths.iter().map(String::as_str).zip(files.iter().map(String::as_str)).collect();
-        found(&changes)
+        findings(&changes)
     };
     assert_eq!(base(150), NONE);
     let says = "crates/base/Cargo.toml:1: base has 1501 lines, over the limit of 1500: move out what knows too much";
@@ -130,7 +130,7 @@ fn a_base_that_grows() {
 #[test]
 fn long_functions() {
     let function = |lines: usize| format!("pub async fn long() {{\n{}}}\n", "    ();\n".repeat(lines - 2));
-    let file = |text: String| found(&[("crates/api/src/lib.rs", &format!("//! M.\n\n{text}"))]);
+    let file = |text: String| findings(&[("crates/api/src/lib.rs", &format!("//! M.\n\n{text}"))]);
     assert_eq!(file(function(60)), NONE);
     let says = |line, name| {
         format!("crates/api/src/lib.rs:{line}: `{name}` has 61 lines, over the limit of 60: split it into steps with names")
@@ -144,7 +144,7 @@ fn long_functions() {
 
 #[test]
 fn tuples_as_parameters() {
-    let file = |text: &str| found(&[("crates/api/src/lib.rs", &format!("//! M.\n{text}\n"))]);
+    let file = |text: &str| findings(&[("crates/api/src/lib.rs", &format!("//! M.\n{text}\n"))]);
     let says = "crates/api/src/lib.rs:2: `f` takes a tuple as a parameter: make it a struct, whose fields have names";
     assert_eq!(file("fn f((a, b): (u8, u8)) {}"), [says]);
     assert_eq!(file("fn f(a: &(u8, u8)) {}"), [says]);
@@ -153,11 +153,11 @@ fn tuples_as_parameters() {
 }
 
 #[test]
-fn files_that_use_each_other_in_a_circle() {
+fn files_that_use_each_other_in_a_cycle() {
     let files = |lib: &str, a: &str, b: &str| {
         let files = [("lib", lib), ("a", a), ("b", b), ("b/c", "")]
             .map(|(name, text)| (format!("crates/api/src/{name}.rs"), format!("//! M.\n{text}\n")));
-        found(&files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect::<Vec<_>>())
+        findings(&files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect::<Vec<_>>())
     };
     let says =
         "crates/api/src/a.rs:1: 2 files use each other in a circle: a → b (B); b → a (A): give what they share a file of its own";
@@ -175,7 +175,7 @@ fn a_cycle_through_a_parent_module_is_found() {
     let files = |a: &str, b: &str, c: &str| {
         let files = [("lib", "mod a;\nmod b;"), ("a", a), ("b", b), ("b/c", c)]
             .map(|(name, text)| (format!("crates/api/src/{name}.rs"), format!("//! M.\n{text}\n")));
-        found(&files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect::<Vec<_>>())
+        findings(&files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect::<Vec<_>>())
     };
     let (a, b) = ("use crate::b::B;\npub struct A;", "mod c;\npub struct B(c::C);");
     let [finding] = &files(a, b, "use crate::a::A;\npub struct C;")[..] else { panic!("one finding is expected") };
@@ -185,7 +185,7 @@ fn a_cycle_through_a_parent_module_is_found() {
 
 #[test]
 fn many_parameters_and_methods() {
-    let file = |text: &str| found(&[("crates/api/src/lib.rs", &format!("//! M.\n{text}\n"))]);
+    let file = |text: &str| findings(&[("crates/api/src/lib.rs", &format!("//! M.\n{text}\n"))]);
     let says = |name| format!("crates/api/src/lib.rs:2: `{name}` takes 5 parameters, over the limit of 4: make them a struct");
     assert_eq!(file("fn f(a: u8, b: u8, c: u8, d: u8) {}"), NONE);
     assert_eq!(file("fn f(a: u8, b: u8, c: u8, d: u8, e: u8) {}"), [says("f")]);
@@ -201,14 +201,14 @@ fn many_parameters_and_methods() {
 }
 
 #[test]
-fn a_file_without_an_opening() {
+fn a_file_without_a_module_comment() {
     let says = "crates/api/tests/a.rs:1: does not open with a module comment: begin with `//!` and what the file is for";
-    assert_eq!(found(&[("crates/api/tests/a.rs", "// Words.\n")]), [says]);
+    assert_eq!(findings(&[("crates/api/tests/a.rs", "// Words.\n")]), [says]);
 }
 
 #[test]
 fn banned_text() {
-    let file = |text: &str| found(&[("crates/api/src/lib.rs", &format!("//! `todo!()` in words.\n{text}\n"))]);
+    let file = |text: &str| findings(&[("crates/api/src/lib.rs", &format!("//! `todo!()` in words.\n{text}\n"))]);
     assert_eq!(file("const T: &str = \"todo!() dbg!()\"; // todo!()"), NONE);
     assert_eq!(file("fn f() { todo!() }"), ["crates/api/src/lib.rs:2: `todo!` outside tests: finish it, or leave it out"]);
     let says = "crates/api/src/lib.rs:3: `dbg!` outside tests: remove it, or use tracing";
@@ -217,19 +217,19 @@ fn banned_text() {
     assert_eq!(file("impl A { fn f() { let x = [unimplemented!(\"x\")]; } }"), [says]);
     assert_eq!(file("#[cfg(test)]\nmod tests { fn f() { todo!() } }"), NONE);
     let says = "an ignored test proves nothing: make it run, or mark it #[ignore = \"long: <reason>\"] for make test-long";
-    assert_eq!(found(&[("crates/api/tests/a.rs", "//! T.\n#[ignore = \"long: boots a machine\"]\nfn f() {}\n")]), NONE);
+    assert_eq!(findings(&[("crates/api/tests/a.rs", "//! T.\n#[ignore = \"long: boots a machine\"]\nfn f() {}\n")]), NONE);
     assert_eq!(
         file("#[cfg(test)]\nmod tests {\n #[test]\n #[ignore]\n fn f() {} }"),
         [format!("crates/api/src/lib.rs:5: {says}")]
     );
     assert_eq!(
-        found(&[("crates/api/tests/a.rs", "//! T.\n#[ignore = \"slow\"]\nfn f() {}\n")]),
+        findings(&[("crates/api/tests/a.rs", "//! T.\n#[ignore = \"slow\"]\nfn f() {}\n")]),
         [format!("crates/api/tests/a.rs:2: {says}")]
     );
 }
 
 #[test]
-fn forgotten_files() {
+fn undeclared_files() {
     let lib = "//! M.\nmod a;\nmod b { mod c; }\n#[path = \"odd/name.rs\"]\nmod d;\n#[cfg(test)]\nmod testing;\n";
     let files = [
         ("crates/api/src/lib.rs", lib),
@@ -241,23 +241,23 @@ fn forgotten_files() {
         ("crates/api/src/bin/tool.rs", "//! M.\nfn main() {}\n"),
         ("crates/api/src/testing.rs", "//! M.\nfn f() { todo!() }\n"),
     ];
-    assert_eq!(found(&files), NONE);
+    assert_eq!(findings(&files), NONE);
     let mut more = files.to_vec();
     more.push(("crates/api/src/x.rs", "//! M.\n"));
     let says = "crates/api/src/x.rs:1: no `mod` leads to this file, so it is not compiled: declare it or delete it";
-    assert_eq!(found(&more), [says]);
+    assert_eq!(findings(&more), [says]);
 }
 
 #[test]
-fn a_file_that_is_no_rust() {
-    let found = found(&[("crates/api/src/lib.rs", "//! M.\nfn f( {\n")]);
+fn a_file_with_a_syntax_error() {
+    let found = findings(&[("crates/api/src/lib.rs", "//! M.\nfn f( {\n")]);
     assert!(found[0].starts_with("crates/api/src/lib.rs:") && found[0].contains(": cannot be parsed: "), "{found:?}");
 }
 
 #[test]
-fn the_ratchet_from_growth_to_nothing() {
+fn a_ratchet_entry_is_added_lowered_and_removed() {
     let lines = |count: usize| "//! M.\n".to_owned() + &"const _: () = ();\n".repeat(count - 1);
-    let root = house(&[("crates/api/src/lib.rs", &lines(700)), ("xtask/ratchet.txt", "")]);
+    let root = create_workspace(&[("crates/api/src/lib.rs", &lines(700)), ("xtask/ratchet.txt", "")]);
     let long = |count| fs::write(root.path().join("crates/api/src/lib.rs"), lines(count)).unwrap();
     let list = || {
         let text = fs::read_to_string(root.path().join("xtask/ratchet.txt")).unwrap();
@@ -286,8 +286,8 @@ fn the_ratchet_from_growth_to_nothing() {
 }
 
 #[test]
-fn sizes_are_told() {
-    let report = run(house(&[]).path(), Mode::Check).unwrap();
+fn sizes_are_reported() {
+    let report = run(create_workspace(&[]).path(), Mode::Check).unwrap();
     insta::assert_snapshot!(report, @r"
     3 files: median 1 lines, 90th percentile 5, largest 5 (crates/api/src/lib.rs)
     1 functions: median 3 lines, 90th percentile 3, largest 3 (crates/api/src/lib.rs: one)

@@ -9,7 +9,7 @@ use std::{io::Read, path::PathBuf};
 
 /// A path in a container. Making one touches none of the container's volumes.
 #[derive(Serialize, Deserialize)]
-pub struct Spot {
+pub struct ContainerPath {
     /// The container's root, as the server sees it.
     pub directory: PathBuf,
     /// Who root inside is on the server.
@@ -19,19 +19,19 @@ pub struct Spot {
     pub query: ArchiveQuery,
 }
 
-impl Spot {
+impl ContainerPath {
     /// Finds what is to be packed, with the volumes below it.
     pub fn source(&self) -> Result<Source> {
         let (own, asked) = (self.root()?, &self.query.path);
         let mounts = Mounts::new(&own, &self.mounts);
         let find =
             |root: &Root, path: &str| if self.query.follow { Source::follow(root, path) } else { Source::find(root, path) };
-        let mut source = match mounted(&mounts, asked) {
+        let mut source = match find_in_mount(&mounts, asked) {
             // Owners there are shifted, if at all, by the mount.
             Some((directory, inside)) => find(&Root::open(&directory)?, &inside)?,
             None => find(&own, asked)?,
         }
-        .called(asked);
+        .with_name(asked);
         if !self.query.own && source.is_directory() {
             for (place, mount) in mounts.below(&relative(asked)) {
                 let subpath = mount.subpath.clone().unwrap_or_default();
@@ -51,12 +51,12 @@ impl Spot {
     }
 
     fn root(&self) -> Result<Root> {
-        Ok(Root::open(&self.directory)?.mapped(self.first))
+        Ok(Root::open(&self.directory)?.with_root_id(self.first))
     }
 }
 
 /// The directory that a path of a container is mounted from, and the path in there.
-fn mounted(mounts: &Mounts<'_>, path: &str) -> Option<(PathBuf, String)> {
+fn find_in_mount(mounts: &Mounts<'_>, path: &str) -> Option<(PathBuf, String)> {
     let (mount, inside) = mounts.find(&relative(path)).filter(|(mount, _)| mount.source.is_dir())?;
     // What a slash behind a link means is to stay.
     let end = if path.ends_with('/') || path.ends_with("/.") { "/." } else { "" };
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_mounted_is_where_it_comes_from() {
+    fn mounted_paths_resolve_to_the_mount_source() {
         let top = tempfile::tempdir().unwrap();
         let mount = |source: &str, target: &str| {
             std::fs::create_dir_all(top.path().join(source)).unwrap();
@@ -89,7 +89,7 @@ mod tests {
             ("/", None),
         ] {
             let expected = place.map(|(source, inside)| (top.path().join(source), inside.to_owned()));
-            assert_eq!(mounted(&Mounts::new(&root, &mounts), path), expected, "{path}");
+            assert_eq!(find_in_mount(&Mounts::new(&root, &mounts), path), expected, "{path}");
         }
     }
 }

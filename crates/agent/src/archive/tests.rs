@@ -9,9 +9,9 @@ use std::{
 };
 use tar::{Builder, EntryType, Header};
 
-struct Place(tempfile::TempDir);
+struct Fixture(tempfile::TempDir);
 
-impl Place {
+impl Fixture {
     fn new() -> Self {
         let own = Self(tempfile::tempdir().unwrap());
         fs::create_dir_all(own.path("root/etc")).unwrap();
@@ -35,7 +35,7 @@ impl Place {
 }
 
 /// An archive of one entry. The name is written raw: the library would refuse to climb.
-fn one(name: &str, kind: EntryType, content: &str) -> Vec<u8> {
+fn single_entry_archive(name: &str, kind: EntryType, content: &str) -> Vec<u8> {
     let mut header = Header::new_gnu();
     header.as_mut_bytes()[..name.len()].copy_from_slice(name.as_bytes());
     header.set_entry_type(kind);
@@ -61,8 +61,8 @@ fn names(archive: &[u8]) -> Vec<String> {
 }
 
 #[test]
-fn a_tree_goes_out_and_in_with_modes_links_and_times() {
-    let here = Place::new();
+fn a_tree_round_trips_with_modes_links_and_times() {
+    let here = Fixture::new();
     fs::create_dir_all(here.path("root/srv/web/deep")).unwrap();
     fs::write(here.path("root/srv/web/index.html"), "hello").unwrap();
     fs::set_permissions(here.path("root/srv/web/index.html"), fs::Permissions::from_mode(0o4751)).unwrap();
@@ -79,15 +79,15 @@ fn a_tree_goes_out_and_in_with_modes_links_and_times() {
 
 #[test]
 fn a_single_file_and_the_whole_root() {
-    let here = Place::new();
+    let here = Fixture::new();
     fs::write(here.path("root/etc/hosts"), "x").unwrap();
     assert_eq!(names(&here.pack("etc/../etc/./hosts").unwrap()), ["hosts"]);
     assert_eq!(names(&here.pack("/").unwrap()), ["./", "etc/", "etc/hosts"]);
 }
 
 #[test]
-fn a_slash_behind_a_link_means_what_it_leads_to() {
-    let here = Place::new();
+fn a_trailing_slash_follows_a_symlink() {
+    let here = Fixture::new();
     fs::write(here.path("root/etc/hosts"), "x").unwrap();
     symlink("/etc", here.path("root/link")).unwrap();
     assert_eq!(names(&here.pack("/link").unwrap()), ["link"]);
@@ -97,8 +97,8 @@ fn a_slash_behind_a_link_means_what_it_leads_to() {
 }
 
 #[test]
-fn links_out_of_the_root_lead_into_it() {
-    let here = Place::new();
+fn symlinks_are_resolved_inside_the_root() {
+    let here = Fixture::new();
     symlink(here.path("secret"), here.path("root/leak")).unwrap();
     symlink("../../..", here.path("root/etc/up")).unwrap();
     // The link itself is packed, never what the host has at its end.
@@ -107,60 +107,60 @@ fn links_out_of_the_root_lead_into_it() {
     let error = here.pack(&format!("/etc/up{}", here.path("secret").display())).unwrap_err();
     assert_eq!(error.kind, api::Kind::NotFound);
     // And what is written through it lands inside.
-    here.unpack("/etc/up", &one("planted", EntryType::Regular, "x")).unwrap();
+    here.unpack("/etc/up", &single_entry_archive("planted", EntryType::Regular, "x")).unwrap();
     assert!(here.path("root/planted").exists() && !here.path("planted").exists());
 }
 
 #[test]
-fn a_climbing_entry_is_refused_and_an_absolute_one_stays_below() {
-    let here = Place::new();
-    let error = here.unpack("/etc", &one("../../secret", EntryType::Regular, "owned")).unwrap_err();
+fn a_parent_entry_is_rejected_and_an_absolute_one_stays_inside() {
+    let here = Fixture::new();
+    let error = here.unpack("/etc", &single_entry_archive("../../secret", EntryType::Regular, "owned")).unwrap_err();
     assert_eq!((error.kind, error.message.contains("leads out")), (api::Kind::Usage, true));
-    here.unpack("/etc", &one("/abs", EntryType::Regular, "x")).unwrap();
+    here.unpack("/etc", &single_entry_archive("/abs", EntryType::Regular, "x")).unwrap();
     assert!(here.path("root/etc/abs").exists());
     assert_eq!(fs::read_to_string(here.path("secret")).unwrap(), "host");
 }
 
 #[test]
 fn an_entry_through_a_link_of_the_same_archive_stays_inside() {
-    let here = Place::new();
-    here.unpack("/", &one("out", EntryType::Symlink, here.0.path().to_str().unwrap())).unwrap();
-    let _ = here.unpack("/", &one("out/secret", EntryType::Regular, "owned"));
+    let here = Fixture::new();
+    here.unpack("/", &single_entry_archive("out", EntryType::Symlink, here.0.path().to_str().unwrap())).unwrap();
+    let _ = here.unpack("/", &single_entry_archive("out/secret", EntryType::Regular, "owned"));
     assert_eq!(fs::read_to_string(here.path("secret")).unwrap(), "host");
-    let error = here.unpack("/", &one("hard", EntryType::Link, "../secret")).unwrap_err();
+    let error = here.unpack("/", &single_entry_archive("hard", EntryType::Link, "../secret")).unwrap_err();
     assert!(error.message.contains("leads out"), "{error}");
 }
 
 #[test]
 fn an_existing_file_or_link_is_replaced_not_written_through() {
-    let here = Place::new();
+    let here = Fixture::new();
     symlink(here.path("secret"), here.path("root/etc/conf")).unwrap();
-    here.unpack("/etc", &one("conf", EntryType::Regular, "mine")).unwrap();
+    here.unpack("/etc", &single_entry_archive("conf", EntryType::Regular, "mine")).unwrap();
     assert!(fs::symlink_metadata(here.path("root/etc/conf")).unwrap().is_file());
     assert_eq!(fs::read_to_string(here.path("secret")).unwrap(), "host");
 }
 
 #[test]
-fn missing_places_wrong_places_and_broken_archives_are_sentences() {
-    let here = Place::new();
+fn bad_paths_and_broken_archives_give_clear_errors() {
+    let here = Fixture::new();
     fs::write(here.path("root/etc/file"), "x").unwrap();
     insta::assert_snapshot!(here.pack("/nowhere").unwrap_err(), @"/nowhere does not exist in the container");
     insta::assert_snapshot!(here.unpack("/nowhere", b"").unwrap_err(), @"/nowhere does not exist in the container");
     insta::assert_snapshot!(here.unpack("/etc/file", b"").unwrap_err(), @"/etc/file is not a directory in the container");
-    let whole = one("big", EntryType::Regular, &"x".repeat(2000));
+    let whole = single_entry_archive("big", EntryType::Regular, &"x".repeat(2000));
     assert!(here.unpack("/etc", &whole[..1000]).is_err());
     assert!(here.unpack("/etc", &[b'j'; 700]).unwrap_err().message.contains("cannot be read"));
-    let device = one("sda", EntryType::Block, "");
+    let device = single_entry_archive("sda", EntryType::Block, "");
     assert!(here.unpack("/etc", &device).unwrap_err().message.contains("device"));
 }
 
 #[test]
-fn owners_are_those_inside_where_root_inside_is_somebody_else() {
+fn owners_are_mapped_in_a_user_namespace() {
     assert!(nix::unistd::geteuid().is_root(), "this test changes the owners of files, so it needs root");
-    let place = Place::new();
-    let mapped = || place.root().mapped(100_000);
-    unpack(&mapped(), "/new/etc", Cursor::new(one("file", EntryType::Regular, "x"))).unwrap_err();
-    unpack(&mapped(), "/etc", Cursor::new(one("new/file", EntryType::Regular, "x"))).unwrap();
+    let place = Fixture::new();
+    let mapped = || place.root().with_root_id(100_000);
+    unpack(&mapped(), "/new/etc", Cursor::new(single_entry_archive("file", EntryType::Regular, "x"))).unwrap_err();
+    unpack(&mapped(), "/etc", Cursor::new(single_entry_archive("new/file", EntryType::Regular, "x"))).unwrap();
     let owner = |path: &str| fs::metadata(place.path(path)).unwrap().uid();
     assert_eq!((owner("root/etc/new"), owner("root/etc/new/file")), (100_000, 100_000));
     let mut out = Vec::new();
@@ -168,5 +168,5 @@ fn owners_are_those_inside_where_root_inside_is_somebody_else() {
     let mut archive = tar::Archive::new(&out[..]);
     assert!(archive.entries().unwrap().all(|entry| entry.unwrap().header().uid().unwrap() == 0));
     // What belongs to nobody inside is nobody's.
-    assert_eq!(mapped().outside(70_000), 100_000 + NOBODY);
+    assert_eq!(mapped().host_id(70_000), 100_000 + OVERFLOW_ID);
 }

@@ -1,6 +1,6 @@
 //! In: a tar into a directory of a container.
 
-use super::{Root, failure, mounts::Mounts};
+use super::{Root, mounts::Mounts, path_error};
 use api::error::{Error, Result};
 use base::root::relative;
 use driver::runtime::MountRun;
@@ -11,7 +11,7 @@ use std::{
     os::fd::OwnedFd,
     path::{Path, PathBuf},
 };
-use tarball::unpack::{Failure, Ground};
+use tarball::unpack::{Destination, UnpackError};
 
 /// Puts every entry below the directory `path`, which must exist. An entry that would lead out is refused, and so is a
 /// device. What was complete before an error stays.
@@ -22,14 +22,19 @@ pub fn unpack(root: &Root, path: &str, archive: impl Read) -> Result<()> {
 /// The same for a container that does not run, and that has these mounts when it does.
 pub(super) fn unpack_with(root: &Root, mounts: &[MountRun], path: &str, archive: impl Read) -> Result<()> {
     let base = relative(path);
-    let below =
-        Below { root, base: &base, mounts: Mounts::new(root, mounts), is_mounted: Cell::new(false), hidden: OnceCell::new() };
-    below.open(Path::new("")).map_err(|errno| failure(&base, errno))?;
+    let below = UnpackTarget {
+        root,
+        base: &base,
+        mounts: Mounts::new(root, mounts),
+        is_mounted: Cell::new(false),
+        hidden: OnceCell::new(),
+    };
+    below.open(Path::new("")).map_err(|errno| path_error(&base, errno))?;
     tarball::unpack::unpack(&below, archive).map_err(|error| match error {
-        Failure::Archive(error) => Error::usage(format!("the archive cannot be read: {error}")),
-        Failure::Refused(_) => Error::usage(error.to_string()),
-        Failure::Place { path, source } => match source.raw_os_error() {
-            Some(errno) => failure(&base.join(path), Errno::from_raw(errno)),
+        UnpackError::Archive(error) => Error::usage(format!("the archive cannot be read: {error}")),
+        UnpackError::Refused(_) => Error::usage(error.to_string()),
+        UnpackError::Create { path, source } => match source.raw_os_error() {
+            Some(errno) => path_error(&base.join(path), Errno::from_raw(errno)),
             None => Error::failed(format!("{} in the container: {source}", Path::new("/").join(&base).join(path).display())),
         },
     })?;
@@ -42,7 +47,7 @@ pub(super) fn unpack_with(root: &Root, mounts: &[MountRun], path: &str, archive:
 }
 
 /// A directory of a container.
-struct Below<'a> {
+struct UnpackTarget<'a> {
     root: &'a Root,
     base: &'a PathBuf,
     mounts: Mounts<'a>,
@@ -52,24 +57,24 @@ struct Below<'a> {
     hidden: OnceCell<PathBuf>,
 }
 
-impl Ground for Below<'_> {
+impl Destination for UnpackTarget<'_> {
     fn open(&self, path: &Path) -> nix::Result<OwnedFd> {
         let path = self.base.join(path);
         match self.mounts.find(&path) {
             Some((mount, inside)) => base::root::Root::open(&mount.source)?.open_in(&inside, OFlag::O_PATH | OFlag::O_DIRECTORY),
-            None => self.root.directory(&path),
+            None => self.root.open_directory(&path),
         }
     }
 
-    fn owner(&self, id: u64) -> Option<u32> {
-        Some(if self.is_mounted.get() { u32::try_from(id).unwrap_or(0) } else { self.root.outside(id) })
+    fn map_id(&self, id: u64) -> Option<u32> {
+        Some(if self.is_mounted.get() { u32::try_from(id).unwrap_or(0) } else { self.root.host_id(id) })
     }
 
-    fn confined(&self) -> bool {
+    fn is_confined(&self) -> bool {
         true
     }
 
-    fn place(&self, path: PathBuf) -> Option<PathBuf> {
+    fn map_path(&self, path: PathBuf) -> Option<PathBuf> {
         let whole = self.base.join(&path);
         self.is_mounted.set(whole.parent().is_some_and(|parent| self.mounts.find(parent).is_some()));
         if self.mounts.find(&whole).is_some_and(|(mount, _)| !mount.source.is_dir()) {

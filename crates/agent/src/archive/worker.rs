@@ -2,7 +2,7 @@
 //!
 //! The worker reads its task as a line of JSON, and answers with one. An archive follows the task or the answer.
 
-use super::{PIECE, STALLED, Spot};
+use super::{CHUNK_SIZE, ContainerPath, STALL_TIMEOUT};
 use api::{Error, Result};
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
@@ -19,59 +19,60 @@ use tokio::{
 };
 
 /// The first argument that makes the binary this worker.
-pub const WORD: &str = "cp-worker";
+pub const SUBCOMMAND: &str = "cp-worker";
 
 #[derive(Serialize, Deserialize)]
 enum Task {
-    Pack(Spot),
-    Unpack(Spot),
+    Pack(ContainerPath),
+    Unpack(ContainerPath),
 }
 
 /// The worker's side.
 pub fn main() -> Result<()> {
     let work = || {
         nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL)?;
-        let (mut from, mut to, mut task) = (io::stdin().lock(), BufWriter::with_capacity(PIECE, io::stdout()), String::new());
+        let (mut from, mut to, mut task) =
+            (io::stdin().lock(), BufWriter::with_capacity(CHUNK_SIZE, io::stdout()), String::new());
         from.read_line(&mut task)?;
         match serde_json::from_str(&task)? {
-            Task::Unpack(spot) => to.write_all(&line(&spot.unpack(from))?)?,
-            Task::Pack(spot) => {
-                let source = spot.source();
-                to.write_all(&line(&source.as_ref().map(|_| ()))?).and_then(|()| to.flush())?;
-                source.iter().try_for_each(|source| super::pack(source, spot.query.own, &mut to))?;
+            Task::Unpack(path) => to.write_all(&json_line(&path.unpack(from))?)?,
+            Task::Pack(path) => {
+                let source = path.source();
+                to.write_all(&json_line(&source.as_ref().map(|_| ()))?).and_then(|()| to.flush())?;
+                source.iter().try_for_each(|source| super::pack(source, path.query.own, &mut to))?;
             }
         }
         to.flush()
     };
-    work().map_err(broken)
+    work().map_err(interrupted)
 }
 
-fn line(value: &impl Serialize) -> io::Result<Vec<u8>> {
+fn json_line(value: &impl Serialize) -> io::Result<Vec<u8>> {
     Ok((serde_json::to_string(value)? + "\n").into_bytes())
 }
 
-fn broken(error: impl std::fmt::Display) -> Error {
+fn interrupted(error: impl std::fmt::Display) -> Error {
     Error::failed(format!("the copy broke off: {error}"))
 }
 
 /// Streams an archive. The stream fails if the worker does.
-pub(crate) async fn pack(spot: Spot) -> Result<impl Stream<Item = io::Result<Bytes>>> {
-    let mut worker = Worker::start(&Task::Pack(spot)).await.map_err(broken)?;
-    worker.answer().await.map_err(broken)??;
-    Ok(stream::try_unfold(worker, |mut worker| async move { Ok(worker.piece().await?.map(|piece| (piece, worker))) }))
+pub(crate) async fn pack(path: ContainerPath) -> Result<impl Stream<Item = io::Result<Bytes>>> {
+    let mut worker = Worker::start(&Task::Pack(path)).await.map_err(interrupted)?;
+    worker.read_reply().await.map_err(interrupted)??;
+    Ok(stream::try_unfold(worker, |mut worker| async move { Ok(worker.read_chunk().await?.map(|piece| (piece, worker))) }))
 }
 
 /// Unpacks a body. If that is torn, the worker is killed before it can take it for whole.
-pub(crate) async fn unpack(spot: Spot, body: Body) -> Result<()> {
-    let (mut worker, mut pieces) = (Worker::start(&Task::Unpack(spot)).await.map_err(broken)?, body.into_data_stream());
-    while let Some(piece) = timeout(STALLED, pieces.next()).await.map_err(broken)? {
-        match worker.send(&piece.map_err(broken)?).await {
+pub(crate) async fn unpack(path: ContainerPath, body: Body) -> Result<()> {
+    let (mut worker, mut pieces) = (Worker::start(&Task::Unpack(path)).await.map_err(interrupted)?, body.into_data_stream());
+    while let Some(piece) = timeout(STALL_TIMEOUT, pieces.next()).await.map_err(interrupted)? {
+        match worker.send(&piece.map_err(interrupted)?).await {
             // It has ended, and its answer says why.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
-            sent => sent.map_err(broken)?,
+            sent => sent.map_err(interrupted)?,
         }
     }
-    worker.answer().await.map_err(broken)?
+    worker.read_reply().await.map_err(interrupted)?
 }
 
 struct Worker {
@@ -83,27 +84,27 @@ impl Worker {
     async fn start(task: &Task) -> io::Result<Self> {
         let mut command = Command::new("/proc/self/exe");
         let mut child =
-            command.arg0("roost").arg(WORD).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
+            command.arg0("roost").arg(SUBCOMMAND).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
         let mut worker = Self { output: BufReader::new(child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?), child };
-        worker.send(&line(task)?).await.map(|()| worker)
+        worker.send(&json_line(task)?).await.map(|()| worker)
     }
 
     async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        timeout(STALLED, self.child.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?.write_all(bytes)).await?
+        timeout(STALL_TIMEOUT, self.child.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?.write_all(bytes)).await?
     }
 
-    async fn answer(&mut self) -> io::Result<Result<()>> {
+    async fn read_reply(&mut self) -> io::Result<Result<()>> {
         self.child.stdin = None;
         let mut answer = String::new();
-        match timeout(STALLED, self.output.read_line(&mut answer)).await?? {
+        match timeout(STALL_TIMEOUT, self.output.read_line(&mut answer)).await?? {
             0 => Err(io::Error::other("its worker ended")),
             _ => Ok(serde_json::from_str(&answer)?),
         }
     }
 
-    async fn piece(&mut self) -> io::Result<Option<Bytes>> {
-        let mut piece = BytesMut::with_capacity(PIECE);
-        match timeout(STALLED, self.output.read_buf(&mut piece)).await?? {
+    async fn read_chunk(&mut self) -> io::Result<Option<Bytes>> {
+        let mut piece = BytesMut::with_capacity(CHUNK_SIZE);
+        match timeout(STALL_TIMEOUT, self.output.read_buf(&mut piece)).await?? {
             0 if self.child.wait().await?.success() => Ok(None),
             0 => Err(io::Error::other("the worker of the copy failed")),
             _ => Ok(Some(piece.freeze())),

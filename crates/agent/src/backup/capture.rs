@@ -1,7 +1,7 @@
 //! Copies data while its writers run, and freezes them only for what has changed meanwhile.
 
-use super::{Session, blocking, hooks, own_files, volume};
-use crate::{hold::Hold, inner::Inner};
+use super::{Session, attach_volume, blocking, hooks, own_files};
+use crate::{hold::Hold, inner::AgentContext};
 use api::{
     Error, InstanceId, Result,
     backup::{
@@ -13,51 +13,52 @@ use api::{
 use std::{collections::BTreeMap, sync::Arc};
 
 pub(super) async fn run(session: &mut Session<'_>, capture: Capture) -> Result<()> {
-    let (inner, mut trees) = (session.inner, BTreeMap::new());
+    let (ctx, mut trees) = (session.ctx, BTreeMap::new());
     for name in &capture.volumes {
-        trees.insert(contents::volume(name), volume(inner, name.clone(), capture.storage.get(name).cloned()).await?);
+        trees.insert(contents::volume(name), attach_volume(ctx, name.clone(), capture.storage.get(name).cloned()).await?);
     }
     for writer in capture.writers.iter().filter(|writer| writer.files) {
-        trees.extend(own_files(inner, writer.id, &writer.name)?);
+        trees.extend(own_files(ctx, writer.id, &writer.name)?);
     }
-    session.ask(Task::Copy(trees)).await?;
-    let captured = finish(session, &capture).await;
-    captured.and(hooks::after(inner, session.directory).await)
+    session.run_task(Task::Copy(trees)).await?;
+    let captured = capture_frozen(session, &capture).await;
+    captured.and(hooks::run_after(ctx, session.directory).await)
 }
 
-async fn finish(session: &mut Session<'_>, capture: &Capture) -> Result<()> {
-    let (inner, limit) = (session.inner, capture.limit);
+async fn capture_frozen(session: &mut Session<'_>, capture: &Capture) -> Result<()> {
+    let (ctx, limit) = (session.ctx, capture.limit);
     // Instances may have come or gone since the manager looked.
-    let mut ids: Vec<_> = capture.volumes.iter().flat_map(|name| writers(inner, name)).collect();
+    let mut ids: Vec<_> = capture.volumes.iter().flat_map(|name| writers(ctx, name)).collect();
     ids.extend(capture.writers.iter().filter(|writer| writer.files).map(|writer| writer.id));
-    ids.extend(anonymous_writers(inner, capture));
+    ids.extend(anonymous_writers(ctx, capture));
     ids.sort();
     ids.dedup();
     if !ids.is_empty() {
-        session.ask(Task::CatchUp).await?;
+        session.run_task(Task::CatchUp).await?;
     }
-    hooks::before(inner, session.directory, capture).await?;
-    let freeze = move |inner: &Arc<Inner>| {
-        let mut holds = ids.iter().map(|id| Hold::take(inner, *id)).collect::<Result<Vec<_>>>()?;
-        holds.iter_mut().try_for_each(Hold::still).map(|()| holds)
+    hooks::run_before(ctx, session.directory, capture).await?;
+    let freeze = move |ctx: &Arc<AgentContext>| {
+        let mut holds = ids.iter().map(|id| Hold::acquire(ctx, *id)).collect::<Result<Vec<_>>>()?;
+        holds.iter_mut().try_for_each(Hold::freeze).map(|()| holds)
     };
-    let frozen = blocking(inner, freeze).await?;
-    let copied = tokio::time::timeout(limit.duration(), session.ask(Task::CatchUp)).await;
+    let frozen = blocking(ctx, freeze).await?;
+    let copied = tokio::time::timeout(limit.duration(), session.run_task(Task::CatchUp)).await;
     base::supervise::Scope::blocking(move || drop(frozen)).await.map_err(Error::failed)?;
     copied.map_err(|_| Error::failed(format!("the last changes were not copied within {limit}: raise --hook-timeout")))?.map(drop)
 }
 
 /// The instances of jobs whose anonymous volumes are captured. Their templates do not name those volumes.
-fn anonymous_writers(inner: &Inner, capture: &Capture) -> Vec<InstanceId> {
-    let (state, slots): (_, Vec<_>) = (inner.lock(), capture.volumes.iter().filter_map(|name| Slot::of_volume(name)).collect());
+fn anonymous_writers(ctx: &AgentContext, capture: &Capture) -> Vec<InstanceId> {
+    let (state, slots): (_, Vec<_>) =
+        (ctx.lock(), capture.volumes.iter().filter_map(|name| Slot::from_volume_name(name)).collect());
     let owners =
-        capture.writers.iter().filter(|writer| Slot::of_instance(&writer.name).is_some_and(|slot| slots.contains(&slot)));
-    owners.map(|writer| writer.id).filter(|id| state.told(*id).is_some() && state.pods.contains_key(id)).collect()
+        capture.writers.iter().filter(|writer| Slot::from_instance_name(&writer.name).is_some_and(|slot| slots.contains(&slot)));
+    owners.map(|writer| writer.id).filter(|id| state.desired(*id).is_some() && state.pods.contains_key(id)).collect()
 }
 
 /// The instances that write to a volume.
-fn writers(inner: &Inner, volume: &str) -> Vec<InstanceId> {
-    let state = inner.lock();
-    let mounts = |id| state.told(id).into_iter().flat_map(|told| &told.template.containers).flat_map(|member| &member.mounts);
+fn writers(ctx: &AgentContext, volume: &str) -> Vec<InstanceId> {
+    let state = ctx.lock();
+    let mounts = |id| state.desired(id).into_iter().flat_map(|told| &told.template.containers).flat_map(|member| &member.mounts);
     state.pods.keys().copied().filter(|id| mounts(*id).any(|mount| mount.source == volume && !mount.read_only)).collect()
 }

@@ -2,7 +2,7 @@
 //! even if the backup fails, the manager goes away or the agent is killed.
 
 use super::failed;
-use crate::{exec, inner::Inner};
+use crate::{exec, inner::AgentContext};
 use api::{
     Error, InstanceId, Name, Result, Span,
     backup::session::{Capture, Writer},
@@ -13,26 +13,26 @@ use driver::runtime::PodState;
 use std::{path::Path, sync::Arc, time::Duration};
 
 /// The capture whose after hooks are due, in the scratch directory.
-const OWED: &str = "hooks.json";
+const PENDING_HOOKS_FILE: &str = "hooks.json";
 /// Time between two looks at a frozen pod.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub async fn before(inner: &Arc<Inner>, directory: &Path, capture: &Capture) -> Result<()> {
-    let noted = tokio::fs::write(directory.join(OWED), serde_json::to_vec(capture).map_err(failed)?).await;
+pub async fn run_before(ctx: &Arc<AgentContext>, directory: &Path, capture: &Capture) -> Result<()> {
+    let noted = tokio::fs::write(directory.join(PENDING_HOOKS_FILE), serde_json::to_vec(capture).map_err(failed)?).await;
     noted.map_err(|error| Error::failed(format!("cannot write to the scratch directory: {error}")))?;
     for Writer { id, name, before, .. } in &capture.writers {
-        let ran = run(inner, *id, before.clone(), capture.limit).await;
+        let ran = run(ctx, *id, before.clone(), capture.limit).await;
         ran.map_err(|why| Error::failed(format!("the before hook of {name} failed: {why}")))?;
     }
     Ok(())
 }
 
 /// Runs all after hooks that are due, and returns the first failure.
-pub async fn after(inner: &Arc<Inner>, directory: &Path) -> Result<()> {
-    let (file, mut result) = (directory.join(OWED), Ok(()));
+pub async fn run_after(ctx: &Arc<AgentContext>, directory: &Path) -> Result<()> {
+    let (file, mut result) = (directory.join(PENDING_HOOKS_FILE), Ok(()));
     let owed: Capture = serde_json::from_slice(&tokio::fs::read(&file).await.unwrap_or_default()).unwrap_or_default();
     for Writer { id, name, after, .. } in owed.writers {
-        let ran = run(inner, id, after, owed.limit).await;
+        let ran = run(ctx, id, after, owed.limit).await;
         result = result.and(ran.map_err(|why| Error::failed(format!("the after hook of {name} failed: {why}"))));
     }
     let _ = tokio::fs::remove_file(file).await;
@@ -40,21 +40,22 @@ pub async fn after(inner: &Arc<Inner>, directory: &Path) -> Result<()> {
 }
 
 /// A container that is stopped, or frozen on purpose, needs no hook.
-async fn run(inner: &Arc<Inner>, id: InstanceId, command: Option<Vec<String>>, limit: Span) -> Result<(), String> {
+async fn run(ctx: &Arc<AgentContext>, id: InstanceId, command: Option<Vec<String>>, limit: Span) -> Result<(), String> {
     let (Some(command), began) = (command, base::env::timer()) else { return Ok(()) };
     loop {
-        match main_container(inner, id) {
+        match main_container(ctx, id) {
             None => return Ok(()),
             // Another capture, or one that was cut off, still has it frozen.
-            Some((_, false)) if began.elapsed() < limit.duration() => tokio::time::sleep(LOOK).await,
-            Some((name, _)) => return exec::run_to_end(inner, id, ExecRequest::of(name, command), limit.duration()).await,
+            Some((_, false)) if began.elapsed() < limit.duration() => tokio::time::sleep(POLL_INTERVAL).await,
+            Some((name, _)) => return exec::run_to_end(ctx, id, ExecRequest::new(name, command), limit.duration()).await,
         }
     }
 }
 
 /// The first container of a pod that is up and should run, and whether it does.
-fn main_container(inner: &Inner, id: InstanceId) -> Option<(Name, bool)> {
-    let state = inner.lock();
-    let (told, pod) = state.told(id).zip(state.pods.get(&id)).filter(|(told, pod)| told.pod.power == Power::On && pod.is_up())?;
-    Some((told.template.containers.first()?.name.clone(), pod.seen.as_ref()?.state == PodState::Running))
+fn main_container(ctx: &AgentContext, id: InstanceId) -> Option<(Name, bool)> {
+    let state = ctx.lock();
+    let (told, pod) =
+        state.desired(id).zip(state.pods.get(&id)).filter(|(told, pod)| told.pod.power == Power::On && pod.is_up())?;
+    Some((told.template.containers.first()?.name.clone(), pod.status.as_ref()?.state == PodState::Running))
 }

@@ -15,7 +15,7 @@ pub struct Worker {
     tasks: Outgoing,
 }
 
-fn ended<E>(_: E) -> Error {
+fn worker_exited<E>(_: E) -> Error {
     Error::failed("the backup worker ended unexpectedly")
 }
 
@@ -25,17 +25,17 @@ impl Worker {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("roost").arg(WORKER).arg(directory).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().map_err(|error| Error::failed(format!("cannot start a backup worker: {error}")))?;
-        let (from, to) = child.stdout.take().zip(child.stdin.take()).ok_or_else(|| ended(()))?;
-        let (replies, mut tasks) = dialogue::over(tokio::io::join(from, to));
-        tasks.send(access).await.map_err(ended)?;
+        let (from, to) = child.stdout.take().zip(child.stdin.take()).ok_or_else(|| worker_exited(()))?;
+        let (replies, mut tasks) = dialogue::split(tokio::io::join(from, to));
+        tasks.send(access).await.map_err(worker_exited)?;
         Ok(Self { _child: child, replies, tasks })
     }
 
     /// Has a task done, and passes its progress on.
-    pub async fn ask(&mut self, task: &Task, progress: &mut Outgoing) -> Result<Value> {
-        self.tasks.send(task).await.map_err(ended)?;
+    pub async fn run_task(&mut self, task: &Task, progress: &mut Outgoing) -> Result<Value> {
+        self.tasks.send(task).await.map_err(worker_exited)?;
         loop {
-            match self.replies.receive().await.map_err(ended)? {
+            match self.replies.receive().await.map_err(worker_exited)? {
                 Reply::Done(result) => return result,
                 other => progress.send(&other).await?,
             }

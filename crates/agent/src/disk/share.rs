@@ -6,13 +6,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 /// With less than a fiftieth of the disk left, within these bounds, it counts as nearly full.
-const LOW: (u64, u64) = (16 << 20, 1 << 30);
+const LOW_BYTES_RANGE: (u64, u64) = (16 << 20, 1 << 30);
 /// The same of files (inodes), of which some file systems have a fixed number.
-const LOW_FILES: (u64, u64) = (256, 10_000);
+const LOW_FILES_RANGE: (u64, u64) = (256, 10_000);
 /// Part of a limit that is not watched, so that one who is close to it is not weighed all the time.
-const FINE: u64 = 64;
+const TOLERANCE_DIVISOR: u64 = 64;
 /// What the fastest disks take in a second.
-const FASTEST: Size = Size { bytes: 8 << 30, files: 500_000 };
+const MAX_WRITE_RATE: Size = Size { bytes: 8 << 30, files: 500_000 };
 
 /// Bytes and files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,18 +23,18 @@ pub struct Size {
 
 impl Size {
     /// What is more in this than in another.
-    pub const fn beyond(self, other: Self) -> Self {
+    pub const fn saturating_sub(self, other: Self) -> Self {
         Self { bytes: self.bytes.saturating_sub(other.bytes), files: self.files.saturating_sub(other.files) }
     }
 
     /// Both together.
-    pub const fn and(self, other: Self) -> Self {
+    pub const fn saturating_add(self, other: Self) -> Self {
         Self { bytes: self.bytes.saturating_add(other.bytes), files: self.files.saturating_add(other.files) }
     }
 
     /// So manieth part.
-    pub const fn part(self, of: u64) -> Self {
-        Self { bytes: self.bytes / of, files: self.files / of }
+    pub const fn divided_by(self, divisor: u64) -> Self {
+        Self { bytes: self.bytes / divisor, files: self.files / divisor }
     }
 
     /// As much as another of either.
@@ -45,39 +45,42 @@ impl Size {
 
 /// A file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Room {
+pub struct DiskSpace {
     pub free: Size,
-    pub all: Size,
+    pub total: Size,
 }
 
-impl Room {
+impl DiskSpace {
     /// With less than this it is nearly full.
-    pub fn low(&self) -> Size {
-        let Size { bytes, files } = self.all.part(50);
-        Size { bytes: bytes.clamp(LOW.0, LOW.1), files: files.clamp(LOW_FILES.0, LOW_FILES.1) }
+    pub fn low_threshold(&self) -> Size {
+        let Size { bytes, files } = self.total.divided_by(50);
+        Size {
+            bytes: bytes.clamp(LOW_BYTES_RANGE.0, LOW_BYTES_RANGE.1),
+            files: files.clamp(LOW_FILES_RANGE.0, LOW_FILES_RANGE.1),
+        }
     }
 
     /// For so long it cannot become nearly full, however fast it is.
-    pub fn lasts(&self) -> Duration {
-        let Size { bytes, files } = self.free.beyond(self.low());
-        Duration::from_millis((bytes / (FASTEST.bytes / 1000)).min(files / (FASTEST.files / 1000)))
+    pub fn time_to_fill(&self) -> Duration {
+        let Size { bytes, files } = self.free.saturating_sub(self.low_threshold());
+        Duration::from_millis((bytes / (MAX_WRITE_RATE.bytes / 1000)).min(files / (MAX_WRITE_RATE.files / 1000)))
     }
 
     /// Nearly full.
-    pub fn is_short(&self) -> bool {
-        !self.low().beyond(self.free).is_nothing()
+    pub fn is_nearly_full(&self) -> bool {
+        !self.low_threshold().saturating_sub(self.free).is_zero()
     }
 }
 
 impl Size {
-    const fn is_nothing(self) -> bool {
+    const fn is_zero(self) -> bool {
         self.bytes == 0 && self.files == 0
     }
 }
 
 /// What a container has on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Weight {
+pub struct DiskUsage {
     /// Files it changed, and its logs: its limit is about these.
     pub own: Size,
     /// Volumes it can write to.
@@ -86,120 +89,127 @@ pub struct Weight {
 
 /// A container that takes room, with its limit in bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Holder<K> {
+pub struct Consumer<K> {
     pub key: K,
     pub limit: Option<u64>,
 }
 
 /// Why a container has to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum Violation {
     /// It has so much, which is more than it may have.
-    Over(u64),
+    OverLimit(u64),
     /// It has taken so many bytes of a disk that is nearly full: more than anybody else, lately.
-    Filled(u64),
+    FilledDisk(u64),
     /// It has made so many files where there can be hardly any more.
-    Littered(u64),
+    ExhaustedInodes(u64),
 }
 
 /// What is known of the disk and of those on it.
-pub struct Shares<K> {
+pub struct DiskAccounting<K> {
     free: Option<Size>,
     /// All that was taken from the disk since the beginning, by whomever.
-    taken: Size,
+    consumed: Size,
     /// That, when somebody was last looked for who fills the disk.
-    judged: Size,
-    known: BTreeMap<K, Known>,
+    consumed_at_last_search: Size,
+    measurements: BTreeMap<K, Measurement>,
 }
 
 #[derive(Clone, Copy)]
-struct Known {
-    weight: Weight,
+struct Measurement {
+    usage: DiskUsage,
     /// What it had when all was well.
-    calm: Weight,
+    baseline: DiskUsage,
     /// What had been taken from the disk when it was weighed.
-    at: Size,
+    consumed_at: Size,
 }
 
-impl<K: Ord + Clone> Shares<K> {
+impl<K: Ord + Clone> DiskAccounting<K> {
     /// Nobody is known; who is weighed before [`Shares::look`] was there before.
     pub const fn new() -> Self {
         let nothing = Size { bytes: 0, files: 0 };
-        Self { free: None, taken: nothing, judged: nothing, known: BTreeMap::new() }
+        Self { free: None, consumed: nothing, consumed_at_last_search: nothing, measurements: BTreeMap::new() }
     }
 
     /// Whether the disk was looked at before.
-    pub const fn has_looked(&self) -> bool {
+    pub const fn is_initialised(&self) -> bool {
         self.free.is_some()
     }
 
     /// So much room is left; these are there.
-    pub fn look(&mut self, room: &Room, holders: &[Holder<K>]) {
-        let before = self.free.replace(room.free).unwrap_or(room.free);
-        self.taken = self.taken.and(before.beyond(room.free));
-        self.known.retain(|key, _| holders.iter().any(|holder| holder.key == *key));
+    pub fn update(&mut self, space: &DiskSpace, holders: &[Consumer<K>]) {
+        let before = self.free.replace(space.free).unwrap_or(space.free);
+        self.consumed = self.consumed.saturating_add(before.saturating_sub(space.free));
+        self.measurements.retain(|key, _| holders.iter().any(|holder| holder.key == *key));
     }
 
     /// Whoever fills the disk is to be looked for: it is nearly full, and more was taken since that was last done.
-    fn is_filled(&self, room: &Room) -> bool {
-        room.is_short() && self.taken.beyond(self.judged).reaches(room.low().part(8))
+    fn is_being_filled(&self, space: &DiskSpace) -> bool {
+        space.is_nearly_full()
+            && self.consumed.saturating_sub(self.consumed_at_last_search).reaches(space.low_threshold().divided_by(8))
     }
 
     /// Who has to be weighed before anything can be said. When nobody has to, the one whose weight is the oldest, if much was taken since.
-    pub fn due(&self, room: &Room, holders: &[Holder<K>]) -> Vec<K> {
-        let filled = self.is_filled(room);
-        let must = |holder: &&Holder<K>| {
-            let Some(known) = self.known.get(&holder.key) else { return true };
-            let since = self.taken.beyond(known.at);
-            let reaches = |limit: u64| since.bytes >= limit.saturating_sub(known.weight.own.bytes).max(limit / FINE);
-            (filled && !since.is_nothing()) || holder.limit.is_some_and(reaches)
+    pub fn due_for_measurement(&self, space: &DiskSpace, holders: &[Consumer<K>]) -> Vec<K> {
+        let filled = self.is_being_filled(space);
+        let must = |holder: &&Consumer<K>| {
+            let Some(known) = self.measurements.get(&holder.key) else { return true };
+            let since = self.consumed.saturating_sub(known.consumed_at);
+            let reaches = |limit: u64| since.bytes >= limit.saturating_sub(known.usage.own.bytes).max(limit / TOLERANCE_DIVISOR);
+            (filled && !since.is_zero()) || holder.limit.is_some_and(reaches)
         };
         let urgent: Vec<K> = holders.iter().filter(must).map(|holder| holder.key.clone()).collect();
-        if !urgent.is_empty() || room.is_short() {
+        if !urgent.is_empty() || space.is_nearly_full() {
             return urgent;
         }
-        let oldest = self.known.iter().min_by_key(|(_, known)| known.at.bytes);
+        let oldest = self.measurements.iter().min_by_key(|(_, known)| known.consumed_at.bytes);
         oldest
-            .filter(|(_, known)| self.taken.beyond(known.at).reaches(room.low()))
+            .filter(|(_, known)| self.consumed.saturating_sub(known.consumed_at).reaches(space.low_threshold()))
             .map(|(key, _)| key.clone())
             .into_iter()
             .collect()
     }
 
     /// Somebody has this weight. Who came since the first look began with nothing but their volumes.
-    pub fn weighed(&mut self, room: &Room, key: K, weight: Weight) {
-        let fresh = if self.free.is_some() { Weight { own: Size::default(), ..weight } } else { weight };
-        let calm = match self.known.get(&key) {
+    pub fn record_usage(&mut self, space: &DiskSpace, key: K, usage: DiskUsage) {
+        let fresh = if self.free.is_some() { DiskUsage { own: Size::default(), ..usage } } else { usage };
+        let baseline = match self.measurements.get(&key) {
             None => fresh,
-            Some(known) if room.is_short() => known.calm,
-            Some(_) => weight,
+            Some(known) if space.is_nearly_full() => known.baseline,
+            Some(_) => usage,
         };
-        self.known.insert(key, Known { weight, calm, at: self.taken });
+        self.measurements.insert(key, Measurement { usage, baseline, consumed_at: self.consumed });
     }
 
     /// Who has to stop. Everybody who is due has been weighed.
-    pub fn judge(&mut self, room: &Room, holders: &[Holder<K>]) -> Vec<(K, Verdict)> {
+    pub fn find_violations(&mut self, space: &DiskSpace, holders: &[Consumer<K>]) -> Vec<(K, Violation)> {
         let over = holders.iter().filter_map(|holder| {
-            let has = self.known.get(&holder.key)?.weight.own.bytes;
-            (has > holder.limit?).then(|| (holder.key.clone(), Verdict::Over(has)))
+            let has = self.measurements.get(&holder.key)?.usage.own.bytes;
+            (has > holder.limit?).then(|| (holder.key.clone(), Violation::OverLimit(has)))
         });
         let mut out: Vec<_> = over.collect();
-        if out.is_empty() && self.is_filled(room) {
-            out.extend(self.greediest(room));
-            self.judged = self.taken;
-            self.known.values_mut().for_each(|known| known.calm = known.weight);
+        if out.is_empty() && self.is_being_filled(space) {
+            out.extend(self.largest_grower(space));
+            self.consumed_at_last_search = self.consumed;
+            self.measurements.values_mut().for_each(|known| known.baseline = known.usage);
         }
         out
     }
 
     /// Who has grown most of what is short, if by an amount that counts.
-    fn greediest(&self, room: &Room) -> Option<(K, Verdict)> {
-        let (low, bytes) = (room.low().part(16), room.free.bytes < room.low().bytes);
-        let grown = |known: &Known| known.weight.own.beyond(known.calm.own).and(known.weight.volumes.beyond(known.calm.volumes));
+    fn largest_grower(&self, space: &DiskSpace) -> Option<(K, Violation)> {
+        let (low, bytes) = (space.low_threshold().divided_by(16), space.free.bytes < space.low_threshold().bytes);
+        let grown = |known: &Measurement| {
+            known
+                .usage
+                .own
+                .saturating_sub(known.baseline.own)
+                .saturating_add(known.usage.volumes.saturating_sub(known.baseline.volumes))
+        };
         let measure = |size: Size| if bytes { size.bytes } else { size.files };
-        let (key, known) = self.known.iter().max_by_key(|(_, known)| measure(grown(known)))?;
+        let (key, known) = self.measurements.iter().max_by_key(|(_, known)| measure(grown(known)))?;
         let took = measure(grown(known));
-        let verdict = if bytes { Verdict::Filled(took) } else { Verdict::Littered(took) };
+        let verdict = if bytes { Violation::FilledDisk(took) } else { Violation::ExhaustedInodes(took) };
         (took >= measure(low)).then(|| (key.clone(), verdict))
     }
 }
@@ -210,126 +220,126 @@ mod tests {
 
     const M: u64 = 1 << 20;
 
-    fn room(free: u64) -> Room {
-        Room { free: Size { bytes: free * M, files: 5000 }, all: Size { bytes: 1000 * M, files: 10_000 } }
+    fn space(free: u64) -> DiskSpace {
+        DiskSpace { free: Size { bytes: free * M, files: 5000 }, total: Size { bytes: 1000 * M, files: 10_000 } }
     }
 
-    fn own(megabytes: u64) -> Weight {
-        Weight { own: Size { bytes: megabytes * M, files: 1 }, ..Weight::default() }
+    fn own_usage(megabytes: u64) -> DiskUsage {
+        DiskUsage { own: Size { bytes: megabytes * M, files: 1 }, ..DiskUsage::default() }
     }
 
-    fn holders(limits: [Option<u64>; 3]) -> Vec<Holder<char>> {
-        ['a', 'b', 'c'].into_iter().zip(limits).map(|(key, limit)| Holder { key, limit: limit.map(|m| m * M) }).collect()
+    fn consumers(limits: [Option<u64>; 3]) -> Vec<Consumer<char>> {
+        ['a', 'b', 'c'].into_iter().zip(limits).map(|(key, limit)| Consumer { key, limit: limit.map(|m| m * M) }).collect()
     }
 
     /// Everybody is known, and the disk has this much room.
-    fn known(free: u64, all: &[Holder<char>]) -> Shares<char> {
-        let mut shares = Shares::new();
-        assert_eq!(shares.due(&room(free), all), ['a', 'b', 'c']);
-        all.iter().for_each(|holder| shares.weighed(&room(free), holder.key, own(100)));
-        shares.look(&room(free), all);
+    fn measured_accounting(free: u64, all: &[Consumer<char>]) -> DiskAccounting<char> {
+        let mut shares = DiskAccounting::new();
+        assert_eq!(shares.due_for_measurement(&space(free), all), ['a', 'b', 'c']);
+        all.iter().for_each(|holder| shares.record_usage(&space(free), holder.key, own_usage(100)));
+        shares.update(&space(free), all);
         shares
     }
 
     #[test]
-    fn a_disk_with_much_room_lasts_a_while() {
-        let room = |free: u64| Room {
+    fn time_to_fill_grows_with_free_space() {
+        let space = |free: u64| DiskSpace {
             free: Size { bytes: free << 30, files: u64::MAX },
-            all: Size { bytes: 100 << 30, files: u64::MAX },
+            total: Size { bytes: 100 << 30, files: u64::MAX },
         };
-        assert_eq!([0, 1, 9, 81].map(|free| room(free).lasts().as_secs()), [0, 0, 1, 10]);
-        let few_files = Room { free: Size { files: 60_000, ..room(81).free }, ..room(81) };
-        assert_eq!(few_files.lasts(), Duration::from_millis(100));
+        assert_eq!([0, 1, 9, 81].map(|free| space(free).time_to_fill().as_secs()), [0, 0, 1, 10]);
+        let few_files = DiskSpace { free: Size { files: 60_000, ..space(81).free }, ..space(81) };
+        assert_eq!(few_files.time_to_fill(), Duration::from_millis(100));
     }
 
     #[test]
-    fn nobody_is_weighed_before_they_can_have_reached_their_limit() {
-        let all = holders([Some(110), Some(300), None]);
-        let mut shares = known(500, &all);
-        assert!(shares.due(&room(500), &all).is_empty());
-        shares.look(&room(495), &all);
-        assert!(shares.due(&room(495), &all).is_empty());
-        shares.look(&room(489), &all);
-        assert_eq!(shares.due(&room(489), &all), ['a']);
-        shares.weighed(&room(489), 'a', own(105));
-        assert!(shares.judge(&room(489), &all).is_empty());
-        shares.look(&room(483), &all);
-        assert_eq!(shares.due(&room(483), &all), ['a']);
-        shares.weighed(&room(483), 'a', own(111));
-        assert_eq!(shares.judge(&room(483), &all), [('a', Verdict::Over(111 * M))]);
+    fn a_container_is_not_measured_before_it_can_have_reached_its_limit() {
+        let all = consumers([Some(110), Some(300), None]);
+        let mut shares = measured_accounting(500, &all);
+        assert!(shares.due_for_measurement(&space(500), &all).is_empty());
+        shares.update(&space(495), &all);
+        assert!(shares.due_for_measurement(&space(495), &all).is_empty());
+        shares.update(&space(489), &all);
+        assert_eq!(shares.due_for_measurement(&space(489), &all), ['a']);
+        shares.record_usage(&space(489), 'a', own_usage(105));
+        assert!(shares.find_violations(&space(489), &all).is_empty());
+        shares.update(&space(483), &all);
+        assert_eq!(shares.due_for_measurement(&space(483), &all), ['a']);
+        shares.record_usage(&space(483), 'a', own_usage(111));
+        assert_eq!(shares.find_violations(&space(483), &all), [('a', Violation::OverLimit(111 * M))]);
     }
 
     #[test]
-    fn of_a_full_disk_the_one_who_filled_it_is_stopped_and_nobody_else() {
-        let all = holders([None, None, None]);
-        let mut shares = known(500, &all);
-        shares.look(&room(2), &all);
-        assert_eq!(shares.due(&room(2), &all), ['a', 'b', 'c']);
-        for (key, weight) in [('a', own(102)), ('b', own(590)), ('c', own(100))] {
-            shares.weighed(&room(2), key, weight);
+    fn only_the_container_that_filled_the_disk_is_stopped() {
+        let all = consumers([None, None, None]);
+        let mut shares = measured_accounting(500, &all);
+        shares.update(&space(2), &all);
+        assert_eq!(shares.due_for_measurement(&space(2), &all), ['a', 'b', 'c']);
+        for (key, usage) in [('a', own_usage(102)), ('b', own_usage(590)), ('c', own_usage(100))] {
+            shares.record_usage(&space(2), key, usage);
         }
-        assert_eq!(shares.judge(&room(2), &all), [('b', Verdict::Filled(490 * M))]);
+        assert_eq!(shares.find_violations(&space(2), &all), [('b', Violation::FilledDisk(490 * M))]);
         // It stays full, since the files stay: the others may go on as long as they take little.
-        shares.look(&room(1), &all);
-        assert!(shares.due(&room(1), &all).is_empty() && shares.judge(&room(1), &all).is_empty());
-        shares.look(&room(19), &all);
-        shares.look(&room(10), &all);
-        shares.weighed(&room(10), 'c', own(109));
-        assert!(matches!(shares.judge(&room(10), &all)[..], [('c', Verdict::Filled(_))]));
+        shares.update(&space(1), &all);
+        assert!(shares.due_for_measurement(&space(1), &all).is_empty() && shares.find_violations(&space(1), &all).is_empty());
+        shares.update(&space(19), &all);
+        shares.update(&space(10), &all);
+        shares.record_usage(&space(10), 'c', own_usage(109));
+        assert!(matches!(shares.find_violations(&space(10), &all)[..], [('c', Violation::FilledDisk(_))]));
     }
 
     #[test]
-    fn a_disk_that_others_filled_stops_nobody() {
-        let all = holders([None, None, None]);
-        let mut shares = known(500, &all);
-        shares.look(&room(0), &all);
-        for key in shares.due(&room(0), &all) {
-            shares.weighed(&room(0), key, own(100));
+    fn no_container_is_stopped_if_something_else_filled_the_disk() {
+        let all = consumers([None, None, None]);
+        let mut shares = measured_accounting(500, &all);
+        shares.update(&space(0), &all);
+        for key in shares.due_for_measurement(&space(0), &all) {
+            shares.record_usage(&space(0), key, own_usage(100));
         }
-        assert!(shares.judge(&room(0), &all).is_empty());
-        assert!(shares.due(&room(0), &all).is_empty(), "and nobody is weighed again and again");
+        assert!(shares.find_violations(&space(0), &all).is_empty());
+        assert!(shares.due_for_measurement(&space(0), &all).is_empty(), "and nobody is weighed again and again");
     }
 
     #[test]
-    fn who_takes_all_files_or_writes_to_a_volume_is_found_too() {
-        let all = holders([None, None, None]);
-        let mut shares = known(500, &all);
-        let few = Room { free: Size { bytes: 400 * M, files: 3 }, ..room(0) };
-        shares.look(&few, &all);
-        let many = Weight { own: Size { bytes: 100 * M, files: 4990 }, ..Weight::default() };
-        for (key, weight) in [('a', own(190)), ('b', own(100)), ('c', many)] {
-            shares.weighed(&few, key, weight);
+    fn exhausting_inodes_or_filling_a_volume_is_detected() {
+        let all = consumers([None, None, None]);
+        let mut shares = measured_accounting(500, &all);
+        let few = DiskSpace { free: Size { bytes: 400 * M, files: 3 }, ..space(0) };
+        shares.update(&few, &all);
+        let many = DiskUsage { own: Size { bytes: 100 * M, files: 4990 }, ..DiskUsage::default() };
+        for (key, usage) in [('a', own_usage(190)), ('b', own_usage(100)), ('c', many)] {
+            shares.record_usage(&few, key, usage);
         }
-        assert_eq!(shares.judge(&few, &all), [('c', Verdict::Littered(4989))]);
-        let mut shares = known(500, &all);
-        shares.look(&room(3), &all);
-        let volume = Weight { volumes: Size { bytes: 450 * M, files: 1 }, ..own(100) };
-        for (key, weight) in [('a', own(120)), ('b', volume), ('c', own(100))] {
-            shares.weighed(&room(3), key, weight);
+        assert_eq!(shares.find_violations(&few, &all), [('c', Violation::ExhaustedInodes(4989))]);
+        let mut shares = measured_accounting(500, &all);
+        shares.update(&space(3), &all);
+        let volume = DiskUsage { volumes: Size { bytes: 450 * M, files: 1 }, ..own_usage(100) };
+        for (key, usage) in [('a', own_usage(120)), ('b', volume), ('c', own_usage(100))] {
+            shares.record_usage(&space(3), key, usage);
         }
-        assert!(matches!(shares.judge(&room(3), &all)[..], [('b', Verdict::Filled(_))]));
+        assert!(matches!(shares.find_violations(&space(3), &all)[..], [('b', Violation::FilledDisk(_))]));
     }
 
     #[test]
-    fn who_came_later_began_with_nothing_but_a_volume_that_was_there() {
-        let all = holders([None, None, None]);
-        let mut shares = Shares::new();
-        shares.look(&room(500), &[]);
-        shares.look(&room(4), &all);
-        let old = Weight { volumes: Size { bytes: 800 * M, files: 1 }, ..own(1) };
-        for (key, weight) in [('a', old), ('b', own(300)), ('c', own(2))] {
-            shares.weighed(&room(4), key, weight);
+    fn a_new_containers_existing_volume_does_not_count_as_growth() {
+        let all = consumers([None, None, None]);
+        let mut shares = DiskAccounting::new();
+        shares.update(&space(500), &[]);
+        shares.update(&space(4), &all);
+        let old = DiskUsage { volumes: Size { bytes: 800 * M, files: 1 }, ..own_usage(1) };
+        for (key, usage) in [('a', old), ('b', own_usage(300)), ('c', own_usage(2))] {
+            shares.record_usage(&space(4), key, usage);
         }
-        assert!(matches!(shares.judge(&room(4), &all)[..], [('b', Verdict::Filled(_))]));
+        assert!(matches!(shares.find_violations(&space(4), &all)[..], [('b', Violation::FilledDisk(_))]));
     }
 
     #[test]
-    fn weights_are_renewed_one_at_a_time_when_much_was_taken() {
-        let all = holders([None, None, None]);
-        let mut shares = known(500, &all);
-        shares.look(&room(470), &all);
-        assert_eq!(shares.due(&room(470), &all), ['a']);
-        shares.weighed(&room(470), 'a', own(130));
-        assert_eq!(shares.due(&room(470), &all), ['b']);
+    fn measurements_are_refreshed_one_at_a_time_after_much_is_written() {
+        let all = consumers([None, None, None]);
+        let mut shares = measured_accounting(500, &all);
+        shares.update(&space(470), &all);
+        assert_eq!(shares.due_for_measurement(&space(470), &all), ['a']);
+        shares.record_usage(&space(470), 'a', own_usage(130));
+        assert_eq!(shares.due_for_measurement(&space(470), &all), ['b']);
     }
 }

@@ -1,6 +1,6 @@
 //! What files take of their disk.
 
-use super::share::{Room, Size};
+use super::share::{DiskSpace, Size};
 use std::{
     collections::BTreeSet,
     fs, io,
@@ -9,10 +9,10 @@ use std::{
 };
 
 /// Bytes of a block as `stat` counts them (stat(2)).
-const BLOCK: u64 = 512;
+const BLOCK_SIZE: u64 = 512;
 
 /// Everything at and below a path. What cannot be read takes nothing: it may just be going.
-pub fn below(path: &Path) -> Size {
+pub fn tree_size(path: &Path) -> Size {
     let (mut size, mut linked) = (Size::default(), BTreeSet::new());
     let mut next = vec![PathBuf::from(path)];
     while let Some(path) = next.pop() {
@@ -21,7 +21,7 @@ pub fn below(path: &Path) -> Size {
         if found.nlink() > 1 && !found.is_dir() && !linked.insert((found.dev(), found.ino())) {
             continue;
         }
-        size = size.and(Size { bytes: found.blocks() * BLOCK, files: 1 });
+        size = size.saturating_add(Size { bytes: found.blocks() * BLOCK_SIZE, files: 1 });
         if found.is_dir() {
             next.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
         }
@@ -30,14 +30,14 @@ pub fn below(path: &Path) -> Size {
 }
 
 /// The file system that a path is on.
-pub fn room(path: &Path) -> io::Result<Room> {
+pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     let found = nix::sys::statvfs::statvfs(path)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
     // Root in a container may use what is reserved for root. Some file systems do not count files.
     let (free, all) = if found.files() == 0 { (u64::MAX, u64::MAX) } else { (found.files_free(), found.files()) };
-    Ok(Room {
+    Ok(DiskSpace {
         free: Size { bytes: bytes(found.blocks_free()), files: free },
-        all: Size { bytes: bytes(found.blocks()), files: all },
+        total: Size { bytes: bytes(found.blocks()), files: all },
     })
 }
 
@@ -46,16 +46,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holes_and_second_names_take_no_room() {
+    fn holes_and_hard_links_use_no_space() {
         let top = tempfile::tempdir().unwrap();
         fs::create_dir(top.path().join("below")).unwrap();
         fs::write(top.path().join("below/full"), vec![1; 300 << 10]).unwrap();
         fs::hard_link(top.path().join("below/full"), top.path().join("again")).unwrap();
         fs::File::create(top.path().join("hole")).unwrap().set_len(1 << 30).unwrap();
-        let size = below(top.path());
+        let size = tree_size(top.path());
         assert_eq!(size.files, 4);
         assert!((300 << 10..900 << 10).contains(&size.bytes), "{size:?}");
-        assert_eq!(below(&top.path().join("none")), Size::default());
-        assert!(room(top.path()).unwrap().all.bytes > 0);
+        assert_eq!(tree_size(&top.path().join("none")), Size::default());
+        assert!(disk_space(top.path()).unwrap().total.bytes > 0);
     }
 }

@@ -13,10 +13,10 @@ fn the_ledger_of_format_1_is_read_whole() {
     let ledger = Ledger::open(folder.path().join("state/agent/ledger")).unwrap();
     assert!(ledger.assignment().unwrap().is_some());
 
-    let (records, files) = (ledger.records().unwrap(), fs::read_dir(ledger.pods()).unwrap().count());
+    let (records, files) = (ledger.records().unwrap(), fs::read_dir(ledger.pods_dir()).unwrap().count());
     assert!(files >= 3 && records.len() == files, "{} of {files} records were read", records.len());
     for (id, record) in records {
-        let stored: Value = serde_json::from_slice(&fs::read(ledger.pods().join(format!("{id}.json"))).unwrap()).unwrap();
+        let stored: Value = serde_json::from_slice(&fs::read(ledger.pods_dir().join(format!("{id}.json"))).unwrap()).unwrap();
         let written = serde_json::to_value(record).unwrap();
         for (field, value) in stored["content"].as_object().unwrap() {
             assert_eq!(written.get(field), Some(value), "the field {field} of pod {id}");

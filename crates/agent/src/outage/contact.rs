@@ -8,9 +8,9 @@ use std::{
 use tokio::time::{Instant, sleep};
 
 /// The manager's signs of life. The session and the heartbeat thread record them.
-pub struct Contact(Mutex<Signs>);
+pub struct Contact(Mutex<ContactState>);
 
-struct Signs {
+struct ContactState {
     /// The last sign, or the agent's start.
     last: Instant,
     in_session: bool,
@@ -22,7 +22,7 @@ struct Signs {
 impl Contact {
     /// Counts the silence from now.
     pub fn new() -> Self {
-        Self(Mutex::new(Signs { last: base::env::timer(), in_session: false, gets_acks: false }))
+        Self(Mutex::new(ContactState { last: base::env::timer(), in_session: false, gets_acks: false }))
     }
 
     /// Records that a session has begun or an assignment has arrived.
@@ -64,7 +64,7 @@ impl Contact {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Signs> {
+    fn lock(&self) -> MutexGuard<'_, ContactState> {
         self.0.lock().ignore_poison()
     }
 }

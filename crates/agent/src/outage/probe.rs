@@ -7,12 +7,12 @@
 use super::own_status;
 use crate::{
     dataplane,
-    inner::Inner,
+    inner::AgentContext,
     withheld::{self, PeerRecord, Status},
 };
 use api::{
     assignment::{Assignment, Peer},
-    dataplane::carried_address,
+    dataplane::tunnel_address,
     name::Name,
     noun::NetworkType,
     path::AGENT_PORT,
@@ -60,10 +60,14 @@ pub struct StatusRequest {
 }
 
 /// Asks until it is dropped.
-pub async fn run(inner: &Inner, told: &Assignment, identity: &Identity) {
-    let watched = watched(told).into_iter().map(|(peer, backends)| {
-        let client = agent_address(told, peer).and_then(|ip| Client::tls_to((ip, AGENT_PORT).into(), identity, &peer.name).ok());
-        join(poll_status(inner, told, &peer.name, client), probe_network(inner, &peer.name, probe_targets(told, peer, &backends)))
+pub async fn run(ctx: &AgentContext, assignment: &Assignment, identity: &Identity) {
+    let watched = servers_to_poll(assignment).into_iter().map(|(peer, backends)| {
+        let client =
+            agent_address(assignment, peer).and_then(|ip| Client::tls_to((ip, AGENT_PORT).into(), identity, &peer.name).ok());
+        join(
+            poll_status(ctx, assignment, &peer.name, client),
+            probe_network(ctx, &peer.name, probe_targets(assignment, peer, &backends)),
+        )
     });
     join_all(watched.collect::<Vec<_>>()).await;
     std::future::pending().await
@@ -71,61 +75,62 @@ pub async fn run(inner: &Inner, told: &Assignment, identity: &Identity) {
 
 /// The servers to ask, each with the addresses of its backends. A server that accepts no inbound connection asks all others, because
 /// they learn its status from its requests.
-fn watched(told: &Assignment) -> Vec<(&Peer, Vec<Ipv4Addr>)> {
+fn servers_to_poll(assignment: &Assignment) -> Vec<(&Peer, Vec<Ipv4Addr>)> {
     let mut backends: BTreeMap<&Name, Vec<Ipv4Addr>> = BTreeMap::new();
-    for ((address, _), located) in withheld::locate(told) {
+    for ((address, _), located) in withheld::locate(assignment) {
         backends.entry(located.server).or_default().push(address);
     }
-    let all = told.network.peers.iter().map(|peer| (peer, backends.remove(&peer.name).unwrap_or_default()));
+    let all = assignment.network.peers.iter().map(|peer| (peer, backends.remove(&peer.name).unwrap_or_default()));
     let (needed, others): (Vec<_>, Vec<_>) =
-        all.partition(|(_, backends)| !backends.is_empty() || is_outbound_only(told, &told.server));
+        all.partition(|(_, backends)| !backends.is_empty() || is_outbound_only(assignment, &assignment.server));
     needed.into_iter().chain(others.into_iter().take(WITNESSES)).collect()
 }
 
-fn is_outbound_only(told: &Assignment, server: &Name) -> bool {
-    told.network.mesh.outbound_only.contains(server)
+fn is_outbound_only(assignment: &Assignment, server: &Name) -> bool {
+    assignment.network.mesh.outbound_only.contains(server)
 }
 
 /// Where a server's agent takes connections. One behind NAT or a firewall does so only inside an encrypted first network.
-fn agent_address(told: &Assignment, peer: &Peer) -> Option<IpAddr> {
-    if !is_outbound_only(told, &peer.name) {
+fn agent_address(assignment: &Assignment, peer: &Peer) -> Option<IpAddr> {
+    if !is_outbound_only(assignment, &peer.name) {
         return Some(peer.underlay);
     }
-    (told.network.kind == NetworkType::Wireguard).then(|| carried_address(peer.number).into())
+    (assignment.network.kind == NetworkType::Wireguard).then(|| tunnel_address(peer.number).into())
 }
 
 /// The server's gateway, which its own firewall may close, and one backend each in the first network and in a further one.
-fn probe_targets(told: &Assignment, peer: &Peer, backends: &[Ipv4Addr]) -> Vec<SocketAddr> {
-    let is_routed_here =
-        |address: &&Ipv4Addr| told.networks.values().any(|segment| segment.lan().is_none() && segment.range.contains(*address));
+fn probe_targets(assignment: &Assignment, peer: &Peer, backends: &[Ipv4Addr]) -> Vec<SocketAddr> {
+    let is_routed_here = |address: &&Ipv4Addr| {
+        assignment.networks.values().any(|segment| segment.lan().is_none() && segment.range.contains(*address))
+    };
     let instances = [backends.iter().find(|address| peer.subnet.contains(*address)), backends.iter().find(is_routed_here)];
     let instances = instances.into_iter().flatten().map(|address| SocketAddr::from((*address, DISCARD_PORT)));
     instances.chain([SocketAddr::from((dataplane::gateway(peer.subnet), DNS_PORT))]).collect()
 }
 
-async fn poll_status(inner: &Inner, told: &Assignment, server: &Name, client: Option<Client>) {
-    let Some(client) = client.map(|client| client.within(STATUS_TIMEOUT)) else { return };
+async fn poll_status(ctx: &AgentContext, assignment: &Assignment, server: &Name, client: Option<Client>) {
+    let Some(client) = client.map(|client| client.with_timeout(STATUS_TIMEOUT)) else { return };
     loop {
         let next = base::env::timer() + STATUS_PERIOD;
-        let own = if is_outbound_only(told, &told.server) { own_status(&inner.lock()) } else { None };
+        let own = if is_outbound_only(assignment, &assignment.server) { own_status(&ctx.lock()) } else { None };
         if let Ok(status) = client.send::<_, Status>(Method::POST, STATUS_PATH, &StatusRequest { own }).await {
-            inner.lock().peers.entry(server.clone()).or_default().reported(status, base::env::timer());
+            ctx.lock().peers.entry(server.clone()).or_default().record_status(status, base::env::timer());
         }
         sleep_until(next).await;
     }
 }
 
 /// Probes a server whenever it has no current status.
-async fn probe_network(inner: &Inner, server: &Name, targets: Vec<SocketAddr>) {
+async fn probe_network(ctx: &AgentContext, server: &Name, targets: Vec<SocketAddr>) {
     loop {
         let now = base::env::timer();
-        let expiry = inner.lock().peers.get(server).and_then(PeerRecord::status_expiry).filter(|expiry| now < *expiry);
+        let expiry = ctx.lock().peers.get(server).and_then(PeerRecord::status_expiry).filter(|expiry| now < *expiry);
         let next = expiry.unwrap_or(now + PROBE_PERIOD);
         // Before this server has its routes, a probe would leave by the default route.
-        let has_routes = inner.lock().applied.is_some();
+        let has_routes = ctx.lock().applied.is_some();
         if expiry.is_none() && has_routes {
             let answered = timeout_at(next, any_answers(&targets)).await.unwrap_or(false);
-            inner.lock().peers.entry(server.clone()).or_default().probed(answered, base::env::timer());
+            ctx.lock().peers.entry(server.clone()).or_default().record_probe(answered, base::env::timer());
         }
         sleep_until(next).await;
     }
@@ -153,21 +158,21 @@ mod tests {
 
     #[test]
     fn servers_with_backends_and_a_few_witnesses_are_asked_unless_this_one_must_announce_itself() {
-        let mut told = testing::assignment(1);
-        told.network.peers = (2..10).map(testing::peer).collect();
-        Arc::make_mut(&mut told.names).names.insert("web".to_owned(), vec![Ipv4Addr::new(10, 70, 8, 2)]);
-        assert_eq!(watched(&told).iter().map(|(peer, _)| peer.number).collect::<Vec<_>>(), [8, 2, 3, 4]);
-        told.network.mesh.outbound_only.insert(name("s1"));
-        assert_eq!(watched(&told).len(), 8);
+        let mut assignment = testing::assignment(1);
+        assignment.network.peers = (2..10).map(testing::peer).collect();
+        Arc::make_mut(&mut assignment.names).names.insert("web".to_owned(), vec![Ipv4Addr::new(10, 70, 8, 2)]);
+        assert_eq!(servers_to_poll(&assignment).iter().map(|(peer, _)| peer.number).collect::<Vec<_>>(), [8, 2, 3, 4]);
+        assignment.network.mesh.outbound_only.insert(name("s1"));
+        assert_eq!(servers_to_poll(&assignment).len(), 8);
     }
 
     #[test]
     fn a_server_behind_nat_is_never_asked_at_its_routers_address() {
-        let (mut told, peer) = (testing::assignment(1), testing::peer(2));
-        assert_eq!(agent_address(&told, &peer), Some(peer.underlay));
-        told.network.mesh.outbound_only.insert(name("s2"));
-        assert_eq!(agent_address(&told, &peer), None);
-        told.network.kind = NetworkType::Wireguard;
-        assert_eq!(agent_address(&told, &peer), Some(carried_address(2).into()));
+        let (mut assignment, peer) = (testing::assignment(1), testing::peer(2));
+        assert_eq!(agent_address(&assignment, &peer), Some(peer.underlay));
+        assignment.network.mesh.outbound_only.insert(name("s2"));
+        assert_eq!(agent_address(&assignment, &peer), None);
+        assignment.network.kind = NetworkType::Wireguard;
+        assert_eq!(agent_address(&assignment, &peer), Some(tunnel_address(2).into()));
     }
 }

@@ -47,7 +47,7 @@ fn an_empty_word_as_entrypoint_clears_the_images() {
 }
 
 #[test]
-fn nothing_to_run_is_a_sentence_and_a_system_has_its_init() {
+fn a_missing_command_is_an_error_except_for_a_system_container() {
     let none = ImageConfig::default();
     insta::assert_snapshot!(argv(&template(None, None), &none).unwrap_err(), @"image web has neither entrypoint nor command: give container main a command");
     let mut system = template(None, None);
@@ -103,21 +103,21 @@ fn a_mount_is_a_path_of_the_server_or_a_volume() {
 
 #[test]
 fn a_whole_pod() {
-    let told = testing::assignment(1);
+    let assignment = testing::assignment(1);
     let pod = testing::pod("web/3", 5);
     let mut template = testing::template();
     template.containers[0].command = Some(words("serve"));
     template.containers[0].user = Some("www-data".to_owned());
     let images = LocalImages::from([(testing::DIGEST.to_owned(), Arc::new(testing::image(ImageConfig::default())))]);
-    let place = Place {
+    let place = PodContext {
         id: InstanceId(7),
         pod: &pod,
-        network: &told.network,
+        network: &assignment.network,
         machine: "vm",
         netns: "/run/netns/7".into(),
         volumes: Path::new("/v"),
-        given: Path::new("/g"),
-        first: true,
+        projected_dir: Path::new("/g"),
+        is_first_run: true,
     };
     let run = pod_run(&template, &images, &place).unwrap();
     insta::assert_snapshot!(run.resolv_conf, @r"
@@ -133,18 +133,18 @@ fn a_whole_pod() {
 }
 
 #[test]
-fn an_image_that_is_not_here_or_has_no_digest_is_a_sentence() {
-    let told = testing::assignment(1);
+fn an_image_that_is_missing_or_has_no_digest_is_an_error() {
+    let assignment = testing::assignment(1);
     let pod = testing::pod("web/3", 5);
-    let place = Place {
+    let place = PodContext {
         id: InstanceId(7),
         pod: &pod,
-        network: &told.network,
+        network: &assignment.network,
         machine: "vm",
         netns: "/n".into(),
         volumes: Path::new("/v"),
-        given: Path::new("/g"),
-        first: true,
+        projected_dir: Path::new("/g"),
+        is_first_run: true,
     };
     let error = pod_run(&testing::template(), &LocalImages::new(), &place).unwrap_err();
     assert!(error.contains("is not on this server"), "{error}");

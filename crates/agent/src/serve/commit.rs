@@ -1,7 +1,7 @@
 //! A container as it stands: an image of it, and what it changed of the one it was made of.
 
-use super::{Asked, Instance, Shared, images};
-use crate::{exec, hold::Hold, inner::Inner, volumes::snapshots};
+use super::{ApiQuery, AppState, Instance, images};
+use crate::{exec, hold::Hold, inner::AgentContext, volumes::snapshots};
 use api::{
     error::{Error, Result},
     name::{InstanceId, Name},
@@ -19,11 +19,11 @@ use std::{
 use wire::server::{ApiError, Body};
 
 /// `POST …/commit`. The record that is answered bears the digest as its name: the cluster's is given by who asked.
-pub async fn commit(State(inner): Shared, Instance(id): Instance, Body(order): Body<CommitOrder>) -> Result<Response, ApiError> {
-    let container = super::container(&inner, id, order.container.clone())?;
-    let (base, source) = base(&inner, id, &container)?;
-    let engine = Arc::clone(&inner);
-    images::work(inner, id.to_string(), move |images, progress| {
+pub async fn commit(State(ctx): AppState, Instance(id): Instance, Body(order): Body<CommitOrder>) -> Result<Response, ApiError> {
+    let container = super::select_container(&ctx, id, order.container.clone())?;
+    let (base, source) = base_image(&ctx, id, &container)?;
+    let engine = Arc::clone(&ctx);
+    images::create_image(ctx, id.to_string(), move |images, progress| {
         // One that was never started may have its image elsewhere.
         images.ensure(&base, source.as_ref(), progress)?;
         let failed = |error: Error| DriverError::retryable(error.message);
@@ -31,30 +31,30 @@ pub async fn commit(State(inner): Shared, Instance(id): Instance, Body(order): B
             let upper = engine.drivers.inspect.writable_layer(id, Some(&container))?;
             images.commit(&base, upper.as_ref(), &order.change, progress)
         };
-        if let Some(volumes) = Snapshots::of(&order.change.labels) {
-            return snapshots::take_with(&engine, &volumes, || commit().map_err(std::io::Error::other)).map_err(failed);
+        if let Some(volumes) = Snapshots::from_labels(&order.change.labels) {
+            return snapshots::create_with(&engine, &volumes, || commit().map_err(std::io::Error::other)).map_err(failed);
         }
-        let mut hold = Hold::take(&engine, id).map_err(failed)?;
+        let mut hold = Hold::acquire(&engine, id).map_err(failed)?;
         if order.pause {
-            hold.still().map_err(failed)?;
+            hold.freeze().map_err(failed)?;
         }
         commit()
     })
 }
 
 /// What Roost writes and mounts in every container.
-const OURS: [&str; 6] = ["/dev", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/proc", "/sys"];
+const MANAGED_PATHS: [&str; 6] = ["/dev", "/etc/hostname", "/etc/hosts", "/etc/resolv.conf", "/proc", "/sys"];
 
 /// `GET …/diff`
 pub async fn diff(
-    State(inner): Shared,
+    State(ctx): AppState,
     Instance(id): Instance,
-    Asked(asked): Asked<ContainerQuery>,
+    ApiQuery(asked): ApiQuery<ContainerQuery>,
 ) -> Result<Json<Vec<FileChange>>, ApiError> {
-    let container = super::container(&inner, id, asked.container)?;
-    let (base, _) = base(&inner, id, &container)?;
-    let ours = ours(&inner, id, &container);
-    let drivers = inner.drivers.clone();
+    let container = super::select_container(&ctx, id, asked.container)?;
+    let (base, _) = base_image(&ctx, id, &container)?;
+    let ours = excluded_paths(&ctx, id, &container);
+    let drivers = ctx.drivers.clone();
     let changes = Scope::blocking(move || match drivers.inspect.writable_layer(id, Some(&container))? {
         Some(upper) => drivers.images.changes(&base, &upper, &ours),
         // It was never started.
@@ -65,23 +65,23 @@ pub async fn diff(
 }
 
 /// Where nothing is the container's own doing: what is mounted there is nobody's change.
-fn ours(inner: &Inner, id: InstanceId, container: &Name) -> Vec<PathBuf> {
-    let state = inner.lock();
-    let template = state.told(id).and_then(|told| told.template.containers.iter().find(|one| one.name == *container).cloned());
+fn excluded_paths(ctx: &AgentContext, id: InstanceId, container: &Name) -> Vec<PathBuf> {
+    let state = ctx.lock();
+    let template = state.desired(id).and_then(|told| told.template.containers.iter().find(|one| one.name == *container).cloned());
     let Some(template) = template else { return Vec::new() };
     let image = template.image.digest.as_ref().and_then(|digest| state.images.get(digest));
     let mounted = template.mounts.into_iter().map(|mount| mount.target);
     let volumes = image.into_iter().flat_map(|image| image.config.volumes.clone()).chain(template.volumes);
-    let all = OURS.into_iter().map(str::to_owned).chain(mounted).chain(volumes).chain(template.tuning.tmpfs.into_keys());
+    let all = MANAGED_PATHS.into_iter().map(str::to_owned).chain(mounted).chain(volumes).chain(template.tuning.tmpfs.into_keys());
     all.map(|path| Path::new("/").join(relative(&path))).collect()
 }
 
 /// The image a container was made of, and where it comes from if it is not here.
-fn base(inner: &Inner, id: InstanceId, container: &Name) -> Result<(String, Arc<dyn BlobSource>)> {
-    let state = inner.lock();
-    let (told, assignment) = state.told(id).zip(state.told.as_ref()).ok_or_else(|| exec::absent(id))?;
+fn base_image(ctx: &AgentContext, id: InstanceId, container: &Name) -> Result<(String, Arc<dyn BlobSource>)> {
+    let state = ctx.lock();
+    let (told, assignment) = state.desired(id).zip(state.assignment.as_ref()).ok_or_else(|| exec::instance_not_found(id))?;
     let template = told.template.containers.iter().find(|one| one.name == *container);
     let digest = template.and_then(|template| template.image.digest.clone());
     let digest = digest.ok_or_else(|| Error::failed(format!("the image of container {container} has no digest")))?;
-    Ok((digest, (inner.sources)(assignment)))
+    Ok((digest, (ctx.sources)(assignment)))
 }

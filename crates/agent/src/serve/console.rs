@@ -2,10 +2,10 @@
 //! ended, or its shim is of another version), the log is all there is to show.
 
 use super::{
-    Caller, Instance, Shared, read,
-    streams::{LINGER, Writer, finish, until_gone},
+    AppState, Caller, Instance, read,
+    streams::{LINGER, Writer, send_last_frame, wait_for_disconnect},
 };
-use crate::{exec, inner::Inner, logs, pod::Pod, turns::Kind};
+use crate::{exec, inner::AgentContext, logs, pod::Pod, turns::StreamKind};
 use api::{
     error::{Error, Result},
     name::InstanceId,
@@ -36,141 +36,145 @@ use wire::{
 };
 
 /// A log that stands in for a console is looked at this often.
-const LOOK: Duration = Duration::from_millis(20);
+const LOG_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// When a shim is gone without a word, so long may it take until it is known how its pod ended.
-const SHIM_GONE: Duration = Duration::from_secs(5);
+const EXIT_CODE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How a program's output is followed.
-struct Way {
-    end: End,
+struct AttachSession {
+    exit_watch: ExitWatch,
     console: Option<Console>,
     /// What comes before the console, or instead of it.
     log: Option<logs::Reader>,
 }
 
 /// The end of a program, which is heard of even when its instance goes with it.
-struct End {
-    inner: Arc<Inner>,
+struct ExitWatch {
+    ctx: Arc<AgentContext>,
     id: InstanceId,
     exit: watch::Receiver<Option<i32>>,
 }
 
-impl End {
+impl ExitWatch {
     /// Says it, with what its server has to say about it.
-    async fn tell(&self, code: Result<i32>, to: &Writer) {
-        let why = self.inner.lock().pods.get(&self.id).and_then(|pod| pod.seen.as_ref()?.message.clone());
-        finish(to, code.map(|code| (code, why.unwrap_or_default()))).await;
+    async fn send_exit(&self, code: Result<i32>, to: &Writer) {
+        let why = self.ctx.lock().pods.get(&self.id).and_then(|pod| pod.status.as_ref()?.message.clone());
+        send_last_frame(to, code.map(|code| (code, why.unwrap_or_default()))).await;
     }
 }
 
 /// `POST …/attach`
-pub async fn attach(State(inner): Shared, Instance(id): Instance, Caller(caller): Caller, request: Request) -> Response {
+pub async fn attach(State(ctx): AppState, Instance(id): Instance, Caller(caller): Caller, request: Request) -> Response {
     let (mut parts, body) = request.into_parts();
     let asked = match server::Body::<Option<AttachRequest>>::from_request(Request::new(body), &()).await {
         Ok(server::Body(asked)) => asked.unwrap_or_default(),
         Err(refused) => return refused.into_response(),
     };
-    let found = async { Ok::<_, Error>((inner.turns.take(Kind::Consoles, &caller)?, find(&inner, id, asked).await?)) };
+    let found = async {
+        Ok::<_, Error>((ctx.stream_limits.try_acquire(StreamKind::Consoles, &caller)?, open_session(&ctx, id, asked).await?))
+    };
     let (turn, way) = match found.await {
         Ok(found) => found,
         Err(error) => return ApiError(error).into_response(),
     };
     let (response, upgraded) = server::upgrade(&mut parts);
-    let scope = inner.scope.clone();
+    let scope = ctx.scope.clone();
     scope.job(async move {
         let _turn = turn;
         match upgraded.await {
-            Ok(stream) => show(stream, way).await,
+            Ok(stream) => run_session(stream, way).await,
             Err(error) => tracing::debug!(%error, "attach without a stream"),
         }
     });
     response
 }
 
-async fn find(inner: &Arc<Inner>, id: InstanceId, asked: AttachRequest) -> Result<Way> {
-    let container = super::container(inner, id, asked.container)?;
-    let (inspect, name, whole) = (Arc::clone(&inner.drivers.inspect), container.clone(), asked.whole);
+async fn open_session(ctx: &Arc<AgentContext>, id: InstanceId, asked: AttachRequest) -> Result<AttachSession> {
+    let container = super::select_container(ctx, id, asked.container)?;
+    let (inspect, name, whole) = (Arc::clone(&ctx.drivers.inspect), container.clone(), asked.whole);
     let opened = Scope::blocking(move || inspect.attach(id, Some(&name), whole)).await.map_err(Error::failed)?;
-    let end = {
-        let state = inner.lock();
-        let pod = state.pods.get(&id).ok_or_else(|| exec::absent(id))?;
+    let exit_watch = {
+        let state = ctx.lock();
+        let pod = state.pods.get(&id).ok_or_else(|| exec::instance_not_found(id))?;
         if opened.is_err() && !whole && !pod.is_up() {
-            return Err(ended(pod));
+            return Err(not_running_error(pod));
         }
-        End { inner: Arc::clone(inner), id, exit: pod.exit() }
+        ExitWatch { ctx: Arc::clone(ctx), id, exit: pod.subscribe_exit() }
     };
     match opened {
         Ok(console) if whole => {
-            let log = read::open(inner, id, container, LogQuery::default()).await?.until(console.logged);
-            Ok(Way { end, console: Some(console), log: Some(log) })
+            let log = read::open_log(ctx, id, container, LogQuery::default()).await?.until(console.logged);
+            Ok(AttachSession { exit_watch, console: Some(console), log: Some(log) })
         }
-        Ok(console) => Ok(Way { end, console: Some(console), log: None }),
+        Ok(console) => Ok(AttachSession { exit_watch, console: Some(console), log: None }),
         // There is a shim, and it says no.
         Err(error) if !error.retryable => Err(Error::conflict(error.message)),
         Err(error) => {
             tracing::debug!(%id, %error, "no console");
             let query = LogQuery { tail: (!whole).then_some(0), ..LogQuery::default() };
-            Ok(Way { end, console: None, log: Some(read::open(inner, id, container, query).await?) })
+            Ok(AttachSession { exit_watch, console: None, log: Some(read::open_log(ctx, id, container, query).await?) })
         }
     }
 }
 
 /// There is nothing to be connected to.
-fn ended(pod: &Pod) -> Error {
+fn not_running_error(pod: &Pod) -> Error {
     let name = &pod.record.display;
-    let code = *pod.exit().borrow();
+    let code = *pod.subscribe_exit().borrow();
     match code {
         Some(code) => Error::conflict(format!("{name} has ended with exit code {code}")).hint(format!("see: roost logs {name}")),
         None => Error::conflict(format!("{name} does not run yet")).hint(format!("see: roost why {name}")),
     }
 }
 
-async fn show(stream: Upgraded, way: Way) {
-    let Way { mut end, console, log } = way;
-    let (inner, id) = (Arc::clone(&end.inner), end.id);
+async fn run_session(stream: Upgraded, session: AttachSession) {
+    let AttachSession { mut exit_watch, console, log } = session;
+    let (ctx, id) = (Arc::clone(&exit_watch.ctx), exit_watch.id);
     let (from, writer) = split(stream);
     let (writer, mut from) = (Writer::new(writer), FrameReader::new(from));
     let Some(console) = console else {
         let output = async {
             let opened = write_frame(&mut *writer.lock().await, FrameKind::Opened, &[0]).await;
             if let (Ok(()), Some(log)) = (opened, log) {
-                let code = follow(log, &mut end.exit, &writer).await;
-                end.tell(code, &writer).await;
+                let code = follow_log(log, &mut exit_watch.exit, &writer).await;
+                exit_watch.send_exit(code, &writer).await;
                 tokio::time::sleep(LINGER).await;
             }
         };
         tokio::select! {
             () = output => {}
-            () = forward_signals(&inner, id, &mut from) => {}
+            () = forward_signals(&ctx, id, &mut from) => {}
         }
         return;
     };
-    let (shown, ready) = (Shown::of(&console), console.stream.set_nonblocking(true));
-    let (heard, ears) = match ready.and_then(|()| UnixStream::from_std(console.stream)) {
+    let (shown, ready) = (ConsoleMode::from_console(&console), console.stream.set_nonblocking(true));
+    let (shim_reader, shim_writer) = match ready.and_then(|()| UnixStream::from_std(console.stream)) {
         Ok(shim) => shim.into_split(),
-        Err(error) => return end.tell(Err(Error::failed(format!("console of instance {id}: {error}"))), &writer).await,
+        Err(error) => {
+            return exit_watch.send_exit(Err(Error::failed(format!("console of instance {id}: {error}"))), &writer).await;
+        }
     };
     let held = AtomicBool::new(false);
-    let said = async {
+    let relayed = async {
         shown.open(log, &writer).await?;
-        relay(FrameReader::new(heard), &writer).await
+        relay(FrameReader::new(shim_reader), &writer).await
     };
     tokio::select! {
-        () = output(said, end, &writer) => {}
-        () = input(&mut from, ears, &held) => {}
-        () = until_gone(&writer, &held) => {}
+        () = send_output(relayed, exit_watch, &writer) => {}
+        () = forward_input(&mut from, shim_writer, &held) => {}
+        () = wait_for_disconnect(&writer, &held) => {}
     }
 }
 
 /// What a console leads to.
 #[derive(Clone, Copy)]
-struct Shown {
+struct ConsoleMode {
     terminal: bool,
     flags: u8,
 }
 
-impl Shown {
-    const fn of(console: &Console) -> Self {
+impl ConsoleMode {
+    const fn from_console(console: &Console) -> Self {
         let terminal = if console.terminal { OPENED_TERMINAL } else { 0 };
         Self { terminal: console.terminal, flags: terminal | if console.input { OPENED_INPUT } else { 0 } }
     }
@@ -191,13 +195,13 @@ impl Shown {
 }
 
 /// Until the program has ended and its client knows, or the client is gone. `said` passes on what the program says, as [`relay`] does.
-async fn output(said: impl Future<Output = Result<bool>>, mut end: End, to: &Writer) {
-    match said.await {
+async fn send_output(relayed: impl Future<Output = Result<bool>>, mut end: ExitWatch, to: &Writer) {
+    match relayed.await {
         Ok(true) => drop(tokio::io::AsyncWriteExt::shutdown(&mut *to.lock().await).await),
         Ok(false) => {
-            let known = tokio::time::timeout(SHIM_GONE, end.exit.wait_for(Option::is_some)).await;
+            let known = tokio::time::timeout(EXIT_CODE_TIMEOUT, end.exit.wait_for(Option::is_some)).await;
             let code = known.ok().and_then(|known| known.ok().and_then(|code| *code));
-            end.tell(code.ok_or_else(|| Error::failed("the process that looks after the container is gone")), to).await;
+            end.send_exit(code.ok_or_else(|| Error::failed("the process that looks after the container is gone")), to).await;
         }
         Err(error) => return tracing::debug!(%error, "attach"),
     }
@@ -217,7 +221,7 @@ async fn relay(mut from: FrameReader<impl AsyncRead + Unpin>, to: &Writer) -> Re
 }
 
 /// Passes on what the client sends, until it is gone. A program that has ended hears nothing; how it ended is still on its way.
-async fn input(from: &mut FrameReader<ReadHalf<Upgraded>>, mut to: OwnedWriteHalf, held: &AtomicBool) {
+async fn forward_input(from: &mut FrameReader<ReadHalf<Upgraded>>, mut to: OwnedWriteHalf, input_blocked: &AtomicBool) {
     while let Ok(Some((kind, bytes))) = from.next().await {
         let fits = match kind {
             FrameKind::Stdin => true,
@@ -226,18 +230,18 @@ async fn input(from: &mut FrameReader<ReadHalf<Upgraded>>, mut to: OwnedWriteHal
             _ => false,
         };
         if fits {
-            held.store(true, Ordering::Relaxed);
+            input_blocked.store(true, Ordering::Relaxed);
             if let Err(error) = write_frame(&mut to, kind, &bytes).await {
                 tracing::debug!(%error, "input of a program that has ended");
             }
-            held.store(false, Ordering::Relaxed);
+            input_blocked.store(false, Ordering::Relaxed);
         }
     }
 }
 
 /// Copies lines until the program ended and all it wrote is sent: its exit code. What ends is heard of at once, since an
 /// instance that is to be removed when it ends takes its log along.
-async fn follow(mut reader: logs::Reader, exit: &mut watch::Receiver<Option<i32>>, to: &Writer) -> Result<i32> {
+async fn follow_log(mut reader: logs::Reader, exit: &mut watch::Receiver<Option<i32>>, to: &Writer) -> Result<i32> {
     loop {
         let gone = exit.has_changed().is_err();
         let ended = *exit.borrow_and_update();
@@ -248,7 +252,7 @@ async fn follow(mut reader: logs::Reader, exit: &mut watch::Receiver<Option<i32>
             (None, false) => {}
         }
         // The end of the sender is seen in the next round.
-        let _ = tokio::time::timeout(LOOK, exit.changed()).await;
+        let _ = tokio::time::timeout(LOG_POLL_INTERVAL, exit.changed()).await;
     }
 }
 
@@ -257,7 +261,7 @@ async fn send_lines(reader: logs::Reader, end: &str, to: &Writer) -> Result<logs
     let (sender, mut batches) = mpsc::channel(1);
     let read = async move {
         let mut reader = read::drain(reader, &sender).await?;
-        sender.send(reader.unfinished()).await.ok()?;
+        sender.send(reader.flush_pending()).await.ok()?;
         Some(reader)
     };
     let send = async {
@@ -285,9 +289,9 @@ async fn write_line(line: LogLine, end: &str, to: &Writer) -> Result<()> {
     Ok(())
 }
 
-async fn forward_signals(inner: &Arc<Inner>, id: InstanceId, from: &mut FrameReader<ReadHalf<Upgraded>>) {
+async fn forward_signals(ctx: &Arc<AgentContext>, id: InstanceId, from: &mut FrameReader<ReadHalf<Upgraded>>) {
     while let Ok(Some((kind, bytes))) = from.next().await {
-        if let (FrameKind::Signal, Some(signal), Some(runtime)) = (kind, bytes.first().copied(), inner.runtime_of(id)) {
+        if let (FrameKind::Signal, Some(signal), Some(runtime)) = (kind, bytes.first().copied(), ctx.runtime_of(id)) {
             let sent = Scope::blocking(move || runtime.signal(id, None, i32::from(signal))).await;
             if let Ok(Err(error)) = sent {
                 tracing::debug!(%id, %error, "signal");

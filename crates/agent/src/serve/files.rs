@@ -1,11 +1,11 @@
 //! `cp`: archives out of and into containers, streamed through a thread each way, or through a worker process.
 
-use super::{Asked, Caller, Instance, PIECES, Shared};
+use super::{ApiQuery, AppState, BUFFERED_CHUNKS, Caller, Instance};
 use crate::{
-    archive::{PIECE, STALLED, Spot, pack, worker},
-    inner::Inner,
+    archive::{CHUNK_SIZE, ContainerPath, STALL_TIMEOUT, pack, worker},
+    inner::AgentContext,
     prepare, resolve,
-    turns::{Kind, Turn},
+    turns::{StreamKind, StreamPermit},
     volumes,
 };
 use api::{
@@ -29,49 +29,49 @@ use std::{
     sync::Arc,
 };
 use tokio::{runtime::Handle, sync::mpsc};
-use wire::server::{ApiError, received};
+use wire::server::{ApiError, receiver_stream};
 
 /// The instance whose files are asked for, and a place among the copies under way.
-pub struct Copying(InstanceId, Turn);
+pub struct CopyRequest(InstanceId, StreamPermit);
 
-impl FromRequestParts<Arc<Inner>> for Copying {
+impl FromRequestParts<Arc<AgentContext>> for CopyRequest {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, inner: &Arc<Inner>) -> Result<Self, ApiError> {
-        let Instance(id) = Instance::from_request_parts(parts, inner).await?;
-        let Caller(caller) = Caller::of(parts);
-        Ok(Self(id, inner.turns.wait(Kind::Archives, &caller).await?))
+    async fn from_request_parts(parts: &mut Parts, ctx: &Arc<AgentContext>) -> Result<Self, ApiError> {
+        let Instance(id) = Instance::from_request_parts(parts, ctx).await?;
+        let Caller(caller) = Caller::from_parts(parts);
+        Ok(Self(id, ctx.stream_limits.acquire(StreamKind::Archives, &caller).await?))
     }
 }
 
 /// `GET …/archive?path=`
 pub async fn get(
-    State(inner): Shared,
-    Copying(id, turn): Copying,
-    Asked(place): Asked<ArchiveQuery>,
+    State(ctx): AppState,
+    CopyRequest(id, turn): CopyRequest,
+    ApiQuery(place): ApiQuery<ArchiveQuery>,
 ) -> Result<Response, ApiError> {
-    let (own, (spot, is_shared)) = (place.own, locate(&inner, id, place).await?);
+    let (own, (path, is_shared)) = (place.own, locate(&ctx, id, place).await?);
     if is_shared {
-        let pieces = worker::pack(spot).await?.inspect(move |_| {
+        let pieces = worker::pack(path).await?.inspect(move |_| {
             let _turn = &turn;
         });
-        return Ok(tar(Body::from_stream(pieces)));
+        return Ok(tar_response(Body::from_stream(pieces)));
     }
-    let source = Scope::blocking(move || spot.source()).await.map_err(Error::failed)??;
-    Ok(archive(&inner.scope, move |to| {
+    let source = Scope::blocking(move || path.source()).await.map_err(Error::failed)??;
+    Ok(archive_response(&ctx.scope, move |to| {
         let _turn = turn;
         pack(&source, own, to)
     }))
 }
 
 /// An answer that a thread writes.
-pub fn archive(scope: &Scope, write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> Response {
-    let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(PIECES);
+pub fn archive_response(scope: &Scope, write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> Response {
+    let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(BUFFERED_CHUNKS);
     let timers = Handle::current();
     scope.job(async move {
         let failed = sender.clone();
         let written = Scope::blocking(move || {
-            let mut to = BufWriter::with_capacity(PIECE, Pieces { to: sender, timers });
+            let mut to = BufWriter::with_capacity(CHUNK_SIZE, BodyWriter { to: sender, timers });
             write(&mut to).and_then(|()| to.flush())
         });
         // The reader sees the archive break off, not end.
@@ -79,67 +79,67 @@ pub fn archive(scope: &Scope, write: impl FnOnce(&mut dyn Write) -> io::Result<(
             let _ = failed.send(Err(error)).await;
         }
     });
-    tar(Body::from_stream(received(receiver)))
+    tar_response(Body::from_stream(receiver_stream(receiver)))
 }
 
-fn tar(body: Body) -> Response {
+fn tar_response(body: Body) -> Response {
     ([(header::CONTENT_TYPE, "application/x-tar")], body).into_response()
 }
 
 /// `PUT …/archive?path=`
 pub async fn put(
-    State(inner): Shared,
-    Copying(id, _turn): Copying,
-    Asked(place): Asked<ArchiveQuery>,
+    State(ctx): AppState,
+    CopyRequest(id, _turn): CopyRequest,
+    ApiQuery(place): ApiQuery<ArchiveQuery>,
     body: Body,
 ) -> Result<Json<()>, ApiError> {
-    let (spot, is_shared) = locate(&inner, id, place).await?;
+    let (path, is_shared) = locate(&ctx, id, place).await?;
     if is_shared {
-        return Ok(Json(worker::unpack(spot, body).await?));
+        return Ok(Json(worker::unpack(path, body).await?));
     }
-    let reader = reader(&inner.scope, body);
-    Ok(Json(Scope::blocking(move || spot.unpack(reader)).await.map_err(Error::failed)??))
+    let reader = body_reader(&ctx.scope, body);
+    Ok(Json(Scope::blocking(move || path.unpack(reader)).await.map_err(Error::failed)??))
 }
 
 /// Where the files are, and whether the pod has a shared volume, which may hang.
-async fn locate(inner: &Arc<Inner>, id: InstanceId, query: ArchiveQuery) -> Result<(Spot, bool)> {
+async fn locate(ctx: &Arc<AgentContext>, id: InstanceId, query: ArchiveQuery) -> Result<(ContainerPath, bool)> {
     if query.path.contains('\0') {
         return Err(Error::usage("a path cannot contain a NUL byte"));
     }
-    let inner = Arc::clone(inner);
+    let ctx = Arc::clone(ctx);
     let found = Scope::blocking(move || {
-        super::container(&inner, id, query.container.clone())?;
-        let is_shared = super::shared::attach_all(&inner, id)?;
-        prepare::files(&inner, id)?;
+        super::select_container(&ctx, id, query.container.clone())?;
+        let is_shared = super::shared::attach_all(&ctx, id)?;
+        prepare::ensure_files(&ctx, id)?;
         let container = query.container.as_ref();
-        let directory = inner.drivers.inspect.root_directory(id, container).map_err(|error| Error::failed(error.message))?;
-        let first = inner.drivers.inspect.first_owner(id, container).map_err(|error| Error::failed(error.message))?;
-        let mounts = if directory.starts_with("/proc") { Vec::new() } else { mounts(&inner, id, container) };
-        Ok((Spot { directory, first, mounts, query }, is_shared))
+        let directory = ctx.drivers.inspect.root_directory(id, container).map_err(|error| Error::failed(error.message))?;
+        let first = ctx.drivers.inspect.root_host_id(id, container).map_err(|error| Error::failed(error.message))?;
+        let mounts = if directory.starts_with("/proc") { Vec::new() } else { mounts(&ctx, id, container) };
+        Ok((ContainerPath { directory, first, mounts, query }, is_shared))
     });
     found.await.map_err(Error::failed)?
 }
 
-fn mounts(inner: &Inner, id: InstanceId, container: Option<&Name>) -> Vec<MountRun> {
-    let state = inner.lock();
-    let Some(told) = state.told(id) else { return Vec::new() };
+fn mounts(ctx: &AgentContext, id: InstanceId, container: Option<&Name>) -> Vec<MountRun> {
+    let state = ctx.lock();
+    let Some(told) = state.desired(id) else { return Vec::new() };
     let wanted = told.template.containers.iter().find(|own| container.is_none_or(|name| own.name == *name));
     let Some(wanted) = wanted else { return Vec::new() };
     // An instance that an older version started has no anonymous volumes yet, and its writable layer has their data.
-    let implied = volumes::implied_mounts(inner, &state, id, wanted).into_iter().filter(|mount| mount.source.exists());
-    implied.chain(wanted.mounts.iter().map(|mount| resolve::mount_run(mount, &inner.volumes))).collect()
+    let implied = volumes::implied_mounts(ctx, &state, id, wanted).into_iter().filter(|mount| mount.source.exists());
+    implied.chain(wanted.mounts.iter().map(|mount| resolve::mount_run(mount, &ctx.volumes))).collect()
 }
 
 /// A body for a thread to read. An error on its way is an error of the reader, so that nothing torn passes for whole.
-pub fn reader(scope: &Scope, body: Body) -> impl Read + Send + use<> {
-    let (sender, receiver) = mpsc::channel(PIECES);
+pub fn body_reader(scope: &Scope, body: Body) -> impl Read + Send + use<> {
+    let (sender, receiver) = mpsc::channel(BUFFERED_CHUNKS);
     scope.job(async move {
         let mut pieces = body.into_data_stream();
         loop {
-            let piece = match tokio::time::timeout(STALLED, pieces.next()).await {
+            let piece = match tokio::time::timeout(STALL_TIMEOUT, pieces.next()).await {
                 Ok(Some(piece)) => piece.map_err(io::Error::other),
                 Ok(None) => break,
-                Err(_) => Err(stalled("came")),
+                Err(_) => Err(stall_error("came")),
             };
             let last = piece.is_err();
             if sender.send(piece).await.is_err() || last {
@@ -148,41 +148,41 @@ pub fn reader(scope: &Scope, body: Body) -> impl Read + Send + use<> {
         }
         let _ = sender.send(Ok(Bytes::new())).await;
     });
-    Received { receiver, piece: Bytes::new(), ended: false }
+    BodyReader { receiver, chunk: Bytes::new(), ended: false }
 }
 
-struct Received {
+struct BodyReader {
     receiver: mpsc::Receiver<io::Result<Bytes>>,
-    piece: Bytes,
+    chunk: Bytes,
     ended: bool,
 }
 
-impl Read for Received {
+impl Read for BodyReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() && !self.ended {
+        while self.chunk.is_empty() && !self.ended {
             // Without the empty piece at its end it was cut off.
-            self.piece = self.receiver.blocking_recv().unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))?;
-            self.ended = self.piece.is_empty();
+            self.chunk = self.receiver.blocking_recv().unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))?;
+            self.ended = self.chunk.is_empty();
         }
-        let length = buffer.len().min(self.piece.len());
-        self.piece.copy_to_slice(&mut buffer[..length]);
+        let length = buffer.len().min(self.chunk.len());
+        self.chunk.copy_to_slice(&mut buffer[..length]);
         Ok(length)
     }
 }
 
 /// The writing end of a body.
-struct Pieces {
+struct BodyWriter {
     to: mpsc::Sender<io::Result<Bytes>>,
     timers: Handle,
 }
 
-impl Write for Pieces {
+impl Write for BodyWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = async { tokio::time::timeout(STALLED, self.to.send(Ok(Bytes::copy_from_slice(bytes)))).await };
+        let taken = async { tokio::time::timeout(STALL_TIMEOUT, self.to.send(Ok(Bytes::copy_from_slice(bytes)))).await };
         match self.timers.block_on(taken) {
             Ok(Ok(())) => Ok(bytes.len()),
             Ok(Err(_)) => Err(io::ErrorKind::BrokenPipe.into()),
-            Err(_) => Err(stalled("was taken")),
+            Err(_) => Err(stall_error("was taken")),
         }
     }
 
@@ -191,6 +191,6 @@ impl Write for Pieces {
     }
 }
 
-fn stalled(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("nothing {what} for {} minutes", STALLED.as_secs() / 60))
+fn stall_error(what: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, format!("nothing {what} for {} minutes", STALL_TIMEOUT.as_secs() / 60))
 }

@@ -5,8 +5,8 @@
 
 mod view;
 
-use super::{Asked, Caller, Instance, former, read, streams};
-use crate::{engine::Engine, inner::Inner, outage::Contact};
+use super::{ApiQuery, Caller, Instance, former, read, streams};
+use crate::{engine::Engine, inner::AgentContext, outage::Contact};
 use api::{
     error::{Error, Result},
     name::{InstanceId, Name, Target},
@@ -34,20 +34,20 @@ const OUTAGE_AFTER: Duration = Duration::from_secs(3);
 
 /// The state of the handlers.
 #[derive(Clone)]
-struct Local {
-    inner: Arc<Inner>,
+struct LocalState {
+    ctx: Arc<AgentContext>,
     contact: Arc<Contact>,
     manager: SocketAddr,
 }
 
-type Answer<T> = Result<T, ApiError>;
+type ApiResult<T> = Result<T, ApiError>;
 
 /// The routes of the socket. Every other request gets the error that names the manager.
 pub fn router(engine: &Engine, contact: Arc<Contact>, manager: SocketAddr) -> Router {
     let one = format!("{CONTAINERS}/{{target}}");
-    let refuse = |State(local): State<Local>| async move { ApiError(local.manager_down()) };
+    let refuse = |State(local): State<LocalState>| async move { ApiError(local.manager_down()) };
     Router::new()
-        .route(outage::PATH, get(declare))
+        .route(outage::PATH, get(outage_status))
         .route(CONTAINERS, get(list))
         .route(&one, get(show))
         .route(&format!("{one}/detail"), get(show))
@@ -57,17 +57,20 @@ pub fn router(engine: &Engine, contact: Arc<Contact>, manager: SocketAddr) -> Ro
         .route(STATS, get(stats))
         .fallback(refuse)
         .method_not_allowed_fallback(refuse)
-        .with_state(Local { inner: Arc::clone(&engine.0), contact, manager })
+        .with_state(LocalState { ctx: Arc::clone(&engine.0), contact, manager })
 }
 
-impl Local {
+impl LocalState {
     fn manager_down(&self) -> Error {
-        let (own, told) = (&self.inner.server, self.inner.lock().told.clone());
+        let (own, assignment) = (&self.ctx.server, self.ctx.lock().assignment.clone());
         let error = if self.manager.ip().is_loopback() {
             let hint = format!("read {}/log/manager.log, then restart it: systemctl restart roost", api::path::STATE_DIR);
             outage::manager_down(Some(own), "this server").hint(hint)
         } else {
-            let peer = told.iter().flat_map(|told| &told.network.peers).find(|peer| peer.underlay == self.manager.ip());
+            let peer = assignment
+                .iter()
+                .flat_map(|assignment| &assignment.network.peers)
+                .find(|peer| peer.underlay == self.manager.ip());
             outage::manager_down(peer.map(|peer| &peer.name), &self.manager.to_string())
         };
         error.detail(format!("containers keep running; ls, ps, logs and exec work for those of this server, {own}"))
@@ -80,7 +83,7 @@ impl Local {
     }
 
     fn containers(&self) -> Vec<ContainerDetail> {
-        view::containers(&self.inner.server, &self.inner.lock())
+        view::containers(&self.ctx.server, &self.ctx.lock())
     }
 
     /// The instance that a target means: a container, a job's slot, or a job's only instance here.
@@ -88,7 +91,7 @@ impl Local {
         let target: Target = text.parse()?;
         let name = Target { server: None, ..target.clone() }.to_string();
         let mut all = self.containers();
-        all.retain(|_| target.server.as_ref().is_none_or(|server| *server == self.inner.server));
+        all.retain(|_| target.server.as_ref().is_none_or(|server| *server == self.ctx.server));
         let is_named = all.iter().any(|one| one.view.name == name);
         all.retain(
             |one| if is_named { one.view.name == name } else { one.view.job.as_ref().is_some_and(|job| job.as_str() == name) },
@@ -96,8 +99,8 @@ impl Local {
         // During an upgrade a slot has two instances. The one that serves is meant, and otherwise the newest.
         let is_running =
             |view: &ContainerView| view.wanted == Some(Wanted::Run) && view.state == api::view::InstanceState::Running;
-        let serves = |view: &ContainerView| is_running(view) && view.health == Some(api::report::Health::Healthy);
-        all.sort_by_key(|one| (one.view.slot, !serves(&one.view), std::cmp::Reverse(one.view.id)));
+        let is_ready = |view: &ContainerView| is_running(view) && view.health == Some(api::report::Health::Healthy);
+        all.sort_by_key(|one| (one.view.slot, !is_ready(&one.view), std::cmp::Reverse(one.view.id)));
         all.dedup_by_key(|one| one.view.slot);
         if all.len() > 1 {
             let names: Vec<_> = all.iter().take(10).map(|one| one.view.name.as_str()).collect();
@@ -108,26 +111,26 @@ impl Local {
     }
 }
 
-async fn declare(State(local): State<Local>) -> Json<Option<Outage>> {
+async fn outage_status(State(local): State<LocalState>) -> Json<Option<Outage>> {
     let is_down = local.contact.silence() >= OUTAGE_AFTER;
-    Json(is_down.then(|| Outage { server: local.inner.server.clone(), error: local.manager_down() }))
+    Json(is_down.then(|| Outage { server: local.ctx.server.clone(), error: local.manager_down() }))
 }
 
-async fn list(State(local): State<Local>) -> Json<Vec<ContainerView>> {
+async fn list(State(local): State<LocalState>) -> Json<Vec<ContainerView>> {
     Json(local.containers().into_iter().map(|one| one.view).collect())
 }
 
-async fn show(State(local): State<Local>, Path(target): Path<String>) -> Answer<Json<ContainerDetail>> {
+async fn show(State(local): State<LocalState>, Path(target): Path<String>) -> ApiResult<Json<ContainerDetail>> {
     Ok(Json(local.resolve(&target)?.1))
 }
 
 /// Confirms that a name is this server's, for `ls s2:`.
-async fn server(State(local): State<Local>, Path(name): Path<Name>) -> Answer<Json<()>> {
-    if name == local.inner.server { Ok(Json(())) } else { Err(local.manager_down().into()) }
+async fn server(State(local): State<LocalState>, Path(name): Path<Name>) -> ApiResult<Json<()>> {
+    if name == local.ctx.server { Ok(Json(())) } else { Err(local.manager_down().into()) }
 }
 
-async fn stats(State(local): State<Local>, past: Asked<read::Past>) -> Answer<Json<Vec<StatsView>>> {
-    let Json(mut used) = read::stats(State(Arc::clone(&local.inner)), past).await?;
+async fn stats(State(local): State<LocalState>, past: ApiQuery<read::StatsQuery>) -> ApiResult<Json<Vec<StatsView>>> {
+    let Json(mut used) = read::stats(State(Arc::clone(&local.ctx)), past).await?;
     let at = Timestamp(base::env::now_millis());
     let row = |one: ContainerDetail| {
         let used = used.remove(&one.view.id?)?;
@@ -144,22 +147,32 @@ async fn stats(State(local): State<Local>, past: Asked<read::Past>) -> Answer<Js
     Ok(Json(local.containers().into_iter().filter_map(row).collect()))
 }
 
-async fn logs(State(local): State<Local>, Path(text): Path<String>, caller: Caller, query: Asked<LogQuery>) -> Answer<Response> {
-    let (inner, target) = (Arc::clone(&local.inner), text.parse::<Target>()?);
+async fn logs(
+    State(local): State<LocalState>,
+    Path(text): Path<String>,
+    caller: Caller,
+    query: ApiQuery<LogQuery>,
+) -> ApiResult<Response> {
+    let (ctx, target) = (Arc::clone(&local.ctx), text.parse::<Target>()?);
     if query.0.previous && target.slot.is_some() {
-        let (root, name) = (inner.state_dir.join(crate::former::DIRECTORY), Target { server: None, ..target }.to_string());
+        let (root, name) = (ctx.state_dir.join(crate::former::PREVIOUS_LOGS_DIR), Target { server: None, ..target }.to_string());
         let found = base::supervise::Scope::blocking(move || crate::former::find(&root, &name)).await.map_err(Error::failed)?;
         let id = found.ok_or_else(|| local.not_here(&format!("the previous log of {text}")))?;
-        return former::logs(State(inner), Path(id), caller, query).await;
+        return former::logs(State(ctx), Path(id), caller, query).await;
     }
     let (id, _) = local.resolve(&text)?;
-    read::logs(State(inner), Instance(id), caller, query).await
+    read::logs(State(ctx), Instance(id), caller, query).await
 }
 
-async fn exec(State(local): State<Local>, Path(target): Path<String>, caller: Caller, request: Request) -> Answer<Response> {
+async fn exec(
+    State(local): State<LocalState>,
+    Path(target): Path<String>,
+    caller: Caller,
+    request: Request,
+) -> ApiResult<Response> {
     let (id, found) = local.resolve(&target)?;
     if found.view.phase == Some(Phase::Frozen) {
         return Err(Error::conflict(format!("container {target} is frozen")).into());
     }
-    Ok(streams::exec(State(local.inner), Instance(id), caller, request).await)
+    Ok(streams::exec(State(local.ctx), Instance(id), caller, request).await)
 }

@@ -1,7 +1,7 @@
 //! Metrics of this server's containers under cAdvisor's names. They are read from the kernel at each scrape.
 
-use super::Shared;
-use crate::{inner::Inner, pod::Pod};
+use super::AppState;
+use crate::{inner::AgentContext, pod::Pod};
 use api::{
     Error, InstanceId, Timestamp,
     assignment::Assignment,
@@ -11,7 +11,7 @@ use axum::{Extension, extract::State};
 use base::supervise::Scope;
 use driver::meter::Reading;
 use wire::{
-    metrics::{Page, Subject, seconds},
+    metrics::{LabelledSeries, Page, seconds},
     server::ApiError,
 };
 
@@ -23,16 +23,16 @@ const PERIOD_MICROS: f64 = 100_000.0;
 pub struct Expiry(pub Timestamp);
 
 /// A pod that runs.
-struct Up {
+struct RunningPod {
     id: InstanceId,
     started: Option<Timestamp>,
 }
 
 /// `GET /v1/metrics`.
-pub async fn scrape(State(inner): Shared, expiry: Option<Extension<Expiry>>) -> Result<Page, ApiError> {
-    let mut page = Scope::blocking(move || collect(&inner)).await.map_err(Error::failed)?;
+pub async fn scrape(State(ctx): AppState, expiry: Option<Extension<Expiry>>) -> Result<Page, ApiError> {
+    let mut page = Scope::blocking(move || collect(&ctx)).await.map_err(Error::failed)?;
     if let Some(Extension(Expiry(at))) = expiry {
-        page.about(&[]).gauge(
+        page.with_labels(&[]).gauge(
             "roost_server_certificate_expiry_timestamp_seconds",
             "When the server's certificate expires",
             seconds(at),
@@ -41,35 +41,41 @@ pub async fn scrape(State(inner): Shared, expiry: Option<Extension<Expiry>>) -> 
     Ok(page)
 }
 
-fn collect(inner: &Inner) -> Page {
+fn collect(ctx: &AgentContext) -> Page {
     let up = |(id, pod): (&InstanceId, &Pod)| {
-        pod.is_up().then(|| Up { id: *id, started: pod.seen.as_ref().and_then(|seen| seen.started) })
+        pod.is_up().then(|| RunningPod { id: *id, started: pod.status.as_ref().and_then(|seen| seen.started) })
     };
-    let state = inner.lock();
-    let (told, all): (_, Vec<Up>) = (state.told.clone(), state.pods.iter().filter_map(up).collect());
+    let state = ctx.lock();
+    let (assignment, all): (_, Vec<RunningPod>) = (state.assignment.clone(), state.pods.iter().filter_map(up).collect());
     drop(state);
     let mut page = Page::default();
-    if let Some(told) = told {
-        all.iter().for_each(|up| pod(&mut page, inner, &told, up));
+    if let Some(assignment) = assignment {
+        all.iter().for_each(|up| add_pod_metrics(&mut page, ctx, &assignment, up));
     }
     page
 }
 
 /// No series stands for the pod as a whole, so a sum counts nothing twice.
-fn pod(page: &mut Page, inner: &Inner, told: &Assignment, up: &Up) {
-    let Some((pod, template)) = told.pods.get(&up.id).and_then(|pod| Some((pod, told.templates.get(&pod.template)?))) else {
+fn add_pod_metrics(page: &mut Page, ctx: &AgentContext, assignment: &Assignment, up: &RunningPod) {
+    let Some((pod, template)) = assignment.pods.get(&up.id).and_then(|pod| Some((pod, assignment.templates.get(&pod.template)?)))
+    else {
         return;
     };
     let (id, job) = (up.id.to_string(), pod.display.split_once('/').map_or("", |(job, _)| job));
-    let mut traffic = (template.network != NetworkMode::Host).then(|| inner.drivers.network.traffic(up.id).ok()).flatten();
+    let mut traffic = (template.network != NetworkMode::Host).then(|| ctx.drivers.network.traffic(up.id).ok()).flatten();
     for container in &template.containers {
-        let Ok(reading) = inner.drivers.inspect.reading(up.id, &container.name) else { continue };
+        let Ok(reading) = ctx.drivers.inspect.reading(up.id, &container.name) else { continue };
         let (name, image) = (container.name.as_str(), container.image.name.as_str());
-        let own =
-            &mut page.about(&[("id", &id), ("name", &pod.display), ("container", name), ("image", image), ("roost_job", job)]);
-        cpu(own, &reading);
-        memory_and_disks(own, &reading);
-        limits(own, &container.limits);
+        let own = &mut page.with_labels(&[
+            ("id", &id),
+            ("name", &pod.display),
+            ("container", name),
+            ("image", image),
+            ("roost_job", job),
+        ]);
+        add_cpu_metrics(own, &reading);
+        add_memory_and_io_metrics(own, &reading);
+        add_limit_metrics(own, &container.limits);
         own.gauge("container_last_seen", "Time of this scrape", seconds(Timestamp(base::env::now_millis())));
         if let Some(at) = up.started {
             own.gauge("container_start_time_seconds", "When the instance started", seconds(at));
@@ -81,7 +87,7 @@ fn pod(page: &mut Page, inner: &Inner, told: &Assignment, up: &Up) {
     }
 }
 
-fn cpu(own: &mut Subject<'_>, read: &Reading) {
+fn add_cpu_metrics(own: &mut LabelledSeries<'_>, read: &Reading) {
     own.counter("container_cpu_usage_seconds_total", "CPU time", read.cpu.as_secs_f64());
     own.counter("container_cpu_user_seconds_total", "CPU time in user mode", read.user.as_secs_f64());
     own.counter("container_cpu_system_seconds_total", "CPU time in the kernel", read.system.as_secs_f64());
@@ -91,7 +97,7 @@ fn cpu(own: &mut Subject<'_>, read: &Reading) {
     own.gauge("container_threads", "Threads of all processes", read.threads as f64);
 }
 
-fn memory_and_disks(own: &mut Subject<'_>, read: &Reading) {
+fn add_memory_and_io_metrics(own: &mut LabelledSeries<'_>, read: &Reading) {
     own.gauge("container_memory_usage_bytes", "Memory with all page cache", read.memory as f64);
     own.gauge("container_memory_working_set_bytes", "Memory without inactive page cache", read.working_set as f64);
     own.gauge("container_memory_rss", "Anonymous memory in bytes", read.rss as f64);
@@ -101,7 +107,7 @@ fn memory_and_disks(own: &mut Subject<'_>, read: &Reading) {
     own.counter("container_fs_writes_bytes_total", "Bytes written to all block devices", read.written as f64);
 }
 
-fn limits(own: &mut Subject<'_>, limits: &Limits) {
+fn add_limit_metrics(own: &mut LabelledSeries<'_>, limits: &Limits) {
     own.gauge("container_spec_memory_limit_bytes", "Memory limit, or 0", limits.memory.unwrap_or_default().0 as f64);
     own.gauge("container_spec_cpu_period", "Period of the CPU quota in microseconds", PERIOD_MICROS);
     if let Some(cpu) = limits.cpu {

@@ -1,7 +1,7 @@
 //! Logs, signals, use, and content for other servers.
 
-use super::{Asked, Caller, Instance, Shared};
-use crate::{disk, exec, inner::Inner, logs, turns::Kind};
+use super::{ApiQuery, AppState, Caller, Instance};
+use crate::{disk, exec, inner::AgentContext, logs, turns::StreamKind};
 use api::{
     error::Error,
     name::{InstanceId, Name},
@@ -20,51 +20,51 @@ use futures_util::StreamExt as _;
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
-use wire::server::{ApiError, ndjson, received};
+use wire::server::{ApiError, ndjson, receiver_stream};
 
 /// A log that is followed is looked at this often.
-const FOLLOW: Duration = Duration::from_millis(100);
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
 /// Less often when many are followed: all of them together are looked at once in this time.
-const LOOK: Duration = Duration::from_millis(2);
+const MIN_POLL_SPACING: Duration = Duration::from_millis(2);
 /// Batches of lines on their way to a reader.
-pub const BATCHES: usize = 2;
+pub const BUFFERED_BATCHES: usize = 2;
 
 /// `GET …/logs`
 pub async fn logs(
-    State(inner): Shared,
+    State(ctx): AppState,
     Instance(id): Instance,
     Caller(caller): Caller,
-    Asked(query): Asked<LogQuery>,
+    ApiQuery(query): ApiQuery<LogQuery>,
 ) -> Result<Response, ApiError> {
-    let turn = inner.turns.take(Kind::Logs, &caller)?;
-    let container = super::container(&inner, id, query.container.clone())?;
-    keeps_log(&inner, id, &container)?;
+    let turn = ctx.stream_limits.try_acquire(StreamKind::Logs, &caller)?;
+    let container = super::select_container(&ctx, id, query.container.clone())?;
+    require_logging(&ctx, id, &container)?;
     let follows = query.follow;
-    let reader = open(&inner, id, container, query).await?;
-    let (sender, receiver) = mpsc::channel(BATCHES);
-    let scope = inner.scope.clone();
+    let reader = open_log(&ctx, id, container, query).await?;
+    let (sender, receiver) = mpsc::channel(BUFFERED_BATCHES);
+    let scope = ctx.scope.clone();
     scope.job(async move {
         let _turn = turn;
         if follows {
-            follow(&inner, id, reader, sender).await;
+            follow(&ctx, id, reader, sender).await;
         } else {
-            send(reader, &sender).await;
+            send_all(reader, &sender).await;
         }
     });
-    Ok(ndjson(received(receiver).flat_map(futures_util::stream::iter)))
+    Ok(ndjson(receiver_stream(receiver).flat_map(futures_util::stream::iter)))
 }
 
 /// The log of a container.
-pub async fn open(inner: &Inner, id: InstanceId, container: Name, query: LogQuery) -> Result<logs::Reader, Error> {
-    let directory = inner.drivers.inspect.log_directory(id);
+pub async fn open_log(ctx: &AgentContext, id: InstanceId, container: Name, query: LogQuery) -> Result<logs::Reader, Error> {
+    let directory = ctx.drivers.inspect.log_directory(id);
     let opened = Scope::blocking(move || logs::Reader::open(&directory, &container, &query)).await.map_err(Error::failed)?;
     opened.map_err(|error| Error::failed(format!("log of instance {id}: {error}")))
 }
 
 /// Refuses to show a log that is not kept.
-fn keeps_log(inner: &Inner, id: InstanceId, container: &Name) -> Result<(), Error> {
-    let state = inner.lock();
-    let told = state.told(id).and_then(|told| told.template.containers.iter().find(|told| told.name == *container));
+fn require_logging(ctx: &AgentContext, id: InstanceId, container: &Name) -> Result<(), Error> {
+    let state = ctx.lock();
+    let told = state.desired(id).and_then(|told| told.template.containers.iter().find(|told| told.name == *container));
     if !told.is_some_and(|told| told.logging.off) {
         return Ok(());
     }
@@ -74,41 +74,41 @@ fn keeps_log(inner: &Inner, id: InstanceId, container: &Name) -> Result<(), Erro
 }
 
 /// Nothing follows what its log holds now: it is gone, or its program has ended and nothing but a person starts it again.
-fn is_over(inner: &Inner, id: InstanceId) -> bool {
-    let state = inner.lock();
+fn is_log_complete(ctx: &AgentContext, id: InstanceId) -> bool {
+    let state = ctx.lock();
     let phase = state.pods.get(&id).map(|pod| state.phase(id, pod, base::env::timer()));
     matches!(phase, None | Some(Phase::Exited | Phase::Failed))
 }
 
 /// Sends what comes, until nothing more can come or its reader is gone.
-async fn follow(inner: &Inner, id: InstanceId, mut reader: logs::Reader, to: mpsc::Sender<Vec<LogLine>>) {
+async fn follow(ctx: &AgentContext, id: InstanceId, mut reader: logs::Reader, to: mpsc::Sender<Vec<LogLine>>) {
     let mut waited = 0;
-    while !is_over(inner, id) {
+    while !is_log_complete(ctx, id) {
         let Some(back) = drain(reader, &to).await else { return };
         reader = back;
         // What is just being written is not cut; a prompt stays as it is.
-        if reader.waiting() == waited && !finish(&mut reader, &to).await {
+        if reader.pending_bytes() == waited && !send_partial_line(&mut reader, &to).await {
             return;
         }
-        waited = reader.waiting();
+        waited = reader.pending_bytes();
         tokio::select! {
             () = to.closed() => return,
-            () = tokio::time::sleep(FOLLOW.max(LOOK * u32::try_from(inner.turns.count(Kind::Logs)).unwrap_or(u32::MAX))) => {}
+            () = tokio::time::sleep(FOLLOW_INTERVAL.max(MIN_POLL_SPACING * u32::try_from(ctx.stream_limits.count(StreamKind::Logs)).unwrap_or(u32::MAX))) => {}
         }
     }
-    send(reader, &to).await;
+    send_all(reader, &to).await;
 }
 
 /// Sends all there is now.
-pub async fn send(reader: logs::Reader, to: &mpsc::Sender<Vec<LogLine>>) {
+pub async fn send_all(reader: logs::Reader, to: &mpsc::Sender<Vec<LogLine>>) {
     if let Some(mut reader) = drain(reader, to).await {
-        finish(&mut reader, to).await;
+        send_partial_line(&mut reader, to).await;
     }
 }
 
 /// Sends the line that is not finished, if there is one. False: nobody listens.
-async fn finish(reader: &mut logs::Reader, to: &mpsc::Sender<Vec<LogLine>>) -> bool {
-    let unfinished = reader.unfinished();
+async fn send_partial_line(reader: &mut logs::Reader, to: &mpsc::Sender<Vec<LogLine>>) -> bool {
+    let unfinished = reader.flush_pending();
     unfinished.is_empty() || to.send(unfinished).await.is_ok()
 }
 
@@ -127,35 +127,38 @@ pub async fn drain(mut reader: logs::Reader, to: &mpsc::Sender<Vec<LogLine>>) ->
 
 /// `POST …/signal/{n}`, by number or name.
 pub async fn signal(
-    State(inner): Shared,
+    State(ctx): AppState,
     Instance(id): Instance,
     Path((_, text)): Path<(String, String)>,
 ) -> Result<Json<()>, ApiError> {
     let number =
         base::signals::number(&text).ok_or_else(|| Error::usage(format!("{text:?} is not a signal: as in SIGTERM or 15")))?;
-    let runtime = exec::runtime(&inner, id)?;
+    let runtime = exec::runtime(&ctx, id)?;
     let sent = Scope::blocking(move || runtime.signal(id, None, number)).await.map_err(Error::failed)?;
     // A final refusal means that the program has ended since we last looked.
     Ok(Json(sent.map_err(|error| if error.retryable { Error::failed(error.message) } else { Error::conflict(error.message) })?))
 }
 
 /// `GET …/size`
-pub async fn size(State(inner): Shared, Instance(id): Instance) -> Result<Json<SizeView>, ApiError> {
-    let written = Scope::blocking(move || disk::written(&inner, id)).await.map_err(Error::failed)?;
+pub async fn size(State(ctx): AppState, Instance(id): Instance) -> Result<Json<SizeView>, ApiError> {
+    let written = Scope::blocking(move || disk::writable_layer_size(&ctx, id)).await.map_err(Error::failed)?;
     Ok(Json(SizeView { written }))
 }
 
 /// How far back somebody looks.
 #[derive(Deserialize)]
-pub struct Past {
+pub struct StatsQuery {
     since: Option<Timestamp>,
 }
 
 /// `GET /v1/stats?since=`: of every instance that runs; with `since`, also of those that ran.
-pub async fn stats(State(inner): Shared, Asked(past): Asked<Past>) -> Result<Json<BTreeMap<InstanceId, InstanceUse>>, ApiError> {
-    let ids: Vec<InstanceId> = inner.lock().pods.iter().filter(|(_, pod)| pod.is_up()).map(|(id, _)| *id).collect();
-    let before = past.since.map(|since| inner.samples().since(since)).unwrap_or_default();
-    let now = Scope::blocking(move || ids.into_iter().filter_map(|id| Some((id, usage(&inner, id)?))).collect::<Vec<_>>());
+pub async fn stats(
+    State(ctx): AppState,
+    ApiQuery(past): ApiQuery<StatsQuery>,
+) -> Result<Json<BTreeMap<InstanceId, InstanceUse>>, ApiError> {
+    let ids: Vec<InstanceId> = ctx.lock().pods.iter().filter(|(_, pod)| pod.is_up()).map(|(id, _)| *id).collect();
+    let before = past.since.map(|since| ctx.samples().since(since)).unwrap_or_default();
+    let now = Scope::blocking(move || ids.into_iter().filter_map(|id| Some((id, usage(&ctx, id)?))).collect::<Vec<_>>());
     let mut all: BTreeMap<InstanceId, InstanceUse> = BTreeMap::new();
     for (id, now) in now.await.map_err(Error::failed)? {
         all.entry(id).or_default().now = now;
@@ -167,14 +170,14 @@ pub async fn stats(State(inner): Shared, Asked(past): Asked<Past>) -> Result<Jso
 }
 
 /// `GET /v1/ports`: as it is now.
-pub async fn ports(State(inner): Shared) -> Result<Json<Vec<HeldPort>>, ApiError> {
-    let ports = Arc::clone(&inner.drivers.ports);
+pub async fn ports(State(ctx): AppState) -> Result<Json<Vec<HeldPort>>, ApiError> {
+    let ports = Arc::clone(&ctx.drivers.ports);
     Ok(Json(Scope::blocking(move || ports.held()).await.map_err(Error::failed)?))
 }
 
-fn usage(inner: &Inner, id: InstanceId) -> Option<InstanceStats> {
-    let mut stats = inner.drivers.inspect.stats(id).ok()?;
-    if let Ok((received, sent)) = inner.drivers.network.traffic(id) {
+fn usage(ctx: &AgentContext, id: InstanceId) -> Option<InstanceStats> {
+    let mut stats = ctx.drivers.inspect.stats(id).ok()?;
+    if let Ok((received, sent)) = ctx.drivers.network.traffic(id) {
         (stats.received.0, stats.sent.0) = (received, sent);
     }
     Some(stats)

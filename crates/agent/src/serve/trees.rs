@@ -14,12 +14,12 @@ use tokio::{
 use treesync::{Receiver, Sender, Trees, frame::Signal};
 
 /// Bytes that are read or written at a time.
-const BUFFER: usize = 256 << 10;
+const BUFFER_SIZE: usize = 256 << 10;
 /// Longest wait for the other side to take anything. A container may be frozen meanwhile.
-const STALLED: Duration = Duration::from_secs(120);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Sends rounds when asked. `quiet` stops the writers before the last round; its result is dropped after that round.
-pub fn send<G>(scope: &Scope, parts: Parts, trees: Trees, quiet: impl FnOnce() -> io::Result<G> + Send + 'static) -> Response {
+pub fn send<G>(scope: &Scope, parts: Parts, trees: Trees, quiesce: impl FnOnce() -> io::Result<G> + Send + 'static) -> Response {
     session(scope, parts, move |from, to| {
         let mut sender = Sender::new(trees, from)?;
         loop {
@@ -29,7 +29,7 @@ pub fn send<G>(scope: &Scope, parts: Parts, trees: Trees, quiet: impl FnOnce() -
                 other => return Err(io::Error::other(format!("unexpected signal {other:?}"))),
             }
         }
-        let _quiet = quiet()?;
+        let _quiet = quiesce()?;
         sender.round(to, true)
     })
 }
@@ -61,8 +61,8 @@ where
     scope.job(async move {
         let Ok((from, to)) = stream.await.map(tokio::io::split) else { return };
         let ended = Scope::blocking(move || {
-            let mut from = BufReader::with_capacity(BUFFER, Blocking(from, waiter.clone()));
-            let mut to = BufWriter::with_capacity(BUFFER, Blocking(to, waiter));
+            let mut from = BufReader::with_capacity(BUFFER_SIZE, BlockingIo(from, waiter.clone()));
+            let mut to = BufWriter::with_capacity(BUFFER_SIZE, BlockingIo(to, waiter));
             match work(&mut from, &mut to) {
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => return Err(error),
                 Err(error) => Signal::Failed(error.to_string()).write(&mut to)?,
@@ -97,21 +97,21 @@ impl Waiter {
     }
 }
 
-struct Blocking<T>(T, Waiter);
+struct BlockingIo<T>(T, Waiter);
 
-impl<T: AsyncRead + Unpin> Read for Blocking<T> {
+impl<T: AsyncRead + Unpin> Read for BlockingIo<T> {
     /// The other side may hash or flush for a long time. The connection itself notices a dead peer.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.1.wait(Duration::MAX, self.0.read(buffer))
     }
 }
 
-impl<T: AsyncWrite + Unpin> Write for Blocking<T> {
+impl<T: AsyncWrite + Unpin> Write for BlockingIo<T> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.1.wait(STALLED, self.0.write(bytes))
+        self.1.wait(WRITE_TIMEOUT, self.0.write(bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.1.wait(STALLED, self.0.flush())
+        self.1.wait(WRITE_TIMEOUT, self.0.flush())
     }
 }

@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::{
-    ledger::{Failure, Record},
+    ledger::{Failure, PodRecord},
     testing,
 };
 use api::{
-    assignment::{Given, GivenText, PodAssignment},
-    spec::{ContainerKind, GivenFile, Source},
+    assignment::{PodAssignment, ProjectedContent, ProjectedText},
+    spec::{ContainerKind, ProjectedFile, Source},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,18 +15,18 @@ use std::{collections::BTreeMap, sync::Arc};
 struct Case {
     pod: PodAssignment,
     template: PodTemplate,
-    given: BTreeMap<String, Given>,
-    record: Record,
+    given: BTreeMap<String, ProjectedContent>,
+    record: PodRecord,
     run: Option<PodState>,
     exit_code: Option<i32>,
-    link: Link,
+    link: LinkState,
     bridge: bool,
     image: bool,
     pause: Option<Duration>,
     failures: u32,
     ailing: bool,
     awaited: Option<Name>,
-    drain: Option<Drain>,
+    drain: Option<DrainProgress>,
 }
 
 fn case(change: impl FnOnce(&mut Case)) -> (Step, Phase) {
@@ -34,10 +34,10 @@ fn case(change: impl FnOnce(&mut Case)) -> (Step, Phase) {
         pod: testing::pod("c1", 5),
         template: testing::template(),
         given: BTreeMap::new(),
-        record: Record::new("c1".to_owned(), ContainerKind::App),
+        record: PodRecord::new("c1".to_owned(), ContainerKind::App),
         run: None,
         exit_code: None,
-        link: Link::Ready,
+        link: LinkState::Ready,
         bridge: true,
         image: true,
         pause: None,
@@ -51,22 +51,22 @@ fn case(change: impl FnOnce(&mut Case)) -> (Step, Phase) {
     if case.image {
         images.insert(testing::DIGEST.to_owned(), Arc::new(testing::image(Default::default())));
     }
-    let seen = Seen {
+    let observed = Observed {
         run: case.run,
         exit_code: case.exit_code,
         link: case.link,
         bridge: case.bridge,
         images: &images,
         record: &case.record,
-        pause: case.pause,
+        restart_delay: case.pause,
         failures: case.failures,
-        ailing: case.ailing,
-        awaited: case.awaited,
+        needs_restart: case.ailing,
+        healthy_dependency: case.awaited,
         drain: case.drain,
         replaced: false,
     };
-    let told = Told { pod: &case.pod, template: &case.template, given: &case.given };
-    (next(Some(told), &seen), phase(Some(told), &seen, true))
+    let told = Desired { pod: &case.pod, template: &case.template, file_sources: &case.given };
+    (next_step(Some(told), &observed), phase(Some(told), &observed, true))
 }
 
 fn ended(restart: Restart, code: Option<i32>) -> (Step, Phase) {
@@ -80,66 +80,66 @@ fn ended(restart: Restart, code: Option<i32>) -> (Step, Phase) {
 #[test]
 fn a_start_goes_through_image_link_and_run_in_this_order() {
     let pull = Step::Pull(vec![testing::DIGEST.to_owned()]);
-    assert_eq!(case(|c| (c.image, c.link) = (false, Link::Absent)), (pull, Phase::Pulling));
-    assert_eq!(case(|c| (c.link, c.bridge) = (Link::Absent, false)), (Step::AwaitNetwork, Phase::Pending));
-    assert_eq!(case(|c| c.link = Link::Absent), (Step::Link, Phase::Starting));
-    assert_eq!(case(|c| c.link = Link::Found), (Step::Link, Phase::Starting));
+    assert_eq!(case(|c| (c.image, c.link) = (false, LinkState::Absent)), (pull, Phase::Pulling));
+    assert_eq!(case(|c| (c.link, c.bridge) = (LinkState::Absent, false)), (Step::AwaitNetwork, Phase::Pending));
+    assert_eq!(case(|c| c.link = LinkState::Absent), (Step::Link, Phase::Starting));
+    assert_eq!(case(|c| c.link = LinkState::Unverified), (Step::Link, Phase::Starting));
     assert_eq!(case(|_| ()), (Step::Run, Phase::Starting));
-    assert_eq!(case(|c| c.run = Some(PodState::Running)), (Step::Rest, Phase::Running));
+    assert_eq!(case(|c| c.run = Some(PodState::Running)), (Step::Idle, Phase::Running));
 }
 
 #[test]
-fn who_waits_for_a_healthy_neighbour_is_let_go_on_while_the_pod_runs() {
+fn a_healthy_dependency_is_marked_only_while_the_pod_runs() {
     let healthy = |run, power| {
         case(|c| {
             (c.run, c.awaited) = (Some(run), Some(testing::name("db")));
             c.pod.power = power;
         })
     };
-    let proceed = Step::Proceed(testing::name("db"));
+    let proceed = Step::MarkHealthy(testing::name("db"));
     assert_eq!(healthy(PodState::Running, Power::On), (proceed, Phase::Running));
-    assert_eq!(healthy(PodState::Frozen, Power::Frozen), (Step::Rest, Phase::Frozen));
+    assert_eq!(healthy(PodState::Frozen, Power::Frozen), (Step::Idle, Phase::Frozen));
 }
 
 #[test]
-fn what_runs_is_linked_anew_but_never_pulled_or_started_for() {
-    assert_eq!(case(|c| (c.run, c.link) = (Some(PodState::Running), Link::Found)), (Step::Link, Phase::Running));
-    assert_eq!(case(|c| (c.run, c.image) = (Some(PodState::Running), false)), (Step::Rest, Phase::Running));
+fn a_running_pod_is_relinked_but_never_pulled_or_restarted() {
+    assert_eq!(case(|c| (c.run, c.link) = (Some(PodState::Running), LinkState::Unverified)), (Step::Link, Phase::Running));
+    assert_eq!(case(|c| (c.run, c.image) = (Some(PodState::Running), false)), (Step::Idle, Phase::Running));
 }
 
 #[test]
-fn other_limits_are_put_in_force_as_it_runs_and_not_while_it_does_not() {
+fn changed_limits_are_applied_only_to_a_pod_that_is_up() {
     let held = |run| {
         case(|c| {
             c.run = run;
             c.record.limits = Some(vec![api::spec::Limits { pids: Some(7), ..Default::default() }]);
         })
     };
-    assert_eq!(held(Some(PodState::Running)), (Step::Limit, Phase::Running));
-    assert_eq!(held(Some(PodState::Frozen)), (Step::Limit, Phase::Frozen));
+    assert_eq!(held(Some(PodState::Running)), (Step::SetLimits, Phase::Running));
+    assert_eq!(held(Some(PodState::Frozen)), (Step::SetLimits, Phase::Frozen));
     assert_eq!(held(None), (Step::Run, Phase::Starting));
 }
 
-fn config() -> GivenFile {
-    GivenFile { path: "/a".to_owned(), from: Source::Config(testing::name("app")), mode: 0o444, uid: 0, gid: 0 }
+fn config() -> ProjectedFile {
+    ProjectedFile { path: "/a".to_owned(), from: Source::Config(testing::name("app")), mode: 0o444, uid: 0, gid: 0 }
 }
 
 #[test]
-fn files_that_changed_are_given_to_who_runs() {
+fn changed_files_are_delivered_to_a_running_pod() {
     let changed = |run, had: Option<u64>, on_change: OnChange| {
         case(|c| {
             (c.run, c.exit_code) = (run, None);
             (c.template.containers[0].files, c.template.containers[0].on_change) = (vec![config()], on_change);
-            c.given.insert("config/app".to_owned(), Given { version: 2, text: GivenText::Plain("".into()) });
+            c.given.insert("config/app".to_owned(), ProjectedContent { version: 2, text: ProjectedText::Plain("".into()) });
             c.record.given = had.map(|version| [("config/app".to_owned(), version)].into());
         })
         .0
     };
     let running = Some(PodState::Running);
     assert_eq!(changed(running, Some(1), OnChange::Nothing), Step::Deliver);
-    assert_eq!(changed(running, Some(1), OnChange::Restart), Step::Revive(Span::seconds(10)));
+    assert_eq!(changed(running, Some(1), OnChange::Restart), Step::StopForRestart(Span::seconds(10)));
     for (run, had) in [(running, Some(2)), (running, None)] {
-        assert_eq!(changed(run, had, OnChange::Restart), Step::Rest);
+        assert_eq!(changed(run, had, OnChange::Restart), Step::Idle);
     }
     assert_eq!(changed(None, Some(1), OnChange::Restart), Step::Run);
 }
@@ -147,7 +147,7 @@ fn files_that_changed_are_given_to_who_runs() {
 #[test]
 fn restart_policies_and_exit_codes() {
     let again = (Step::Wait(Duration::from_secs(1)), Phase::BackOff);
-    let stays = (Step::Rest, Phase::Exited);
+    let stays = (Step::Idle, Phase::Exited);
     assert_eq!(ended(Restart::No, Some(0)), stays);
     assert_eq!(ended(Restart::No, Some(1)), stays);
     assert_eq!(ended(Restart::OnFailure, Some(0)), stays);
@@ -158,7 +158,7 @@ fn restart_policies_and_exit_codes() {
 }
 
 #[test]
-fn a_system_that_was_shut_down_from_inside_stays_so_unless_a_job_misses_it() {
+fn a_system_that_was_shut_down_from_inside_stays_off_unless_it_is_in_a_job() {
     let ended = |display: &str, kind, words: &[&str], code| {
         case(|c| {
             c.pod.display = display.to_owned();
@@ -204,7 +204,7 @@ fn a_jobs_instance_gives_up_and_a_container_does_not() {
         c.pod.display = "web/3".to_owned();
         c.record.failed = Some(Failure { message: "no".to_owned(), last_lines: Vec::new(), exit_code: None });
     });
-    assert_eq!(failed, (Step::Rest, Phase::Failed));
+    assert_eq!(failed, (Step::Idle, Phase::Failed));
 }
 
 #[test]
@@ -218,8 +218,8 @@ fn power_off_stops_and_remembers_and_on_starts_even_what_had_ended() {
     let grace = testing::template().stop_grace;
     assert_eq!(off(Some(PodState::Running), false), (Step::Stop(grace), Phase::Stopping));
     assert_eq!(off(Some(PodState::Stopped), false), (Step::Halt, Phase::Exited));
-    assert_eq!(off(Some(PodState::Stopped), true), (Step::Rest, Phase::Exited));
-    assert_eq!(off(None, true), (Step::Rest, Phase::Exited));
+    assert_eq!(off(Some(PodState::Stopped), true), (Step::Idle, Phase::Exited));
+    assert_eq!(off(None, true), (Step::Idle, Phase::Exited));
     assert_eq!(off(Some(PodState::Frozen), false).0, Step::Freeze(false));
     let on = case(|c| (c.run, c.exit_code, c.record.halted) = (Some(PodState::Stopped), Some(143), true));
     assert_eq!(on.0, Step::Run);
@@ -234,7 +234,7 @@ fn frozen_and_thawed() {
         })
     };
     assert_eq!(with(Power::Frozen, PodState::Running), (Step::Freeze(true), Phase::Running));
-    assert_eq!(with(Power::Frozen, PodState::Frozen), (Step::Rest, Phase::Frozen));
+    assert_eq!(with(Power::Frozen, PodState::Frozen), (Step::Idle, Phase::Frozen));
     assert_eq!(with(Power::On, PodState::Frozen), (Step::Freeze(false), Phase::Frozen));
 }
 
@@ -269,18 +269,18 @@ fn a_drain_waits_for_connections_within_its_bounds() {
             c.pod.wanted = Wanted::Drain;
             c.run = Some(PodState::Running);
             c.template.drain_timeout = Span::millis(timeout);
-            c.drain = watch.map(|(elapsed, quiet, looked)| Drain {
+            c.drain = watch.map(|(elapsed, quiet, looked)| DrainProgress {
                 elapsed: millis(elapsed),
                 quiet: millis(quiet),
-                looked: millis(looked),
+                since_count: millis(looked),
             });
         })
         .0
     };
     let stop = Step::Stop(testing::template().stop_grace);
-    assert_eq!(drain(10_000, None), Step::Look);
+    assert_eq!(drain(10_000, None), Step::CountConnections);
     assert_eq!(drain(10_000, Some((50, 50, 50))), Step::Wait(millis(50)));
-    assert_eq!(drain(10_000, Some((450, 450, 100))), Step::Look);
+    assert_eq!(drain(10_000, Some((450, 450, 100))), Step::CountConnections);
     assert_eq!(drain(10_000, Some((1_500, 500, 0))), stop);
     assert_eq!(drain(10_000, Some((5_000, 200, 0))), Step::Wait(millis(100)));
     assert_eq!(drain(10_000, Some((5_000, 300, 0))), stop);
@@ -295,10 +295,10 @@ fn a_drain_waits_until_the_instance_is_withdrawn_but_not_beyond_its_timeout() {
         let (step, _) = case(|c| {
             (c.pod.wanted, c.pod.withdrawn, c.run) = (Wanted::Drain, Some(withdrawn), Some(PodState::Running));
             c.template.drain_timeout = Span::seconds(10);
-            c.drain = Some(Drain {
+            c.drain = Some(DrainProgress {
                 elapsed: Duration::from_millis(elapsed),
                 quiet: Duration::from_millis(quiet),
-                looked: Duration::ZERO,
+                since_count: Duration::ZERO,
             });
         });
         matches!(step, Step::Stop(_))
@@ -310,7 +310,7 @@ fn a_drain_waits_until_the_instance_is_withdrawn_but_not_beyond_its_timeout() {
 }
 
 #[test]
-fn a_drained_instance_that_ended_stays_until_it_is_no_longer_told() {
+fn a_drained_instance_that_exited_stays_until_it_is_unassigned() {
     let drained = |run| {
         case(|c| {
             c.pod.wanted = Wanted::Drain;
@@ -318,12 +318,12 @@ fn a_drained_instance_that_ended_stays_until_it_is_no_longer_told() {
             (c.run, c.exit_code) = (run, Some(143));
         })
     };
-    assert_eq!(drained(Some(PodState::Stopped)), (Step::Rest, Phase::Exited));
-    assert_eq!(drained(None), (Step::Rest, Phase::Exited));
+    assert_eq!(drained(Some(PodState::Stopped)), (Step::Idle, Phase::Exited));
+    assert_eq!(drained(None), (Step::Idle, Phase::Exited));
 }
 
 #[test]
-fn a_policy_with_a_number_starts_again_so_often_since_somebody_asked() {
+fn the_restart_limit_counts_from_the_last_manual_start() {
     let after = |starts: u32, asked_at: u32, code: i32| {
         case(|c| {
             (c.template.containers[0].restart, c.template.containers[0].restarts_max) = (Restart::OnFailure, Some(3));
@@ -334,11 +334,11 @@ fn a_policy_with_a_number_starts_again_so_often_since_somebody_asked() {
     };
     assert_eq!([1, 2, 3, 4, 5].map(|starts| after(starts, 0, 1) == Step::Run), [true, true, true, false, false]);
     assert_eq!([5, 7, 8].map(|starts| after(starts, 4, 1) == Step::Run), [true, true, false], "started anew by hand after four");
-    assert_eq!(after(1, 0, 0), Step::Rest, "it did not fail");
+    assert_eq!(after(1, 0, 0), Step::Idle, "it did not fail");
 }
 
 #[test]
-fn what_only_a_new_start_helps_is_stopped_and_started_whatever_its_policy() {
+fn a_failed_liveness_probe_restarts_the_pod_whatever_its_policy() {
     let grace = testing::template().stop_grace;
     let ill = |run: Option<PodState>, power: Power, revived: bool| {
         case(|c| {
@@ -347,40 +347,40 @@ fn what_only_a_new_start_helps_is_stopped_and_started_whatever_its_policy() {
         })
         .0
     };
-    assert_eq!(ill(Some(PodState::Running), Power::On, false), Step::Revive(grace));
+    assert_eq!(ill(Some(PodState::Running), Power::On, false), Step::StopForRestart(grace));
     assert_eq!(ill(Some(PodState::Stopped), Power::On, true), Step::Run);
-    assert_eq!(ill(Some(PodState::Stopped), Power::On, false), Step::Rest, "it ended by itself meanwhile");
+    assert_eq!(ill(Some(PodState::Stopped), Power::On, false), Step::Idle, "it ended by itself meanwhile");
     assert_eq!(ill(Some(PodState::Running), Power::Off, false), Step::Stop(grace));
-    assert_eq!(ill(Some(PodState::Frozen), Power::Frozen, false), Step::Rest);
+    assert_eq!(ill(Some(PodState::Frozen), Power::Frozen, false), Step::Idle);
 }
 
 #[test]
-fn leaving_goes_backwards_and_uses_the_grace_that_is_remembered() {
+fn removal_reverses_the_start_and_uses_the_recorded_grace_period() {
     let images = LocalImages::new();
-    let record = Record { grace: Span::seconds(3), ..Record::new("c1".to_owned(), ContainerKind::App) };
+    let record = PodRecord { grace: Span::seconds(3), ..PodRecord::new("c1".to_owned(), ContainerKind::App) };
     let leave = |run, link| {
-        let seen = Seen {
+        let observed = Observed {
             run,
             exit_code: None,
             link,
             bridge: false,
             images: &images,
             record: &record,
-            pause: None,
+            restart_delay: None,
             failures: 0,
-            ailing: false,
-            awaited: None,
+            needs_restart: false,
+            healthy_dependency: None,
             drain: None,
             replaced: false,
         };
-        assert_eq!(phase(None, &seen, false), Phase::Stopping);
-        next(None, &seen)
+        assert_eq!(phase(None, &observed, false), Phase::Stopping);
+        next_step(None, &observed)
     };
-    assert_eq!(leave(Some(PodState::Frozen), Link::Ready), Step::Freeze(false));
-    assert_eq!(leave(Some(PodState::Running), Link::Ready), Step::Stop(Span::seconds(3)));
-    assert_eq!(leave(Some(PodState::Stopped), Link::Ready), Step::Remove);
-    assert_eq!(leave(None, Link::Found), Step::Unlink);
-    assert_eq!(leave(None, Link::Absent), Step::Forget);
+    assert_eq!(leave(Some(PodState::Frozen), LinkState::Ready), Step::Freeze(false));
+    assert_eq!(leave(Some(PodState::Running), LinkState::Ready), Step::Stop(Span::seconds(3)));
+    assert_eq!(leave(Some(PodState::Stopped), LinkState::Ready), Step::Remove);
+    assert_eq!(leave(None, LinkState::Unverified), Step::Unlink);
+    assert_eq!(leave(None, LinkState::Absent), Step::Forget);
     let tried = case(|c| (c.pod.wanted, c.record.asked) = (Wanted::Stop, Some(0)));
     assert_eq!(tried.0, Step::Remove, "what a failed start left is not seen, but removed");
     let stop = case(|c| (c.pod.wanted, c.run) = (Wanted::Stop, Some(PodState::Running)));
@@ -391,22 +391,22 @@ fn leaving_goes_backwards_and_uses_the_grace_that_is_remembered() {
 fn what_was_replaced_while_its_server_was_lost_is_ended_sooner() {
     let images = LocalImages::new();
     let stop = |display: &str, grace: u64, replaced: bool| {
-        let record = Record { grace: Span::seconds(grace), ..Record::new(display.to_owned(), ContainerKind::App) };
-        let seen = Seen {
+        let record = PodRecord { grace: Span::seconds(grace), ..PodRecord::new(display.to_owned(), ContainerKind::App) };
+        let observed = Observed {
             run: Some(PodState::Running),
             exit_code: None,
-            link: Link::Ready,
+            link: LinkState::Ready,
             bridge: true,
             images: &images,
             record: &record,
-            pause: None,
+            restart_delay: None,
             failures: 0,
-            ailing: false,
-            awaited: None,
+            needs_restart: false,
+            healthy_dependency: None,
             drain: None,
             replaced,
         };
-        next(None, &seen)
+        next_step(None, &observed)
     };
     assert_eq!(stop("web/3", 10, true), Step::Stop(REPLACED_GRACE));
     assert_eq!(stop("web/3", 1, true), Step::Stop(Span::seconds(1)));
@@ -420,47 +420,47 @@ fn what_was_replaced_while_its_server_was_lost_is_ended_sooner() {
 struct Model {
     pod: Option<PodAssignment>,
     template: PodTemplate,
-    given: BTreeMap<String, Given>,
-    record: Record,
+    given: BTreeMap<String, ProjectedContent>,
+    record: PodRecord,
     run: Option<PodState>,
     exit_code: Option<i32>,
-    link: Link,
+    link: LinkState,
     bridge: bool,
     image: bool,
     ailing: bool,
     awaited: Option<Name>,
-    drain: Option<Drain>,
+    drain: Option<DrainProgress>,
 }
 
 impl Model {
     fn next(&self, images: &LocalImages) -> Step {
         let none = LocalImages::new();
-        let seen = Seen {
+        let observed = Observed {
             run: self.run,
             exit_code: self.exit_code,
             link: self.link,
             bridge: self.bridge,
             images: if self.image { images } else { &none },
             record: &self.record,
-            pause: None,
+            restart_delay: None,
             failures: 0,
-            ailing: self.ailing,
-            awaited: self.awaited.clone(),
+            needs_restart: self.ailing,
+            healthy_dependency: self.awaited.clone(),
             drain: self.drain,
             replaced: false,
         };
-        next(self.pod.as_ref().map(|pod| Told { pod, template: &self.template, given: &self.given }), &seen)
+        next_step(self.pod.as_ref().map(|pod| Desired { pod, template: &self.template, file_sources: &self.given }), &observed)
     }
 
     fn deliver(&mut self) {
         self.record.given = Some(given::versions(&self.template, &self.given));
     }
 
-    fn take(&mut self, step: &Step) {
+    fn apply(&mut self, step: &Step) {
         match step {
             Step::Pull(_) => self.image = true,
             Step::AwaitNetwork => self.bridge = true,
-            Step::Link => self.link = Link::Ready,
+            Step::Link => self.link = LinkState::Ready,
             Step::Deliver => self.deliver(),
             Step::Run => {
                 self.deliver();
@@ -469,25 +469,27 @@ impl Model {
                 (self.record.halted, self.record.starting, self.record.failed) = (false, false, None);
                 (self.record.revived, self.ailing) = (false, false);
             }
-            Step::Revive(_) => {
+            Step::StopForRestart(_) => {
                 (self.run, self.exit_code, self.record.revived) = (Some(PodState::Stopped), Some(143), true);
             }
             Step::Stop(_) => (self.run, self.exit_code) = (Some(PodState::Stopped), Some(143)),
             Step::Freeze(frozen) => self.run = Some(if *frozen { PodState::Frozen } else { PodState::Running }),
             Step::Halt => (self.record.halted, self.record.failed) = (true, None),
-            Step::Proceed(_) => self.awaited = None,
-            Step::Look => self.drain = Some(Drain { elapsed: DRAIN_MIN, quiet: DRAIN_QUIET, looked: Duration::ZERO }),
-            Step::Limit => self.record.limits = Some(self.template.containers.iter().map(|c| c.limits.clone()).collect()),
+            Step::MarkHealthy(_) => self.awaited = None,
+            Step::CountConnections => {
+                self.drain = Some(DrainProgress { elapsed: DRAIN_MIN, quiet: DRAIN_QUIET, since_count: Duration::ZERO })
+            }
+            Step::SetLimits => self.record.limits = Some(self.template.containers.iter().map(|c| c.limits.clone()).collect()),
             Step::Remove => (self.run, self.record.asked) = (None, None),
-            Step::Unlink => self.link = Link::Absent,
-            Step::Rest | Step::Forget | Step::Wait(_) | Step::Fail(_) => {}
+            Step::Unlink => self.link = LinkState::Absent,
+            Step::Idle | Step::Forget | Step::Wait(_) | Step::Fail(_) => {}
         }
     }
 
     /// What must hold when nothing more is to be done.
-    fn is_settled(&self) -> bool {
+    fn has_converged(&self) -> bool {
         let Some(pod) = self.pod.as_ref().filter(|pod| pod.wanted != Wanted::Stop) else {
-            return self.run.is_none() && self.link == Link::Absent;
+            return self.run.is_none() && self.link == LinkState::Absent;
         };
         let up = matches!(self.run, Some(PodState::Running | PodState::Frozen));
         match (pod.wanted, pod.power) {
@@ -495,7 +497,7 @@ impl Model {
             (_, Power::Off) => !up && self.record.halted,
             (_, Power::On) if up => {
                 let given = given::versions(&self.template, &self.given);
-                self.run == Some(PodState::Running) && self.link == Link::Ready && self.record.given == Some(given)
+                self.run == Some(PodState::Running) && self.link == LinkState::Ready && self.record.given == Some(given)
             }
             (_, Power::Frozen) if up => self.run == Some(PodState::Frozen),
             _ => self.record.failed.is_some() || (self.run == Some(PodState::Stopped) && self.exit_code.is_some()),
@@ -504,27 +506,28 @@ impl Model {
 }
 
 /// Every state of the drivers and of the record that there can be.
-fn situations(pod: Option<PodAssignment>, restart: Restart) -> Vec<Model> {
+fn initial_states(pod: Option<PodAssignment>, restart: Restart) -> Vec<Model> {
     let mut template = testing::template();
     template.containers[0].restart = restart;
     template.containers[0].files = vec![config()];
-    let given = BTreeMap::from([("config/app".to_owned(), Given { version: 2, text: GivenText::Plain("".into()) })]);
+    let given =
+        BTreeMap::from([("config/app".to_owned(), ProjectedContent { version: 2, text: ProjectedText::Plain("".into()) })]);
     let had = Some([("config/app".to_owned(), 1)].into());
-    let record = Record { asked: Some(1), given: had, ..Record::new("c1".to_owned(), ContainerKind::App) };
+    let record = PodRecord { asked: Some(1), given: had, ..PodRecord::new("c1".to_owned(), ContainerKind::App) };
     let mut all = Vec::new();
     for bits in 0..256u32 {
         let bit = |n: u32| bits >> n & 1 == 1;
         let failed = bit(5).then(|| Failure { message: "no".to_owned(), last_lines: Vec::new(), exit_code: None });
         template.containers[0].on_change = if bit(7) { OnChange::Restart } else { OnChange::Nothing };
-        let record = Record { halted: bit(3), starting: bit(4), failed, ..record.clone() };
+        let record = PodRecord { halted: bit(3), starting: bit(4), failed, ..record.clone() };
         for (run, link) in [
-            (None, Link::Absent),
-            (None, Link::Found),
-            (Some(PodState::Stopped), Link::Absent),
-            (Some(PodState::Stopped), Link::Ready),
-            (Some(PodState::Running), Link::Found),
-            (Some(PodState::Running), Link::Ready),
-            (Some(PodState::Frozen), Link::Ready),
+            (None, LinkState::Absent),
+            (None, LinkState::Unverified),
+            (Some(PodState::Stopped), LinkState::Absent),
+            (Some(PodState::Stopped), LinkState::Ready),
+            (Some(PodState::Running), LinkState::Unverified),
+            (Some(PodState::Running), LinkState::Ready),
+            (Some(PodState::Frozen), LinkState::Ready),
         ] {
             let exit_code = (run == Some(PodState::Stopped) && bit(2)).then_some(1);
             all.push(Model {
@@ -547,7 +550,7 @@ fn situations(pod: Option<PodAssignment>, restart: Restart) -> Vec<Model> {
 }
 
 #[test]
-fn from_wherever_it_begins_a_pod_comes_to_rest_as_it_was_told() {
+fn a_pod_converges_from_every_initial_state() {
     let images = LocalImages::from([(testing::DIGEST.to_owned(), Arc::new(testing::image(Default::default())))]);
     let mut told = vec![None];
     for wanted in [Wanted::Run, Wanted::Drain, Wanted::Stop] {
@@ -560,18 +563,18 @@ fn from_wherever_it_begins_a_pod_comes_to_rest_as_it_was_told() {
     let mut tried = 0;
     for pod in told {
         for restart in [Restart::No, Restart::OnFailure, Restart::Always] {
-            for begin in situations(pod.clone(), restart) {
+            for begin in initial_states(pod.clone(), restart) {
                 let (mut model, mut taken) = (begin, Vec::new());
                 loop {
                     let step = model.next(&images);
-                    if matches!(step, Step::Rest | Step::Forget) {
+                    if matches!(step, Step::Idle | Step::Forget) {
                         break;
                     }
-                    model.take(&step);
+                    model.apply(&step);
                     taken.push(step);
                     assert!(taken.len() < 12, "it does not come to rest: {taken:?}");
                 }
-                assert!(model.is_settled(), "{pod:?} {restart:?} {taken:?} {:?} {:?}", model.run, model.record);
+                assert!(model.has_converged(), "{pod:?} {restart:?} {taken:?} {:?} {:?}", model.run, model.record);
                 tried += 1;
             }
         }

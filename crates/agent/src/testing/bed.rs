@@ -1,6 +1,6 @@
 //! A server of fakes for tests, and agents that come and go on it.
 
-use crate::{Drivers, changes::changed, engine::Engine, inner::Setup, testing};
+use crate::{Drivers, changes::change_channel, engine::Engine, inner::EngineConfig, testing};
 use api::{
     assignment::{Assignment, NameTable},
     image::ImageConfig,
@@ -21,25 +21,25 @@ use std::{
 };
 
 /// The pod most tests are about.
-pub const ONE: InstanceId = InstanceId(1);
+pub const POD_ID: InstanceId = InstanceId(1);
 
 /// A server: fakes that outlive its agents, and a directory.
-pub struct Bed {
+pub struct TestBed {
     pub runtime: Arc<FakeRuntime>,
     pub network: Arc<FakeNetwork>,
     pub ports: Arc<FakePorts>,
     pub images: Arc<FakeImages>,
     pub builder: Arc<FakeBuilder>,
-    pub elsewhere: Arc<FakeImages>,
+    pub peer_images: Arc<FakeImages>,
     pub inspect: Arc<FakeInspect>,
     pub names: Arc<Mutex<Vec<Arc<NameTable>>>>,
     pub directory: tempfile::TempDir,
 }
 
 /// Other servers have what the second store has.
-struct Elsewhere(Arc<FakeImages>);
+struct PeerSource(Arc<FakeImages>);
 
-impl BlobSource for Elsewhere {
+impl BlobSource for PeerSource {
     fn open(&self, _image: &str, digest: &str) -> driver::Result<Box<dyn Read + Send>> {
         let file = self.0.blob(digest).map_err(|error| DriverError::retryable(error.message))?;
         Ok(Box::new(file))
@@ -58,7 +58,7 @@ impl Drop for Agent {
     }
 }
 
-impl Drop for Bed {
+impl Drop for TestBed {
     /// An agent that has just been told to end may still be writing something down.
     fn drop(&mut self) {
         let path = self.directory.path();
@@ -71,7 +71,7 @@ impl Drop for Bed {
     }
 }
 
-impl Bed {
+impl TestBed {
     pub fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let bed = Self {
@@ -80,7 +80,7 @@ impl Bed {
             ports: Arc::default(),
             images: Arc::default(),
             builder: Arc::default(),
-            elsewhere: Arc::default(),
+            peer_images: Arc::default(),
             inspect: Arc::new(FakeInspect::new(&directory.path().join("pods"))),
             names: Arc::default(),
             directory,
@@ -104,22 +104,22 @@ impl Bed {
             images: self.images.clone(),
             content: self.images.clone(),
             builder: self.builder.clone(),
-            names: Arc::new(move |told| names.lock().unwrap().push(Arc::clone(&told.names))),
+            names: Arc::new(move |assignment| names.lock().unwrap().push(Arc::clone(&assignment.names))),
         }
     }
 
     /// The next agent.
     pub async fn agent(&self) -> Agent {
-        let (callback, changed) = changed();
+        let (callback, changed) = change_channel();
         self.runtime.set_changed(callback);
-        let (drivers, elsewhere, scope) = (self.drivers(), Arc::clone(&self.elsewhere), Scope::new());
-        let setup = Setup {
+        let (drivers, elsewhere, scope) = (self.drivers(), Arc::clone(&self.peer_images), Scope::new());
+        let setup = EngineConfig {
             server: testing::name("s1"),
             state_dir: self.directory.path().to_owned(),
-            given: self.directory.path().join("given"),
+            projected_dir: self.directory.path().join("given"),
             parallel: 4,
             drivers,
-            sources: Arc::new(move |_| Arc::new(Elsewhere(Arc::clone(&elsewhere)))),
+            sources: Arc::new(move |_| Arc::new(PeerSource(Arc::clone(&elsewhere)))),
             scope: scope.clone(),
         };
         Agent { engine: Engine::start(setup, changed).await.unwrap(), scope }
@@ -133,7 +133,7 @@ pub fn config() -> ImageConfig {
 
 impl Agent {
     /// Waits until the instance's report is as wanted; says what it is instead after a simulated minute.
-    pub async fn until(&self, id: InstanceId, what: &str, wanted: impl Fn(&InstanceReport) -> bool) -> InstanceReport {
+    pub async fn wait_until(&self, id: InstanceId, what: &str, wanted: impl Fn(&InstanceReport) -> bool) -> InstanceReport {
         let mut wakes = self.engine.reports();
         let search = async {
             loop {
@@ -147,11 +147,11 @@ impl Agent {
         found.unwrap_or_else(|_| panic!("{what}: {:#?}", self.engine.report()))
     }
 
-    pub async fn phase(&self, id: InstanceId, phase: Phase) -> InstanceReport {
-        self.until(id, &format!("phase {phase:?}"), |report| report.phase == phase).await
+    pub async fn wait_for_phase(&self, id: InstanceId, phase: Phase) -> InstanceReport {
+        self.wait_until(id, &format!("phase {phase:?}"), |report| report.phase == phase).await
     }
 
-    pub async fn gone(&self, id: InstanceId) {
+    pub async fn wait_until_gone(&self, id: InstanceId) {
         let mut wakes = self.engine.reports();
         let search = async {
             while self.engine.0.lock().pods.contains_key(&id) {
@@ -166,15 +166,15 @@ impl Agent {
         self.engine.report().instances.remove(&id)
     }
 
-    pub async fn tell(&self, generation: u64, change: impl FnOnce(&mut Assignment)) {
-        self.engine.assign(told(generation, change)).await.unwrap();
+    pub async fn assign(&self, generation: u64, change: impl FnOnce(&mut Assignment)) {
+        self.engine.assign(assignment_with(generation, change)).await.unwrap();
     }
 }
 
 /// An assignment with one container, `c1`, changed.
-pub fn told(generation: u64, change: impl FnOnce(&mut Assignment)) -> Assignment {
-    let mut told = testing::assignment(generation);
-    told.pods.insert(ONE, testing::pod("c1", 5));
-    change(&mut told);
-    told
+pub fn assignment_with(generation: u64, change: impl FnOnce(&mut Assignment)) -> Assignment {
+    let mut assignment = testing::assignment(generation);
+    assignment.pods.insert(POD_ID, testing::pod("c1", 5));
+    change(&mut assignment);
+    assignment
 }

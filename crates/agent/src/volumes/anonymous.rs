@@ -5,9 +5,9 @@
 
 use super::{
     copies::{PodContainer, copy_from_pod},
-    get_ready,
+    prepare_volume,
 };
-use crate::{archive, inner::Inner, state::State};
+use crate::{archive, inner::AgentContext, state::State};
 use api::{
     InstanceId,
     spec::{ContainerTemplate, Mount},
@@ -23,50 +23,50 @@ use std::path::Path;
 pub fn mounts(state: &State, id: InstanceId, container: &ContainerTemplate) -> Vec<Mount> {
     let image = container.image.digest.as_ref().and_then(|digest| state.images.get(digest));
     let declared = image.map_or(&[][..], |image| image.config.volumes.as_slice());
-    let slot = state.told(id).and_then(|told| Slot::of_instance(&told.pod.display));
+    let slot = state.desired(id).and_then(|told| Slot::from_instance_name(&told.pod.display));
     slot.map(|slot| slot.mounts(container, declared)).unwrap_or_default()
 }
 
 /// Creates the volumes among `all` that are missing. `all` has outer paths first. Returns whether there was one.
 ///
 /// A new volume gets what the instance would see at its path without it: its own files, those of an outer volume, or the image's.
-pub(super) fn create(inner: &Inner, id: InstanceId, container: &ContainerRun, all: &[Mount]) -> Result<bool, DriverError> {
+pub(super) fn create(ctx: &AgentContext, id: InstanceId, container: &ContainerRun, all: &[Mount]) -> Result<bool, DriverError> {
     let mut created = false;
-    for (at, mount) in all.iter().enumerate().filter(|(_, mount)| !inner.volumes.join(&mount.source).exists()) {
+    for (at, mount) in all.iter().enumerate().filter(|(_, mount)| !ctx.volumes.join(&mount.source).exists()) {
         let fill = |new: &Path| {
-            if inner.drivers.inspect.writable_layer(id, Some(&container.name))?.is_some() {
-                return copy_from_pod(inner, PodContainer { id, name: &container.name }, &mount.target, new);
+            if ctx.drivers.inspect.writable_layer(id, Some(&container.name))?.is_some() {
+                return copy_from_pod(ctx, PodContainer { id, name: &container.name }, &mount.target, new);
             }
-            if copy_from_outer(inner, &all[..at], &mount.target, new)? {
+            if copy_from_outer(ctx, &all[..at], &mount.target, new)? {
                 return Ok(());
             }
-            inner.drivers.builder.copy_out(&container.layers, &mount.target, new)
+            ctx.drivers.builder.copy_out(&container.layers, &mount.target, new)
         };
         let failed = |error| DriverError::retryable(format!("cannot keep {} in volume {}: {error}", mount.target, mount.source));
-        get_ready(inner, &mount.source, fill).map_err(failed)?;
+        prepare_volume(ctx, &mount.source, fill).map_err(failed)?;
         created = true;
     }
     Ok(created)
 }
 
 /// Copies a path out of the innermost of these volumes that contains it. Returns false if there is nothing to copy.
-fn copy_from_outer(inner: &Inner, outer: &[Mount], path: &str, into: &Path) -> Result<bool, DriverError> {
+fn copy_from_outer(ctx: &AgentContext, outer: &[Mount], path: &str, into: &Path) -> Result<bool, DriverError> {
     let found = outer.iter().rev().find_map(|mount| Some((mount, Path::new(path).strip_prefix(&mount.target).ok()?)));
     let Some((mount, inside)) = found else { return Ok(false) };
-    archive::Root::open(&inner.volumes.join(&mount.source))
+    archive::Root::open(&ctx.volumes.join(&mount.source))
         .and_then(|root| archive::copy_directory(&root, &format!("/{}", inside.display()), into))
         .map_err(|error| DriverError::retryable(error.message))
 }
 
 /// Saves what a stopped instance, such as `db/2`, has of its anonymous volumes in its writable layer, before that is removed.
-pub fn save(inner: &Inner, instance: &str, run: &PodRun) -> Result<(), DriverError> {
-    let Some(slot) = Slot::of_instance(instance) else { return Ok(()) };
+pub fn save(ctx: &AgentContext, instance: &str, run: &PodRun) -> Result<(), DriverError> {
+    let Some(slot) = Slot::from_instance_name(instance) else { return Ok(()) };
     for container in &run.containers {
         let mut unsaved: Vec<Mount> = container.volumes.iter().map(|path| slot.mount(container.name.as_str(), path)).collect();
         unsaved.retain(|mount| is_in_layer(container, &mount.target));
-        let has_layer = || inner.drivers.inspect.writable_layer(run.id, Some(&container.name));
-        if !unsaved.is_empty() && has_layer()?.is_some() && create(inner, run.id, container, &unsaved)? {
-            super::report(inner);
+        let has_layer = || ctx.drivers.inspect.writable_layer(run.id, Some(&container.name));
+        if !unsaved.is_empty() && has_layer()?.is_some() && create(ctx, run.id, container, &unsaved)? {
+            super::report(ctx);
         }
     }
     Ok(())

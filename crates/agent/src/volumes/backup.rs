@@ -1,11 +1,11 @@
 //! What backups need of volumes. Everything here blocks.
 
 use super::{
-    disk::{Disk, failed},
+    disk::{VolumeStore, volume_error},
     life,
-    quiet::Claim,
+    quiet::VolumeLock,
 };
-use crate::inner::Inner;
+use crate::inner::AgentContext;
 use api::{Result, volume::Storage};
 use std::{
     fs, io,
@@ -15,22 +15,22 @@ use std::{
 };
 use treesync::LocalCopy;
 
-fn disk(inner: &Inner, name: &str, recorded: Option<Storage>) -> io::Result<Disk> {
-    recorded.map_or_else(|| Disk::find(inner, name), |storage| Disk::new(inner, name, storage))
+fn disk(ctx: &AgentContext, name: &str, recorded: Option<Storage>) -> io::Result<VolumeStore> {
+    recorded.map_or_else(|| VolumeStore::find(ctx, name), |storage| VolumeStore::new(ctx, name, storage))
 }
 
 /// Mounts a volume if need be, and returns where its data is.
-pub fn attach(inner: &Inner, name: &str, recorded: Option<Storage>) -> Result<PathBuf> {
-    if super::attach_shared(inner, name)? {
-        return Ok(inner.volumes.join(name));
+pub fn attach(ctx: &AgentContext, name: &str, recorded: Option<Storage>) -> Result<PathBuf> {
+    if super::attach_shared(ctx, name)? {
+        return Ok(ctx.volumes.join(name));
     }
-    disk(inner, name, recorded)
-        .and_then(|disk| disk.driver.attach(&disk.site).map(|()| disk.site.path()))
-        .map_err(failed(inner, name))
+    disk(ctx, name, recorded)
+        .and_then(|disk| disk.driver.attach(&disk.location).map(|()| disk.location.path()))
+        .map_err(volume_error(ctx, name))
 }
 
 /// Makes a directory the data of a local volume, in one step. The former data becomes a snapshot.
-pub fn install(inner: &Arc<Inner>, name: &str, recorded: Option<Storage>, from: &Path) -> Result<()> {
+pub fn install(ctx: &Arc<AgentContext>, name: &str, recorded: Option<Storage>, from: &Path) -> Result<()> {
     let fill = |tree: &Path| {
         // A subvolume has a device number of its own, and must not be replaced by a directory.
         if from.metadata()?.dev() == tree.metadata()?.dev() && fs::rename(from, tree).is_ok() {
@@ -38,7 +38,7 @@ pub fn install(inner: &Arc<Inner>, name: &str, recorded: Option<Storage>, from: 
         }
         LocalCopy::new(from, tree)?.round()
     };
-    Claim::volume(inner, name)
-        .and_then(|_claim| life::build(inner, &disk(inner, name, recorded)?, fill))
-        .map_err(failed(inner, name))
+    VolumeLock::volume(ctx, name)
+        .and_then(|_claim| life::build(ctx, &disk(ctx, name, recorded)?, fill))
+        .map_err(volume_error(ctx, name))
 }

@@ -1,15 +1,15 @@
 //! Creates, replaces, inspects and deletes the data of a volume. Everything here blocks.
 
 use super::{
-    disk::{self, ARRIVED, Disk, INCOMING, REPLACED_KEPT, SNAPSHOTS, UNUSED, Work, failed},
-    quiet::{self, Claim, Quiet},
+    disk::{self, ARRIVED, INCOMING, REPLACED_RETENTION, SNAPSHOTS, Scratch, UNUSED_NOTE, VolumeStore, volume_error},
+    quiet::{self, Quiesced, VolumeLock},
 };
-use crate::inner::Inner;
+use crate::inner::AgentContext;
 use api::{
     Bytes, Error, Result,
     volume::{
         Role, Storage,
-        order::{Create, Inspected, Origin},
+        order::{Create, Origin, VolumeInspection},
     },
 };
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
@@ -23,45 +23,45 @@ use std::{
 };
 
 /// Longest wait for an assignment that is on its way.
-const TOLD: Duration = Duration::from_secs(5);
+const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A starting pod waits so long for a claim. Whoever has the claim may be waiting for that pod.
-const BRIEF: Duration = Duration::from_secs(2);
+const MOUNT_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Creates a volume, empty or as a clone.
-pub fn create(inner: &Arc<Inner>, order: &Create) -> Result<()> {
+pub fn create(ctx: &Arc<AgentContext>, order: &Create) -> Result<()> {
     let Create { name, storage, from } = order;
-    let created = Disk::new(inner, name, storage.clone()).and_then(|disk| {
+    let created = VolumeStore::new(ctx, name, storage.clone()).and_then(|disk| {
         if storage.driver.capabilities().shared {
-            return disk.driver.create(&disk.site);
+            return disk.driver.create(&disk.location);
         }
-        let _claim = Claim::volume(inner, name)?;
-        if disk.site.path().symlink_metadata().is_ok() {
-            let is_same = from.is_none() && Disk::find(inner, name)?.site.storage.driver == storage.driver;
+        let _claim = VolumeLock::volume(ctx, name)?;
+        if disk.location.path().symlink_metadata().is_ok() {
+            let is_same = from.is_none() && VolumeStore::find(ctx, name)?.location.storage.driver == storage.driver;
             return is_same
                 .then_some(())
                 .ok_or_else(|| io::Error::other(Error::conflict(format!("volume {name} exists already"))));
         }
-        build(inner, &disk, |tree| match from {
-            Some(origin) => clone(inner, origin, &disk, tree),
-            None => own(tree, storage).and_then(|()| disk.set_note(UNUSED, &())),
+        build(ctx, &disk, |tree| match from {
+            Some(origin) => clone(ctx, origin, &disk, tree),
+            None => set_ownership(tree, storage).and_then(|()| disk.set_note(UNUSED_NOTE, &())),
         })
     });
-    created.map_err(failed(inner, name))
+    created.map_err(volume_error(ctx, name))
 }
 
 /// Fills a new tree and makes it the data of a claimed volume. A failure leaves nothing of a new volume.
-pub(super) fn build(inner: &Arc<Inner>, disk: &Disk, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
-    let is_new = !disk.site.home().try_exists()?;
-    let built = filled(disk, fill).and_then(|work| replace(inner, &[work]));
-    if built.is_err() && is_new && disk.site.path().symlink_metadata().is_err() {
-        disk.driver.destroy(&disk.site)?;
+pub(super) fn build(ctx: &Arc<AgentContext>, disk: &VolumeStore, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+    let is_new = !disk.location.store_dir().try_exists()?;
+    let built = fill_scratch(disk, fill).and_then(|work| replace(ctx, &[work]));
+    if built.is_err() && is_new && disk.location.path().symlink_metadata().is_err() {
+        disk.driver.destroy(&disk.location)?;
     }
     built
 }
 
-fn filled(disk: &Disk, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<Work<'_>> {
-    let work = disk.work()?;
-    disk.driver.make_tree(&work.data)?;
+fn fill_scratch(disk: &VolumeStore, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<Scratch<'_>> {
+    let work = disk.scratch()?;
+    disk.driver.create_tree(&work.data)?;
     fs::set_permissions(&work.data, Permissions::from_mode(0o755))?;
     fill(&work.data)?;
     if !is_empty(&work.data)? {
@@ -74,114 +74,119 @@ fn is_empty(tree: &Path) -> io::Result<bool> {
     Ok(fs::read_dir(tree)?.next().is_none())
 }
 
-fn own(tree: &Path, storage: &Storage) -> io::Result<()> {
+fn set_ownership(tree: &Path, storage: &Storage) -> io::Result<()> {
     chown(tree, storage.uid, storage.gid)?;
     storage.mode.map_or(Ok(()), |mode| fs::set_permissions(tree, Permissions::from_mode(mode)))
 }
 
-fn clone(inner: &Arc<Inner>, origin: &Origin, disk: &Disk, tree: &Path) -> io::Result<()> {
-    let (_claim, source) = (Claim::volume(inner, &origin.volume)?, Disk::open(inner, &origin.volume)?);
+fn clone(ctx: &Arc<AgentContext>, origin: &Origin, disk: &VolumeStore, tree: &Path) -> io::Result<()> {
+    let (_claim, source) = (VolumeLock::volume(ctx, &origin.volume)?, VolumeStore::open(ctx, &origin.volume)?);
     if let Some(snapshot) = &origin.snapshot {
         return disk.copy(&source.snapshot(snapshot)?, tree);
     }
     let mut copier = disk.driver.copier(&source.live()?, tree)?;
     copier.prepare()?;
-    let _quiet = Quiet::freeze(inner, [origin.volume.clone()].into())?;
+    let _quiet = Quiesced::freeze(ctx, [origin.volume.clone()].into())?;
     copier.capture()
 }
 
 /// Makes trees the data of their volumes, while the pods are stopped. The former data becomes a snapshot.
-pub(super) fn replace(inner: &Arc<Inner>, works: &[Work<'_>]) -> io::Result<()> {
-    let _quiet = Quiet::stop(inner, works.iter().map(|work| work.disk.site.name.clone()).collect())?;
-    for work @ Work { disk, data } in works {
-        if disk.site.live().try_exists()? {
+pub(super) fn replace(ctx: &Arc<AgentContext>, works: &[Scratch<'_>]) -> io::Result<()> {
+    let _quiet = Quiesced::stop(ctx, works.iter().map(|work| work.disk.location.name.clone()).collect())?;
+    for work @ Scratch { disk, data } in works {
+        if disk.location.live().try_exists()? {
             exchange(work)?;
-            work.keep(SNAPSHOTS, &disk.dated("before-restore", Some(REPLACED_KEPT)))?;
+            work.save_as_snapshot(SNAPSHOTS, &disk.new_snapshot_info("before-restore", Some(REPLACED_RETENTION)))?;
         } else {
-            disk::rename(data, &disk.site.live())?;
+            disk::rename(data, &disk.location.live())?;
         }
         disk.link()?;
     }
-    super::report(inner);
+    super::report(ctx);
     Ok(())
 }
 
-fn exchange(work: &Work<'_>) -> io::Result<()> {
+fn exchange(work: &Scratch<'_>) -> io::Result<()> {
     // XFS changes the modification times of directories that it exchanges.
-    let [new, old] = [File::open(&work.data)?, File::open(work.disk.site.live())?];
+    let [new, old] = [File::open(&work.data)?, File::open(work.disk.location.live())?];
     let times = [(&new, new.metadata()?.modified()?), (&old, old.metadata()?.modified()?)];
-    renameat2(AT_FDCWD, &work.data, AT_FDCWD, &work.disk.site.live(), RenameFlags::RENAME_EXCHANGE)?;
+    renameat2(AT_FDCWD, &work.data, AT_FDCWD, &work.disk.location.live(), RenameFlags::RENAME_EXCHANGE)?;
     times.into_iter().for_each(|(tree, time)| drop(tree.set_modified(time)));
-    disk::flush_parent(&work.disk.site.live())
+    disk::flush_parent(&work.disk.location.live())
 }
 
 /// Before a pod mounts a volume that exists. The first one fills it from its image if it is empty.
-pub(super) fn mount(inner: &Inner, name: &str, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
-    let disk = Disk::open(inner, name)?;
+pub(super) fn prepare_mount(ctx: &AgentContext, name: &str, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+    let disk = VolumeStore::open(ctx, name)?;
     disk.link()?;
-    if disk.note::<()>(UNUSED)?.is_none() {
+    if disk.note::<()>(UNUSED_NOTE)?.is_none() {
         return Ok(());
     }
-    let (_claim, live) = (Claim::within(inner, name, "", BRIEF)?, disk.live()?);
-    if disk.note::<()>(UNUSED)?.is_some() && is_empty(&live)? {
+    let (_claim, live) = (VolumeLock::with_timeout(ctx, name, "", MOUNT_LOCK_TIMEOUT)?, disk.live()?);
+    if disk.note::<()>(UNUSED_NOTE)?.is_some() && is_empty(&live)? {
         let stat = live.metadata()?;
         let before = Storage { uid: Some(stat.uid()), gid: Some(stat.gid()), mode: Some(stat.mode()), ..Storage::default() };
-        exchange(&filled(&disk, |tree| {
-            own(tree, &before).and_then(|()| fill(tree)).and_then(|()| own(tree, &disk.site.storage))
+        exchange(&fill_scratch(&disk, |tree| {
+            set_ownership(tree, &before).and_then(|()| fill(tree)).and_then(|()| set_ownership(tree, &disk.location.storage))
         })?)?;
     }
-    disk.clear_note(UNUSED)
+    disk.clear_note(UNUSED_NOTE)
 }
 
 /// Grows a volume while it is in use.
-pub fn grow(inner: &Arc<Inner>, Create { name, storage, .. }: &Create) -> Result<()> {
-    let grown = Disk::new(inner, name, storage.clone()).and_then(|disk| {
+pub fn grow(ctx: &Arc<AgentContext>, Create { name, storage, .. }: &Create) -> Result<()> {
+    let grown = VolumeStore::new(ctx, name, storage.clone()).and_then(|disk| {
         if storage.driver.capabilities().shared {
-            return disk.driver.create(&disk.site);
+            return disk.driver.create(&disk.location);
         }
-        let _claim = Claim::volume(inner, name)?;
-        disk.driver.attach(&disk.site).and_then(|()| disk.provide())
+        let _claim = VolumeLock::volume(ctx, name)?;
+        disk.driver.attach(&disk.location).and_then(|()| disk.provision())
     });
-    grown.map_err(failed(inner, name))
+    grown.map_err(volume_error(ctx, name))
 }
 
 /// Deletes all that this server has of a volume. Only a shared volume needs its storage to be named.
-pub fn destroy(inner: &Arc<Inner>, Create { name, storage, .. }: &Create) -> Result<()> {
+pub fn destroy(ctx: &Arc<AgentContext>, Create { name, storage, .. }: &Create) -> Result<()> {
     let destroyed = (|| {
-        quiet::until(inner, TOLD, &format!("volume {name} is still in use on {}", inner.server), |state| {
+        quiet::wait_until(ctx, ASSIGNMENT_TIMEOUT, &format!("volume {name} is still in use on {}", ctx.server), |state| {
             let is_assigned = state.volume(name).is_some_and(|volume| volume.role != Role::Pending);
-            !is_assigned && quiet::users(state, name).into_iter().all(|id| state.told(id).is_none())
+            !is_assigned && quiet::pods_using(state, name).into_iter().all(|id| state.desired(id).is_none())
         })?;
-        quiet::stopped(inner, name)?;
-        let _claims = (Claim::tree(inner, name, INCOMING)?, Claim::volume(inner, name)?);
-        let disk =
-            if storage.driver.capabilities().shared { Disk::new(inner, name, storage.clone()) } else { Disk::find(inner, name) }?;
-        disk.driver.destroy(&disk.site)
+        quiet::wait_until_stopped(ctx, name)?;
+        let _claims = (VolumeLock::tree(ctx, name, INCOMING)?, VolumeLock::volume(ctx, name)?);
+        let disk = if storage.driver.capabilities().shared {
+            VolumeStore::new(ctx, name, storage.clone())
+        } else {
+            VolumeStore::find(ctx, name)
+        }?;
+        disk.driver.destroy(&disk.location)
     })();
-    super::report(inner);
-    destroyed.map_err(failed(inner, name))
+    super::report(ctx);
+    destroyed.map_err(volume_error(ctx, name))
 }
 
 /// What this server has of a volume.
-pub fn inspect(inner: &Inner, name: &str) -> Result<Inspected> {
-    let disk = Disk::find(inner, name).map_err(failed(inner, name))?;
-    let (now, mut state) = (base::env::boot_millis(), inner.lock());
+pub fn inspect(ctx: &AgentContext, name: &str) -> Result<VolumeInspection> {
+    let disk = VolumeStore::find(ctx, name).map_err(volume_error(ctx, name))?;
+    let (now, mut state) = (base::env::boot_millis(), ctx.lock());
     let lease = state.volume(name).and_then(|told| told.lease);
-    let promised = lease.map_or(0, |lease| state.gate.of(name).promise(now, lease).until.cast_signed() - now.cast_signed());
+    let promised =
+        lease.map_or(0, |lease| state.gate.volume_mut(name).promise(now, lease).until.cast_signed() - now.cast_signed());
     let known = state.gate.volumes.get(name);
-    let (held, problem) = known.map(|known| (known.held(), known.failure.clone().or(known.warning.clone()))).unwrap_or_default();
+    let (held, problem) =
+        known.map(|known| (known.held_epoch(), known.failure.clone().or(known.warning.clone()))).unwrap_or_default();
     drop(state);
-    let missing = disk.driver.attach(&disk.site).err().or_else(|| held.and(disk.live().err()));
-    let room = nix::sys::statvfs::statvfs(&disk.site.live()).ok();
-    Ok(Inspected {
-        path: disk.site.path().display().to_string(),
+    let missing = disk.driver.attach(&disk.location).err().or_else(|| held.and(disk.live().err()));
+    let room = nix::sys::statvfs::statvfs(&disk.location.live()).ok();
+    Ok(VolumeInspection {
+        path: disk.location.path().display().to_string(),
         free: room.map(|room| Bytes(room.blocks_available().saturating_mul(room.fragment_size()))),
         snapshots: disk.list(SNAPSHOTS),
         arrived: disk.list(ARRIVED),
         held: held.filter(|_| missing.is_none()),
-        has_copy: disk.complete().is_ok_and(|tree| tree.is_some()),
+        has_copy: disk.complete_copy().is_ok_and(|tree| tree.is_some()),
         promised,
-        problem: missing.map(|error| failed(inner, name)(error).message).or(problem),
-        storage: disk.site.storage,
+        problem: missing.map(|error| volume_error(ctx, name)(error).message).or(problem),
+        storage: disk.location.storage,
     })
 }

@@ -1,11 +1,11 @@
 //! Snapshots of volumes: taken while their pods are frozen, restored while they are stopped. Everything here blocks.
 
 use super::{
-    disk::{self, Disk, SNAPSHOTS, failed},
+    disk::{self, SNAPSHOTS, VolumeStore, volume_error},
     life,
-    quiet::{Claim, Quiet},
+    quiet::{Quiesced, VolumeLock},
 };
-use crate::inner::Inner;
+use crate::inner::AgentContext;
 use api::{
     Error, Result, Span, Timestamp,
     volume::{Schedule, VolumeSnapshot, order::Snapshots},
@@ -13,28 +13,28 @@ use api::{
 use std::{io, sync::Arc};
 
 /// Claims and opens the volumes of an order for some work.
-fn with_disks<T>(inner: &Inner, order: &Snapshots, work: impl FnOnce(&[Disk]) -> io::Result<T>) -> Result<T> {
+fn with_volumes<T>(ctx: &AgentContext, order: &Snapshots, work: impl FnOnce(&[VolumeStore]) -> io::Result<T>) -> Result<T> {
     let done = (|| {
-        disk::check(&order.name)?;
-        let _claims = order.volumes.iter().map(|name| Claim::volume(inner, name)).collect::<io::Result<Vec<_>>>()?;
-        work(&order.volumes.iter().map(|name| Disk::open(inner, name)).collect::<io::Result<Vec<_>>>()?)
+        disk::validate_name(&order.name)?;
+        let _claims = order.volumes.iter().map(|name| VolumeLock::volume(ctx, name)).collect::<io::Result<Vec<_>>>()?;
+        work(&order.volumes.iter().map(|name| VolumeStore::open(ctx, name)).collect::<io::Result<Vec<_>>>()?)
     })();
-    inner.storage.wake();
-    done.map_err(failed(inner, &Vec::from_iter(order.volumes.clone()).join(", ")))
+    ctx.storage.wake();
+    done.map_err(volume_error(ctx, &Vec::from_iter(order.volumes.clone()).join(", ")))
 }
 
 /// Takes a snapshot of several volumes at one moment.
-pub fn take(inner: &Arc<Inner>, order: &Snapshots) -> Result<()> {
-    take_with(inner, order, || Ok(()))
+pub fn create(ctx: &Arc<AgentContext>, order: &Snapshots) -> Result<()> {
+    create_with(ctx, order, || Ok(()))
 }
 
 /// The same, and does something else while the pods are frozen.
-pub fn take_with<T>(inner: &Arc<Inner>, order: &Snapshots, meanwhile: impl FnOnce() -> io::Result<T>) -> Result<T> {
-    with_disks(inner, order, |disks| {
+pub fn create_with<T>(ctx: &Arc<AgentContext>, order: &Snapshots, meanwhile: impl FnOnce() -> io::Result<T>) -> Result<T> {
+    with_volumes(ctx, order, |disks| {
         if let Some(disk) = disks.iter().find(|disk| disk.snapshot(&order.name).is_ok()) {
             return Err(io::Error::other(Error::conflict(format!(
                 "volume {} has a snapshot {} already",
-                disk.site.name, order.name
+                disk.location.name, order.name
             ))));
         }
         let info = |taken: Timestamp| VolumeSnapshot {
@@ -43,64 +43,67 @@ pub fn take_with<T>(inner: &Arc<Inner>, order: &Snapshots, meanwhile: impl FnOnc
             expires: order.expire.map(|kept| taken.after(kept)),
             scheduled: false,
         };
-        capture(inner, disks, info, meanwhile)
+        capture(ctx, disks, info, meanwhile)
     })
 }
 
 fn capture<T>(
-    inner: &Arc<Inner>,
-    disks: &[Disk],
+    ctx: &Arc<AgentContext>,
+    disks: &[VolumeStore],
     info: impl FnOnce(Timestamp) -> VolumeSnapshot,
     meanwhile: impl FnOnce() -> io::Result<T>,
 ) -> io::Result<T> {
     let (mut works, mut copiers) = (Vec::new(), Vec::new());
     for disk in disks {
-        let (live, work) = (disk.live()?, disk.work()?);
+        let (live, work) = (disk.live()?, disk.scratch()?);
         copiers.push(disk.driver.copier(&live, &work.data)?);
         works.push(work);
     }
     copiers.iter_mut().try_for_each(|copier| copier.prepare())?;
-    let quiet = Quiet::freeze(inner, disks.iter().map(|disk| disk.site.name.clone()).collect())?;
+    let quiet = Quiesced::freeze(ctx, disks.iter().map(|disk| disk.location.name.clone()).collect())?;
     let info = info(disk::now());
     copiers.iter_mut().try_for_each(|copier| copier.capture())?;
     let result = meanwhile()?;
     drop(quiet);
     copiers.iter_mut().try_for_each(|copier| copier.flush())?;
-    works.iter().try_for_each(|work| work.keep(SNAPSHOTS, &info))?;
+    works.iter().try_for_each(|work| work.save_as_snapshot(SNAPSHOTS, &info))?;
     Ok(result)
 }
 
 /// Puts volumes back as they were. All are copied before any is replaced, so a full disk changes nothing.
-pub fn restore(inner: &Arc<Inner>, order: &Snapshots) -> Result<()> {
-    with_disks(inner, order, |disks| {
+pub fn restore(ctx: &Arc<AgentContext>, order: &Snapshots) -> Result<()> {
+    with_volumes(ctx, order, |disks| {
         let mut works = Vec::new();
         for disk in disks {
-            let (snapshot, work) = (disk.snapshot(&order.name)?, disk.work()?);
+            let (snapshot, work) = (disk.snapshot(&order.name)?, disk.scratch()?);
             disk.copy(&snapshot, &work.data)?;
             works.push(work);
         }
-        life::replace(inner, &works)
+        life::replace(ctx, &works)
     })
 }
 
 /// Deletes a snapshot in the volumes that have it.
-pub fn forget(inner: &Arc<Inner>, order: &Snapshots) -> Result<()> {
-    with_disks(inner, order, |disks| {
-        disks.iter().filter(|disk| disk.snapshot(&order.name).is_ok()).try_for_each(|disk| disk.forget(SNAPSHOTS, &order.name))
+pub fn delete(ctx: &Arc<AgentContext>, order: &Snapshots) -> Result<()> {
+    with_volumes(ctx, order, |disks| {
+        disks
+            .iter()
+            .filter(|disk| disk.snapshot(&order.name).is_ok())
+            .try_for_each(|disk| disk.delete_snapshot(SNAPSHOTS, &order.name))
     })
 }
 
 /// Deletes what has expired, which makes room, and then takes the snapshot that is due. Returns the time until there is more to do.
-pub(super) fn rotate(inner: &Arc<Inner>, name: &str, schedule: Option<Schedule>) -> io::Result<Option<Span>> {
-    let disk = Disk::open(inner, name)?;
-    let next = |disk: &Disk| agenda(&disk.list(SNAPSHOTS), schedule, disk::now());
+pub(super) fn rotate(ctx: &Arc<AgentContext>, name: &str, schedule: Option<Schedule>) -> io::Result<Option<Span>> {
+    let disk = VolumeStore::open(ctx, name)?;
+    let next = |disk: &VolumeStore| next_task(&disk.list(SNAPSHOTS), schedule, disk::now());
     if next(&disk).is_some_and(|(left, _)| left == Span(0)) {
-        let _claim = Claim::volume(inner, name)?;
+        let _claim = VolumeLock::volume(ctx, name)?;
         match next(&disk) {
-            Some((Span(0), Chore::Expire(snapshot))) => disk.forget(SNAPSHOTS, &snapshot)?,
-            Some((Span(0), Chore::Take(kept))) => {
-                let info = |_| VolumeSnapshot { scheduled: true, ..disk.dated("auto", Some(kept)) };
-                capture(inner, std::slice::from_ref(&disk), info, || Ok(()))?;
+            Some((Span(0), SnapshotTask::Expire(snapshot))) => disk.delete_snapshot(SNAPSHOTS, &snapshot)?,
+            Some((Span(0), SnapshotTask::Take(kept))) => {
+                let info = |_| VolumeSnapshot { scheduled: true, ..disk.new_snapshot_info("auto", Some(kept)) };
+                capture(ctx, std::slice::from_ref(&disk), info, || Ok(()))?;
             }
             _ => {}
         }
@@ -109,18 +112,19 @@ pub(super) fn rotate(inner: &Arc<Inner>, name: &str, schedule: Option<Schedule>)
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Chore {
+enum SnapshotTask {
     Expire(String),
     Take(Span),
 }
 
 /// The next chore, and the time until it. A schedule's newest snapshot stays until there is a newer one.
-fn agenda(all: &[VolumeSnapshot], schedule: Option<Schedule>, now: Timestamp) -> Option<(Span, Chore)> {
+fn next_task(all: &[VolumeSnapshot], schedule: Option<Schedule>, now: Timestamp) -> Option<(Span, SnapshotTask)> {
     // One from the future was taken before the clock was set back, and must not hold up the schedule.
     let newest = schedule.and(all.iter().rfind(|one| one.scheduled && one.taken <= now));
-    let take = schedule.map(|plan| (newest.map_or(now, |one| one.taken.after(plan.every)).since(now), Chore::Take(plan.expire)));
+    let take =
+        schedule.map(|plan| (newest.map_or(now, |one| one.taken.after(plan.every)).since(now), SnapshotTask::Take(plan.expire)));
     let others = all.iter().filter(|one| Some(*one) != newest);
-    others.filter_map(|one| Some((one.expires?.since(now), Chore::Expire(one.name.clone())))).chain(take).min()
+    others.filter_map(|one| Some((one.expires?.since(now), SnapshotTask::Expire(one.name.clone())))).chain(take).min()
 }
 
 #[cfg(test)]
@@ -136,11 +140,12 @@ mod tests {
             scheduled: true,
         };
         let schedule = Some(Schedule { every: Span(10), expire: Span(30) });
-        let (take, expire) = (|left| Some((Span(left), Chore::Take(Span(30)))), Some((Span(0), Chore::Expire("10".to_owned()))));
-        assert_eq!(agenda(&[at(10), at(20)], schedule, Timestamp(23)), take(7));
-        assert_eq!(agenda(&[at(10), at(20)], schedule, Timestamp(900)), expire);
-        assert_eq!(agenda(&[at(10)], schedule, Timestamp(900)), take(0));
-        assert_eq!(agenda(&[at(10)], None, Timestamp(900)), expire);
-        assert_eq!(agenda(&[at(900)], schedule, Timestamp(10)), take(0));
+        let (take, expire) =
+            (|left| Some((Span(left), SnapshotTask::Take(Span(30)))), Some((Span(0), SnapshotTask::Expire("10".to_owned()))));
+        assert_eq!(next_task(&[at(10), at(20)], schedule, Timestamp(23)), take(7));
+        assert_eq!(next_task(&[at(10), at(20)], schedule, Timestamp(900)), expire);
+        assert_eq!(next_task(&[at(10)], schedule, Timestamp(900)), take(0));
+        assert_eq!(next_task(&[at(10)], None, Timestamp(900)), expire);
+        assert_eq!(next_task(&[at(900)], schedule, Timestamp(10)), take(0));
     }
 }

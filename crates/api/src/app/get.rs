@@ -42,7 +42,7 @@ pub struct GetRequest {
     /// Who pulls images, by their names as the catalogue has them. Nobody in particular when absent.
     pub logins: BTreeMap<String, Login>,
     /// Longest wait for each of its containers to be healthy, in milliseconds. Default: 10 minutes.
-    #[serde(default = "patience")]
+    #[serde(default = "default_timeout")]
     pub timeout: Span,
     /// Go on with the making of this generation, whose progress broke off.
     pub resume: Option<u64>,
@@ -71,7 +71,7 @@ pub struct AppImageRequest {
 }
 
 /// Ten minutes.
-pub const fn patience() -> Span {
+pub const fn default_timeout() -> Span {
     Span::seconds(600)
 }
 
@@ -108,14 +108,15 @@ pub enum GetProgress {
     /// Nothing was done: this would be, a line each.
     Would(Vec<String>),
     /// All of it is there and healthy.
-    Done(Box<Got>),
+    Done(Box<InstalledApp>),
     /// Why nothing of it is left that was not there before.
     Failed(Error),
 }
 
 /// An app that is there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Got {
+#[schemars(rename = "Got")]
+pub struct InstalledApp {
     /// What it is called.
     pub name: Name,
     /// Which app of the catalogue it is.

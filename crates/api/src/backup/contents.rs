@@ -80,7 +80,7 @@ pub enum Check {
 
 /// All that a manager needs. The backup of a container or job has only its own records here, under a key of its own, and no CA.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct ClusterState {
+pub struct ManagerState {
     /// The store, at one revision.
     pub store: BTreeMap<String, String>,
     /// The keys of secrets, in the form of their file.

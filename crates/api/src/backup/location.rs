@@ -19,18 +19,20 @@ impl<'a> Location<'a> {
     pub fn parse(text: &'a str) -> Result<Self> {
         let found = match text.split_once(':') {
             _ if text.contains(char::is_control) => Err("a repository's name cannot contain control characters"),
-            _ if text.starts_with('/') => directory(Path::new(text)),
+            _ if text.starts_with('/') => parse_directory(Path::new(text)),
             Some(("sftp", rest)) => {
-                sftp(rest).ok_or("write an SFTP repository as sftp:user@host:/path or sftp://user@host:port//path")
+                parse_sftp(rest).ok_or("write an SFTP repository as sftp:user@host:/path or sftp://user@host:port//path")
             }
-            Some(("s3", rest)) => s3(rest).ok_or("write an S3 repository as s3:https://host/bucket/path, without credentials"),
+            Some(("s3", rest)) => {
+                parse_s3(rest).ok_or("write an S3 repository as s3:https://host/bucket/path, without credentials")
+            }
             _ => Err("a repository is an absolute path, sftp:user@host:/path or s3:https://host/bucket/path"),
         };
         found.map_err(Error::usage)
     }
 }
 
-fn directory(place: &Path) -> Result<Location<'_>, &'static str> {
+fn parse_directory(place: &Path) -> Result<Location<'_>, &'static str> {
     if place.components().any(|part| part == Component::ParentDir) {
         return Err("write the repository's path without ..");
     }
@@ -40,7 +42,7 @@ fn directory(place: &Path) -> Result<Location<'_>, &'static str> {
     Ok(Location::Directory(place))
 }
 
-fn sftp(rest: &str) -> Option<Location<'_>> {
+fn parse_sftp(rest: &str) -> Option<Location<'_>> {
     let (authority, path) = rest.strip_prefix("//").map_or(rest.split_once(':'), |url| url.split_once('/'))?;
     let (host, port) = match authority.split_once(':') {
         Some((host, port)) => (host, Some(port.parse().ok()?)),
@@ -52,7 +54,7 @@ fn sftp(rest: &str) -> Option<Location<'_>> {
     (is_plain && is_named && !path.is_empty() && !path.contains('@')).then_some(Location::Sftp { host, port })
 }
 
-fn s3(rest: &str) -> Option<Location<'_>> {
+fn parse_s3(rest: &str) -> Option<Location<'_>> {
     let (host, bucket) = rest.trim_start_matches("https://").trim_start_matches("http://").split_once('/')?;
     (!host.is_empty() && !bucket.is_empty() && !rest.contains(['@', '?'])).then_some(Location::S3)
 }

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, str::FromStr};
 
 /// Digits of an id, as restic shows them.
-const DIGITS: usize = 8;
+const SHORT_ID_LEN: usize = 8;
 
 /// A snapshot as restic lists it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Saved {
+pub struct ResticSnapshot {
     /// Its id.
     pub id: String,
     /// The server that made it.
@@ -20,21 +20,24 @@ pub struct Saved {
     pub tags: Vec<String>,
 }
 
-impl Saved {
+impl ResticSnapshot {
     /// A tag of ours.
     pub fn tag(key: &str, value: impl std::fmt::Display) -> String {
         format!("roost.{key}={value}")
     }
 
-    pub(super) fn value<T: FromStr>(&self, key: &str) -> Option<T> {
+    pub(super) fn tag_value<T: FromStr>(&self, key: &str) -> Option<T> {
         let prefix = Self::tag(key, "");
         self.tags.iter().find_map(|tag| tag.strip_prefix(&prefix)?.parse().ok())
     }
 
     /// The series and the time of its run. None: Roost did not make it.
     pub fn run(&self) -> Option<(Timestamp, Series)> {
-        let cluster = Timestamp(self.value("cluster")?);
-        Some((Timestamp(self.value("time")?), Series { cluster, backup: self.value("backup")?, subject: self.value("subject")? }))
+        let cluster = Timestamp(self.tag_value("cluster")?);
+        Some((
+            Timestamp(self.tag_value("time")?),
+            Series { cluster, backup: self.tag_value("backup")?, subject: self.tag_value("subject")? },
+        ))
     }
 }
 
@@ -53,8 +56,8 @@ pub struct Series {
 impl Series {
     /// The tags of every snapshot of a run.
     pub fn tags(&self, time: Timestamp) -> Vec<String> {
-        let names = [Saved::tag("backup", &self.backup), Saved::tag("subject", &self.subject)];
-        [names, [Saved::tag("cluster", self.cluster.0), Saved::tag("time", time.0)]].concat()
+        let names = [ResticSnapshot::tag("backup", &self.backup), ResticSnapshot::tag("subject", &self.subject)];
+        [names, [ResticSnapshot::tag("cluster", self.cluster.0), ResticSnapshot::tag("time", time.0)]].concat()
     }
 }
 
@@ -84,26 +87,26 @@ pub struct Point {
 impl Point {
     /// The tag of a run's last snapshot. A run without one was interrupted, and is no restore point.
     pub fn closing_tag(parts: usize) -> String {
-        Saved::tag("parts", parts)
+        ResticSnapshot::tag("parts", parts)
     }
 
     /// The restore points among some snapshots, oldest first.
-    pub fn all(snapshots: &[Saved]) -> Vec<Self> {
-        let mut runs: BTreeMap<_, Vec<&Saved>> = BTreeMap::new();
+    pub fn from_snapshots(snapshots: &[ResticSnapshot]) -> Vec<Self> {
+        let mut runs: BTreeMap<_, Vec<&ResticSnapshot>> = BTreeMap::new();
         for (run, saved) in snapshots.iter().filter_map(|saved| Some((saved.run()?, saved))) {
             runs.entry(run).or_default().push(saved);
         }
-        runs.into_iter().filter_map(|((time, series), parts)| Self::of(time, series, &parts)).collect()
+        runs.into_iter().filter_map(|((time, series), parts)| Self::from_run(time, series, &parts)).collect()
     }
 
-    fn of(time: Timestamp, series: Series, parts: &[&Saved]) -> Option<Self> {
-        let (last, expected) = parts.iter().find_map(|part| Some((part, part.value::<usize>("parts")?)))?;
-        let server = |part: &Saved| Name::parse("server", &part.hostname).ok();
+    fn from_run(time: Timestamp, series: Series, parts: &[&ResticSnapshot]) -> Option<Self> {
+        let (last, expected) = parts.iter().find_map(|part| Some((part, part.tag_value::<usize>("parts")?)))?;
+        let server = |part: &ResticSnapshot| Name::parse("server", &part.hostname).ok();
         Some(Self {
-            id: last.id.get(..DIGITS)?.to_owned(),
+            id: last.id.get(..SHORT_ID_LEN)?.to_owned(),
             time,
             series,
-            size: Bytes(parts.iter().filter_map(|part| part.value("size")).fold(0, u64::saturating_add)),
+            size: Bytes(parts.iter().filter_map(|part| part.tag_value("size")).fold(0, u64::saturating_add)),
             complete: parts.len() == expected,
             lead: server(last)?,
             parts: parts.iter().filter_map(|part| Some((server(part)?, part.id.clone()))).collect(),
@@ -125,11 +128,11 @@ impl Point {
             None if !newest.complete => Error::usage("the newest restore point is incomplete: choose one with --point"),
             None => return Ok(newest.clone()),
         };
-        Err(Error { details: all.iter().map(Self::line).collect(), ..error })
+        Err(Error { details: all.iter().map(Self::summary).collect(), ..error })
     }
 
     /// One line about it.
-    pub fn line(&self) -> String {
+    pub fn summary(&self) -> String {
         let (Self { id, time, size, series, .. }, state) = (self, if self.complete { "" } else { ", incomplete" });
         format!("{id}  {time}  {size}, of the cluster founded {}{state}", series.cluster)
     }

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Milliseconds of a day in UTC.
-const DAY: u64 = 86_400_000;
+const DAY_MS: u64 = 86_400_000;
 
 /// A calendar period in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,9 +22,9 @@ impl Period {
     /// The number of the period that contains a time. Later periods have larger numbers.
     pub fn number(self, time: Timestamp) -> u64 {
         match self {
-            Self::Day => time.0 / DAY,
+            Self::Day => time.0 / DAY_MS,
             // Day 0 was a Thursday.
-            Self::Week => (time.0 / DAY + 3) / 7,
+            Self::Week => (time.0 / DAY_MS + 3) / 7,
             Self::Month => {
                 let exact = i64::try_from(time.0).ok().and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok());
                 let date = jiff::tz::Offset::UTC.to_datetime(exact.unwrap_or(jiff::Timestamp::MAX));

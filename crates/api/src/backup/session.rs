@@ -2,7 +2,7 @@
 //!
 //! A session has a scratch directory. When its connection ends, the worker is killed and the directory is removed.
 
-use super::contents::{ClusterState, Contents};
+use super::contents::{Contents, ManagerState};
 use crate::{Error, InstanceId, Span, volume::Storage};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -42,7 +42,7 @@ pub enum Task {
     /// Copies what has changed since.
     CatchUp,
     /// Makes a snapshot of the scratch directory, and answers with its short id.
-    Save { host: String, tags: Vec<String>, contents: Contents, state: Option<ClusterState> },
+    Save { host: String, tags: Vec<String>, contents: Contents, state: Option<ManagerState> },
     /// Reads and verifies the whole repository.
     Check,
     /// Chooses a snapshot, and answers with its contents.

@@ -1,6 +1,6 @@
 //! The size and identity of each volume in a snapshot. They are stored as tags, so retention needs only the list of snapshots.
 
-use super::Saved;
+use super::ResticSnapshot;
 use crate::{Bytes, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -32,16 +32,16 @@ impl VolumeStats {
         let text = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
         let tag = |Self { name, size, files, digest, born, record }: &Self| {
             let [files, born, record] = [*files, *born, record.map(|time| time.0)].map(text);
-            Saved::tag(VOLUME_TAG, format!("{name}:{}:{files}:{digest}:{born}:{record}", size.0))
+            ResticSnapshot::tag(VOLUME_TAG, format!("{name}:{}:{files}:{digest}:{born}:{record}", size.0))
         };
-        all.iter().map(tag).chain([Saved::tag(COUNT_TAG, all.len())]).collect()
+        all.iter().map(tag).chain([ResticSnapshot::tag(COUNT_TAG, all.len())]).collect()
     }
 
     /// Reads the volumes from a snapshot's tags. Returns None if the tags do not describe all of them.
-    pub fn of(saved: &Saved) -> Option<Vec<Self>> {
-        let prefix = Saved::tag(VOLUME_TAG, "");
+    pub fn from_snapshot(saved: &ResticSnapshot) -> Option<Vec<Self>> {
+        let prefix = ResticSnapshot::tag(VOLUME_TAG, "");
         let all: Vec<_> = saved.tags.iter().filter_map(|tag| Self::parse(tag.strip_prefix(&prefix)?)).collect();
-        (saved.value::<usize>(COUNT_TAG)? == all.len()).then_some(all)
+        (saved.tag_value::<usize>(COUNT_TAG)? == all.len()).then_some(all)
     }
 
     fn parse(text: &str) -> Option<Self> {

@@ -39,7 +39,7 @@ impl Platform {
     /// The platform of a machine, from the output of `uname -m` or from Rust's name for a target architecture.
     ///
     /// As in containerd, an amd64 or arm64 machine counts as the baseline variant, whatever extensions its processor has.
-    pub fn of_machine(machine: &str) -> Self {
+    pub fn from_machine(machine: &str) -> Self {
         match machine {
             "x86" | "i486" | "i586" | "i686" => Self::new("386", ""),
             "powerpc64" => Self::new("ppc64le", ""),
@@ -53,18 +53,18 @@ impl Platform {
 
     /// The platform of this process.
     pub fn current() -> Self {
-        Self::of_machine(std::env::consts::ARCH)
+        Self::from_machine(std::env::consts::ARCH)
     }
 
     /// The platform of a server, or `None` if it has not reported one.
-    pub fn of_server(facts: &ServerFacts) -> Option<Self> {
-        (!facts.arch.is_empty()).then(|| Self::of_machine(&facts.arch))
+    pub fn from_server(facts: &ServerFacts) -> Option<Self> {
+        (!facts.arch.is_empty()).then(|| Self::from_machine(&facts.arch))
     }
 
     /// The platform that an image needs, or `None` if its configuration names no architecture.
     ///
     /// Variants only select among the entries of an index. An image that was selected, or that came alone, has no variant here.
-    pub fn of_image(config: &ImageConfig) -> Option<Self> {
+    pub fn from_image(config: &ImageConfig) -> Option<Self> {
         (!config.architecture.is_empty()).then(|| Self::new(&config.architecture, ""))
     }
 
@@ -93,7 +93,7 @@ impl Platform {
     }
 
     /// Whether a machine of this platform can run an image.
-    pub fn runs(&self, image: &Self) -> bool {
+    pub fn can_run(&self, image: &Self) -> bool {
         self.rank(image).is_some()
     }
 
@@ -115,7 +115,7 @@ impl fmt::Display for Platform {
 mod tests {
     use super::*;
 
-    fn parsed(text: &str) -> Platform {
+    fn parse_platform(text: &str) -> Platform {
         let (architecture, variant) = text.split_once('/').unwrap_or((text, ""));
         Platform::new(architecture, variant)
     }
@@ -132,7 +132,7 @@ mod tests {
             ("386", &["i386"]),
         ] {
             for alias in aliases {
-                assert_eq!(parsed(alias).to_string(), canonical, "{alias}");
+                assert_eq!(parse_platform(alias).to_string(), canonical, "{alias}");
             }
         }
     }
@@ -148,9 +148,9 @@ mod tests {
             ("i686", "386"),
             ("riscv64", "riscv64"),
         ] {
-            let platform = Platform::of_machine(machine);
-            let mut runs: Vec<&str> = all.split(' ').filter(|image| platform.runs(&parsed(image))).collect();
-            runs.sort_by_key(|image| platform.rank(&parsed(image)));
+            let platform = Platform::from_machine(machine);
+            let mut runs: Vec<&str> = all.split(' ').filter(|image| platform.can_run(&parse_platform(image))).collect();
+            runs.sort_by_key(|image| platform.rank(&parse_platform(image)));
             assert_eq!(runs.join(" "), expected, "{machine}");
         }
     }

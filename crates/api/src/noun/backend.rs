@@ -20,7 +20,7 @@ pub struct Backend {
     /// Its name in statistics.
     pub label: Option<Name>,
     /// Where it is.
-    pub place: Place,
+    pub place: BackendTarget,
     /// Its share of the requests, 1 to 100.
     pub weight: u8,
     /// The protocol that it speaks.
@@ -45,7 +45,7 @@ pub enum Scheme {
 
 impl Scheme {
     /// The word before `://`.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Http => "http",
             Self::Https => "https",
@@ -70,14 +70,14 @@ impl FromStr for Scheme {
 
     fn from_str(text: &str) -> Result<Self> {
         let found =
-            [Self::Http, Self::Https, Self::Grpc, Self::Grpcs].into_iter().find(|one| one.word().eq_ignore_ascii_case(text));
+            [Self::Http, Self::Https, Self::Grpc, Self::Grpcs].into_iter().find(|one| one.as_str().eq_ignore_ascii_case(text));
         found.ok_or_else(|| Error::usage(format!("{text:?} is not a protocol of backends: use http, https, grpc or grpcs")))
     }
 }
 
 /// Where a backend is.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub enum BackendTarget {
     /// At a fixed address.
     Address(SocketAddrV4),
     /// Behind a name: `wordpress.app`, `minio.consul`, `example.org`.
@@ -90,7 +90,7 @@ pub enum Place {
 
 impl Backend {
     /// Whether a person who types this text means this backend: its name or its place is enough.
-    pub fn is_meant_by(&self, text: &str) -> bool {
+    pub fn matches(&self, text: &str) -> bool {
         self.label.as_ref().is_some_and(|label| label.as_str() == text)
             || text.parse::<Self>().is_ok_and(|other| other.place == self.place)
     }
@@ -107,44 +107,44 @@ pub(super) fn is_path(path: &str) -> bool {
     is_plain(path, "") && path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(|part| !matches!(part, "" | "." | "..")))
 }
 
-fn port(text: &str) -> Option<u16> {
+fn parse_port(text: &str) -> Option<u16> {
     text.parse().ok().filter(|port| *port > 0 && !text.starts_with('+'))
 }
 
-fn at(host: &str, port: u16) -> Option<Place> {
+fn parse_target(host: &str, port: u16) -> Option<BackendTarget> {
     if host.bytes().all(|b| b.is_ascii_digit() || b == b'.') {
         let address = SocketAddrV4::new(host.parse().ok()?, port);
         let ip = address.ip();
         // The first two would be the balancer itself, with its administration port.
-        return (!ip.is_loopback() && !ip.is_unspecified() && !ip.is_multicast()).then_some(Place::Address(address));
+        return (!ip.is_loopback() && !ip.is_unspecified() && !ip.is_multicast()).then_some(BackendTarget::Address(address));
     }
     let is_name = host.len() <= HOST_MAX && host.split('.').all(|label| label.parse::<Name>().is_ok());
-    (is_name && host != "localhost").then(|| Place::Host(host.to_owned(), port))
+    (is_name && host != "localhost").then(|| BackendTarget::Host(host.to_owned(), port))
 }
 
-fn unweighted(text: &str) -> Option<Backend> {
+fn parse_unweighted(text: &str) -> Option<Backend> {
     let (label, place) = match text.split(':').collect::<Vec<_>>()[..] {
-        ["service", name] => (None, Place::Service(name.parse().ok()?, None)),
-        ["service", name, number] => (None, Place::Service(name.parse().ok()?, Some(port(number)?))),
-        ["job", name] => (None, Place::Job(name.parse().ok()?, None)),
-        ["job", name, number] => (None, Place::Job(name.parse().ok()?, Some(port(number)?))),
-        [host, number] => (None, at(host, port(number)?)?),
-        [label, host, number] => (Some(label.parse().ok()?), at(host, port(number)?)?),
+        ["service", name] => (None, BackendTarget::Service(name.parse().ok()?, None)),
+        ["service", name, number] => (None, BackendTarget::Service(name.parse().ok()?, Some(parse_port(number)?))),
+        ["job", name] => (None, BackendTarget::Job(name.parse().ok()?, None)),
+        ["job", name, number] => (None, BackendTarget::Job(name.parse().ok()?, Some(parse_port(number)?))),
+        [host, number] => (None, parse_target(host, parse_port(number)?)?),
+        [label, host, number] => (Some(label.parse().ok()?), parse_target(host, parse_port(number)?)?),
         _ => return None,
     };
     Some(Backend { label, place, weight: 1, scheme: Scheme::Http, path: None })
 }
 
 /// Parses a backend after its scheme. A URL without a port has the port of its scheme.
-fn with_scheme(text: &str, scheme: Option<Scheme>) -> Option<Backend> {
+fn parse_with_scheme(text: &str, scheme: Option<Scheme>) -> Option<Backend> {
     let port = match scheme {
         Some(Scheme::Http) => Some(80),
         Some(Scheme::Https | Scheme::Grpcs) => Some(443),
         Some(Scheme::Grpc) | None => None,
     };
     let backend = match port.filter(|_| !text.contains(':')) {
-        Some(port) => unweighted(&format!("{text}:{port}")),
-        None => unweighted(text),
+        Some(port) => parse_unweighted(&format!("{text}:{port}")),
+        None => parse_unweighted(text),
     };
     Some(Backend { scheme: scheme.unwrap_or_default(), ..backend? })
 }
@@ -168,7 +168,7 @@ impl FromStr for Backend {
             None => (None, rest),
         };
         let (rest, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let backend = with_scheme(rest, scheme).ok_or_else(|| {
+        let backend = parse_with_scheme(rest, scheme).ok_or_else(|| {
             Error::usage(format!(
                 "{text:?} does not say where it is served: use an address or name, and a port, as in wordpress.app:80, or service:NAME or job:NAME"
             ))
@@ -181,7 +181,7 @@ impl FromStr for Backend {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for BackendTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let at = |port: &Option<u16>| port.map(|port| format!(":{port}")).unwrap_or_default();
         match self {
@@ -196,7 +196,7 @@ impl fmt::Display for Place {
 impl fmt::Display for Backend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.scheme != Scheme::Http {
-            write!(f, "{}://", self.scheme.word())?;
+            write!(f, "{}://", self.scheme.as_str())?;
         }
         self.label.iter().try_for_each(|label| write!(f, "{label}:"))?;
         let path = self.path.as_deref().unwrap_or_default();
@@ -263,10 +263,9 @@ mod tests {
     }
 
     #[test]
-    fn its_name_or_its_place_means_a_backend() {
+    fn a_backend_matches_its_label_or_its_address() {
         let backend: Backend = "web1:10.0.4.20:9000=2".parse().unwrap();
-        let meant =
-            ["web1", "10.0.4.20:9000", "web1:10.0.4.20:9000", "web2", "10.0.4.20:80"].map(|text| backend.is_meant_by(text));
+        let meant = ["web1", "10.0.4.20:9000", "web1:10.0.4.20:9000", "web2", "10.0.4.20:80"].map(|text| backend.matches(text));
         assert_eq!(meant, [true, true, true, false, false]);
     }
 }

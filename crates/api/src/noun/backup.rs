@@ -1,6 +1,6 @@
 //! Backups: what is saved, where to, and how often.
 
-use super::{Noun, Secret};
+use super::{Resource, Secret};
 use crate::{
     Span,
     backup::{Location, Subject},
@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The shortest and longest value of each duration.
-const SPANS: std::ops::RangeInclusive<Span> = Span::seconds(1)..=Span::seconds(366 * 86_400);
+const DURATION_RANGE: std::ops::RangeInclusive<Span> = Span::seconds(1)..=Span::seconds(366 * 86_400);
 
 /// A schedule that saves data to a restic repository, and proves that it can be restored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -32,7 +32,7 @@ pub struct Backup {
     #[serde(default = "day")]
     pub every: Span,
     /// Restore points that are kept. Default: 7.
-    #[serde(default = "keep")]
+    #[serde(default = "default_keep")]
     pub keep: u32,
     /// The last restore point of each of this many days is kept too. Days are in UTC, and those without a point do not count.
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -64,7 +64,7 @@ const fn day() -> Span {
     Span::seconds(86_400)
 }
 
-const fn keep() -> u32 {
+const fn default_keep() -> u32 {
     7
 }
 
@@ -107,7 +107,7 @@ impl Backup {
             credentials: None,
             known_hosts: None,
             every: day(),
-            keep: keep(),
+            keep: default_keep(),
             keep_daily: 0,
             keep_weekly: 0,
             keep_monthly: 0,
@@ -120,10 +120,10 @@ impl Backup {
     }
 }
 
-impl Noun for Backup {
-    fn complaints(&self) -> Vec<String> {
+impl Resource for Backup {
+    fn validate(&self) -> Vec<String> {
         let spans = [("--every", self.every), ("--hook-timeout", self.hook_timeout), ("--timeout", self.timeout)];
-        let spans = spans.into_iter().filter(|(_, span)| !SPANS.contains(span));
+        let spans = spans.into_iter().filter(|(_, span)| !DURATION_RANGE.contains(span));
         let mut all: Vec<_> = spans.map(|(flag, span)| format!("{flag} cannot be {span}: use 1s to 366d")).collect();
         all.extend(Location::parse(&self.to).err().into_iter().chain(self.subject.check().err()).map(|error| error.message));
         let is_sealed = self.credentials.iter().chain([&self.passphrase]).any(|secret| secret.sealed.is_some());

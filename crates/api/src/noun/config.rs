@@ -1,6 +1,6 @@
 //! Configs: texts that containers are given as files.
 
-use super::Noun;
+use super::Resource;
 use crate::quantity::Bytes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,8 +17,8 @@ pub struct Config {
     pub text: Arc<str>,
 }
 
-impl Noun for Config {
-    fn complaints(&self) -> Vec<String> {
+impl Resource for Config {
+    fn validate(&self) -> Vec<String> {
         let size = self.text.len();
         let large = size > TEXT_MAX;
         large

@@ -8,7 +8,7 @@ pub use settings::{Limits, Settings};
 pub use tls::{DbTls, TlsMode};
 pub use upgrade::{Previous, Upgrade, UpgradeAction, UpgradePhase, Upgrades};
 
-use super::{Noun, Secret};
+use super::{Resource, Secret};
 use crate::{
     Name, Timestamp,
     spec::{ImageRef, PublishedPort},
@@ -127,7 +127,7 @@ pub enum Engine {
 
 impl Engine {
     /// As people type it.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Mysql => "mysql",
             Self::Postgresql => "postgresql",
@@ -151,7 +151,7 @@ impl Db {
 }
 
 /// Names go into SQL and file names, so they have only characters that mean nothing there.
-fn name_complaint(what: &str, name: &str) -> Option<String> {
+fn validate_name(what: &str, name: &str) -> Option<String> {
     let is_plain = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"_-".contains(&b));
     if !is_plain || name.len() > NAME_MAX || !name.starts_with(|first: char| first.is_ascii_alphanumeric()) {
         return Some(format!("{name:?} is not a name for a {what}: use up to {NAME_MAX} of a-z, 0-9, _ and -"));
@@ -160,11 +160,11 @@ fn name_complaint(what: &str, name: &str) -> Option<String> {
     is_taken.then(|| format!("{name} is reserved for the engine or for Roost: choose another {what}"))
 }
 
-impl Noun for Db {
-    fn complaints(&self) -> Vec<String> {
-        let users = self.users.keys().filter_map(|user| name_complaint("user", user));
+impl Resource for Db {
+    fn validate(&self) -> Vec<String> {
+        let users = self.users.keys().filter_map(|user| validate_name("user", user));
         let mut out: Vec<String> =
-            users.chain(self.databases.iter().filter_map(|name| name_complaint("database", name))).collect();
+            users.chain(self.databases.iter().filter_map(|name| validate_name("database", name))).collect();
         let unknown = self.users.values().flat_map(|account| account.databases.difference(&self.databases));
         out.extend(unknown.map(|name| format!("a user has rights in {name:?}, which is not among the databases")));
         out.extend((self.clients.len() > ENTRIES_MAX).then(|| format!("an instance has at most {ENTRIES_MAX} named clients")));
@@ -200,14 +200,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_mean_nothing_in_sql() {
+    fn names_with_sql_metacharacters_are_rejected() {
         for name in ["wordpress", "my_app-2", "select"] {
-            assert_eq!(name_complaint("user", name), None);
+            assert_eq!(validate_name("user", name), None);
         }
         for name in
             ["", "a'b", "a\"b", "a`b", "a;drop", "a b", "-a", "../a", "a%", "root", "pg_x", "roost_replica", &"a".repeat(33)]
         {
-            assert!(name_complaint("user", name).is_some(), "{name}");
+            assert!(validate_name("user", name).is_some(), "{name}");
         }
     }
 }

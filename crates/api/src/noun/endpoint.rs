@@ -1,13 +1,13 @@
 //! Endpoints: where services are found, by DNS and as a Consul is asked.
 
-use super::Noun;
+use super::Resource;
 use crate::{name::Name, spec::ImageRef};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
 /// The image that the manager makes of its own program. Containers of ours run what they need of it.
-pub const PROGRAM: &str = concat!("roost:", env!("CARGO_PKG_VERSION"));
+pub const ROOST_IMAGE: &str = concat!("roost:", env!("CARGO_PKG_VERSION"));
 
 /// A container that answers DNS and Consul's HTTP API at an address that stays. All endpoints of a cluster know the same.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -24,7 +24,7 @@ pub struct Endpoint {
     #[serde(default, skip_serializing_if = "ConsulAccess::is_empty")]
     pub access: ConsulAccess,
     /// What it runs. The manager makes it when it is needed.
-    #[serde(default = "program")]
+    #[serde(default = "default_image")]
     pub image: ImageRef,
 }
 
@@ -47,7 +47,7 @@ impl ConsulAccess {
         *self == Self::default()
     }
 
-    fn complaint(&self, url: Option<&str>) -> Option<&'static str> {
+    fn validate(&self, url: Option<&str>) -> Option<&'static str> {
         let Some(url) = url else {
             return (!self.is_empty()).then_some("a token and TLS are for an agent of Consul: add --engine consul and --agent");
         };
@@ -68,29 +68,29 @@ impl ConsulAccess {
     }
 }
 
-fn program() -> ImageRef {
-    ImageRef { name: PROGRAM.to_owned(), digest: None }
+fn default_image() -> ImageRef {
+    ImageRef { name: ROOST_IMAGE.to_owned(), digest: None }
 }
 
 impl Endpoint {
     /// One that is to be made.
     pub fn new(server: Name, address: Ipv4Addr) -> Self {
-        Self { server, address, consul: None, access: ConsulAccess::default(), image: program() }
+        Self { server, address, consul: None, access: ConsulAccess::default(), image: default_image() }
     }
 }
 
 /// Host and port of an agent of Consul.
-pub fn agent(url: &str) -> Option<&str> {
+pub fn consul_agent_address(url: &str) -> Option<&str> {
     let at = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))?.trim_end_matches('/');
     let (host, port) = at.rsplit_once(':')?;
     (!host.is_empty() && !host.contains(['/', '@', ' ']) && port.parse::<u16>().is_ok_and(|port| port > 0)).then_some(at)
 }
 
-impl Noun for Endpoint {
-    fn complaints(&self) -> Vec<String> {
-        let wrong = self.consul.iter().filter(|url| agent(url).is_none());
+impl Resource for Endpoint {
+    fn validate(&self) -> Vec<String> {
+        let wrong = self.consul.iter().filter(|url| consul_agent_address(url).is_none());
         let wrong = wrong.map(|url| format!("{url:?} is no agent of Consul: write it as http://192.0.2.7:8500"));
-        wrong.chain(self.access.complaint(self.consul.as_deref()).map(str::to_owned)).collect()
+        wrong.chain(self.access.validate(self.consul.as_deref()).map(str::to_owned)).collect()
     }
 
     fn images(&mut self) -> Vec<&mut ImageRef> {
@@ -106,20 +106,23 @@ mod tests {
     fn tls_needs_https_and_an_authority() {
         let with = |text: &str| ConsulAccess { authority: Some(text.to_owned()), ..ConsulAccess::default() };
         let (good, https) = (with("-----BEGIN CERTIFICATE-----"), Some("https://consul:8501"));
-        assert_eq!((good.complaint(https), https.and_then(agent)), (None, Some("consul:8501")));
-        assert!(good.complaint(None).is_some() && good.complaint(Some("http://consul:8500")).is_some());
+        assert_eq!((good.validate(https), https.and_then(consul_agent_address)), (None, Some("consul:8501")));
+        assert!(good.validate(None).is_some() && good.validate(Some("http://consul:8500")).is_some());
         for wrong in [ConsulAccess::default(), with("x"), with("-----BEGIN CERTIFICATE----- -----BEGIN EC PRIVATE KEY-----")] {
-            assert!(wrong.complaint(https).is_some(), "{wrong:?}");
+            assert!(wrong.validate(https).is_some(), "{wrong:?}");
         }
     }
 
     #[test]
     fn an_agent_of_consul_is_a_host_and_a_port() {
-        assert_eq!((agent("http://192.0.2.7:8500"), agent("http://consul:8500/")), (Some("192.0.2.7:8500"), Some("consul:8500")));
+        assert_eq!(
+            (consul_agent_address("http://192.0.2.7:8500"), consul_agent_address("http://consul:8500/")),
+            (Some("192.0.2.7:8500"), Some("consul:8500"))
+        );
         for wrong in
             ["192.0.2.7:8500", "ftp://consul:8501", "http://consul", "http://consul:0", "http://consul:8500/ui", "http://a@b:1"]
         {
-            assert_eq!(agent(wrong), None, "{wrong}");
+            assert_eq!(consul_agent_address(wrong), None, "{wrong}");
         }
     }
 }

@@ -49,7 +49,7 @@ impl StorageState {
     pub const ALL: [Self; 4] = [Self::Healthy, Self::Healing, Self::Degraded, Self::Down];
 
     /// As lists and metrics have it.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
             Self::Healing => "healing",

@@ -78,7 +78,7 @@ impl ExternalAccount {
         Err(crate::Error::usage(format!("the HMAC key of the external account {problem}")))
     }
 
-    fn complaint(&self) -> Option<String> {
+    fn validate(&self) -> Option<String> {
         let id = &self.key_id;
         if id.is_empty() || id.len() > EAB_TEXT_MAX || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Some(format!(
@@ -94,7 +94,7 @@ impl ExternalAccount {
 
 /// A host name, and where its certificate comes from.
 #[derive(Clone, Copy)]
-pub struct Front<'a> {
+pub struct Frontend<'a> {
     /// None: a load balancer that answers for any name.
     pub host: Option<&'a str>,
     /// A certificate that was brought along. With `acme` it is served until the CA has issued one.
@@ -103,20 +103,20 @@ pub struct Front<'a> {
     pub acme: Option<&'a Acme>,
 }
 
-impl Front<'_> {
+impl Frontend<'_> {
     /// Everything that is wrong with it, a sentence each.
-    pub fn complaints(&self) -> Vec<String> {
+    pub fn validate(&self) -> Vec<String> {
         let bare = self.host.map(|host| host.strip_prefix("*.").unwrap_or(host).to_owned());
         let mut out = validate::hosts(bare.as_slice(), "");
         if self.host.is_some_and(|host| host.len() > HOST_MAX) && out.is_empty() {
             out.push(format!("the host name of a site has at most {HOST_MAX} characters"));
         }
-        out.extend(self.acme.and_then(|acme| acme.complaint(self.host)));
+        out.extend(self.acme.and_then(|acme| acme.validate(self.host)));
         out
     }
 
     /// Whether it answers for this host name.
-    pub fn serves(&self, host: &str) -> bool {
+    pub fn matches_host(&self, host: &str) -> bool {
         self.host.is_some_and(|own| own == host || own.strip_prefix('*').is_some_and(|rest| host.ends_with(rest)))
     }
 }
@@ -135,7 +135,7 @@ impl Acme {
         self.eab.as_mut().map(|eab| (format!("the HMAC key of external account {} for {owner}", eab.key_id), &mut eab.hmac_key))
     }
 
-    fn complaint(&self, host: Option<&str>) -> Option<String> {
+    fn validate(&self, host: Option<&str>) -> Option<String> {
         let Self { email, url, .. } = self;
         let is_address = email.split_once('@').is_some_and(|(user, domain)| !user.is_empty() && domain.contains('.'));
         match host {
@@ -143,7 +143,7 @@ impl Acme {
             _ if !url.starts_with("https://") => Some(format!("{url:?} is not an ACME directory: it begins with https://")),
             None => Some("a certificate needs a host name: give the load balancer a URL".to_owned()),
             Some(host) if host.starts_with('*') && !self.dns => Some(format!("a CA issues {host} only by DNS: add --acme-dns")),
-            Some(_) => self.eab.as_ref().and_then(ExternalAccount::complaint),
+            Some(_) => self.eab.as_ref().and_then(ExternalAccount::validate),
         }
     }
 }
@@ -208,7 +208,7 @@ pub struct CertificateView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::noun::{Lb, Noun as _};
+    use crate::noun::{Lb, Resource as _};
 
     fn acme(key_id: &str, key: Option<&str>) -> Acme {
         let hmac_key = Secret { value: key.map(|key| STANDARD.encode(key)), sealed: None };
@@ -233,10 +233,10 @@ mod tests {
             ("", "hunter22", "key identifier"),
             ("a b", "hunter22", "key identifier"),
         ] {
-            let complaint = acme(key_id, Some(key)).complaint(Some("a.example")).unwrap();
+            let complaint = acme(key_id, Some(key)).validate(Some("a.example")).unwrap();
             assert!(complaint.contains(says) && !complaint.contains("hunter2"), "{complaint}");
         }
-        assert_eq!(acme("kid", Some("hunter22")).complaint(Some("a.example")), None);
+        assert_eq!(acme("kid", Some("hunter22")).validate(Some("a.example")), None);
     }
 
     #[test]
@@ -245,8 +245,8 @@ mod tests {
         let key = |lb: Lb| lb.acme.unwrap().eab.unwrap().hmac_key;
         let stored = lb("one", Some("hunter22")).sealed(&|_| "sealed".to_owned());
         assert_eq!(key(stored.clone()), Secret { value: None, sealed: Some("sealed".into()) });
-        assert_eq!(key(stored.shown()), Secret::default());
-        assert_eq!(stored.shown().after(&stored), stored);
-        assert_eq!(key(lb("two", None).after(&stored)), Secret::default());
+        assert_eq!(key(stored.redacted()), Secret::default());
+        assert_eq!(stored.redacted().inherit_secrets(&stored), stored);
+        assert_eq!(key(lb("two", None).inherit_secrets(&stored)), Secret::default());
     }
 }

@@ -1,6 +1,6 @@
 //! The servers of web servers and load balancers, each of which runs one instance of the program.
 
-use super::{Noun, RecordView, Runs, Spec, Vip, Webserver};
+use super::{RecordView, Resource, ResourceContainer, Spec, Vip, Webserver};
 use crate::Name;
 
 /// Most servers of a web server. The manager renders and probes an instance for each.
@@ -21,7 +21,7 @@ impl Webserver {
     }
 
     /// Everything that is wrong with its servers and its floating IP.
-    pub(super) fn server_complaints(&self) -> Vec<String> {
+    pub(super) fn validate_servers(&self) -> Vec<String> {
         let servers = self.all_servers();
         if servers.len() > SERVERS_MAX {
             return vec![format!("a web server has at most {SERVERS_MAX} servers, not {}", servers.len())];
@@ -34,7 +34,7 @@ impl Webserver {
         if self.vip.as_ref().is_some_and(|vip| vip.servers != servers) {
             out.push("its floating IP must be on its own servers".to_owned());
         }
-        out.extend(self.vip.iter().flat_map(Vip::complaints));
+        out.extend(self.vip.iter().flat_map(Vip::validate));
         out
     }
 }
@@ -50,17 +50,17 @@ impl Spec {
     }
 }
 
-impl Runs {
+impl ResourceContainer {
     /// Whether there is nothing to wait for: it serves, or its server is lost.
-    pub fn serves_or_is_lost(&self) -> bool {
+    pub fn is_ready_or_lost(&self) -> bool {
         self.serves || self.state == crate::view::InstanceState::Unknown
     }
 }
 
 impl RecordView {
     /// Its containers, except those of keepalived.
-    pub fn instances(&self) -> impl Iterator<Item = &Runs> {
-        let is_keepalived = |runs: &Runs| {
+    pub fn instances(&self) -> impl Iterator<Item = &ResourceContainer> {
+        let is_keepalived = |runs: &ResourceContainer| {
             runs.server.as_ref().is_some_and(|server| runs.name.as_str() == format!("{}-vrrp-{server}", self.record.name))
         };
         self.runs.iter().filter(move |runs| !is_keepalived(runs))
@@ -95,7 +95,7 @@ mod tests {
             (vip(r#"["s1", "s2"]"#), "on its own servers"),
             (vip(r#"["s1"]"#), "2 to 8"),
         ] {
-            let said = webserver(&fields).complaints();
+            let said = webserver(&fields).validate();
             assert!(said.len() == usize::from(!says.is_empty()) && said.concat().contains(says), "{fields}: {said:?}");
         }
     }

@@ -19,7 +19,7 @@ macro_rules! define {
             pub const ALL: &[Self] = &[$(Self::$noun),*];
 
             /// How one is called.
-            pub const fn word(self) -> &'static str {
+            pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$noun => stringify!($word)),* }
             }
 
@@ -30,7 +30,7 @@ macro_rules! define {
         }
     };
 }
-crate::nouns!(define);
+crate::resources!(define);
 
 impl Kind {
     /// Managed services. They share one set of names with containers and jobs.
@@ -43,13 +43,13 @@ impl Kind {
     pub const VERSIONED: [Self; 2] = [Self::Config, Self::Secret];
 
     /// One, with its article: `a config`, `an endpoint`.
-    pub fn one(self) -> String {
-        let article = if self == Self::Lb || self.word().starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
-        format!("{article} {}", self.word())
+    pub fn with_article(self) -> String {
+        let article = if self == Self::Lb || self.as_str().starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
+        format!("{article} {}", self.as_str())
     }
 
     /// What a person types to do something with one of this kind: `roost config add nginx`.
     pub fn command(self, verb: &str, name: &Name) -> String {
-        ["roost", self.word(), verb, name.as_str()].join(" ")
+        ["roost", self.as_str(), verb, name.as_str()].join(" ")
     }
 }

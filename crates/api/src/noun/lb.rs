@@ -1,10 +1,10 @@
 //! Load balancers: one port in front of many backends.
 
 use super::{
-    Acme, Backend, Noun, Secret, Tls, Vip,
+    Acme, Backend, Resource, Secret, Tls, Vip,
     backend::{Scheme, is_path, is_plain},
-    https::Front,
-    proxy::{HttpOptions, Usage},
+    https::Frontend,
+    proxy::{HttpOptions, ProxyContext},
 };
 use crate::{
     Name,
@@ -17,7 +17,7 @@ use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
 /// The port of the statistics page in a balancer's container.
 pub const STATISTICS_PORT: u16 = 8404;
 /// HAProxy's runtime API and its peer port follow it, on the container's loopback.
-const OWN_PORTS: std::ops::RangeInclusive<u16> = STATISTICS_PORT..=STATISTICS_PORT + 2;
+const RESERVED_PORTS: std::ops::RangeInclusive<u16> = STATISTICS_PORT..=STATISTICS_PORT + 2;
 /// HAProxy's round robin takes 4,095 servers.
 const BACKENDS_MAX: usize = 4_000;
 /// HAProxy has up to 64 threads in a group.
@@ -106,7 +106,7 @@ pub enum Traffic {
 
 impl Engine {
     /// As people type it.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Haproxy => "haproxy",
             Self::Nginx => "nginx",
@@ -131,8 +131,8 @@ impl Lb {
     }
 
     /// Its host name with its certificate.
-    pub fn front(&self) -> Front<'_> {
-        Front { host: self.url.as_deref(), tls: self.tls.as_ref(), acme: self.acme.as_ref() }
+    pub fn front(&self) -> Frontend<'_> {
+        Frontend { host: self.url.as_deref(), tls: self.tls.as_ref(), acme: self.acme.as_ref() }
     }
 
     /// Whether it has a certificate, or will have one.
@@ -146,7 +146,7 @@ impl Lb {
     }
 
     /// Complaints about its HTTP options, and about the schemes and paths of its backends.
-    fn http_complaints(&self) -> Vec<String> {
+    fn validate_http(&self) -> Vec<String> {
         let (scheme, http) = (self.scheme(), &self.http);
         let timeouts =
             HttpOptions { idle_timeout: http.idle_timeout, connect_timeout: http.connect_timeout, ..Default::default() };
@@ -174,12 +174,12 @@ impl Lb {
         let prefix = self.strip_prefix.iter().filter(|prefix| !is_path(prefix));
         out.extend(prefix.map(|prefix| format!("{prefix:?} is not a path: use letters, digits and -._~, as in /api/v1")));
         let scheme = self.backends.first().map(|backend| backend.scheme);
-        out.extend(http.complaints(Usage { host: self.url.as_deref(), scheme, nginx: self.engine == Engine::Nginx }));
+        out.extend(http.validate(ProxyContext { host: self.url.as_deref(), scheme, nginx: self.engine == Engine::Nginx }));
         out
     }
 
     /// Settings that its engine does not have.
-    fn misfits(&self) -> impl Iterator<Item = &'static str> {
+    fn unsupported_settings(&self) -> impl Iterator<Item = &'static str> {
         let (haproxy, nginx, l4) = (self.engine == Engine::Haproxy, self.engine == Engine::Nginx, self.engine == Engine::L4);
         let http = self.protocol == Traffic::Http;
         let tuned = self.workers.is_some() || !self.resolvers.is_empty() || self.log;
@@ -192,7 +192,7 @@ impl Lb {
             (l4 && (tuned || self.image.is_some()), "l4 runs in the kernel: it has no image, workers, resolvers or log"),
             (l4 && !self.publish.is_empty(), "l4 listens on its servers themselves: choose the port with --port"),
             (!l4 && self.image.is_none(), "haproxy and nginx need an image"),
-            (!l4 && OWN_PORTS.contains(&self.port), "ports 8404 to 8406 are the balancer's own: choose another"),
+            (!l4 && RESERVED_PORTS.contains(&self.port), "ports 8404 to 8406 are the balancer's own: choose another"),
             (!haproxy && self.check.is_some(), "only haproxy checks a path: give the backends a check with roost check add"),
             (!haproxy && self.proxy_protocol, "only haproxy speaks the PROXY protocol"),
             (http && self.is_secure() && self.port == 443, "port 443 is for HTTPS: choose another for plain HTTP"),
@@ -207,15 +207,15 @@ impl Lb {
     }
 }
 
-fn twice<T: Ord + Copy>(mut all: impl Iterator<Item = T>) -> Option<T> {
+fn first_duplicate<T: Ord + Copy>(mut all: impl Iterator<Item = T>) -> Option<T> {
     let mut seen = BTreeSet::new();
     all.find(|one| !seen.insert(*one))
 }
 
-impl Noun for Lb {
-    fn complaints(&self) -> Vec<String> {
-        let mut out: Vec<String> = self.misfits().map(str::to_owned).chain(self.front().complaints()).collect();
-        let (engine, modes) = (self.engine.word(), self.engine.modes());
+impl Resource for Lb {
+    fn validate(&self) -> Vec<String> {
+        let mut out: Vec<String> = self.unsupported_settings().map(str::to_owned).chain(self.front().validate()).collect();
+        let (engine, modes) = (self.engine.as_str(), self.engine.modes());
         if !modes.contains(&self.mode()) {
             out.push(format!("{engine} has no mode {:?}: use one of {}", self.mode(), modes.join(", ")));
         }
@@ -227,12 +227,14 @@ impl Noun for Lb {
         }
         let check = self.check.iter().filter(|path| !path.starts_with('/') || !is_plain(path, "?=&"));
         out.extend(check.map(|path| format!("{path:?} is not a path to check: write it as in /health")));
-        out.extend(twice(self.servers.iter()).map(|server| format!("server {server} is named twice")));
-        out.extend(twice(self.backends.iter().map(|one| &one.place)).map(|place| format!("backend {place} is named twice")));
+        out.extend(first_duplicate(self.servers.iter()).map(|server| format!("server {server} is named twice")));
+        out.extend(
+            first_duplicate(self.backends.iter().map(|one| &one.place)).map(|place| format!("backend {place} is named twice")),
+        );
         let labels = self.backends.iter().filter_map(|one| one.label.as_ref());
-        out.extend(twice(labels).map(|label| format!("two backends are called {label}: choose another name")));
-        out.extend(self.vip.iter().flat_map(Vip::complaints));
-        out.extend(self.http_complaints());
+        out.extend(first_duplicate(labels).map(|label| format!("two backends are called {label}: choose another name")));
+        out.extend(self.vip.iter().flat_map(Vip::validate));
+        out.extend(self.validate_http());
         out
     }
 
@@ -276,7 +278,7 @@ mod tests {
             (r#""acme": {"email": "a@b.example", "url": "https://ca"}"#, "needs a host name"),
         ] {
             let lb: Lb = serde_json::from_str(&format!(r#"{{"port": 80, "image": {{"name": "a"}}, {fields}}}"#)).unwrap();
-            let said = lb.complaints();
+            let said = lb.validate();
             assert!(said.len() == usize::from(!says.is_empty()) && said.concat().contains(says), "{fields}: {said:?}");
         }
     }

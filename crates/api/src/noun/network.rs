@@ -3,14 +3,14 @@
 mod lan;
 
 pub use crate::spec::{
-    bgp::{Bgp, Router, USUAL_AS},
+    bgp::{Bgp, DEFAULT_AS, Router},
     network_type::NetworkType,
 };
 pub use lan::Lan;
 
-use super::Noun;
+use super::Resource;
 use crate::{
-    ipv6::{LEAST_MTU, Prefix},
+    ipv6::{MIN_IPV6_MTU, Prefix},
     name::Name,
 };
 use ipnet::Ipv4Net;
@@ -21,14 +21,14 @@ use std::ops::RangeInclusive;
 /// The network that every container is in unless something else is said. It has no record: it comes with the cluster.
 pub const DEFAULT: &str = "default";
 /// Prefixes of a subnet that all its servers have.
-const SHARED: RangeInclusive<u8> = 12..=29;
+const SHARED_PREFIX_LENS: RangeInclusive<u8> = 12..=29;
 /// Containers have addresses in its beginning, of this prefix at least: each server lists every address that a container can have there, so
 /// there are 4,093 at most.
-const LISTED: u8 = 20;
+const MIN_ALLOCATION_PREFIX_LEN: u8 = 20;
 /// Prefixes of a subnet that is cut into slices.
-const SLICED: RangeInclusive<u8> = 12..=26;
+const SLICED_PREFIX_LENS: RangeInclusive<u8> = 12..=26;
 /// Every IPv4 host passes packets of 576 bytes (RFC 791), and no device here has longer ones than 65,535.
-const MTU: RangeInclusive<u32> = 576..=65_535;
+const MTU_RANGE: RangeInclusive<u32> = 576..=65_535;
 
 /// A network that containers are in beside the cluster's own, or instead of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -64,8 +64,8 @@ pub struct Network {
 }
 
 impl NetworkType {
-    const fn prefixes(self) -> RangeInclusive<u8> {
-        if self.is_sliced() { SLICED } else { SHARED }
+    const fn allowed_prefix_lens(self) -> RangeInclusive<u8> {
+        if self.is_sliced() { SLICED_PREFIX_LENS } else { SHARED_PREFIX_LENS }
     }
 }
 
@@ -83,13 +83,13 @@ impl Network {
     /// Addresses of its containers on the server with this number: all, or a slice. None: the subnet has no slice for it.
     ///
     /// Half of the bits that a subnet leaves free count the slices, the other half the containers in one.
-    pub fn part(&self, server: u16) -> Option<Ipv4Net> {
+    pub fn server_subnet(&self, server: u16) -> Option<Ipv4Net> {
         let subnet = self.subnet?;
         if self.lan.is_some() {
             return Some(subnet);
         }
         if !self.kind.is_sliced() {
-            return Ipv4Net::new(subnet.network(), subnet.prefix_len().max(LISTED)).ok();
+            return Ipv4Net::new(subnet.network(), subnet.prefix_len().max(MIN_ALLOCATION_PREFIX_LEN)).ok();
         }
         let prefix = subnet.prefix_len() + (32 - subnet.prefix_len()) / 2;
         subnet.subnets(prefix).ok()?.nth(usize::from(server))
@@ -97,39 +97,39 @@ impl Network {
 }
 
 /// What stands against giving these addresses to containers: RFC 6890 reserves some of them. A server that routed them would cut itself off.
-pub fn reserved(subnet: Ipv4Net) -> Option<String> {
+pub fn reserved_range_error(subnet: Ipv4Net) -> Option<String> {
     let mut all = ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3"].into_iter().filter_map(|text| text.parse().ok());
     let found = all.find(|range: &Ipv4Net| range.contains(&subnet) || subnet.contains(range))?;
     Some(format!("{subnet} overlaps the reserved range {found}: use a private one, as in 172.20.0.0/16"))
 }
 
-impl Noun for Network {
-    fn complaints(&self) -> Vec<String> {
+impl Resource for Network {
+    fn validate(&self) -> Vec<String> {
         let mut out = Vec::new();
         if let Some(subnet) = self.subnet {
-            let prefixes = self.kind.prefixes();
+            let prefixes = self.kind.allowed_prefix_lens();
             if subnet.trunc() != subnet {
                 out.push(format!("{subnet} is an address and no subnet: did you mean {}?", subnet.trunc()));
-            } else if let Some(complaint) = reserved(subnet) {
+            } else if let Some(complaint) = reserved_range_error(subnet) {
                 out.push(complaint);
             } else if !prefixes.contains(&subnet.prefix_len()) {
                 let (from, to) = (prefixes.start(), prefixes.end());
                 out.push(format!("{subnet} does not suit a {} network: use a prefix of {from} to {to}", self.kind));
             }
         }
-        if let Some(mtu) = self.mtu.filter(|mtu| !MTU.contains(mtu)) {
-            out.push(format!("packets of {mtu} bytes cannot be: use {} to {}", MTU.start(), MTU.end()));
+        if let Some(mtu) = self.mtu.filter(|mtu| !MTU_RANGE.contains(mtu)) {
+            out.push(format!("packets of {mtu} bytes cannot be: use {} to {}", MTU_RANGE.start(), MTU_RANGE.end()));
         }
-        out.extend(self.subnet6.and_then(Prefix::complaint));
-        if let Some(mtu) = self.mtu.filter(|mtu| self.has_ipv6() && *mtu < LEAST_MTU) {
-            out.push(format!("an MTU of {mtu} is too small for IPv6: use {LEAST_MTU} or more"));
+        out.extend(self.subnet6.and_then(Prefix::validate));
+        if let Some(mtu) = self.mtu.filter(|mtu| self.has_ipv6() && *mtu < MIN_IPV6_MTU) {
+            out.push(format!("an MTU of {mtu} is too small for IPv6: use {MIN_IPV6_MTU} or more"));
         }
         match &self.lan {
             Some(_) if self.kind != NetworkType::Bridge => {
                 out.push(format!("a {} network cannot be on an interface: use the type bridge", self.kind))
             }
             Some(_) if self.has_ipv6() => out.push("a network on an interface has IPv4 only: leave out IPv6".to_owned()),
-            lan => out.extend(lan.iter().flat_map(|lan| lan.complaints(self.subnet))),
+            lan => out.extend(lan.iter().flat_map(|lan| lan.validate(self.subnet))),
         }
         match &self.bgp {
             Some(_) if self.kind != NetworkType::Bgp => {
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_a_network_is_said() {
+    fn invalid_networks_are_rejected() {
         for (text, wrong) in [
             ("{}", 0),
             (r#"{"subnet": "10.9.0.0/24", "mtu": 1400}"#, 0),
@@ -174,19 +174,19 @@ mod tests {
             (r#"{"type": "bridge", "lan": {"interface": "roost0"}}"#, 2),
             (r#"{"subnet": "10.9.0.0/24", "lan": {"interface": "eth1"}}"#, 1),
         ] {
-            assert_eq!(network(text).complaints().len(), wrong, "{text}: {:?}", network(text).complaints());
+            assert_eq!(network(text).validate().len(), wrong, "{text}: {:?}", network(text).validate());
         }
     }
 
     #[test]
-    fn servers_of_a_routed_network_have_slices_that_never_meet() {
+    fn slices_of_a_routed_network_do_not_overlap() {
         let routed = network(r#"{"type": "routed", "subnet": "10.9.0.0/20"}"#);
-        let parts: Vec<Ipv4Net> = (1..).map_while(|number| routed.part(number)).collect();
+        let parts: Vec<Ipv4Net> = (1..).map_while(|number| routed.server_subnet(number)).collect();
         assert_eq!((parts.len(), parts[0].to_string()), (63, "10.9.0.64/26".to_owned()));
         assert_eq!(parts.iter().map(Ipv4Net::network).collect::<BTreeSet<_>>().len(), parts.len());
         let flat = network(r#"{"subnet": "10.9.0.0/24"}"#);
-        assert_eq!((flat.part(1), flat.part(900)), (flat.subnet, flat.subnet));
+        assert_eq!((flat.server_subnet(1), flat.server_subnet(900)), (flat.subnet, flat.subnet));
         let large = network(r#"{"subnet": "172.28.0.0/16"}"#);
-        assert_eq!(large.part(1), "172.28.0.0/20".parse().ok(), "as docker's notes have it");
+        assert_eq!(large.server_subnet(1), "172.28.0.0/20".parse().ok(), "as docker's notes have it");
     }
 }

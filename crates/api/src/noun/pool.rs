@@ -1,6 +1,6 @@
 //! Pools: directories of several servers that make one replicated file system.
 
-use super::{Noun, share::path_complaint};
+use super::{Resource, share::validate_path};
 use crate::{Error, Name};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, fmt, ops::Range, str::FromStr};
 /// The ports of pools are chosen from these.
 pub const PORTS: Range<u16> = 7500..8000;
 /// Bricks of a GlusterFS replica set. With fewer there is no majority, and a partition splits the brain.
-pub const SET: usize = 3;
+pub const REPLICA_SET_SIZE: usize = 3;
 /// Most parts of a pool.
 const PARTS_MAX: usize = 60;
 
@@ -96,31 +96,31 @@ impl Pool {
 
     /// Whether the part at this index keeps names and attributes, but no data.
     pub fn is_arbiter(&self, index: usize) -> bool {
-        self.kind == PoolType::Gluster && self.replicas == 2 && index % SET == SET - 1
+        self.kind == PoolType::Gluster && self.replicas == 2 && index % REPLICA_SET_SIZE == REPLICA_SET_SIZE - 1
     }
 
-    fn layout_complaint(&self) -> Option<String> {
+    fn validate_layout(&self) -> Option<String> {
         let (replicas, count) = (usize::from(self.replicas), self.parts.len());
         Some(match self.kind {
             _ if !(1..=PARTS_MAX).contains(&count) => format!("a pool has 1 to {PARTS_MAX} parts"),
-            PoolType::Gluster if !(2..=SET).contains(&replicas) => "a gluster pool has 3 replicas, or 2 and an arbiter".to_owned(),
-            PoolType::Gluster if count % SET != 0 => "gluster needs parts in sets of three, because two replicas end in split brain: with --replicas 2 the third is an arbiter and stores no data".to_owned(),
-            PoolType::Gluster if self.parts.chunks(SET).any(|set| servers(set) < SET) => "the three parts of a replica set must be on three servers".to_owned(),
+            PoolType::Gluster if !(2..=REPLICA_SET_SIZE).contains(&replicas) => "a gluster pool has 3 replicas, or 2 and an arbiter".to_owned(),
+            PoolType::Gluster if count % REPLICA_SET_SIZE != 0 => "gluster needs parts in sets of three, because two replicas end in split brain: with --replicas 2 the third is an arbiter and stores no data".to_owned(),
+            PoolType::Gluster if self.parts.chunks(REPLICA_SET_SIZE).any(|set| count_servers(set) < REPLICA_SET_SIZE) => "the three parts of a replica set must be on three servers".to_owned(),
             PoolType::Moosefs if !(2..=9).contains(&replicas) => "a moosefs pool has 2 to 9 replicas".to_owned(),
-            PoolType::Moosefs if servers(&self.parts) < replicas => format!("{replicas} replicas need parts on at least {replicas} servers"),
+            PoolType::Moosefs if count_servers(&self.parts) < replicas => format!("{replicas} replicas need parts on at least {replicas} servers"),
             _ => return None,
         })
     }
 }
 
 /// How many servers these parts are on.
-pub fn servers(parts: &[Part]) -> usize {
+pub fn count_servers(parts: &[Part]) -> usize {
     parts.iter().map(|part| &part.server).collect::<BTreeSet<_>>().len()
 }
 
-impl Noun for Pool {
-    fn complaints(&self) -> Vec<String> {
-        self.parts.iter().filter_map(|part| path_complaint(&part.path)).chain(self.layout_complaint()).collect()
+impl Resource for Pool {
+    fn validate(&self) -> Vec<String> {
+        self.parts.iter().filter_map(|part| validate_path(&part.path)).chain(self.validate_layout()).collect()
     }
 }
 

@@ -37,7 +37,7 @@ const CA_MAX: usize = 512 * 1_024;
 /// Headers that frame a message or control its connection.
 const FRAMING: [&str; 7] = ["connection", "content-length", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"];
 /// Response headers that Nginx always writes itself.
-const NGINX_OWN: [&str; 2] = ["date", "server"];
+const NGINX_FIXED_HEADERS: [&str; 2] = ["date", "server"];
 
 /// Header values by name. A name without a value removes the header.
 pub type HeaderRules = BTreeMap<String, Option<String>>;
@@ -72,7 +72,7 @@ pub struct HttpOptions {
 
 /// What the options are applied to.
 #[derive(Clone, Copy)]
-pub struct Usage<'a> {
+pub struct ProxyContext<'a> {
     /// The host name of the site or balancer.
     pub host: Option<&'a str>,
     /// The protocol of the backends. None: there is no backend yet.
@@ -116,11 +116,12 @@ impl HttpOptions {
     }
 
     /// Everything that is wrong with the options, a sentence each.
-    pub fn complaints(&self, usage: Usage<'_>) -> Vec<String> {
-        let mut out = rule_complaints(&self.request_headers, "request");
-        out.extend(rule_complaints(&self.response_headers, "response"));
-        out.extend(self.request_headers.iter().filter_map(|(name, value)| request_rule_complaint(name, value.as_deref())));
-        let own = self.response_headers.keys().filter(|name| usage.nginx && NGINX_OWN.contains(&canonical(name).as_str()));
+    pub fn validate(&self, usage: ProxyContext<'_>) -> Vec<String> {
+        let mut out = validate_header_rules(&self.request_headers, "request");
+        out.extend(validate_header_rules(&self.response_headers, "response"));
+        out.extend(self.request_headers.iter().filter_map(|(name, value)| validate_request_rule(name, value.as_deref())));
+        let own =
+            self.response_headers.keys().filter(|name| usage.nginx && NGINX_FIXED_HEADERS.contains(&canonical(name).as_str()));
         out.extend(own.map(|name| format!("Nginx always writes its own {name} header: only haproxy can change it")));
         for (what, timeout, max) in
             [("idle", self.idle_timeout, IDLE_TIMEOUT_MAX), ("connect", self.connect_timeout, CONNECT_TIMEOUT_MAX)]
@@ -129,12 +130,12 @@ impl HttpOptions {
                 out.push(format!("the {what} timeout must be between {TIMEOUT_MIN} and {} s", max.0 / 1_000));
             }
         }
-        out.extend(trust_complaint(&self.trusted_proxies));
-        out.extend(self.tls_complaint(usage));
+        out.extend(validate_trusted_proxies(&self.trusted_proxies));
+        out.extend(self.validate_tls(usage));
         out
     }
 
-    fn tls_complaint(&self, usage: Usage<'_>) -> Option<String> {
+    fn validate_tls(&self, usage: ProxyContext<'_>) -> Option<String> {
         let ca = self.backend_ca.as_deref();
         if let Some(name) = self.backend_name.as_deref().filter(|name| !is_server_name(name)) {
             return Some(format!("{name:?} is not a TLS server name: use a DNS name from the backend's certificate"));
@@ -168,7 +169,7 @@ pub fn canonical(name: &str) -> String {
 }
 
 /// Parses an address or a range of trusted proxies.
-pub fn trusted_range(text: &str) -> Result<IpNet> {
+pub fn parse_trusted_range(text: &str) -> Result<IpNet> {
     let range = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
     range.map(|range| range.trunc()).map_err(|_| {
         Error::usage(format!("{text:?} is not the address of a proxy: use an address or a range, as in 192.0.2.0/24"))
@@ -176,7 +177,7 @@ pub fn trusted_range(text: &str) -> Result<IpNet> {
 }
 
 /// The complaint about a list of trusted proxies, if there is one.
-pub fn trust_complaint(ranges: &[IpNet]) -> Option<String> {
+pub fn validate_trusted_proxies(ranges: &[IpNet]) -> Option<String> {
     (ranges.len() > TRUSTED_MAX).then(|| format!("at most {TRUSTED_MAX} ranges of proxies can be trusted, not {}", ranges.len()))
 }
 
@@ -205,7 +206,7 @@ fn is_token(text: &str) -> bool {
 }
 
 /// Values may be credentials, so no complaint quotes one.
-fn rule_complaints(rules: &HeaderRules, direction: &str) -> Vec<String> {
+fn validate_header_rules(rules: &HeaderRules, direction: &str) -> Vec<String> {
     if rules.len() > RULES_MAX {
         return vec![format!("at most {RULES_MAX} {direction} headers can be set or removed")];
     }
@@ -229,7 +230,7 @@ fn rule_complaints(rules: &HeaderRules, direction: &str) -> Vec<String> {
     rules.iter().filter_map(complaint).chain(total).collect()
 }
 
-fn request_rule_complaint(name: &str, value: Option<&str>) -> Option<String> {
+fn validate_request_rule(name: &str, value: Option<&str>) -> Option<String> {
     let is_host = |value: &str| {
         let (host, port) = value.split_once(':').unwrap_or((value, "80"));
         host.split('.').all(is_token) && port.parse::<u16>().is_ok()
@@ -254,7 +255,7 @@ mod tests {
 
     #[test]
     fn bad_options_are_refused_with_their_cause() {
-        let usage = Usage { host: Some("*.a.example"), scheme: Some(Scheme::Https), nginx: true };
+        let usage = ProxyContext { host: Some("*.a.example"), scheme: Some(Scheme::Https), nginx: true };
         for (value, says) in [
             (json!({"request_headers": {"X_Key": "a \"$b\" 'c' %[d]; #e\\", "Host": "b.example:81", "Cookie": null}}), ""),
             (json!({"request_headers": {"X A": "b"}}), "is not a header name"),
@@ -276,11 +277,11 @@ mod tests {
             (json!({"backend_ca": "text"}), "PEM form"),
             (json!({"backend_ca": format!("{CA}-----BEGIN PRIVATE KEY-----")}), "private key"),
         ] {
-            let said = options(value.clone()).complaints(usage);
+            let said = options(value.clone()).validate(usage);
             assert_eq!(said.len(), usize::from(!says.is_empty()), "{value}: {said:?}");
             assert!(said.concat().contains(says) && !said.concat().contains("secret"), "{value}: {said:?}");
         }
-        let plain = options(json!({"backend_name": "a"})).complaints(Usage { scheme: Some(Scheme::Http), ..usage });
+        let plain = options(json!({"backend_name": "a"})).validate(ProxyContext { scheme: Some(Scheme::Http), ..usage });
         assert!(plain.concat().contains("need a backend with https://"), "{plain:?}");
     }
 
@@ -301,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_are_cut_out_of_any_text() {
+    fn certificates_are_extracted_from_surrounding_text() {
         let saved = format!("subject=a\r\n{}  {}", CA.replace('\n', " \r\n"), CA.replace('\n', ""));
         assert_eq!(pem_certificates(&saved).unwrap(), [CA, CA]);
         assert_eq!(pem_certificates(&CA[..40]), None);
@@ -309,8 +310,8 @@ mod tests {
 
     #[test]
     fn a_trusted_proxy_is_an_address_or_a_range() {
-        let parsed = ["10.0.1.7", "10.0.1.7/24", "2001:db8::/32"].map(|text| trusted_range(text).unwrap().to_string());
+        let parsed = ["10.0.1.7", "10.0.1.7/24", "2001:db8::/32"].map(|text| parse_trusted_range(text).unwrap().to_string());
         assert_eq!(parsed, ["10.0.1.7/32", "10.0.1.0/24", "2001:db8::/32"]);
-        assert!(trusted_range("cdn.example").is_err());
+        assert!(parse_trusted_range("cdn.example").is_err());
     }
 }

@@ -1,6 +1,6 @@
 //! Rules: who reaches whom from one network to another. Without any, nobody does.
 
-use super::Noun;
+use super::Resource;
 use crate::{name::Name, spec::Protocol};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,7 @@ pub enum Action {
 
 impl Action {
     /// As people write it.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Allow => "allow",
             Self::Deny => "deny",
@@ -43,8 +43,8 @@ impl Action {
     }
 }
 
-impl Noun for Rule {
-    fn complaints(&self) -> Vec<String> {
+impl Resource for Rule {
+    fn validate(&self) -> Vec<String> {
         let same = (self.from == self.to).then(|| format!("a rule is between two networks, and {} is one", self.from));
         same.into_iter().chain((self.port == Some(0)).then(|| "port 0 is none: use 1 to 65535".to_owned())).collect()
     }
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_rule_is_between_two_networks() {
-        let rule = |text: &str| serde_json::from_str::<Rule>(text).unwrap().complaints().len();
+        let rule = |text: &str| serde_json::from_str::<Rule>(text).unwrap().validate().len();
         assert_eq!(rule(r#"{"action": "allow", "from": "blue", "to": "red", "port": 53, "protocol": "udp"}"#), 0);
         assert_eq!(rule(r#"{"action": "deny", "from": "blue", "to": "blue", "port": 0}"#), 2);
     }

@@ -1,6 +1,6 @@
 //! Secrets: values that only the containers see that are given them.
 
-use super::{Noun, Seal};
+use super::{Resource, Seal};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
@@ -20,8 +20,8 @@ pub struct Secret {
     pub sealed: Option<Arc<str>>,
 }
 
-impl Noun for Secret {
-    fn complaints(&self) -> Vec<String> {
+impl Resource for Secret {
+    fn validate(&self) -> Vec<String> {
         let wrong = match (&self.value, &self.sealed) {
             (_, Some(_)) => "a secret is encrypted by the manager: give its value",
             (None, None) => "a secret needs a value",
@@ -35,7 +35,7 @@ impl Noun for Secret {
         Self { sealed: self.value.map(|value| seal(value.as_bytes()).into()).or(self.sealed), value: None }
     }
 
-    fn shown(&self) -> Self {
+    fn redacted(&self) -> Self {
         Self { value: None, sealed: None }
     }
 }
@@ -52,14 +52,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_seen_by_nobody_once_it_is_taken() {
+    fn a_secret_value_is_never_shown() {
         let taken = Secret { value: Some("aHVudGVyMg==".to_owned()), sealed: None };
-        assert!(taken.complaints().is_empty());
+        assert!(taken.validate().is_empty());
         let stored = taken.clone().sealed(&|value| format!("{} bytes", value.len()));
         assert_eq!(stored, Secret { value: None, sealed: Some("12 bytes".into()) });
-        assert_eq!(stored.complaints(), ["a secret is encrypted by the manager: give its value"]);
+        assert_eq!(stored.validate(), ["a secret is encrypted by the manager: give its value"]);
         for secret in [taken, stored] {
-            assert_eq!(serde_json::to_string(&secret.shown()).unwrap(), "{}");
+            assert_eq!(serde_json::to_string(&secret.redacted()).unwrap(), "{}");
             assert_eq!(format!("{secret:?}"), "Secret");
         }
     }

@@ -1,6 +1,6 @@
 //! Shares: a directory of one server that others mount over NFS.
 
-use super::Noun;
+use super::Resource;
 use crate::Name;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -67,13 +67,13 @@ impl Share {
     }
 }
 
-impl Noun for Share {
-    fn complaints(&self) -> Vec<String> {
+impl Resource for Share {
+    fn validate(&self) -> Vec<String> {
         let own = self
             .clients
             .contains_key(&self.server)
             .then(|| format!("{} has the share's directory, and can always use it", self.server));
-        path_complaint(&self.path).into_iter().chain(own).collect()
+        validate_path(&self.path).into_iter().chain(own).collect()
     }
 }
 
@@ -83,7 +83,7 @@ pub fn overlap(one: &str, other: &str) -> bool {
 }
 
 /// Why a directory cannot hold shared data. Paths go into configuration files that have no quoting.
-pub fn path_complaint(path: &str) -> Option<String> {
+pub fn validate_path(path: &str) -> Option<String> {
     let is_plain =
         |word: &str| !["", ".", ".."].contains(&word) && word.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     if path.len() > PATH_MAX || !path.strip_prefix('/').is_some_and(|rest| rest.split('/').all(is_plain)) {
@@ -104,8 +104,8 @@ mod tests {
     #[test]
     fn paths_cannot_inject_configuration_or_expose_the_system() {
         for path in ["", "/", "srv", "/srv/../etc", "/a\"; }", "/a\nb", "/a`b`", "/a b", "/var", "/var/lib/roost/a", "/etc"] {
-            assert!(path_complaint(path).is_some(), "{path}");
+            assert!(validate_path(path).is_some(), "{path}");
         }
-        assert_eq!(["/srv/a-1.b", "/var/lib/roost-data"].map(path_complaint), [None, None]);
+        assert_eq!(["/srv/a-1.b", "/var/lib/roost-data"].map(validate_path), [None, None]);
     }
 }

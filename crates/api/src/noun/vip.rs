@@ -1,6 +1,6 @@
 //! Floating IPs: an address in the servers' subnet that one of several servers holds.
 
-use super::{Noun, Secret};
+use super::{Resource, Secret};
 use crate::{Name, spec::ImageRef};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -30,8 +30,8 @@ pub struct Vip {
     pub router: u8,
 }
 
-impl Noun for Vip {
-    fn complaints(&self) -> Vec<String> {
+impl Resource for Vip {
+    fn validate(&self) -> Vec<String> {
         let different = self.servers.iter().collect::<BTreeSet<_>>().len();
         let fits = different == self.servers.len() && (2..=SERVERS_MAX).contains(&different);
         (!fits).then(|| format!("a floating IP needs 2 to {SERVERS_MAX} different servers")).into_iter().collect()

@@ -1,6 +1,6 @@
 //! Webhooks: URLs that events are sent to, after the Standard Webhooks convention.
 
-use super::{Noun, Seal, Secret};
+use super::{Resource, Seal, Secret};
 use crate::{
     event::{self, Event},
     name::Name,
@@ -33,9 +33,9 @@ pub struct Webhook {
 
 impl Webhook {
     /// Whether it is sent this event. The name of a job also means its instances.
-    pub fn wants(&self, event: &Event) -> bool {
+    pub fn matches_event(&self, event: &Event) -> bool {
         let is_named = |name: &str| event.name.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        self.events.is_empty() || self.filters().any(|(kind, name)| kind == event.noun.word() && name.is_none_or(is_named))
+        self.events.is_empty() || self.filters().any(|(kind, name)| kind == event.noun.as_str() && name.is_none_or(is_named))
     }
 
     fn filters(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
@@ -43,22 +43,22 @@ impl Webhook {
     }
 
     /// The URL without user, password, path and query.
-    fn redacted(&self) -> Option<String> {
+    fn redacted_url(&self) -> Option<String> {
         let (scheme, rest) = self.url.split_once("://").filter(|(scheme, _)| matches!(*scheme, "http" | "https"))?;
         let host = rest.split(['/', '\\', '?', '#']).next()?.rsplit('@').next()?;
         (!host.is_empty() && self.url.len() <= URL_MAX).then(|| format!("{scheme}://{host}{HIDDEN}"))
     }
 }
 
-impl Noun for Webhook {
-    fn complaints(&self) -> Vec<String> {
-        let kinds: Vec<_> = event::Noun::all().map(event::Noun::word).collect();
+impl Resource for Webhook {
+    fn validate(&self) -> Vec<String> {
+        let kinds: Vec<_> = event::ObjectKind::all().map(event::ObjectKind::as_str).collect();
         let unknown =
             self.events.iter().zip(self.filters()).filter(|(_, (kind, name))| !kinds.contains(kind) || *name == Some(""));
         let mut all: Vec<_> = unknown
             .map(|(text, _)| format!("{text:?} selects no events: use KIND or KIND=NAME, with {}", kinds.join(", ")))
             .collect();
-        if self.redacted().is_none() {
+        if self.redacted_url().is_none() {
             all.push(format!("the URL needs http:// or https:// and a host, and has at most {URL_MAX} bytes"));
         }
         if self.target != Secret::default() || self.secret.sealed.is_some() {
@@ -73,7 +73,7 @@ impl Noun for Webhook {
     }
 
     fn sealed(mut self, seal: Seal<'_>) -> Self {
-        if let Some(redacted) = self.redacted().filter(|redacted| *redacted != self.url) {
+        if let Some(redacted) = self.redacted_url().filter(|redacted| *redacted != self.url) {
             self.target.value = Some(std::mem::replace(&mut self.url, redacted));
         }
         Self { target: self.target.sealed(seal), secret: self.secret.sealed(seal), ..self }

@@ -1,8 +1,8 @@
 //! Web servers: many sites at one address, each led to where it is served.
 
 use super::backend::{is_path, is_plain};
-use super::proxy::{HttpOptions, Usage};
-use super::{Acme, Backend, Noun, Secret, Tls, https::Front};
+use super::proxy::{HttpOptions, ProxyContext};
+use super::{Acme, Backend, Resource, Secret, Tls, https::Frontend};
 use crate::{
     Bytes, Error, Name, Result,
     spec::{ImageRef, PublishedPort},
@@ -104,17 +104,17 @@ pub fn target_path(target: &str) -> &str {
     target.split(['?', '#']).next().unwrap_or(target)
 }
 
-impl Noun for Webserver {
-    fn complaints(&self) -> Vec<String> {
-        let mut out = self.server_complaints();
-        out.extend(super::proxy::trust_complaint(&self.trusted_proxies));
+impl Resource for Webserver {
+    fn validate(&self) -> Vec<String> {
+        let mut out = self.validate_servers();
+        out.extend(super::proxy::validate_trusted_proxies(&self.trusted_proxies));
         if self.sites.len() > SITES_MAX {
             out.push(format!("a web server has at most {SITES_MAX} sites, not {}", self.sites.len()));
         }
         for (host, site) in &self.sites {
-            out.extend(site.front(host).complaints());
-            out.extend(site.complaints().map(|why| format!("{host}: {why}")));
-            out.extend(site.http_complaints(host));
+            out.extend(site.front(host).validate());
+            out.extend(site.validate().map(|why| format!("{host}: {why}")));
+            out.extend(site.validate_http(host));
         }
         out
     }
@@ -139,8 +139,8 @@ impl Noun for Webserver {
 
 impl Site {
     /// Its host name with its certificate.
-    pub fn front<'a>(&'a self, host: &'a str) -> Front<'a> {
-        Front { host: Some(host), tls: self.tls.as_ref(), acme: self.acme.as_ref() }
+    pub fn front<'a>(&'a self, host: &'a str) -> Frontend<'a> {
+        Frontend { host: Some(host), tls: self.tls.as_ref(), acme: self.acme.as_ref() }
     }
 
     /// Each path with its destination as it was typed. The path of the whole site is empty.
@@ -164,7 +164,7 @@ impl Site {
     }
 
     /// Complaints about options, and about destinations that cannot work.
-    fn http_complaints(&self, host: &str) -> Vec<String> {
+    fn validate_http(&self, host: &str) -> Vec<String> {
         let mut schemes = BTreeMap::new();
         let mut out = Vec::new();
         for (path, to) in self.destinations() {
@@ -181,8 +181,9 @@ impl Site {
             out.extend(why.map(|why| format!("{host}{path}: {why}")));
         }
         let complaints = |path: &str| {
-            let usage = Usage { host: Some(host), scheme: Some(schemes.get(path).copied().unwrap_or_default()), nginx: true };
-            self.options(path).complaints(usage)
+            let usage =
+                ProxyContext { host: Some(host), scheme: Some(schemes.get(path).copied().unwrap_or_default()), nginx: true };
+            self.options(path).validate(usage)
         };
         let of_host = complaints("");
         for (path, own) in &self.path_http {
@@ -197,7 +198,7 @@ impl Site {
         out
     }
 
-    fn complaints(&self) -> impl Iterator<Item = String> {
+    fn validate(&self) -> impl Iterator<Item = String> {
         let paths = self.paths.keys().filter(|path| !is_path(path));
         let paths = paths.map(|path| format!("{path:?} is not a path: use letters, digits and -._~, as in /api/v1"));
         paths.chain(self.routes().filter_map(|(_, to)| Some(to.parse::<Destination>().err()?.message)))
@@ -225,13 +226,13 @@ mod tests {
     #[test]
     fn sites_have_a_host_name_and_a_backend_with_a_port() {
         for backend in ["10.0.5.20:9000", "wordpress.app:80", "minio.consul:9000", "web:1", "http://web:80"] {
-            assert_eq!(webserver("myminio.org", backend).complaints(), Vec::<String>::new(), "{backend}");
+            assert_eq!(webserver("myminio.org", backend).validate(), Vec::<String>::new(), "{backend}");
         }
         for backend in ["", "web", "web:", "web:0", "web:99999", "10.0.5:80", "a b:80", "x;:80", "ftp://web:80", "web:+8", ":80"]
         {
-            assert_eq!(webserver("myminio.org", backend).complaints().len(), 1, "{backend}");
+            assert_eq!(webserver("myminio.org", backend).validate().len(), 1, "{backend}");
         }
-        assert_eq!(webserver("myminio", "web:80").complaints().len(), 1);
+        assert_eq!(webserver("myminio", "web:80").validate().len(), 1);
     }
 
     #[test]
@@ -248,14 +249,14 @@ mod tests {
             (r#"{"paths": {"/b": "https://a:1"}, "path_http": {"/b": {"backend_name": "a"}}}"#, ""),
         ] {
             let said =
-                serde_json::from_str::<Site>(site).map(|site| [site.complaints().collect(), site.http_complaints("a.example")]);
+                serde_json::from_str::<Site>(site).map(|site| [site.validate().collect(), site.validate_http("a.example")]);
             let said = said.unwrap().concat();
             assert!(said.len() == usize::from(!says.is_empty()) && said.concat().contains(says), "{site}: {said:?}");
         }
     }
 
     #[test]
-    fn a_key_that_is_left_out_stays() {
+    fn an_omitted_key_is_inherited() {
         let with = |value: Option<&str>| {
             let key = Secret { value: value.map(str::to_owned), sealed: None };
             let mut webserver = webserver("a.example", "web:80");
@@ -266,8 +267,8 @@ mod tests {
         let seal = |value: &[u8]| format!("sealed {}", value.len());
         let stored = with(Some("abc")).sealed(&seal);
         assert_eq!(key(&stored).as_deref(), Some("sealed 3"));
-        let changed = stored.shown().sealed(&seal).after(&stored);
+        let changed = stored.redacted().sealed(&seal).inherit_secrets(&stored);
         assert_eq!(key(&changed), key(&stored));
-        assert_eq!(key(&with(Some("abcd")).sealed(&seal).after(&stored)).as_deref(), Some("sealed 4"));
+        assert_eq!(key(&with(Some("abcd")).sealed(&seal).inherit_secrets(&stored)).as_deref(), Some("sealed 4"));
     }
 }

@@ -10,7 +10,8 @@ pub const HUB: &str = "docker.io";
 /// How a registry elsewhere is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct Outside {
+#[schemars(rename = "Outside")]
+pub struct ExternalRegistry {
     /// Others that have the same images and are asked before it, in order: `mirror.example:5000`, or `http://10.0.0.9:5000` for
     /// one that speaks plain HTTP.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -48,7 +49,7 @@ impl RegistryConnection {
     }
 }
 
-impl Outside {
+impl ExternalRegistry {
     /// The settings that an agent needs to connect.
     pub fn connection(&self) -> RegistryConnection {
         RegistryConnection { ca: self.ca.clone(), proxy: self.proxy.clone() }
@@ -56,7 +57,7 @@ impl Outside {
 
     /// Refuses settings that cannot work, and those that would store a secret where every user can read it.
     pub fn validate(&self) -> Result<()> {
-        self.mirrors.iter().try_for_each(|mirror| place(mirror).map(drop))?;
+        self.mirrors.iter().try_for_each(|mirror| parse_address(mirror).map(drop))?;
         self.ca.as_deref().map_or(Ok(()), validate_ca)?;
         self.proxy.as_deref().map_or(Ok(()), validate_proxy)
     }
@@ -83,14 +84,14 @@ fn validate_proxy(url: &str) -> Result<()> {
         return Err(Error::usage("the proxy's URL contains a login, and every user of the cluster can read this setting")
             .hint("set HTTPS_PROXY in the daemon's environment instead"));
     }
-    match place(url) {
+    match parse_address(url) {
         Ok(_) if url.contains("://") => Ok(()),
         _ => Err(Error::usage("the proxy must be an http or https URL without a path, as in http://proxy.example:3128")),
     }
 }
 
 /// The registry in the name of an image (distribution project, reference: the first part is one if it has a dot or a port).
-pub fn of_image(name: &str) -> &str {
+pub fn registry_of_image(name: &str) -> &str {
     match name.split_once('/') {
         Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => first,
         _ => HUB,
@@ -98,7 +99,7 @@ pub fn of_image(name: &str) -> &str {
 }
 
 /// A place on the network as people type it, and whether plain HTTP is spoken there: `registry.example`, `http://10.0.0.9:5000/`.
-pub fn place(text: &str) -> Result<(&str, bool)> {
+pub fn parse_address(text: &str) -> Result<(&str, bool)> {
     let (host, plain) = match text.split_once("://") {
         Some(("http", host)) => (host, true),
         Some(("https", host)) => (host, false),
@@ -117,10 +118,10 @@ pub fn place(text: &str) -> Result<(&str, bool)> {
 }
 
 /// A registry by the name it has in names of images. Docker's own has several.
-pub fn name(text: &str) -> Result<&str> {
+pub fn canonical_name(text: &str) -> Result<&str> {
     // As it stands in docker's files.
     let host = text.trim_end_matches('/').trim_end_matches("/v1").trim_end_matches("/v2");
-    let (host, _) = place(host)?;
+    let (host, _) = parse_address(host)?;
     Ok(if matches!(host, "index.docker.io" | "registry-1.docker.io" | "registry.hub.docker.com") { HUB } else { host })
 }
 
@@ -137,14 +138,14 @@ mod tests {
             ("localhost/x", "localhost"),
             ("127.0.0.1:5000/x", "127.0.0.1:5000"),
         ] {
-            assert_eq!(of_image(image), registry, "{image}");
+            assert_eq!(registry_of_image(image), registry, "{image}");
         }
     }
 
     #[test]
     fn settings_that_cannot_work_or_hold_secrets_are_refused() {
         let certificate = "-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n";
-        let ca = |text: &str| Outside { ca: Some(text.to_owned()), ..Outside::default() }.validate();
+        let ca = |text: &str| ExternalRegistry { ca: Some(text.to_owned()), ..ExternalRegistry::default() }.validate();
         assert_eq!(ca(certificate), Ok(()));
         for (text, says) in [
             ("", "no certificate"),
@@ -154,7 +155,7 @@ mod tests {
         ] {
             assert!(ca(text).unwrap_err().message.contains(says), "{says}");
         }
-        let proxy = |url: &str| Outside { proxy: Some(url.to_owned()), ..Outside::default() }.validate();
+        let proxy = |url: &str| ExternalRegistry { proxy: Some(url.to_owned()), ..ExternalRegistry::default() }.validate();
         assert_eq!(proxy("http://10.0.0.9:3128/"), Ok(()));
         for bad in ["", "proxy:3128", "socks5://proxy:1080", "http://proxy/secret", "http://me:secret@proxy"] {
             assert!(!proxy(bad).unwrap_err().message.contains("secret"), "{bad}");
@@ -162,13 +163,13 @@ mod tests {
     }
 
     #[test]
-    fn places_are_hosts() {
-        assert_eq!(place("http://10.0.0.9:5000/").unwrap(), ("10.0.0.9:5000", true));
-        assert_eq!(place("https://mirror.example").unwrap(), ("mirror.example", false));
+    fn registry_addresses_are_parsed() {
+        assert_eq!(parse_address("http://10.0.0.9:5000/").unwrap(), ("10.0.0.9:5000", true));
+        assert_eq!(parse_address("https://mirror.example").unwrap(), ("mirror.example", false));
         for bad in ["", "http://", "ftp://x", "a/b", "-x", "a b", "https://user@x", "javascript:x", "x:", "x:0"] {
-            assert!(place(bad).is_err(), "{bad}");
+            assert!(parse_address(bad).is_err(), "{bad}");
         }
-        assert_eq!(name("https://index.docker.io/v1/").unwrap(), HUB);
-        assert_eq!(name("ghcr.io").unwrap(), "ghcr.io");
+        assert_eq!(canonical_name("https://index.docker.io/v1/").unwrap(), HUB);
+        assert_eq!(canonical_name("ghcr.io").unwrap(), "ghcr.io");
     }
 }

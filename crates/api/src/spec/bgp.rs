@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::{fmt, net::Ipv4Addr, str::FromStr};
 
 /// The first number for private use (RFC 6996).
-pub const USUAL_AS: u32 = 64_512;
+pub const DEFAULT_AS: u32 = 64_512;
 /// Numbers that nobody can have (RFC 7607, RFC 6793, RFC 7300).
 const RESERVED: [u32; 4] = [0, 23_456, 65_535, u32::MAX];
 
@@ -15,7 +15,7 @@ const RESERVED: [u32; 4] = [0, 23_456, 65_535, u32::MAX];
 #[serde(deny_unknown_fields)]
 pub struct Bgp {
     /// Number of the autonomous system that its servers are in. Default: 64512.
-    #[serde(rename = "as", default = "usual")]
+    #[serde(rename = "as", default = "default_as")]
     pub number: u32,
     /// Routers outside the cluster that learn where its containers are.
     #[serde(default)]
@@ -25,13 +25,13 @@ pub struct Bgp {
     pub reflectors: Vec<Name>,
 }
 
-const fn usual() -> u32 {
-    USUAL_AS
+const fn default_as() -> u32 {
+    DEFAULT_AS
 }
 
 impl Default for Bgp {
     fn default() -> Self {
-        Self { number: USUAL_AS, routers: Vec::new(), reflectors: Vec::new() }
+        Self { number: DEFAULT_AS, routers: Vec::new(), reflectors: Vec::new() }
     }
 }
 
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_nobody_can_have_are_refused() {
+    fn reserved_as_numbers_are_rejected() {
         assert_eq!(Bgp::default().complaints(), Vec::<String>::new());
         let router = Router { address: [10, 0, 0, 1].into(), number: 0 };
         assert_eq!(Bgp { number: 65_535, routers: vec![router], ..Bgp::default() }.complaints().len(), 2);

@@ -42,7 +42,7 @@ impl HealthCheck {
         3
     }
     /// Time in which a container that was healthy and fails from now on is found unhealthy.
-    pub const fn verdict_time(&self) -> Span {
+    pub const fn failure_detection_time(&self) -> Span {
         Span(self.interval.0.saturating_mul(self.retries as u64))
     }
     /// A check with every default.
@@ -61,7 +61,8 @@ impl HealthCheck {
 /// When a check is tried, said apart from what is tried: of the image's own check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct Pace {
+#[schemars(rename = "Pace")]
+pub struct CheckTiming {
     /// As in [`HealthCheck`]; what is absent stays as the image says.
     pub interval: Option<Span>,
     /// The same.
@@ -74,9 +75,9 @@ pub struct Pace {
     pub start_interval: Option<Span>,
 }
 
-impl Pace {
+impl CheckTiming {
     /// The check at this pace.
-    pub fn of(&self, check: HealthCheck) -> HealthCheck {
+    pub fn apply_to(&self, check: HealthCheck) -> HealthCheck {
         HealthCheck {
             probe: check.probe,
             interval: self.interval.unwrap_or(check.interval),
@@ -106,7 +107,7 @@ pub enum Probe {
         #[serde(default)]
         host: Option<String>,
         /// TLS, further headers, and what the answer must be.
-        #[serde(default, skip_serializing_if = "super::unsaid")]
+        #[serde(default, skip_serializing_if = "super::is_default")]
         options: Box<HttpOptions>,
     },
     /// The health protocol of gRPC (`grpc.health.v1`).
@@ -156,7 +157,7 @@ impl HttpOptions {
     pub const DATA_MAX: usize = 64 * 1024;
 
     /// What is wrong with these options.
-    pub fn complaint(&self) -> Option<String> {
+    pub fn validate(&self) -> Option<String> {
         if let Some(status) = self.status.iter().find(|status| !(100..=599).contains(*status)) {
             return Some(format!("{status} is not an HTTP status: use 100 to 599"));
         }
@@ -172,7 +173,7 @@ impl HttpOptions {
     }
 
     /// Why an answer fails the check.
-    pub fn objection(&self, status: u16, body: &str) -> Option<String> {
+    pub fn failure_reason(&self, status: u16, body: &str) -> Option<String> {
         let passes = if self.status.is_empty() { (200..=399).contains(&status) } else { self.status.contains(&status) };
         if !passes {
             return Some(format!("status {status}"));

@@ -19,9 +19,9 @@ pub struct Follow {
 
 impl Follow {
     /// How often a registry is asked by default.
-    pub const EVERY: Span = Span::seconds(300);
+    pub const DEFAULT_INTERVAL: Span = Span::seconds(300);
     /// The shortest interval.
-    pub const EVERY_MIN: Span = Span::seconds(1);
+    pub const MIN_INTERVAL: Span = Span::seconds(1);
     /// Rejected digests that are remembered.
     pub const REJECTED_MAX: usize = 100;
 }

@@ -48,7 +48,7 @@ impl NetworkType {
     }
 
     /// Prefix of a subnet that nobody has asked for.
-    pub const fn usual_prefix(self) -> u8 {
+    pub const fn default_prefix_len(self) -> u8 {
         if self.is_sliced() { 16 } else { 24 }
     }
 }

@@ -1,7 +1,7 @@
 //! What a container or job offers to others: services under names, and checks of them. It stands beside the template, since it changes
 //! while instances run.
 
-use super::{HealthCheck, Probe, invalid_tags, unsaid};
+use super::{HealthCheck, Probe, invalid_tags, is_default};
 use crate::{Error, Name, Result, quantity::Span};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 #[serde(default)]
 pub struct Offers {
     /// Services, by the names that others find them under: `wordpress` is `wordpress.consul`.
-    #[serde(skip_serializing_if = "unsaid")]
+    #[serde(skip_serializing_if = "is_default")]
     pub services: BTreeMap<Name, Offer>,
     /// Checks, by name. While one of them fails, nobody is led to an instance's services.
-    #[serde(skip_serializing_if = "unsaid")]
+    #[serde(skip_serializing_if = "is_default")]
     pub checks: BTreeMap<Name, HealthCheck>,
 }
 
@@ -32,7 +32,8 @@ pub struct Offer {
 /// A change of what is offered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Offering {
+#[schemars(rename = "Offering")]
+pub enum OfferChange {
     /// Offer a service, or offer it otherwise.
     Service {
         /// Its name.
@@ -54,18 +55,18 @@ pub enum Offering {
 }
 
 /// Services and checks that one container or job may have, each.
-const MAX: usize = 64;
+const MAX_OFFERS: usize = 64;
 /// Bytes in the service name of a gRPC check.
 const GRPC_SERVICE_MAX: usize = 255;
 /// Checks are tried at most this often: each try is a connection of the container.
-const SHORTEST: Span = Span::millis(100);
+const MIN_CHECK_INTERVAL: Span = Span::millis(100);
 
 impl Offers {
     /// With the change, or why that cannot be. `who` offers it.
-    pub fn changed(&self, offering: &Offering, who: &str) -> Result<Self> {
+    pub fn with_change(&self, offering: &OfferChange, owner: &str) -> Result<Self> {
         let mut fresh = self.clone();
         match offering.clone() {
-            Offering::Service { name, offer } => {
+            OfferChange::Service { name, offer } => {
                 if offer.port == 0 {
                     return Err(Error::usage(format!("service {name} needs a port from 1 to 65535")));
                 }
@@ -74,21 +75,21 @@ impl Offers {
                 }
                 fresh.services.insert(name, offer);
             }
-            Offering::Check { name, check } => {
-                let check = fresh.aimed(check);
-                complaint(&check).map_or(Ok(()), |why| Err(Error::usage(format!("check {name}: {why}"))))?;
+            OfferChange::Check { name, check } => {
+                let check = fresh.with_default_port(check);
+                validate_check(&check).map_or(Ok(()), |why| Err(Error::usage(format!("check {name}: {why}"))))?;
                 fresh.checks.insert(name, check);
             }
-            Offering::WithdrawService(None) => fresh.services.clear(),
-            Offering::WithdrawService(Some(name)) => {
-                fresh.services.remove(&name).ok_or_else(|| Error::not_found(format!("{who} offers no service {name}")))?;
+            OfferChange::WithdrawService(None) => fresh.services.clear(),
+            OfferChange::WithdrawService(Some(name)) => {
+                fresh.services.remove(&name).ok_or_else(|| Error::not_found(format!("{owner} offers no service {name}")))?;
             }
-            Offering::WithdrawCheck(name) => {
-                fresh.checks.remove(&name).ok_or_else(|| Error::not_found(format!("{who} has no check {name}")))?;
+            OfferChange::WithdrawCheck(name) => {
+                fresh.checks.remove(&name).ok_or_else(|| Error::not_found(format!("{owner} has no check {name}")))?;
             }
         }
-        if fresh.services.len().max(fresh.checks.len()) > MAX {
-            return Err(Error::usage(format!("{who} can have at most {MAX} services and {MAX} checks")));
+        if fresh.services.len().max(fresh.checks.len()) > MAX_OFFERS {
+            return Err(Error::usage(format!("{owner} can have at most {MAX_OFFERS} services and {MAX_OFFERS} checks")));
         }
         Ok(fresh)
     }
@@ -96,12 +97,12 @@ impl Offers {
 
 impl Offers {
     /// Complaints about the tags of offers that come as a part of a whole specification.
-    pub fn complaints(&self) -> impl Iterator<Item = String> + '_ {
+    pub fn validate(&self) -> impl Iterator<Item = String> + '_ {
         self.services.iter().filter_map(|(name, offer)| Some(format!("service {name}: {}", invalid_tags(&offer.tags)?)))
     }
 
     /// A check of HTTP whose port was left open: that of the first service, else 80.
-    fn aimed(&self, mut check: HealthCheck) -> HealthCheck {
+    fn with_default_port(&self, mut check: HealthCheck) -> HealthCheck {
         if let Probe::Http { port, .. } = &mut check.probe
             && *port == 0
         {
@@ -112,17 +113,17 @@ impl Offers {
 }
 
 /// What is wrong with a check.
-fn complaint(check: &HealthCheck) -> Option<String> {
+fn validate_check(check: &HealthCheck) -> Option<String> {
     let port = match &check.probe {
         Probe::Tcp(port) | Probe::Http { port, .. } | Probe::Grpc { port, .. } => Some(*port),
         Probe::Command(_) | Probe::Off => None,
     };
     match &check.probe {
         _ if port == Some(0) => Some("a port is a number from 1 to 65535".to_owned()),
-        _ if check.interval < SHORTEST => Some(format!("the shortest interval is {SHORTEST}")),
+        _ if check.interval < MIN_CHECK_INTERVAL => Some(format!("the shortest interval is {MIN_CHECK_INTERVAL}")),
         _ if check.retries == 0 => Some("it fails after 1 failure at least".to_owned()),
         Probe::Command(words) if words.is_empty() => Some("the command is empty".to_owned()),
-        Probe::Http { options, .. } => options.complaint(),
+        Probe::Http { options, .. } => options.validate(),
         Probe::Grpc { service, .. } if service.len() > GRPC_SERVICE_MAX => {
             Some(format!("the name of a gRPC service has at most {GRPC_SERVICE_MAX} bytes"))
         }
@@ -139,30 +140,30 @@ mod tests {
     }
 
     #[test]
-    fn services_and_checks_come_and_go() {
+    fn services_and_checks_are_added_and_removed() {
         let port = |port| Offer { port, tags: Vec::new() };
-        let add = |text: &str, number| Offering::Service { name: name(text), offer: port(number) };
-        let one = Offers::default().changed(&add("web", 80), "c1").unwrap();
-        let two = one.changed(&add("web", 81), "c1").unwrap().changed(&add("db", 5432), "c1").unwrap();
+        let add = |text: &str, number| OfferChange::Service { name: name(text), offer: port(number) };
+        let one = Offers::default().with_change(&add("web", 80), "c1").unwrap();
+        let two = one.with_change(&add("web", 81), "c1").unwrap().with_change(&add("db", 5432), "c1").unwrap();
         assert_eq!(two.services, [(name("db"), port(5432)), (name("web"), port(81))].into());
-        assert_eq!(two.changed(&Offering::WithdrawService(None), "c1").unwrap(), Offers::default());
-        let check = Offering::Check { name: name("up"), check: HealthCheck::new(Probe::Tcp(80)) };
-        let checked = one.changed(&check, "c1").unwrap();
-        assert_eq!(checked.changed(&Offering::WithdrawCheck(name("up")), "c1").unwrap(), one);
+        assert_eq!(two.with_change(&OfferChange::WithdrawService(None), "c1").unwrap(), Offers::default());
+        let check = OfferChange::Check { name: name("up"), check: HealthCheck::new(Probe::Tcp(80)) };
+        let checked = one.with_change(&check, "c1").unwrap();
+        assert_eq!(checked.with_change(&OfferChange::WithdrawCheck(name("up")), "c1").unwrap(), one);
     }
 
     #[test]
-    fn what_cannot_be_is_one_sentence() {
-        let refused = |offering: Offering| Offers::default().changed(&offering, "c1").unwrap_err().message;
-        let check = |check: HealthCheck| Offering::Check { name: name("up"), check };
+    fn invalid_changes_are_rejected_with_a_reason() {
+        let refused = |offering: OfferChange| Offers::default().with_change(&offering, "c1").unwrap_err().message;
+        let check = |check: HealthCheck| OfferChange::Check { name: name("up"), check };
         let usual = HealthCheck::new(Probe::Tcp(80));
         for (offering, why) in [
             (
-                Offering::Service { name: name("web"), offer: Offer { port: 0, tags: Vec::new() } },
+                OfferChange::Service { name: name("web"), offer: Offer { port: 0, tags: Vec::new() } },
                 "service web needs a port from 1 to 65535",
             ),
-            (Offering::WithdrawService(Some(name("web"))), "c1 offers no service web"),
-            (Offering::WithdrawCheck(name("up")), "c1 has no check up"),
+            (OfferChange::WithdrawService(Some(name("web"))), "c1 offers no service web"),
+            (OfferChange::WithdrawCheck(name("up")), "c1 has no check up"),
             (check(HealthCheck::new(Probe::Tcp(0))), "check up: a port is a number from 1 to 65535"),
             (check(HealthCheck { interval: Span::millis(1), ..usual.clone() }), "check up: the shortest interval is 100ms"),
             (check(HealthCheck { retries: 0, ..usual }), "check up: it fails after 1 failure at least"),

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 /// Who has to be there first: another container or job, before instances of this one are placed; of one container of a pod, another one of the
 /// same pod, before it begins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct After {
+#[schemars(rename = "After")]
+pub struct StartDependency {
     /// Which.
     pub name: Name,
     /// How far it has to be.
@@ -15,20 +16,20 @@ pub struct After {
     pub is: Condition,
 }
 
-impl After {
+impl StartDependency {
     /// Whether it is that container's end that is waited for.
-    pub fn is_end_of(&self, name: &Name) -> bool {
+    pub fn awaits_completion_of(&self, name: &Name) -> bool {
         self.is == Condition::Completed && self.name == *name
     }
 
     /// Why somebody waits, for people: `it comes after db, which is not healthy yet`.
-    pub fn reason(&self, who: &str) -> String {
+    pub fn reason(&self, subject: &str) -> String {
         let missing = match self.is {
             Condition::Started => "has not started yet",
             Condition::Healthy => "is not healthy yet",
             Condition::Completed => "has not done its work yet",
         };
-        format!("{who} comes after {}, which {missing}", self.name)
+        format!("{subject} comes after {}, which {missing}", self.name)
     }
 }
 

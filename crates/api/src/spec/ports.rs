@@ -133,7 +133,7 @@ pub fn normalize_ports(ports: Vec<PublishedPort>) -> Vec<PublishedPort> {
 }
 
 /// Everything that is wrong with a pod's published ports.
-pub fn port_complaints(ports: &[PublishedPort]) -> Vec<String> {
+pub fn validate_ports(ports: &[PublishedPort]) -> Vec<String> {
     if ports.len() > limits::PORTS_PER_POD {
         let (most, given) = (limits::PORTS_PER_POD, ports.len());
         return vec![format!(
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn wrong_ranges_are_refused_with_their_cause() {
         let tcp = PublishedPort { protocol: Protocol::Tcp, ..udp(1, 1, 65535) };
-        assert_eq!(port_complaints(&[tcp, udp(49152, 49152, 16384), udp(49151, 1, 1)]), [""; 0]);
+        assert_eq!(validate_ports(&[tcp, udp(49152, 49152, 16384), udp(49151, 1, 1)]), [""; 0]);
         for (ports, says) in [
             (vec![udp(8000, 8000, 1000), udp(8999, 1, 1)], "port 8999/udp is published twice"),
             (vec![udp(8500, 1, 1000), udp(8000, 8000, 1000)], "port range 8500-8999/udp is published twice"),
@@ -217,7 +217,7 @@ mod tests {
             (vec![udp(0, 1, 40000)], "no free range of 40000 ports"),
             ((1..=65).map(|n| udp(n * 2, n, 1)).collect(), "at most 64 ports or ranges, not 65"),
         ] {
-            let said = port_complaints(&ports);
+            let said = validate_ports(&ports);
             assert!(said.len() == 1 && said[0].contains(says), "{said:?}");
         }
     }

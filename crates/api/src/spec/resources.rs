@@ -1,6 +1,6 @@
 //! What a container may use, and what is reserved for it.
 
-use super::{Disks, unsaid};
+use super::{DiskIoLimits, is_default};
 use crate::{
     error::{Error, Result},
     quantity::{Bytes, Cpu},
@@ -47,11 +47,11 @@ pub struct Limits {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swappiness: Option<u8>,
     /// When it needs more memory than it may use, it waits until there is some, instead of being ended.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub waits_for_memory: bool,
     /// Its share of the server's disks.
-    #[serde(default, skip_serializing_if = "unsaid")]
-    pub disks: Disks,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub disks: DiskIoLimits,
 }
 
 impl Limits {
@@ -84,7 +84,7 @@ impl Limits {
         self.cpu_reservation.or(self.cpu).unwrap_or_default()
     }
     /// Which of them contradict each other, a sentence each.
-    pub fn complaints(&self) -> Vec<String> {
+    pub fn validate(&self) -> Vec<String> {
         let above =
             |reserved: Option<u64>, limit: Option<u64>| reserved.zip(limit).is_some_and(|(reserved, limit)| reserved > limit);
         let bytes = |bytes: Option<Bytes>| bytes.map(|bytes| bytes.0);
@@ -99,17 +99,17 @@ impl Limits {
             (total.is_some() && self.memory.is_none(), "memory and swap together can only be limited beside a memory limit"),
             (above(bytes(self.memory), total), "memory and swap together cannot be less than its memory limit"),
             (self.cpu_shares.is_some_and(|shares| !(2..=262_144).contains(&shares)), "cpu shares are 2 to 262144"),
-            (self.cpuset.as_deref().is_some_and(|set| !is_set(set)), "cores are written as in 0-2,5"),
-            (self.memory_nodes.as_deref().is_some_and(|set| !is_set(set)), "memory nodes are written as in 0-1"),
+            (self.cpuset.as_deref().is_some_and(|set| !is_cpuset_list(set)), "cores are written as in 0-2,5"),
+            (self.memory_nodes.as_deref().is_some_and(|set| !is_cpuset_list(set)), "memory nodes are written as in 0-1"),
             (self.swappiness.is_some_and(|swappiness| swappiness > 100), "swappiness is 0 to 100"),
         ];
         let own = all.into_iter().filter(|(wrong, _)| *wrong).map(|(_, why)| why.to_owned());
-        own.chain(self.disks.complaints()).collect()
+        own.chain(self.disks.validate()).collect()
     }
 }
 
 /// Numbers and ranges with commas between, as the kernel reads them.
-fn is_set(text: &str) -> bool {
+fn is_cpuset_list(text: &str) -> bool {
     let number = |text: &str| (1..=4).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
     text.split(',').all(|part| part.split_once('-').map_or_else(|| number(part), |(from, to)| number(from) && number(to)))
 }
@@ -139,25 +139,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reservation_stands_for_the_limit_and_is_never_above_it() {
+    fn a_reservation_defaults_to_the_limit_and_cannot_exceed_it() {
         let limits = Limits { memory: Some(Bytes(64 << 20)), cpu: Some(Cpu(500)), ..Limits::default() };
         assert_eq!((limits.reserved_memory(), limits.reserved_cpu()), (Bytes(64 << 20), Cpu(500)));
         let less = Limits { memory_reservation: Some(Bytes(8 << 20)), cpu_reservation: Some(Cpu(10)), ..limits.clone() };
         assert_eq!((less.reserved_memory(), less.reserved_cpu()), (Bytes(8 << 20), Cpu(10)));
-        assert!(less.complaints().is_empty());
+        assert!(less.validate().is_empty());
         let more = Limits { memory_reservation: Some(Bytes(65 << 20)), cpu_reservation: Some(Cpu(501)), ..limits };
-        assert_eq!(more.complaints().len(), 2);
+        assert_eq!(more.validate().len(), 2);
     }
 
     #[test]
-    fn what_makes_no_sense_is_said() {
-        let wrong = |limits: Limits| limits.complaints().len();
+    fn invalid_limits_are_rejected() {
+        let wrong = |limits: Limits| limits.validate().len();
         let memory = Some(Bytes(64 << 20));
         assert_eq!(wrong(Limits { swap: Some(Swap::Total(Bytes(64 << 20))), ..Limits::default() }), 1);
         assert_eq!(wrong(Limits { memory, swap: Some(Swap::Total(Bytes(1 << 20))), ..Limits::default() }), 1);
         assert_eq!(wrong(Limits { memory, swap: Some(Swap::Unlimited), ..Limits::default() }), 0);
         assert_eq!(wrong(Limits { swappiness: Some(101), ..Limits::default() }), 1);
-        assert_eq!(wrong(Limits { disks: Disks { weight: Some(1), ..Disks::default() }, ..Limits::default() }), 1);
+        assert_eq!(wrong(Limits { disks: DiskIoLimits { weight: Some(1), ..DiskIoLimits::default() }, ..Limits::default() }), 1);
         for (set, right) in [("0", true), ("0-2,5", true), ("", false), ("a", false), ("1-", false), ("0,,1", false)] {
             assert_eq!(wrong(Limits { cpuset: Some(set.to_owned()), ..Limits::default() }), usize::from(!right), "{set}");
             assert_eq!(wrong(Limits { memory_nodes: Some(set.to_owned()), ..Limits::default() }), usize::from(!right), "{set}");

@@ -1,7 +1,7 @@
 //! What a container may do beyond its own walls. Everything here that gives power over the server is named by [`Rights::powers`], so that a
 //! rule can forbid it.
 
-use super::unsaid;
+use super::is_default;
 use crate::error::{Error, Result};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,8 @@ use std::{fmt, str::FromStr};
 /// Rights beyond those of a plain container, and rights taken from it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct Rights {
+#[schemars(rename = "Rights")]
+pub struct Privileges {
     /// Every capability, every device, no system call filter, nothing hidden: root inside is root of the server. Of a whole system: root inside
     /// is root of the server, but for what would change its clock, its modules and its labels, and for its devices.
     pub privileged: bool,
@@ -21,11 +22,11 @@ pub struct Rights {
     /// Devices of the server.
     pub devices: Vec<Device>,
     /// Devices that it may use by their numbers, wherever it has their files from.
-    #[serde(skip_serializing_if = "unsaid")]
+    #[serde(skip_serializing_if = "is_default")]
     pub device_rules: Vec<DeviceRule>,
     /// Devices by the names that descriptions on the server have for them (Container Device Interface): `nvidia.com/gpu=0`, or of whatever maker,
     /// `gpu=all`.
-    #[serde(skip_serializing_if = "unsaid")]
+    #[serde(skip_serializing_if = "is_default")]
     pub described: Vec<String>,
     /// Further groups of its user, by name or number.
     pub groups: Vec<String>,
@@ -69,7 +70,7 @@ impl FromStr for Device {
 }
 
 impl Device {
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let path = |path: &str| {
             path.starts_with('/') && path != "/" && !path.contains('\0') && !path.split('/').any(|part| part == "..")
         };
@@ -103,7 +104,7 @@ impl FromStr for DeviceRule {
         let (major, minor) = numbers.split_once(':').ok_or_else(wrong)?;
         let kind = kind.chars().next().filter(|_| kind.len() == 1).ok_or_else(wrong)?;
         let rule = Self { kind, major: number(major)?, minor: number(minor)?, access: (*access).to_owned() };
-        if rule.is_sound() { Ok(rule) } else { Err(wrong()) }
+        if rule.is_valid() { Ok(rule) } else { Err(wrong()) }
     }
 }
 
@@ -116,13 +117,13 @@ impl fmt::Display for DeviceRule {
 }
 
 impl DeviceRule {
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         matches!(self.kind, 'a' | 'b' | 'c') && is_access(&self.access)
     }
 }
 
 /// Whether a text is a kind and a name, as in `nvidia.com/gpu=0`.
-pub fn is_described(text: &str) -> bool {
+pub fn is_cdi_name(text: &str) -> bool {
     let letter = |byte: u8| byte.is_ascii_alphanumeric() || b"._-:/".contains(&byte);
     let parts = text.split_once('=').filter(|(kind, name)| !kind.is_empty() && !name.is_empty() && !kind.starts_with('/'));
     parts.is_some_and(|(kind, name)| kind.bytes().chain(name.bytes()).all(letter))
@@ -181,7 +182,7 @@ pub const CAPABILITIES: [&str; 41] = [
 pub const ALL_CAPABILITIES: u64 = (1 << CAPABILITIES.len()) - 1;
 
 /// The capabilities that a name means, as a mask of their numbers: `net_admin`, `CAP_NET_ADMIN`, `ALL`.
-pub fn capabilities(name: &str) -> Option<u64> {
+pub fn capability_mask(name: &str) -> Option<u64> {
     let upper = name.to_ascii_uppercase();
     let plain = upper.strip_prefix("CAP_").unwrap_or(&upper);
     if plain == "ALL" {
@@ -191,17 +192,17 @@ pub fn capabilities(name: &str) -> Option<u64> {
 }
 
 /// Most devices, groups or capabilities that one container names.
-const NAMED_MAX: usize = 256;
+const ENTRIES_MAX: usize = 256;
 
-impl Rights {
+impl Privileges {
     /// The capabilities that root inside holds, where `default` is what it has when nothing is said. What is named wins over `ALL`.
     pub fn capabilities(&self, default: u64) -> u64 {
         if self.privileged {
             return ALL_CAPABILITIES;
         }
-        let one = |name: &String| capabilities(name).filter(|mask| *mask != ALL_CAPABILITIES).unwrap_or(0);
+        let one = |name: &String| capability_mask(name).filter(|mask| *mask != ALL_CAPABILITIES).unwrap_or(0);
         let sum = |names: &[String]| names.iter().fold(0, |all, name| all | one(name));
-        let has_all = |names: &[String]| names.iter().any(|name| capabilities(name) == Some(ALL_CAPABILITIES));
+        let has_all = |names: &[String]| names.iter().any(|name| capability_mask(name) == Some(ALL_CAPABILITIES));
         let begin = match (has_all(&self.add), has_all(&self.drop)) {
             (true, _) => ALL_CAPABILITIES,
             (false, true) => 0,
@@ -211,17 +212,17 @@ impl Rights {
     }
 
     /// What is wrong with them, a sentence each.
-    pub fn complaints(&self) -> Vec<String> {
-        let unknown = self.add.iter().chain(&self.drop).filter(|name| capabilities(name).is_none());
+    pub fn validate(&self) -> Vec<String> {
+        let unknown = self.add.iter().chain(&self.drop).filter(|name| capability_mask(name).is_none());
         let unknown = unknown.map(|name| format!("{name:?} is not a capability: write it as NET_ADMIN, or ALL"));
-        let devices = self.devices.iter().filter(|device| !device.is_sound());
+        let devices = self.devices.iter().filter(|device| !device.is_valid());
         let devices = devices.map(|device| {
             let (source, target) = (&device.source, &device.target);
             format!("device {source:?} on {target:?} is not one: write it as /dev/sda or /dev/sda:/dev/xvda:rw")
         });
-        let rules = self.device_rules.iter().filter(|rule| !rule.is_sound());
+        let rules = self.device_rules.iter().filter(|rule| !rule.is_valid());
         let rules = rules.map(|rule| format!("\"{rule}\" is not a rule for devices: write it as in \"c 42:* rmw\""));
-        let unnamed = self.described.iter().filter(|name| !is_described(name));
+        let unnamed = self.described.iter().filter(|name| !is_cdi_name(name));
         let unnamed = unnamed.map(|name| format!("{name:?} is not a device by name: write it as in nvidia.com/gpu=0"));
         let group = |group: &&String| group.is_empty() || group.contains([':', ',', '\n', '\0']);
         let groups = self.groups.iter().filter(group).map(|group| format!("{group:?} is not a group: write its name or number"));
@@ -235,18 +236,18 @@ impl Rights {
         ];
         let most = most.into_iter().max();
         let many = most
-            .filter(|most| *most > NAMED_MAX)
-            .map(|most| format!("{most} rights of one kind are too many: at most {NAMED_MAX}"));
+            .filter(|most| *most > ENTRIES_MAX)
+            .map(|most| format!("{most} rights of one kind are too many: at most {ENTRIES_MAX}"));
         unknown.chain(devices).chain(rules).chain(unnamed).chain(groups).chain(many).collect()
     }
 
     /// What of these gives power over the server or its other containers, as the flags that ask for it.
-    pub fn powers(&self) -> Vec<&'static str> {
+    pub fn dangerous_flags(&self) -> Vec<&'static str> {
         /// Whoever holds one of these can become root of the server, or disturb all others on it (capabilities(7)).
-        const MIGHTY: [&str; 8] =
+        const DANGEROUS: [&str; 8] =
             ["SYS_ADMIN", "SYS_MODULE", "SYS_PTRACE", "SYS_RAWIO", "SYS_BOOT", "SYS_TIME", "DAC_READ_SEARCH", "BPF"];
-        let mighty = MIGHTY.iter().filter_map(|name| capabilities(name)).fold(0, |all, one| all | one);
-        let mighty = self.add.iter().filter_map(|name| capabilities(name)).any(|mask| mask & mighty != 0);
+        let mighty = DANGEROUS.iter().filter_map(|name| capability_mask(name)).fold(0, |all, one| all | one);
+        let mighty = self.add.iter().filter_map(|name| capability_mask(name)).any(|mask| mask & mighty != 0);
         let all = [
             (self.privileged, "--privileged"),
             (mighty, "--cap-add"),
@@ -294,7 +295,7 @@ mod tests {
     fn capabilities_are_added_and_dropped_as_in_docker() {
         let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
         let held = |add: &str, drop: &str| {
-            let held = Rights { add: words(add), drop: words(drop), ..Rights::default() }.capabilities(0b11);
+            let held = Privileges { add: words(add), drop: words(drop), ..Privileges::default() }.capabilities(0b11);
             let all = CAPABILITIES.iter().enumerate().filter(|(number, _)| held >> number & 1 == 1);
             (held.count_ones(), all.map(|(_, name)| *name).take(3).collect::<Vec<_>>().join(" "))
         };
@@ -302,18 +303,18 @@ mod tests {
         assert_eq!(held("kill", "CAP_CHOWN"), (2, "DAC_OVERRIDE KILL".to_owned()));
         assert_eq!(held("CAP_KILL", "all"), (1, "KILL".to_owned()));
         assert_eq!(held("ALL", "CHOWN DAC_READ_SEARCH"), (39, "DAC_OVERRIDE FOWNER FSETID".to_owned()));
-        assert_eq!(Rights { privileged: true, drop: words("ALL"), ..Rights::default() }.capabilities(0).count_ones(), 41);
-        let wrong = Rights { add: words("NET_ADMIM KILL"), drop: words("CAP_ALL x"), ..Rights::default() };
-        assert_eq!(wrong.complaints().len(), 2, "{:?}", wrong.complaints());
+        assert_eq!(Privileges { privileged: true, drop: words("ALL"), ..Privileges::default() }.capabilities(0).count_ones(), 41);
+        let wrong = Privileges { add: words("NET_ADMIM KILL"), drop: words("CAP_ALL x"), ..Privileges::default() };
+        assert_eq!(wrong.validate().len(), 2, "{:?}", wrong.validate());
     }
 
     #[test]
-    fn what_gives_power_over_the_server_is_named() {
-        let plain = Rights { add: vec!["NET_ADMIN".to_owned()], new_privileges: true, ..Rights::default() };
-        assert!(plain.powers().is_empty());
-        let lower = Rights { add: vec!["cap_sys_admin".to_owned()], ..Rights::default() };
-        assert_eq!(lower.powers(), ["--cap-add"], "however it is written");
-        let mighty = Rights { privileged: true, add: vec!["ALL".to_owned()], unfiltered: true, ..Rights::default() };
-        assert_eq!(mighty.powers(), ["--privileged", "--cap-add", "--security-opt seccomp=unconfined"]);
+    fn dangerous_flags_are_listed() {
+        let plain = Privileges { add: vec!["NET_ADMIN".to_owned()], new_privileges: true, ..Privileges::default() };
+        assert!(plain.dangerous_flags().is_empty());
+        let lower = Privileges { add: vec!["cap_sys_admin".to_owned()], ..Privileges::default() };
+        assert_eq!(lower.dangerous_flags(), ["--cap-add"], "however it is written");
+        let mighty = Privileges { privileged: true, add: vec!["ALL".to_owned()], unfiltered: true, ..Privileges::default() };
+        assert_eq!(mighty.dangerous_flags(), ["--privileged", "--cap-add", "--security-opt seccomp=unconfined"]);
     }
 }

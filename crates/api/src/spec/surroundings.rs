@@ -1,6 +1,6 @@
 //! What a pod shares with its server, and what it is told of names.
 
-use super::unsaid;
+use super::is_default;
 use crate::{Error, error::Result, name::Name};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -40,13 +40,14 @@ pub struct Attachment {
 
 impl Attachment {
     /// Most networks of one pod beside the one of its mode: names of links have room for so many.
-    pub const MOST: usize = 7;
+    pub const MAX_PER_POD: usize = 7;
 }
 
 /// Names of a pod, and how it finds out about others'.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct Naming {
+#[schemars(rename = "Naming")]
+pub struct DnsOptions {
     /// Host name inside. Default: its name in the cluster.
     pub hostname: Option<String>,
     /// Further names that lead to it in the cluster's DNS.
@@ -68,9 +69,9 @@ const SERVERS_MAX: usize = 3;
 /// Most entries of one kind.
 const ENTRIES_MAX: usize = 256;
 
-impl Naming {
+impl DnsOptions {
     /// What is wrong with it, a sentence each.
-    pub fn complaints(&self) -> Vec<String> {
+    pub fn validate(&self) -> Vec<String> {
         let host = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
         let hostname = self.hostname.iter().filter(|name| !host(name) || name.len() > HOSTNAME_MAX);
         let hostname =
@@ -119,7 +120,8 @@ impl FromStr for HostEntry {
 /// Namespaces of the server that a pod is in, instead of its own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct Shared {
+#[schemars(rename = "Shared")]
+pub struct HostNamespaces {
     /// It sees all processes of the server.
     pub pid: bool,
     /// It shares memory and queues with all processes of the server.
@@ -127,7 +129,7 @@ pub struct Shared {
     /// Its host name is the server's.
     pub uts: bool,
     /// It sees the control groups of the whole server, and its own by the name that the server has for it.
-    #[serde(skip_serializing_if = "unsaid")]
+    #[serde(skip_serializing_if = "is_default")]
     pub cgroups: bool,
 }
 
@@ -136,11 +138,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_no_file_of_names_can_hold_is_said() {
-        let said = |text: &str| serde_json::from_str::<Naming>(text).unwrap().complaints();
+    fn invalid_dns_options_are_rejected() {
+        let errors = |text: &str| serde_json::from_str::<DnsOptions>(text).unwrap().validate();
         let fine = r#"{"hostname": "web.example.org", "aliases": ["db"], "hosts": [{"name": "a_b", "address": "::1"}],
             "servers": ["9.9.9.9"], "search": ["."], "options": ["ndots:2"]}"#;
-        assert_eq!(said(fine), Vec::<String>::new());
+        assert_eq!(errors(fine), Vec::<String>::new());
         for bad in [
             r#"{"hostname": ""}"#,
             r#"{"hostname": "a b"}"#,
@@ -149,7 +151,7 @@ mod tests {
             r#"{"options": ["ndots:1\nnameserver 6.6.6.6"]}"#,
             r#"{"servers": ["1.1.1.1", "1.1.1.2", "1.1.1.3", "1.1.1.4"]}"#,
         ] {
-            assert_eq!(said(bad).len(), 1, "{bad}: {:?}", said(bad));
+            assert_eq!(errors(bad).len(), 1, "{bad}: {:?}", errors(bad));
         }
     }
 

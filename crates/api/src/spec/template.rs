@@ -1,8 +1,8 @@
 //! Templates: what a pod and its containers are.
 
 use super::{
-    After, Attachment, ContainerKind, GivenFile, HealthCheck, Limits, Logging, Naming, NetworkMode, OnChange, Pace, Probe,
-    Probes, PublishedPort, Rights, Shared, Tuning, unsaid,
+    Attachment, CheckTiming, ContainerKind, DnsOptions, HealthCheck, HostNamespaces, Limits, Logging, NetworkMode, OnChange,
+    Privileges, Probe, Probes, ProjectedFile, PublishedPort, StartDependency, Tuning, is_default,
 };
 use crate::{
     name::Name,
@@ -34,10 +34,10 @@ pub struct PodTemplate {
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// What has to come first.
-    #[serde(default, skip_serializing_if = "unsaid")]
-    pub after: Vec<After>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub after: Vec<StartDependency>,
     /// The network it is in.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub network: NetworkMode,
     /// Further networks that it is in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -46,11 +46,11 @@ pub struct PodTemplate {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<ipnet::Ipv4Net>,
     /// Its names, and how it finds out about others'.
-    #[serde(default, skip_serializing_if = "unsaid")]
-    pub naming: Naming,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub naming: DnsOptions,
     /// Namespaces of the server that it is in.
-    #[serde(default, skip_serializing_if = "unsaid")]
-    pub shared: Shared,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub shared: HostNamespaces,
 }
 
 /// Docker's default of ten seconds, which users expect.
@@ -80,18 +80,18 @@ impl PodTemplate {
             network: NetworkMode::default(),
             attachments: Vec::new(),
             allow: Vec::new(),
-            naming: Naming::default(),
-            shared: Shared::default(),
+            naming: DnsOptions::default(),
+            shared: HostNamespaces::default(),
         }
     }
     /// Memory that the pod reserves: the sum over its containers, or what an init container needs by itself if that is more.
     pub fn memory(&self) -> Bytes {
-        Bytes(self.most(|limits| limits.reserved_memory().0))
+        Bytes(self.effective_reservation(|limits| limits.reserved_memory().0))
     }
-    fn most<N: Ord + Default + std::iter::Sum>(&self, of: impl Fn(&Limits) -> N) -> N {
+    fn effective_reservation<N: Ord + Default + std::iter::Sum>(&self, amount: impl Fn(&Limits) -> N) -> N {
         let (first, others): (Vec<_>, Vec<_>) = self.containers.iter().partition(|container| container.init_container);
-        let alone = first.iter().map(|container| of(&container.limits)).max().unwrap_or_default();
-        others.iter().map(|container| of(&container.limits)).sum::<N>().max(alone)
+        let alone = first.iter().map(|container| amount(&container.limits)).max().unwrap_or_default();
+        others.iter().map(|container| amount(&container.limits)).sum::<N>().max(alone)
     }
     /// Names of the volumes that its containers mount.
     pub fn volumes(&self) -> impl Iterator<Item = &str> {
@@ -100,12 +100,12 @@ impl PodTemplate {
     }
     /// Processor time that the pod reserves, as with memory.
     pub fn cpu(&self) -> Cpu {
-        Cpu(self.most(|limits| limits.reserved_cpu().0))
+        Cpu(self.effective_reservation(|limits| limits.reserved_cpu().0))
     }
     /// Whether the pod goes on when this container has ended with 0, since others wait for that.
     pub fn ends_early(&self, container: &ContainerTemplate) -> bool {
         container.init_container
-            || self.containers.iter().flat_map(|other| &other.after).any(|after| after.is_end_of(&container.name))
+            || self.containers.iter().flat_map(|other| &other.after).any(|after| after.awaits_completion_of(&container.name))
     }
     /// How long its checks let it take to start before anything that fails counts: containers that wait for each other one after the other.
     pub fn start_allowance(&self) -> Span {
@@ -149,19 +149,19 @@ pub struct ContainerTemplate {
     #[serde(default)]
     pub mounts: Vec<Mount>,
     /// Paths of anonymous volumes. They are writable in a read-only root. A lone container's are removed with it; a job's are kept.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub volumes: Vec<String>,
     /// Anonymous volumes of other containers on its server, from `--volumes-from`.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub copied_volumes: Vec<CopiedVolume>,
     /// Files that it is given, whatever its image has there.
-    #[serde(default, skip_serializing_if = "unsaid")]
-    pub files: Vec<GivenFile>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub files: Vec<ProjectedFile>,
     /// Directories that hold nothing but such files, which may come and go while it runs.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub folders: Vec<String>,
     /// What it is told when one of them has changed.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub on_change: OnChange,
     /// What the container may use, and what it reserves for placement.
     #[serde(default)]
@@ -173,18 +173,18 @@ pub struct ContainerTemplate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_health: Option<HealthCheck>,
     /// When the image's check is tried, if not as the image says.
-    #[serde(default, skip_serializing_if = "unsaid")]
-    pub image_pace: Pace,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub image_pace: CheckTiming,
     /// Probes that each do one thing.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub probes: Probes,
     /// An init container: it runs to its end before the next one and, after the last of them, all others start. A pod whose init container
     /// fails has failed. Never the first of the pod.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub init_container: bool,
     /// Containers of the same pod that have to be there before it begins. When one ends with 0 whose end another waits for, the pod goes on.
-    #[serde(default, skip_serializing_if = "unsaid")]
-    pub after: Vec<After>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub after: Vec<StartDependency>,
     /// What happens when its program ends.
     #[serde(default)]
     pub restart: Restart,
@@ -207,13 +207,13 @@ pub struct ContainerTemplate {
     #[serde(default)]
     pub foreground: Option<Foreground>,
     /// What it may do beyond its own walls.
-    #[serde(default, skip_serializing_if = "unsaid")]
-    pub rights: Rights,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rights: Privileges,
     /// How the kernel treats its programs.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub tuning: Tuning,
     /// What is kept of what it says.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub logging: Logging,
     /// For system containers. Left out when nothing was said, so that older templates keep their digests.
     #[serde(default, skip_serializing_if = "SystemRules::is_default")]
@@ -222,12 +222,12 @@ pub struct ContainerTemplate {
 
 impl PodTemplate {
     /// What gives it power over its server or others on it, as the flags that ask for it. Whoever may not be root of a server may not ask for these.
-    pub fn powers(&self) -> Vec<&'static str> {
+    pub fn dangerous_flags(&self) -> Vec<&'static str> {
         let inside = self.containers.iter().flat_map(|container| {
             let host =
                 container.mounts.iter().any(|mount| mount.source.starts_with('/')).then_some("--volume of the server's files");
             let system = container.system.privileged.then_some("--privileged");
-            container.rights.powers().into_iter().chain(host).chain(system)
+            container.rights.dangerous_flags().into_iter().chain(host).chain(system)
         });
         let around = [
             (self.network == NetworkMode::Host, "--network host"),
@@ -262,7 +262,7 @@ impl ContainerTemplate {
             limits: Limits::default(),
             health: None,
             image_health: None,
-            image_pace: Pace::default(),
+            image_pace: CheckTiming::default(),
             probes: Probes::default(),
             init_container: false,
             after: Vec::new(),
@@ -273,7 +273,7 @@ impl ContainerTemplate {
             terminal: false,
             stdin: false,
             foreground: None,
-            rights: Rights::default(),
+            rights: Privileges::default(),
             tuning: Tuning::default(),
             logging: Logging::default(),
             system: SystemRules::default(),
@@ -286,7 +286,8 @@ impl ContainerTemplate {
     /// How long its checks let it take to start before anything that fails counts.
     pub fn start_allowance(&self) -> Span {
         let startup = self.probes.startup.as_ref();
-        let startup = startup.map_or(Span(0), |probe| Span(probe.start_period.0.saturating_add(probe.verdict_time().0)));
+        let startup =
+            startup.map_or(Span(0), |probe| Span(probe.start_period.0.saturating_add(probe.failure_detection_time().0)));
         let others = self.check().into_iter().chain(&self.probes.readiness).map(|check| check.start_period).max();
         Span(startup.0.saturating_add(others.unwrap_or_default().0))
     }
@@ -326,13 +327,13 @@ pub struct Mount {
     #[serde(default)]
     pub read_only: bool,
     /// A path on the server that is not there is made a directory, as docker's `-v` does it; else the container does not start.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub create: bool,
     /// Mount only this path of the volume. It is created as a directory if it is missing.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub subpath: Option<String>,
     /// Do not fill a new volume with what the image has at the target.
-    #[serde(default, skip_serializing_if = "unsaid")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub no_copy: bool,
 }
 

@@ -82,7 +82,7 @@ impl FromStr for UlimitArg {
 }
 
 /// Kernel parameters that belong to a container's own namespaces, by their beginnings, and the namespace. All others are the server's.
-const OWN: [(&str, Namespace); 9] = [
+const NAMESPACED_SYSCTLS: [(&str, Namespace); 9] = [
     ("net.", Namespace::Network),
     ("fs.mqueue.", Namespace::Ipc),
     ("kernel.msgmax", Namespace::Ipc),
@@ -96,7 +96,7 @@ const OWN: [(&str, Namespace); 9] = [
 
 /// What a container shares with its server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Host {
+pub struct HostSharing {
     /// Its network.
     pub network: bool,
     /// Its inter-process communication.
@@ -111,8 +111,8 @@ enum Namespace {
 
 impl Tuning {
     /// What is wrong with it, a sentence each.
-    pub fn complaints(&self, host: Host) -> Vec<String> {
-        let sysctls = self.sysctls.iter().filter_map(|(key, value)| sysctl_complaint(key, value, host));
+    pub fn validate(&self, host: HostSharing) -> Vec<String> {
+        let sysctls = self.sysctls.iter().filter_map(|(key, value)| validate_sysctl(key, value, host));
         let tmpfs = self.tmpfs.keys().filter(|target| !target.starts_with('/') || *target == "/");
         let tmpfs = tmpfs.map(|target| format!("tmpfs {target:?} must be an absolute path below /"));
         let options = self.tmpfs.values().filter(|options| options.contains(['\n', '\0']));
@@ -168,12 +168,12 @@ fn is_tmpfs_option(option: &str) -> bool {
     }
 }
 
-fn sysctl_complaint(key: &str, value: &str, host: Host) -> Option<String> {
+fn validate_sysctl(key: &str, value: &str, host: HostSharing) -> Option<String> {
     let letter = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/".contains(&byte);
     if !key.bytes().all(letter) || key.contains("..") || value.contains(['\n', '\0']) {
         return Some(format!("{key:?} is not a kernel parameter: write it as net.core.somaxconn=1024"));
     }
-    let own = OWN.iter().find(|(own, _)| if own.ends_with('.') { key.starts_with(own) } else { key == *own });
+    let own = NAMESPACED_SYSCTLS.iter().find(|(own, _)| if own.ends_with('.') { key.starts_with(own) } else { key == *own });
     match own {
         None => Some(format!("kernel parameter {key} is the whole server's, and no container can have its own")),
         Some((_, Namespace::Network)) if host.network => {
@@ -203,22 +203,22 @@ mod tests {
 
     #[test]
     fn a_containers_own_kernel_parameters_can_be_set_and_no_others() {
-        let said = |key: &str, host| {
+        let errors = |key: &str, host| {
             let sysctls = BTreeMap::from([(key.to_owned(), "1".to_owned())]);
-            Tuning { sysctls, ..Tuning::default() }.complaints(host)
+            Tuning { sysctls, ..Tuning::default() }.validate(host)
         };
         for fine in ["net.core.somaxconn", "net.ipv4.ip_unprivileged_port_start", "kernel.shmmax", "fs.mqueue.msg_max"] {
-            assert_eq!(said(fine, Host::default()), Vec::<String>::new(), "{fine}");
+            assert_eq!(errors(fine, HostSharing::default()), Vec::<String>::new(), "{fine}");
         }
         for (key, host) in [
-            ("kernel.panic", Host::default()),
-            ("vm.max_map_count", Host::default()),
-            ("kernel.shmmaxx", Host::default()),
-            ("net.ipv4/../../kernel/panic", Host::default()),
-            ("net.core.somaxconn", Host { network: true, ipc: false }),
-            ("kernel.sem", Host { network: false, ipc: true }),
+            ("kernel.panic", HostSharing::default()),
+            ("vm.max_map_count", HostSharing::default()),
+            ("kernel.shmmaxx", HostSharing::default()),
+            ("net.ipv4/../../kernel/panic", HostSharing::default()),
+            ("net.core.somaxconn", HostSharing { network: true, ipc: false }),
+            ("kernel.sem", HostSharing { network: false, ipc: true }),
         ] {
-            assert_eq!(said(key, host).len(), 1, "{key}");
+            assert_eq!(errors(key, host).len(), 1, "{key}");
         }
     }
 }

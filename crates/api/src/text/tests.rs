@@ -11,7 +11,7 @@ fn big_endian(text: &str) -> Vec<u8> {
     text.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-fn refusal(bytes: &[u8]) -> String {
+fn error_message(bytes: &[u8]) -> String {
     decode(bytes, "f").and_then(|text| entries(&text, "f").map(drop)).unwrap_err().message
 }
 
@@ -59,7 +59,7 @@ fn a_refusal_names_the_line_and_the_cause_but_not_the_content() {
         (b"a\nb\n# c\rhunter2\n".to_vec(), 3, "carriage return"),
         ("a\nb\u{feff}hunter2\n".into(), 2, "byte order mark"),
     ] {
-        let message = refusal(&bytes);
+        let message = error_message(&bytes);
         assert!(message.starts_with(&format!("f, line {line}: ")) && message.contains(cause), "{bytes:?}: {message}");
         assert!(!message.contains("hunter2"), "{message}");
     }

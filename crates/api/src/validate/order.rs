@@ -2,19 +2,26 @@
 
 use crate::{
     name::Name,
-    spec::{After, Condition, ContainerKind, ContainerTemplate, OnChange, PodTemplate},
+    spec::{Condition, ContainerKind, ContainerTemplate, OnChange, PodTemplate, StartDependency},
 };
 use std::collections::BTreeSet;
 
 /// Complaints about who begins after whom.
-pub fn complaints(template: &PodTemplate) -> Vec<String> {
+pub fn validate(template: &PodTemplate) -> Vec<String> {
     let containers = &template.containers;
-    let awaited = containers.iter().flat_map(|container| container.after.iter().map(|after| wrong(template, container, after)));
-    containers.iter().filter_map(|one| endless(template, one)).chain(awaited.flatten()).chain(circle(containers)).collect()
+    let awaited = containers
+        .iter()
+        .flat_map(|container| container.after.iter().map(|after| validate_dependency(template, container, after)));
+    containers
+        .iter()
+        .filter_map(|one| validate_run_to_completion(template, one))
+        .chain(awaited.flatten())
+        .chain(find_cycle(containers))
+        .collect()
 }
 
 /// What a container cannot have that is to end while its pod goes on: it is gone before anybody could use that.
-fn endless(template: &PodTemplate, container: &ContainerTemplate) -> Option<String> {
+fn validate_run_to_completion(template: &PodTemplate, container: &ContainerTemplate) -> Option<String> {
     let (name, init) = (&container.name, container.init_container);
     let probed = container.health.is_some() || container.probes.all().next().is_some();
     let wrong = [
@@ -33,7 +40,7 @@ fn endless(template: &PodTemplate, container: &ContainerTemplate) -> Option<Stri
 }
 
 /// What is wrong with one container's waiting for another.
-fn wrong(template: &PodTemplate, container: &ContainerTemplate, after: &After) -> Option<String> {
+fn validate_dependency(template: &PodTemplate, container: &ContainerTemplate, after: &StartDependency) -> Option<String> {
     let (name, other) = (&container.name, &after.name);
     if name == other {
         return Some(format!("container {name} waits for itself: leave that out"));
@@ -51,7 +58,7 @@ fn wrong(template: &PodTemplate, container: &ContainerTemplate, after: &After) -
 }
 
 /// Containers none of which would ever begin.
-fn circle(containers: &[ContainerTemplate]) -> Option<String> {
+fn find_cycle(containers: &[ContainerTemplate]) -> Option<String> {
     let waits = |one: &ContainerTemplate, other: &Name| one.name != *other && one.after.iter().any(|after| after.name == *other);
     let mut left: BTreeSet<&Name> = containers.iter().map(|container| &container.name).collect();
     // Who waits for nobody that is left is in no circle, nor is who nobody waits for that is left.
@@ -80,7 +87,7 @@ mod tests {
         let name = |text: &str| Name::parse("container", text).unwrap();
         let after = |text: &str| {
             let (other, is) = text.split_once('=').unwrap();
-            After { name: name(other), is: serde_json::from_value(is.into()).unwrap() }
+            StartDependency { name: name(other), is: serde_json::from_value(is.into()).unwrap() }
         };
         let container = |text: &&str| {
             let (own, others) = text.split_once(':').unwrap_or((text, ""));
@@ -93,19 +100,19 @@ mod tests {
     }
 
     #[test]
-    fn an_order_that_can_be_kept_is_fine() {
+    fn a_satisfiable_start_order_is_valid() {
         let none: [&str; 0] = [];
-        assert_eq!(complaints(&pod(&["web:db=healthy,load=completed", "db", "load:db=started", "side:web=started"])), none);
+        assert_eq!(validate(&pod(&["web:db=healthy,load=completed", "db", "load:db=started", "side:web=started"])), none);
     }
 
     #[test]
-    fn everything_that_is_wrong_is_said_at_once_in_one_sentence_each() {
+    fn all_dependency_errors_are_reported_at_once() {
         let text =
             ["a:a=started,x=healthy", "b:c=healthy,a=completed", "c:d=started", "d:b=started", "e:d=started", "i", "f:i=started"];
         let mut template = pod(&text);
         template.containers[5].init_container = true;
         assert_eq!(
-            complaints(&template),
+            validate(&template),
             [
                 "container a waits for itself: leave that out",
                 "container a waits for x, which the pod does not have: name another of its containers",
@@ -117,17 +124,17 @@ mod tests {
     }
 
     #[test]
-    fn who_is_to_end_has_no_checks() {
+    fn a_container_that_must_complete_cannot_have_checks() {
         let mut template = pod(&["web:load=completed", "load"]);
         template.containers[1].health = Some(HealthCheck::new(Probe::Tcp(80)));
         let said = "container load has health checks or probes: others of the pod begin when it has run to its end";
-        assert_eq!(complaints(&template), [said]);
+        assert_eq!(validate(&template), [said]);
         template.containers[0].after[0].is = Condition::Healthy;
-        assert!(complaints(&template).is_empty());
+        assert!(validate(&template).is_empty());
     }
 
     #[test]
-    fn those_that_wait_for_each_other_have_the_time_of_all() {
+    fn start_allowances_add_up_along_dependencies() {
         let mut template = pod(&["web:db=healthy", "db:key=healthy", "key", "side"]);
         for (container, seconds) in template.containers.iter_mut().zip([1, 20, 300, 310]) {
             container.health = Some(HealthCheck { start_period: Span::seconds(seconds), ..HealthCheck::new(Probe::Tcp(80)) });

@@ -28,7 +28,7 @@ pub struct PullRequest {
 
 impl PullRequest {
     /// Of this image, by nobody in particular.
-    pub fn of(image: &str) -> Self {
+    pub fn new(image: &str) -> Self {
         Self { image: image.to_owned(), ..Self::default() }
     }
 }

@@ -1,6 +1,6 @@
 //! Requests that make and change jobs.
 
-use super::Changed;
+use super::ChangeSummary;
 use crate::{name::Name, quantity::Span, spec::PodTemplate};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -78,7 +78,7 @@ pub struct UpgradeRequest {
     pub limits: Option<crate::spec::Limits>,
     /// Configs and secrets to add. One replaces the file at its path.
     #[serde(default)]
-    pub files: Vec<crate::spec::GivenFile>,
+    pub files: Vec<crate::spec::ProjectedFile>,
     /// Configs and secrets to take away first.
     #[serde(default)]
     pub remove_files: Vec<crate::spec::Source>,
@@ -99,10 +99,11 @@ impl UpgradeRequest {
 
 /// What making a job answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct JobMade {
+#[schemars(rename = "JobMade")]
+pub struct JobCreated {
     /// Its name, which follows from its base if none was given.
     pub name: Name,
     /// What was written.
     #[serde(flatten)]
-    pub changed: Changed,
+    pub changed: ChangeSummary,
 }

@@ -9,7 +9,7 @@ use crate::{
 
 impl InstanceState {
     /// The state of an instance that its agent reports on.
-    pub fn reported(wanted: Wanted, report: &InstanceReport) -> Self {
+    pub fn from_report(wanted: Wanted, report: &InstanceReport) -> Self {
         match (wanted, report.phase) {
             (Wanted::Drain, Phase::Running) => Self::Draining,
             (_, Phase::Pending) => Self::Pending,
@@ -31,8 +31,8 @@ impl ContainerView {
     /// It runs and is healthy, or has done its work; or it will not. None: that is open, or nobody hears of it.
     pub fn outcome(&self) -> Option<Result<(), Error>> {
         match (self.phase, self.health) {
-            _ if self.is_unheard() => None,
-            _ if self.stuck => Some(Err(self.unplaced())),
+            _ if self.is_server_lost() => None,
+            _ if self.stuck => Some(Err(self.placement_error())),
             (Some(Phase::Running), Some(Health::Healthy)) => Some(Ok(())),
             (Some(Phase::Exited), _) if self.exit_code == Some(0) => Some(Ok(())),
             (Some(Phase::Failed), _) | (Some(Phase::Running), Some(Health::Unhealthy)) => Some(Err(self.failure())),
@@ -45,13 +45,13 @@ impl ContainerView {
     }
 
     /// Why it waits, when waiting longer does not help.
-    fn unplaced(&self) -> Error {
+    fn placement_error(&self) -> Error {
         let why = self.message.clone().unwrap_or_default();
         Error::not_placed(format!("{} waits: {why}", self.name)).hint(format!("see: roost why {}", self.name))
     }
 
     /// Its server is lost: nobody hears how it is, and what it shall do it hears later.
-    pub fn is_unheard(&self) -> bool {
+    pub fn is_server_lost(&self) -> bool {
         self.state == InstanceState::Unknown
     }
 

@@ -47,19 +47,20 @@ pub struct PublishRequest {
     pub port: u16,
     /// What is tried there. None: it is a service.
     #[serde(default)]
-    pub check: Option<OutsideCheck>,
+    pub check: Option<ExternalCheck>,
     /// The tags of a service.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
     /// The options of a check.
-    #[serde(default, skip_serializing_if = "OutsideOptions::is_default")]
-    pub options: OutsideOptions,
+    #[serde(default, skip_serializing_if = "ExternalCheckOptions::is_default")]
+    pub options: ExternalCheckOptions,
 }
 
 /// The options of a check that endpoints run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct OutsideOptions {
+#[schemars(rename = "OutsideOptions")]
+pub struct ExternalCheckOptions {
     /// Connect with TLS, and verify the certificate.
     pub tls: bool,
     /// Accept every certificate.
@@ -80,7 +81,7 @@ pub struct OutsideOptions {
     pub timeout: Option<Span>,
 }
 
-impl OutsideOptions {
+impl ExternalCheckOptions {
     fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -89,7 +90,8 @@ impl OutsideOptions {
 /// What endpoints try of something outside.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum OutsideCheck {
+#[schemars(rename = "OutsideCheck")]
+pub enum ExternalCheck {
     /// A connection.
     Tcp,
     /// A request of this path, beginning with `/`.

@@ -69,7 +69,7 @@ impl InstanceState {
     ];
 
     /// As people read and type it.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Waiting => "waiting",
             Self::Placed => "placed",
@@ -94,7 +94,7 @@ impl InstanceState {
 
 impl fmt::Display for InstanceState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.word())
+        f.pad(self.as_str())
     }
 }
 
@@ -103,14 +103,14 @@ mod tests {
     use super::InstanceState;
 
     #[test]
-    fn words_are_the_same_in_json() {
+    fn display_names_match_the_json_names() {
         let schema = schemars::schema_for!(InstanceState);
         let variants = schema.get("oneOf").and_then(|all| all.as_array()).unwrap();
         assert_eq!(variants.len(), 17);
         for variant in variants {
             let word = variant["const"].as_str().unwrap();
             let state: InstanceState = serde_json::from_value(word.into()).unwrap();
-            assert_eq!(state.word(), word);
+            assert_eq!(state.as_str(), word);
             assert!(InstanceState::ALL.contains(&state));
         }
     }

@@ -67,13 +67,13 @@ pub struct Slot<'a> {
 
 impl<'a> Slot<'a> {
     /// The slot of the instance with this name, such as `db/2`. None for a lone container.
-    pub fn of_instance(instance: &'a str) -> Option<Self> {
+    pub fn from_instance_name(instance: &'a str) -> Option<Self> {
         let (job, number) = instance.split_once('/')?;
         Some(Self { job, number: number.parse().ok()? })
     }
 
     /// The slot that a volume belongs to. None for a volume that a user has named.
-    pub fn of_volume(volume: &'a str) -> Option<Self> {
+    pub fn from_volume_name(volume: &'a str) -> Option<Self> {
         let mut parts = volume.split('.');
         let (job, number, _path, hash) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
         let is_hash = hash.len() == HASH_DIGITS && hash.bytes().all(|digit| digit.is_ascii_hexdigit());
@@ -119,15 +119,18 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_name_is_valid_and_unique_and_leads_back_to_its_slot() {
-        let slot = Slot::of_instance("my-db/12").unwrap();
+    fn a_volume_name_is_valid_and_unique_and_identifies_its_slot() {
+        let slot = Slot::from_instance_name("my-db/12").unwrap();
         let long = "/x".repeat(500);
         let names = ["/a/b", "/a-b", "/a.b", "/ä b", long.as_str()].map(|path| slot.mount("main", path).source);
-        assert!(names.iter().all(|name| crate::validate::is_volume(name) && Slot::of_volume(name) == Some(slot)), "{names:?}");
+        assert!(
+            names.iter().all(|name| crate::validate::is_volume_name(name) && Slot::from_volume_name(name) == Some(slot)),
+            "{names:?}"
+        );
         assert_eq!(std::collections::BTreeSet::from_iter(&names).len(), names.len());
         assert_eq!(slot.mount("main", "a//b/").source, names[0]);
         assert_ne!(slot.mount("sidecar", "/a/b").source, names[0]);
         assert_eq!(slot.mount("main", "/data").source, "my-db.12.data.d3f4e741beff7be3");
-        assert_eq!(["data", "blog.var.lib.mysql", "db.1.data.old"].map(Slot::of_volume), [None; 3]);
+        assert_eq!(["data", "blog.var.lib.mysql", "db.1.data.old"].map(Slot::from_volume_name), [None; 3]);
     }
 }

@@ -21,25 +21,25 @@ pub fn with_margin(lease: Span) -> Span {
 }
 
 /// Time between two renewals, and the longest wait for an answer.
-pub const fn period(lease: Span) -> Span {
+pub const fn renewal_interval(lease: Span) -> Span {
     Span(lease.0 / 5)
 }
 
 impl Replication {
     /// The age up to which a copy is within the declared loss. A holder that is cut off writes until its lease ends.
-    pub fn freshness(&self) -> Span {
+    pub fn max_copy_age(&self) -> Span {
         Span(self.rpo.0.saturating_sub(with_margin(self.lease).0))
     }
 }
 
 /// The holder's side of a lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tenure {
+pub struct HolderLease {
     /// Its writers are killed then.
     pub deadline: u64,
 }
 
-impl Tenure {
+impl HolderLease {
     /// It counts from when the request was sent, so a late answer gains nothing.
     pub fn renew(&mut self, sent: u64, lease: Span) {
         self.deadline = self.deadline.max(sent + lease.0);
@@ -48,12 +48,12 @@ impl Tenure {
 
 /// The side of the manager, and of a server with a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wait {
+pub struct TakeoverTimer {
     /// The holder may be writing until then.
     pub until: u64,
 }
 
-impl Wait {
+impl TakeoverTimer {
     /// A process that starts must assume that its predecessor has just answered a renewal.
     pub fn new(now: u64, lease: Span) -> Self {
         Self { until: now + with_margin(lease).0 }
@@ -65,7 +65,7 @@ impl Wait {
     }
 
     /// None: the holder has surely stopped.
-    pub fn left(&self, now: u64) -> Option<Span> {
+    pub fn remaining(&self, now: u64) -> Option<Span> {
         (now < self.until).then(|| Span(self.until - now))
     }
 }

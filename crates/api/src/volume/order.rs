@@ -36,7 +36,7 @@ pub struct Snapshots {
 
 impl Snapshots {
     /// Those that belong to a container's snapshot with these labels. They are deleted with it.
-    pub fn of(labels: &BTreeMap<String, String>) -> Option<Self> {
+    pub fn from_labels(labels: &BTreeMap<String, String>) -> Option<Self> {
         let name = format!("{}.{}", labels.get(COMMIT_LABEL)?, labels.get(SNAPSHOT_LABEL)?);
 
         Some(Self { volumes: labels.get(VOLUMES_LABEL)?.split(',').map(str::to_owned).collect(), name, expire: None })
@@ -45,7 +45,7 @@ impl Snapshots {
 
 /// The answer to `inspect`, which takes a volume's name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Inspected {
+pub struct VolumeInspection {
     pub storage: Storage,
     /// Where the data is reached on the server.
     pub path: String,
@@ -66,16 +66,16 @@ pub struct Inspected {
 
 /// `send` and `receive`: both sides of a session of `treesync`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Shipment {
+pub struct SyncRequest {
     pub volumes: Epochs,
     pub to: Name,
-    pub cargo: Cargo,
+    pub cargo: SyncPayload,
 }
 
 /// What a session carries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Cargo {
+pub enum SyncPayload {
     /// Each round is a new consistent state of the volume.
     Copy,
     /// A snapshot, ahead of a move.

@@ -135,7 +135,7 @@ pub struct ContainerSchedule {
 }
 
 /// A name for a snapshot that Roost takes by itself: `auto-20260102-030405`.
-pub fn dated(prefix: &str, at: Timestamp) -> String {
+pub fn timestamped_name(prefix: &str, at: Timestamp) -> String {
     let digits: String = at.to_string().chars().filter(char::is_ascii_digit).take(14).collect();
     let (day, time) = digits.split_at(digits.len().min(8));
     format!("{prefix}-{day}-{time}")

@@ -1,10 +1,10 @@
 //! What an app is made of: itself, its database, and what it needs beside it.
 
-use super::Order;
+use super::Installation;
 use crate::{
     app::{App, Engine},
     catalogue::Catalogue,
-    problem::Problem,
+    problem::RequestError,
 };
 use api::{Error, Kind, Name, Result, app::AppRecord};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,19 +40,19 @@ impl Part {
     }
 }
 
-impl Order<'_> {
+impl Installation<'_> {
     /// The parts of the app, those that others need first, itself last.
     pub fn parts(&self) -> Result<Vec<Part>> {
         let app = self.app()?;
-        let mut gathering = Gathering { catalogue: self.catalogue, parts: Vec::new() };
-        gathering.add(app, self.name, self.engine()?)?;
-        Ok(gathering.parts)
+        let mut collector = PartCollector { catalogue: self.catalogue, parts: Vec::new() };
+        collector.add(app, self.name, self.engine()?)?;
+        Ok(collector.parts)
     }
 
     /// Refuses when a container of one of the parts is there, save one that this app was given before. Gives those.
-    pub fn standing(&self, parts: &[Part], is_there: impl Fn(&Name) -> bool) -> Result<BTreeSet<Name>> {
+    pub fn existing_containers(&self, parts: &[Part], exists: impl Fn(&Name) -> bool) -> Result<BTreeSet<Name>> {
         let mut standing = BTreeSet::new();
-        for name in parts.iter().map(|part| &part.container).filter(|name| is_there(name)) {
+        for name in parts.iter().map(|part| &part.container).filter(|name| exists(name)) {
             let own = self.record.is_some_and(|record| record.parts.iter().any(|known| known.container == *name));
             if name == self.name {
                 let what =
@@ -70,26 +70,26 @@ impl Order<'_> {
     }
 }
 
-struct Gathering<'a> {
+struct PartCollector<'a> {
     catalogue: &'a Catalogue,
     parts: Vec<Part>,
 }
 
-impl Gathering<'_> {
-    fn add(&mut self, app: &App, name: &Name, asked: Option<Engine>) -> Result<()> {
-        let database = match engine(app, asked)? {
+impl PartCollector<'_> {
+    fn add(&mut self, app: &App, name: &Name, requested: Option<Engine>) -> Result<()> {
+        let database = match choose_engine(app, requested)? {
             None => None,
             Some(engine) => {
                 let missing = || Error::failed(format!("no app of the store is a {engine} database"));
-                let server = self.catalogue.server_of(engine).ok_or_else(missing)?;
-                let container = below(name, "db")?;
+                let server = self.catalogue.database_provider(engine).ok_or_else(missing)?;
+                let container = part_name(name, "db")?;
                 self.parts.push(Part { serves: Some(name.clone()), ..Part::new(server, &container) });
                 Some(container)
             }
         };
         let mut needs = BTreeMap::new();
         for need in &app.needs {
-            let container = below(name, need)?;
+            let container = part_name(name, need)?;
             self.add(self.catalogue.find(need)?, &container, None)?;
             needs.insert(need.clone(), container);
         }
@@ -98,16 +98,16 @@ impl Gathering<'_> {
     }
 }
 
-fn below(name: &Name, what: &str) -> Result<Name> {
-    Name::parse("container", &format!("{name}-{what}"))
+fn part_name(name: &Name, suffix: &str) -> Result<Name> {
+    Name::parse("container", &format!("{name}-{suffix}"))
 }
 
 /// The database it gets: the one asked for, else the first it can use; none when it does without.
-fn engine(app: &App, asked: Option<Engine>) -> Result<Option<Engine>> {
+fn choose_engine(app: &App, requested: Option<Engine>) -> Result<Option<Engine>> {
     let possible = app.database.as_ref().map(|database| database.engines.as_slice()).unwrap_or_default();
-    match (asked, &app.database) {
+    match (requested, &app.database) {
         (Some(engine), _) if !possible.contains(&engine) => {
-            Err(Problem::WrongEngine { app: app.id.clone(), engine, possible: possible.to_vec() }.into())
+            Err(RequestError::WrongEngine { app: app.id.clone(), engine, possible: possible.to_vec() }.into())
         }
         (Some(engine), _) => Ok(Some(engine)),
         (None, Some(database)) if !database.optional => Ok(possible.first().copied()),
@@ -116,8 +116,8 @@ fn engine(app: &App, asked: Option<Engine>) -> Result<Option<Engine>> {
 }
 
 /// The kind of database that a remembered app was given.
-pub fn remembered_engine(catalogue: &Catalogue, record: &AppRecord) -> Option<Engine> {
-    let container = below(&record.name, "db").ok()?;
+pub fn recorded_engine(catalogue: &Catalogue, record: &AppRecord) -> Option<Engine> {
+    let container = part_name(&record.name, "db").ok()?;
     let part = record.parts.iter().find(|part| part.container == container)?;
-    catalogue.get(&part.app)?.serves.as_ref().map(|serves| serves.engine)
+    catalogue.get(&part.app)?.provider.as_ref().map(|provider| provider.engine)
 }

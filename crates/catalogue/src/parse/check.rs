@@ -3,38 +3,38 @@
 use super::facts;
 use crate::{
     app::Check,
-    fields::{Complaints, Fields},
-    words::list,
+    fields::{ErrorCollector, TableReader},
+    words::join_and,
 };
 
 /// Its check, if it has one.
-pub fn check(fields: &mut Fields, out: &mut Complaints) -> Option<Check> {
+pub fn parse_check(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Check> {
     let path = fields.path("check");
-    let mut fields = Fields::new(format!("{path}."), fields.table("check", out)?);
-    let mut given = Vec::new();
+    let mut fields = TableReader::new(format!("{path}."), fields.table("check", out)?);
+    let mut checks = Vec::new();
     if let Some(path) = fields.text("http", out) {
         if !path.starts_with('/') || path.contains(char::is_whitespace) {
             let field = fields.path("http");
-            out.say(&field, format!("{field} {path:?} is not a path: begin with /"));
+            out.add(&field, format!("{field} {path:?} is not a path: begin with /"));
         }
-        given.push(("http", Check::Http(path)));
+        checks.push(("http", Check::Http(path)));
     }
     if let Some(number) = fields.number("tcp", out) {
-        let port = facts::port(&number.to_string());
+        let port = facts::parse_port(&number.to_string());
         if port.is_none() {
-            out.say(fields.path("tcp"), facts::not_a_port(&number.to_string()));
+            out.add(fields.path("tcp"), facts::invalid_port_message(&number.to_string()));
         }
-        given.push(("tcp", Check::Tcp(port.unwrap_or_default())));
+        checks.push(("tcp", Check::Tcp(port.unwrap_or_default())));
     }
-    if let Some(words) = facts::command(&mut fields, "command", out) {
-        given.push(("command", Check::Command(words)));
+    if let Some(words) = facts::parse_command(&mut fields, "command", out) {
+        checks.push(("command", Check::Command(words)));
     }
     fields.finish(out);
-    let words: Vec<&str> = given.iter().map(|(word, _)| *word).collect();
+    let words: Vec<&str> = checks.iter().map(|(word, _)| *word).collect();
     match words.as_slice() {
         [_] => {}
-        [] => out.say(&path, format!("{path} is empty: give one of http, tcp or command")),
-        many => out.say(&path, format!("{path} has {}: give exactly one of http, tcp or command", list(many))),
+        [] => out.add(&path, format!("{path} is empty: give one of http, tcp or command")),
+        many => out.add(&path, format!("{path} has {}: give exactly one of http, tcp or command", join_and(many))),
     }
-    given.into_iter().next().map(|(_, check)| check)
+    checks.into_iter().next().map(|(_, check)| check)
 }

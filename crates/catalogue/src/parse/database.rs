@@ -2,46 +2,46 @@
 
 use crate::{
     app::{Database, Engine},
-    fields::{Complaints, Fields},
-    words::choice,
+    fields::{ErrorCollector, TableReader},
+    words::join_or,
 };
 use std::collections::BTreeMap;
 
 /// The database it wants, if it wants one.
-pub fn database(fields: &mut Fields, out: &mut Complaints) -> Option<Database> {
-    let mut fields = Fields::new("database.", fields.table("database", out)?);
+pub fn parse_database(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Database> {
+    let mut fields = TableReader::new("database.", fields.table("database", out)?);
     let mut engines = Vec::new();
     let words = fields.texts("engines", out).unwrap_or_default();
     if words.is_empty() {
-        out.say("database.engines", format!("database.engines is empty: list {}", known()));
+        out.add("database.engines", format!("database.engines is empty: list {}", engine_choices()));
     }
     for word in words {
-        match engine("database.engines", &word, out) {
+        match parse_engine("database.engines", &word, out) {
             Some(engine) if engines.contains(&engine) => {
-                out.say("database.engines", format!("database engine {engine} is listed twice: once is enough"));
+                out.add("database.engines", format!("database engine {engine} is listed twice: once is enough"));
             }
             Some(engine) => engines.push(engine),
             None => {}
         }
     }
     let optional = fields.flag("optional", out);
-    let words = words_of(&mut fields, &engines, out);
+    let engine_names = parse_engine_names(&mut fields, &engines, out);
     fields.finish(out);
-    Some(Database { engines, optional, words })
+    Some(Database { engines, optional, engine_names })
 }
 
-fn words_of(fields: &mut Fields, engines: &[Engine], out: &mut Complaints) -> BTreeMap<Engine, String> {
+fn parse_engine_names(fields: &mut TableReader, engines: &[Engine], out: &mut ErrorCollector) -> BTreeMap<Engine, String> {
     let mut words = BTreeMap::new();
     for (name, value) in fields.table("words", out).unwrap_or_default() {
         let path = format!("database.words.{name}");
-        match (engine(&path, &name, out), value.as_str()) {
+        match (parse_engine(&path, &name, out), value.as_str()) {
             (Some(engine), _) if !engines.contains(&engine) => {
-                out.say(&path, format!("{path} is a word for an engine that is not among its engines"));
+                out.add(&path, format!("{path} is a word for an engine that is not among its engines"));
             }
             (Some(engine), Some(word)) if !word.is_empty() => {
                 words.insert(engine, word.to_owned());
             }
-            (Some(_), _) => out.say(&path, format!("{path} must be a text: the app's own word for the engine")),
+            (Some(_), _) => out.add(&path, format!("{path} must be a text: the app's own word for the engine")),
             (None, _) => {}
         }
     }
@@ -49,14 +49,14 @@ fn words_of(fields: &mut Fields, engines: &[Engine], out: &mut Complaints) -> BT
 }
 
 /// The engine of this word; complains when there is none.
-pub fn engine(field: &str, word: &str, out: &mut Complaints) -> Option<Engine> {
-    let engine = Engine::of(word);
+pub fn parse_engine(field: &str, word: &str, out: &mut ErrorCollector) -> Option<Engine> {
+    let engine = Engine::from_name(word);
     if engine.is_none() {
-        out.say(field, format!("database engine {word:?} is not known: use {}", known()));
+        out.add(field, format!("database engine {word:?} is not known: use {}", engine_choices()));
     }
     engine
 }
 
-fn known() -> String {
-    choice(&Engine::ALL.map(Engine::as_str))
+fn engine_choices() -> String {
+    join_or(&Engine::ALL.map(Engine::as_str))
 }

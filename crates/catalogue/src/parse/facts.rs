@@ -2,35 +2,35 @@
 
 use crate::{
     app::{App, Check, Port},
-    fields::{Complaints, Fields},
+    fields::{ErrorCollector, TableReader},
 };
 use api::spec::{PortRange, Protocol, limits};
 use std::collections::BTreeSet;
 
 /// Most volumes of one app.
-const VOLUMES: usize = 32;
+const MAX_VOLUMES: usize = 32;
 
 /// Its web site.
-pub fn home(fields: &mut Fields, out: &mut Complaints) -> String {
-    let home = fields.line("home", "its web site", out);
+pub fn parse_home(fields: &mut TableReader, out: &mut ErrorCollector) -> String {
+    let home = fields.required_line("home", "its web site", out);
     let rest = home.strip_prefix("https://").or_else(|| home.strip_prefix("http://"));
     let site = rest.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/') && !home.contains(char::is_whitespace));
     if !home.is_empty() && !site {
-        out.say("home", format!("home {home:?} is not an address: begin with https:// or http://"));
+        out.add("home", format!("home {home:?} is not an address: begin with https:// or http://"));
     }
     home
 }
 
 /// Its image, which must say which version.
-pub fn image(fields: &mut Fields, out: &mut Complaints) -> String {
-    let image = fields.line("image", "where it is fetched from, with a tag", out);
+pub fn parse_image(fields: &mut TableReader, out: &mut ErrorCollector) -> String {
+    let image = fields.required_line("image", "where it is fetched from, with a tag", out);
     if image.is_empty() {
         return image;
     }
     match api::image::normalise(&image) {
-        Err(error) => out.say("image", format!("image: {}", error.message)),
+        Err(error) => out.add("image", format!("image: {}", error.message)),
         Ok(normal) if normal != image => {
-            out.say("image", format!("image {image:?} has no tag: say which version, as in {image}:1"))
+            out.add("image", format!("image {image:?} has no tag: say which version, as in {image}:1"))
         }
         Ok(_) => {}
     }
@@ -38,27 +38,27 @@ pub fn image(fields: &mut Fields, out: &mut Complaints) -> String {
 }
 
 /// The port that answers HTTP.
-pub fn web(fields: &mut Fields, out: &mut Complaints) -> Option<u16> {
+pub fn parse_web_port(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<u16> {
     let path = fields.path("web");
     let number = fields.number("web", out)?;
-    let port = port(&number.to_string());
+    let port = parse_port(&number.to_string());
     if port.is_none() {
-        out.say(path, not_a_port(&number.to_string()));
+        out.add(path, invalid_port_message(&number.to_string()));
     }
     port
 }
 
 /// Every port.
-pub fn ports(fields: &mut Fields, out: &mut Complaints) -> Vec<Port> {
-    optional_ports(fields, out).unwrap_or_default()
+pub fn parse_ports(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<Port> {
+    parse_optional_ports(fields, out).unwrap_or_default()
 }
 
 /// Every port, if any are written down.
-pub fn optional_ports(fields: &mut Fields, out: &mut Complaints) -> Option<Vec<Port>> {
+pub fn parse_optional_ports(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Vec<Port>> {
     let path = fields.path("ports");
     let texts = fields.texts("ports", out)?;
     if texts.len() > limits::PORTS_PER_POD {
-        out.say(&path, format!("there are {} ports: at most {}", texts.len(), limits::PORTS_PER_POD));
+        out.add(&path, format!("there are {} ports: at most {}", texts.len(), limits::PORTS_PER_POD));
     }
     let mut ports = Vec::new();
     for (index, text) in texts.into_iter().enumerate() {
@@ -67,13 +67,13 @@ pub fn optional_ports(fields: &mut Fields, out: &mut Complaints) -> Option<Vec<P
             None | Some((_, "tcp")) => (text.strip_suffix("/tcp").unwrap_or(&text), Protocol::Tcp),
             Some((number, "udp")) => (number, Protocol::Udp),
             Some((_, other)) => {
-                out.say(field, format!("port {text} has the protocol {other:?}: write /udp, or nothing for TCP"));
+                out.add(field, format!("port {text} has the protocol {other:?}: write /udp, or nothing for TCP"));
                 continue;
             }
         };
-        match port(number).map(|number| Port { number, protocol }) {
-            None => out.say(field, not_a_port(number)),
-            Some(port) if ports.contains(&port) => out.say(field, format!("port {port} is listed twice: once is enough")),
+        match parse_port(number).map(|number| Port { number, protocol }) {
+            None => out.add(field, invalid_port_message(number)),
+            Some(port) if ports.contains(&port) => out.add(field, format!("port {port} is listed twice: once is enough")),
             Some(port) => ports.push(port),
         }
     }
@@ -81,15 +81,15 @@ pub fn optional_ports(fields: &mut Fields, out: &mut Complaints) -> Option<Vec<P
 }
 
 /// The port ranges that are always published.
-pub fn publish(fields: &mut Fields, out: &mut Complaints) -> Vec<PortRange> {
+pub fn parse_publish(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<PortRange> {
     let path = fields.path("publish");
     let mut ranges: Vec<PortRange> = Vec::new();
     for (index, text) in fields.texts("publish", out).unwrap_or_default().into_iter().enumerate() {
         let field = format!("{path}.{index}");
-        match port_range(&text) {
-            None => out.say(field, format!("{text:?} is not a range of ports: write it as in 49152-65535/udp")),
+        match parse_port_range(&text) {
+            None => out.add(field, format!("{text:?} is not a range of ports: write it as in 49152-65535/udp")),
             Some(range) if ranges.iter().any(|other| other.overlap(range).is_some()) => {
-                out.say(field, format!("{} overlaps an earlier one: list each port once", range.describe()));
+                out.add(field, format!("{} overlaps an earlier one: list each port once", range.describe()));
             }
             Some(range) => ranges.push(range),
         }
@@ -97,33 +97,33 @@ pub fn publish(fields: &mut Fields, out: &mut Complaints) -> Vec<PortRange> {
     ranges
 }
 
-fn port_range(text: &str) -> Option<PortRange> {
+fn parse_port_range(text: &str) -> Option<PortRange> {
     let tcp = (text.strip_suffix("/tcp").unwrap_or(text), Protocol::Tcp);
     let (span, protocol) = text.strip_suffix("/udp").map_or(tcp, |span| (span, Protocol::Udp));
     let (first, last) = span.split_once('-')?;
-    let (first, last) = (port(first)?, port(last)?);
+    let (first, last) = (parse_port(first)?, parse_port(last)?);
     (first < last).then_some(PortRange { first, last, protocol })
 }
 
 /// Directories that must outlive a container.
-pub fn volumes(fields: &mut Fields, out: &mut Complaints) -> Vec<String> {
-    optional_volumes(fields, out).unwrap_or_default()
+pub fn parse_volumes(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<String> {
+    parse_optional_volumes(fields, out).unwrap_or_default()
 }
 
 /// The same, if any are written down.
-pub fn optional_volumes(fields: &mut Fields, out: &mut Complaints) -> Option<Vec<String>> {
+pub fn parse_optional_volumes(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Vec<String>> {
     let path = fields.path("volumes");
     let volumes = fields.texts("volumes", out)?;
-    if volumes.len() > VOLUMES {
-        out.say(&path, format!("there are {} volumes: at most {VOLUMES}", volumes.len()));
+    if volumes.len() > MAX_VOLUMES {
+        out.add(&path, format!("there are {} volumes: at most {MAX_VOLUMES}", volumes.len()));
     }
     let mut known = BTreeSet::new();
     for (index, volume) in volumes.iter().enumerate() {
         let field = format!("{path}.{index}");
         if !is_path(volume) {
-            out.say(field, format!("volume {volume:?} is not a directory below /: begin with /, without . and .."));
+            out.add(field, format!("volume {volume:?} is not a directory below /: begin with /, without . and .."));
         } else if !known.insert(volume) {
-            out.say(field, format!("volume {volume} is listed twice: once is enough"));
+            out.add(field, format!("volume {volume} is listed twice: once is enough"));
         }
     }
     Some(volumes)
@@ -136,32 +136,32 @@ pub fn is_path(text: &str) -> bool {
 }
 
 /// Program and arguments, if they are given.
-pub fn command(fields: &mut Fields, name: &'static str, out: &mut Complaints) -> Option<Vec<String>> {
+pub fn parse_command(fields: &mut TableReader, name: &'static str, out: &mut ErrorCollector) -> Option<Vec<String>> {
     let words = fields.texts(name, out)?;
     let path = fields.path(name);
     if words.first().is_none_or(String::is_empty) {
-        out.say(&path, format!("{path} is empty: leave it out, or write the program and its arguments"));
+        out.add(&path, format!("{path} is empty: leave it out, or write the program and its arguments"));
     }
     if words.iter().any(|word| word.contains("${")) {
-        out.say(&path, format!("{path} has a ${{ in it: only values of settings are filled in"));
+        out.add(&path, format!("{path} has a ${{ in it: only values of settings are filled in"));
     }
     Some(words)
 }
 
 /// A port from its digits.
-pub fn port(text: &str) -> Option<u16> {
+pub fn parse_port(text: &str) -> Option<u16> {
     text.parse().ok().filter(|port| *port != 0)
 }
 
 /// Why a port is none.
-pub fn not_a_port(text: &str) -> String {
+pub fn invalid_port_message(text: &str) -> String {
     format!("port {text} is not a port: 1 to 65535")
 }
 
 /// Complains when the web port, or the one that is checked, is not among its TCP ports, or is not there.
 ///
 /// `inside` is what the fields' names begin with.
-pub fn ports_agree(inside: &str, app: &App, out: &mut Complaints) {
+pub fn validate_ports(prefix: &str, app: &App, out: &mut ErrorCollector) {
     let checked = match app.check {
         // 0 has been complained about.
         Some(Check::Tcp(port)) if port != 0 => Some(port),
@@ -172,12 +172,12 @@ pub fn ports_agree(inside: &str, app: &App, out: &mut Complaints) {
         if let Some(number) = number
             && !listed(number)
         {
-            let field = format!("{inside}{field}");
-            out.say(&field, format!("{field} is port {number}, which it does not listen on: add \"{number}\" to ports"));
+            let field = format!("{prefix}{field}");
+            out.add(&field, format!("{field} is port {number}, which it does not listen on: add \"{number}\" to ports"));
         }
     }
     if matches!(app.check, Some(Check::Http(_))) && app.web.is_none() {
-        let field = format!("{inside}check.http");
-        out.say(&field, format!("{field} asks the web port, and there is none: set web"));
+        let field = format!("{prefix}check.http");
+        out.add(&field, format!("{field} asks the web port, and there is none: set web"));
     }
 }

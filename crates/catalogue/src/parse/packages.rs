@@ -3,103 +3,103 @@
 use super::{check, facts};
 use crate::{
     app::{Compile, Packages},
-    fields::{Complaints, Fields},
+    fields::{ErrorCollector, TableReader},
 };
 use std::collections::BTreeMap;
 use toml::Value;
 
 /// How it is made from packages, if it can be.
-pub fn packages(fields: &mut Fields, out: &mut Complaints) -> Option<Packages> {
-    let mut fields = Fields::new("packages.", fields.table("packages", out)?);
+pub fn parse_packages(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Packages> {
+    let mut fields = TableReader::new("packages.", fields.table("packages", out)?);
     let packages = Packages {
         release: Packages::RELEASES[0],
-        install: install(&mut fields, out),
-        files: files(&mut fields, out),
-        run: run(&mut fields, out),
-        compile: compile(&mut fields, out),
-        command: facts::command(&mut fields, "command", out).unwrap_or_default(),
-        stop_signal: stop_signal(&mut fields, out),
-        web: facts::web(&mut fields, out),
-        ports: facts::optional_ports(&mut fields, out),
-        volumes: facts::optional_volumes(&mut fields, out),
-        check: check::check(&mut fields, out),
+        install: parse_install(&mut fields, out),
+        files: parse_files(&mut fields, out),
+        run: parse_run(&mut fields, out),
+        compile: parse_compile(&mut fields, out),
+        command: facts::parse_command(&mut fields, "command", out).unwrap_or_default(),
+        stop_signal: parse_stop_signal(&mut fields, out),
+        web: facts::parse_web_port(&mut fields, out),
+        ports: facts::parse_optional_ports(&mut fields, out),
+        volumes: facts::parse_optional_volumes(&mut fields, out),
+        check: check::parse_check(&mut fields, out),
     };
     fields.finish(out);
     if packages.command.is_empty() {
-        out.say("packages.command", "packages.command is missing: the program that runs, and its arguments");
+        out.add("packages.command", "packages.command is missing: the program that runs, and its arguments");
     }
     Some(packages)
 }
 
-fn compile(fields: &mut Fields, out: &mut Complaints) -> Option<Compile> {
-    let mut fields = Fields::new("packages.compile.", fields.table("compile", out)?);
+fn parse_compile(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<Compile> {
+    let mut fields = TableReader::new("packages.compile.", fields.table("compile", out)?);
     let compile = Compile {
-        install: install(&mut fields, out),
-        unpack: package_names(&mut fields, "unpack", out),
-        files: files(&mut fields, out),
-        run: run(&mut fields, out),
+        install: parse_install(&mut fields, out),
+        unpack: parse_package_names(&mut fields, "unpack", out),
+        files: parse_files(&mut fields, out),
+        run: parse_run(&mut fields, out),
     };
     fields.finish(out);
     if compile.run.is_empty() {
-        out.say("packages.compile.run", "packages.compile.run is empty: list the commands that put files into /out");
+        out.add("packages.compile.run", "packages.compile.run is empty: list the commands that put files into /out");
     }
     Some(compile)
 }
 
-fn install(fields: &mut Fields, out: &mut Complaints) -> Vec<String> {
-    let (names, path) = (package_names(fields, "install", out), fields.path("install"));
+fn parse_install(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<String> {
+    let (names, path) = (parse_package_names(fields, "install", out), fields.path("install"));
     if names.is_empty() {
-        out.say(&path, format!("{path} is empty: list the packages it is made from"));
+        out.add(&path, format!("{path} is empty: list the packages it is made from"));
     }
     names
 }
 
-fn package_names(fields: &mut Fields, field: &'static str, out: &mut Complaints) -> Vec<String> {
+fn parse_package_names(fields: &mut TableReader, field: &'static str, out: &mut ErrorCollector) -> Vec<String> {
     let names = fields.texts(field, out).unwrap_or_default();
     let letter = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"+-.".contains(&b);
     for (index, name) in names.iter().enumerate() {
         if name.len() < 2 || !name.bytes().all(letter) || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
             let says = format!("{name:?} is not the name of a package: use lower-case letters, digits and +-.");
-            out.say(format!("{}.{index}", fields.path(field)), says);
+            out.add(format!("{}.{index}", fields.path(field)), says);
         }
     }
     names
 }
 
-fn files(fields: &mut Fields, out: &mut Complaints) -> BTreeMap<String, String> {
+fn parse_files(fields: &mut TableReader, out: &mut ErrorCollector) -> BTreeMap<String, String> {
     let mut files = BTreeMap::new();
     for (path, value) in fields.table("files", out).unwrap_or_default() {
         let field = format!("{}.{path}", fields.path("files"));
         let plain = |b: u8| b.is_ascii_alphanumeric() || b"/._-+".contains(&b);
         if !facts::is_path(&path) || !path.bytes().all(plain) {
-            out.say(&field, format!("file {path:?} is not a path: begin with /, and use letters, digits and ._-+"));
+            out.add(&field, format!("file {path:?} is not a path: begin with /, and use letters, digits and ._-+"));
         }
         match value {
             Value::String(text) if !text.contains('\0') => drop(files.insert(path, text)),
-            _ => out.say(&field, format!("file {path} must be a text: its content")),
+            _ => out.add(&field, format!("file {path} must be a text: its content")),
         }
     }
     files
 }
 
-fn run(fields: &mut Fields, out: &mut Complaints) -> Vec<String> {
+fn parse_run(fields: &mut TableReader, out: &mut ErrorCollector) -> Vec<String> {
     let lines = fields.texts("run", out).unwrap_or_default();
     for (index, line) in lines.iter().enumerate() {
         if line.trim().is_empty() || line.contains(char::is_control) || line.ends_with('\\') {
             let says = format!("{line:?} is not one command: longer ones are files that are run");
-            out.say(format!("{}.{index}", fields.path("run")), says);
+            out.add(format!("{}.{index}", fields.path("run")), says);
         }
     }
     lines
 }
 
-fn stop_signal(fields: &mut Fields, out: &mut Complaints) -> Option<String> {
+fn parse_stop_signal(fields: &mut TableReader, out: &mut ErrorCollector) -> Option<String> {
     let signal = fields.optional_line("stop_signal", out)?;
     let named = signal
         .strip_prefix("SIG")
         .is_some_and(|name| !name.is_empty() && name.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit()));
     if !named {
-        out.say("packages.stop_signal", format!("packages.stop_signal {signal:?} is not a signal: write it as in SIGINT"));
+        out.add("packages.stop_signal", format!("packages.stop_signal {signal:?} is not a signal: write it as in SIGINT"));
     }
     Some(signal)
 }

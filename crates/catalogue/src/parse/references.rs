@@ -2,49 +2,52 @@
 
 use crate::{
     app::{App, Database, Source},
-    fields::Complaints,
-    relations::{circle, round},
+    fields::ErrorCollector,
+    relations::{describe_cycle, find_cycle},
     text::Reference,
 };
 use api::suggest;
 
 /// Whether it does without its address, from the field `url`.
-pub fn url(app: &App, word: Option<&str>, out: &mut Complaints) -> bool {
+pub fn parse_url_optional(app: &App, word: Option<&str>, out: &mut ErrorCollector) -> bool {
     let refers = app.settings.values().flat_map(|setting| setting.source.references()).any(|it| matches!(it, Reference::Url(_)));
     match word {
         None => false,
         Some("optional" | "required") if !refers => {
-            out.say("url", "url says whether its address must be known, but no setting refers to ${url}: leave it out");
+            out.add("url", "url says whether its address must be known, but no setting refers to ${url}: leave it out");
             false
         }
         Some("optional") => true,
         Some("required") => false,
         Some(other) => {
-            out.say("url", format!("url {other:?} is not known: use required or optional"));
+            out.add("url", format!("url {other:?} is not known: use required or optional"));
             false
         }
     }
 }
 
 /// Complains about references that lead nowhere or in a circle, and about engines the app cannot use.
-pub fn check(app: &App, out: &mut Complaints) {
+pub fn validate(app: &App, out: &mut ErrorCollector) {
     for (name, setting) in &app.settings {
         let field = format!("settings.{name}");
         for reference in setting.source.references() {
-            if let Some(why) = wrong(app, reference) {
-                out.say(&field, format!("{field} refers to {reference}, but {why}"));
+            if let Some(why) = reference_error(app, reference) {
+                out.add(&field, format!("{field} refers to {reference}, but {why}"));
             }
         }
         if let Some(engine) = setting.engine
             && !engines(app.database.as_ref()).any(|known| known == engine)
         {
-            out.say(&field, format!("{field} is for {engine}, which is not among database.engines"));
+            out.add(&field, format!("{field} is for {engine}, which is not among database.engines"));
         }
     }
     let next = |name: &str| app.settings.get(name).map(|setting| setting.source.settings().collect()).unwrap_or_default();
     for name in app.settings.keys() {
-        if let Some(way) = circle(name, &next) {
-            out.say(format!("settings.{name}"), format!("settings.{name} refers to itself: {}", round(&way, "refers to")));
+        if let Some(way) = find_cycle(name, &next) {
+            out.add(
+                format!("settings.{name}"),
+                format!("settings.{name} refers to itself: {}", describe_cycle(&way, "refers to")),
+            );
         }
     }
 }
@@ -53,7 +56,7 @@ fn engines(database: Option<&Database>) -> impl Iterator<Item = crate::app::Engi
     database.into_iter().flat_map(|database| database.engines.iter().copied())
 }
 
-fn wrong(app: &App, reference: &Reference) -> Option<String> {
+fn reference_error(app: &App, reference: &Reference) -> Option<String> {
     match reference {
         Reference::Name | Reference::Url(_) => None,
         Reference::Database(_) if app.database.is_some() => None,

@@ -2,29 +2,29 @@
 
 use super::{database, facts};
 use crate::{
-    app::{App, Serves},
-    fields::{Complaints, Fields},
+    app::{App, DatabaseProvider},
+    fields::{ErrorCollector, TableReader},
 };
 
 /// How it is another's database, if it can be one.
-pub fn serves(fields: &mut Fields, app: &App, out: &mut Complaints) -> Option<Serves> {
-    let mut fields = Fields::new("serves.", fields.table("serves", out)?);
-    let word = fields.line("engine", "which kind of database it is", out);
-    let engine = if word.is_empty() { None } else { database::engine("serves.engine", &word, out) };
+pub fn parse_serves(fields: &mut TableReader, app: &App, out: &mut ErrorCollector) -> Option<DatabaseProvider> {
+    let mut fields = TableReader::new("serves.", fields.table("serves", out)?);
+    let word = fields.required_line("engine", "which kind of database it is", out);
+    let engine = if word.is_empty() { None } else { database::parse_engine("serves.engine", &word, out) };
     let number = fields.number("port", out).unwrap_or_default();
-    let port = facts::port(&number.to_string());
+    let port = facts::parse_port(&number.to_string());
     if port.is_none() {
-        out.say("serves.port", facts::not_a_port(&number.to_string()));
+        out.add("serves.port", facts::invalid_port_message(&number.to_string()));
     }
     let mut setting = |name: &'static str| {
         let setting = fields.text(name, out)?;
         if !app.settings.contains_key(&setting) {
             let field = format!("serves.{name}");
-            out.say(&field, format!("{field} is {setting:?}, and there is no such setting"));
+            out.add(&field, format!("{field} is {setting:?}, and there is no such setting"));
         }
         Some(setting)
     };
     let (database, user, password) = (setting("database"), setting("user"), setting("password"));
     fields.finish(out);
-    Some(Serves { engine: engine?, port: port?, database, user, password })
+    Some(DatabaseProvider { engine: engine?, port: port?, database, user, password })
 }

@@ -1,14 +1,14 @@
 //! The files in `apps`: each is right, says where its image is, and can be made into something that runs.
 
-use super::{compiled, database, letters};
+use super::{builtin_catalogue, database, fake_secrets};
 use crate::{App, Engine, Request, Source, instantiate};
 use std::collections::BTreeMap;
 
 /// Apps that are there at least.
-const APPS: usize = 210;
+const MIN_APPS: usize = 210;
 
 /// Apps whose image is `latest`: nobody knows which version runs. The list may only shrink.
-const LATEST: [&str; 13] = [
+const UNPINNED_APPS: [&str; 13] = [
     "excalidraw",
     "flarum",
     "grav",
@@ -25,7 +25,7 @@ const LATEST: [&str; 13] = [
 ];
 
 /// Where apps stand. A new shelf is a decision, a mistyped one is not.
-const SHELVES: [&str; 24] = [
+const CATEGORIES: [&str; 24] = [
     "AI",
     "Admin tools",
     "Analytics",
@@ -53,16 +53,16 @@ const SHELVES: [&str; 24] = [
 ];
 
 /// Longest summary that fits beside a name in a terminal.
-const SUMMARY: usize = 80;
+const MAX_SUMMARY_CHARS: usize = 80;
 
 #[test]
-fn every_file_is_right() {
-    assert!(compiled().apps().count() >= APPS);
+fn every_file_is_valid() {
+    assert!(builtin_catalogue().apps().count() >= MIN_APPS);
 }
 
 #[test]
-fn what_was_promised_is_there() {
-    let catalogue = compiled();
+fn the_required_apps_are_present() {
+    let catalogue = builtin_catalogue();
     for id in [
         "wordpress",
         "minio",
@@ -82,14 +82,14 @@ fn what_was_promised_is_there() {
 
 #[test]
 fn apps_without_a_version_are_listed() {
-    let catalogue = compiled();
+    let catalogue = builtin_catalogue();
     let latest: Vec<&str> = catalogue.apps().filter(|app| app.image.ends_with(":latest")).map(|app| app.id.as_str()).collect();
-    assert_eq!(latest, LATEST, "the list may only shrink: name a version");
+    assert_eq!(latest, UNPINNED_APPS, "the list may only shrink: name a version");
 }
 
 #[test]
-fn images_say_which_registry_they_are_from() {
-    for app in compiled().apps() {
+fn images_name_their_registry() {
+    for app in builtin_catalogue().apps() {
         let registry = app.image.split_once('/').map_or("", |(registry, _)| registry);
         assert!(registry.contains('.'), "{}: {}", app.id, app.image);
     }
@@ -97,8 +97,8 @@ fn images_say_which_registry_they_are_from() {
 
 #[test]
 fn lines_fit_and_are_plain() {
-    for app in compiled().apps() {
-        assert!(app.summary.chars().count() <= SUMMARY, "{}: {}", app.id, app.summary);
+    for app in builtin_catalogue().apps() {
+        assert!(app.summary.chars().count() <= MAX_SUMMARY_CHARS, "{}: {}", app.id, app.summary);
         let notes = app.notes.as_deref().unwrap_or_default();
         let abouts = app.settings.values().filter_map(|setting| setting.about.as_deref());
         for line in abouts.chain([app.summary.as_str(), notes]) {
@@ -108,19 +108,19 @@ fn lines_fit_and_are_plain() {
 }
 
 #[test]
-fn shelves_are_those_there_are() {
-    let catalogue = compiled();
-    assert_eq!(catalogue.categories().into_keys().collect::<Vec<_>>(), SHELVES);
+fn only_the_expected_categories_exist() {
+    let catalogue = builtin_catalogue();
+    assert_eq!(catalogue.categories().into_keys().collect::<Vec<_>>(), CATEGORIES);
 }
 
 /// Apps that can be made from packages at least.
-const PACKAGED: usize = 12;
+const MIN_PACKAGED_APPS: usize = 12;
 
 #[test]
-fn apps_can_be_had_where_only_packages_can() {
-    let catalogue = compiled();
+fn enough_apps_can_be_built_from_packages() {
+    let catalogue = builtin_catalogue();
     let packaged: Vec<&App> = catalogue.apps().filter(|app| app.packages.is_some()).collect();
-    assert!(packaged.len() >= PACKAGED, "{}", packaged.len());
+    assert!(packaged.len() >= MIN_PACKAGED_APPS, "{}", packaged.len());
     for app in packaged {
         let packages = app.packages.as_ref().unwrap();
         // What runs is of the packages, or a file of ours.
@@ -136,21 +136,21 @@ fn apps_can_be_had_where_only_packages_can() {
 
 #[test]
 fn each_kind_of_database_is_served_by_one_app() {
-    let catalogue = compiled();
+    let catalogue = builtin_catalogue();
     for engine in Engine::ALL {
-        let served = catalogue.server_of(engine).unwrap_or_else(|| panic!("no app serves {engine}"));
-        let serves = served.serves.as_ref().unwrap();
-        assert!(served.ports.iter().any(|port| port.number == serves.port), "{}", served.id);
+        let served = catalogue.database_provider(engine).unwrap_or_else(|| panic!("no app serves {engine}"));
+        let provider = served.provider.as_ref().unwrap();
+        assert!(served.ports.iter().any(|port| port.number == provider.port), "{}", served.id);
     }
     let sql = catalogue.apps().filter(|app| app.database.as_ref().is_some_and(|database| !database.optional));
     for app in sql {
         let engine = app.database.as_ref().unwrap().engines[0];
-        assert!(catalogue.server_of(engine).is_some(), "{}", app.id);
+        assert!(catalogue.database_provider(engine).is_some(), "{}", app.id);
     }
 }
 
 /// A request with everything an app can ask for.
-fn full(app: &App, engine: Option<Engine>) -> Request {
+fn complete_request(app: &App, engine: Option<Engine>) -> Request {
     let required = app.settings.iter().filter(|(_, setting)| setting.source == Source::Required);
     Request {
         name: "mine".into(),
@@ -163,17 +163,18 @@ fn full(app: &App, engine: Option<Engine>) -> Request {
 
 #[test]
 fn every_app_can_be_made_with_each_of_its_databases() {
-    for app in compiled().apps() {
-        let mut ways: Vec<Option<Engine>> = Vec::new();
+    for app in builtin_catalogue().apps() {
+        let mut engines: Vec<Option<Engine>> = Vec::new();
         match &app.database {
-            None => ways.push(None),
+            None => engines.push(None),
             Some(database) => {
-                ways.extend(database.engines.iter().copied().map(Some));
-                ways.extend(database.optional.then_some(None));
+                engines.extend(database.engines.iter().copied().map(Some));
+                engines.extend(database.optional.then_some(None));
             }
         }
-        for engine in ways {
-            let instance = instantiate(app, &full(app, engine), &mut letters()).unwrap_or_else(|why| panic!("{why}"));
+        for engine in engines {
+            let instance =
+                instantiate(app, &complete_request(app, engine), &mut fake_secrets()).unwrap_or_else(|why| panic!("{why}"));
             for (name, value) in &instance.env {
                 assert!(!value.contains("${"), "{}: {name}={value}", app.id);
             }
@@ -184,9 +185,10 @@ fn every_app_can_be_made_with_each_of_its_databases() {
 
 #[test]
 fn passwords_are_never_shown() {
-    for app in compiled().apps() {
+    for app in builtin_catalogue().apps() {
         let engine = app.database.as_ref().map(|database| database.engines[0]);
-        let instance = instantiate(app, &full(app, engine), &mut letters()).unwrap_or_else(|why| panic!("{why}"));
+        let instance =
+            instantiate(app, &complete_request(app, engine), &mut fake_secrets()).unwrap_or_else(|why| panic!("{why}"));
         let shown = format!("{instance:?}");
         assert!(!shown.contains("p@ss/word") && !shown.contains("p%40ss%2Fword"), "{}: {shown}", app.id);
         for (name, value) in instance.env.iter().filter(|(name, _)| !instance.secrets.contains(*name)) {
@@ -198,11 +200,11 @@ fn passwords_are_never_shown() {
 
 #[test]
 fn apps_that_do_without_an_address_are_made_without_one() {
-    for app in compiled().apps().filter(|app| app.url_optional) {
+    for app in builtin_catalogue().apps().filter(|app| app.url_optional) {
         let engine = app.database.as_ref().map(|database| database.engines[0]);
-        let request = Request { url: None, ..full(app, engine) };
-        let with = instantiate(app, &full(app, engine), &mut letters()).unwrap().env;
-        let without = instantiate(app, &request, &mut letters()).unwrap().env;
+        let request = Request { url: None, ..complete_request(app, engine) };
+        let with = instantiate(app, &complete_request(app, engine), &mut fake_secrets()).unwrap().env;
+        let without = instantiate(app, &request, &mut fake_secrets()).unwrap().env;
         let left_out: BTreeMap<_, _> = with.iter().filter(|(name, _)| !without.contains_key(*name)).collect();
         assert!(!left_out.is_empty(), "{}", app.id);
         assert!(

@@ -1,11 +1,11 @@
 //! Laws: no text makes `parse` panic, and no request leaves a reference behind.
 
-use super::{compiled, database, letters};
+use super::{builtin_catalogue, database, fake_secrets};
 use crate::{App, Engine, Request, instantiate, parse};
 use proptest::prelude::*;
 
 /// Pieces that files are made of, right and wrong.
-const PIECES: [&str; 29] = [
+const FIELD_FRAGMENTS: [&str; 29] = [
     "title",
     "image",
     "web",
@@ -59,8 +59,8 @@ const VALUES: [&str; 18] = [
     "1979-05-27",
 ];
 
-fn soup() -> impl Strategy<Value = String> {
-    let piece = proptest::sample::select(&PIECES[..]);
+fn random_file() -> impl Strategy<Value = String> {
+    let piece = proptest::sample::select(&FIELD_FRAGMENTS[..]);
     let value = proptest::sample::select(&VALUES[..]);
     let line = (piece, value, any::<bool>()).prop_map(|(piece, value, both)| match both {
         true => format!("{piece} = {value}\n"),
@@ -69,13 +69,13 @@ fn soup() -> impl Strategy<Value = String> {
     proptest::collection::vec(line, 0..12).prop_map(|lines| lines.concat())
 }
 
-fn an_app() -> impl Strategy<Value = App> {
-    let apps: Vec<App> = compiled().apps().cloned().collect();
+fn any_builtin_app() -> impl Strategy<Value = App> {
+    let apps: Vec<App> = builtin_catalogue().apps().cloned().collect();
     proptest::sample::select(apps)
 }
 
-fn request_for(app: &App, name: String, url: Option<String>, engine: Option<Engine>, given: u64) -> Request {
-    let chosen = app.settings.keys().enumerate().filter(|(index, _)| given >> (index % 64) & 1 == 1);
+fn request_for(app: &App, name: String, url: Option<String>, engine: Option<Engine>, setting_mask: u64) -> Request {
+    let chosen = app.settings.keys().enumerate().filter(|(index, _)| setting_mask >> (index % 64) & 1 == 1);
     let engine = engine.filter(|engine| app.database.as_ref().is_some_and(|wanted| wanted.engines.contains(engine)));
     Request {
         name,
@@ -93,23 +93,23 @@ proptest! {
     }
 
     #[test]
-    fn no_soup_of_fields_makes_parse_panic(text in soup()) {
+    fn no_mix_of_fields_makes_parse_panic(text in random_file()) {
         if let Err(problems) = parse("soup", &text) {
             prop_assert!(!problems.0.is_empty());
-            prop_assert!(problems.0.iter().all(|complaint| complaint.to_string().starts_with("apps/soup.toml")));
+            prop_assert!(problems.0.iter().all(|error| error.to_string().starts_with("apps/soup.toml")));
         }
     }
 
     #[test]
-    fn no_reference_is_left_behind(
-        app in an_app(),
+    fn every_reference_is_resolved(
+        app in any_builtin_app(),
         name in "[a-z0-9-]{1,20}",
         url in proptest::option::of("(https?://)?[a-z]{1,9}\\.org(:[1-9][0-9]{0,3})?(/[a-z]{1,5})?"),
         engine in proptest::option::of(proptest::sample::select(&Engine::ALL[..])),
         given in any::<u64>(),
     ) {
         let request = request_for(&app, name, url, engine, given);
-        if let Ok(instance) = instantiate(&app, &request, &mut letters()) {
+        if let Ok(instance) = instantiate(&app, &request, &mut fake_secrets()) {
             for (name, value) in &instance.env {
                 prop_assert!(!value.contains("${"), "{name}={value}");
             }

@@ -1,47 +1,47 @@
 //! What is found, in which order, and what is suggested instead.
 
-use super::compiled;
+use super::builtin_catalogue;
 
-fn found(words: &str) -> Vec<String> {
-    compiled().search(words).apps.iter().map(|app| app.id.clone()).collect()
+fn search_ids(words: &str) -> Vec<String> {
+    builtin_catalogue().search(words).apps.iter().map(|app| app.id.clone()).collect()
 }
 
-fn near(words: &str) -> Vec<String> {
-    compiled().search(words).near.iter().map(|id| (*id).to_owned()).collect()
-}
-
-#[test]
-fn names_come_before_what_apps_are_for() {
-    assert_eq!(found("wordpress"), ["wordpress"]);
-    assert_eq!(found("PostgreSQL")[0], "postgresql");
-    assert_eq!(found("git")[..4], ["gitea", "gitlab", "forgejo", "gogs"]);
-    assert!(found("postgresql").contains(&"pgadmin".to_owned()));
-    assert!(found("blog").contains(&"ghost".to_owned()));
+fn suggested_ids(words: &str) -> Vec<String> {
+    builtin_catalogue().search(words).suggestions.iter().map(|id| (*id).to_owned()).collect()
 }
 
 #[test]
-fn every_word_must_stand_somewhere() {
-    assert_eq!(found("git small"), ["gitea", "gogs"]);
-    assert_eq!(found("wordpress small"), Vec::<String>::new());
-    assert_eq!(found("").len(), compiled().apps().count());
-    assert_eq!(found("  ").len(), compiled().apps().count());
+fn name_matches_rank_above_summary_matches() {
+    assert_eq!(search_ids("wordpress"), ["wordpress"]);
+    assert_eq!(search_ids("PostgreSQL")[0], "postgresql");
+    assert_eq!(search_ids("git")[..4], ["gitea", "gitlab", "forgejo", "gogs"]);
+    assert!(search_ids("postgresql").contains(&"pgadmin".to_owned()));
+    assert!(search_ids("blog").contains(&"ghost".to_owned()));
 }
 
 #[test]
-fn mistypes_are_understood() {
-    assert_eq!(near("wordpres"), Vec::<String>::new(), "it is the beginning of a name");
-    assert_eq!(near("worpdress"), ["wordpress"]);
-    assert_eq!(near("nextclud"), ["nextcloud"]);
-    assert_eq!(near("maria db"), Vec::<String>::new(), "both words stand somewhere");
-    assert_eq!(near("posgresql x"), ["postgresql"]);
-    assert_eq!(near("qqqqqqqqq"), Vec::<String>::new());
-    assert_eq!(near("wordpress"), Vec::<String>::new(), "it was found");
+fn every_word_must_match() {
+    assert_eq!(search_ids("git small"), ["gitea", "gogs"]);
+    assert_eq!(search_ids("wordpress small"), Vec::<String>::new());
+    assert_eq!(search_ids("").len(), builtin_catalogue().apps().count());
+    assert_eq!(search_ids("  ").len(), builtin_catalogue().apps().count());
 }
 
 #[test]
-fn what_an_app_needs_comes_first() {
-    let catalogue = compiled();
-    let needed = |id: &str| catalogue.needed(id).iter().map(|app| app.id.clone()).collect::<Vec<_>>();
+fn typos_get_suggestions() {
+    assert_eq!(suggested_ids("wordpres"), Vec::<String>::new(), "it is the beginning of a name");
+    assert_eq!(suggested_ids("worpdress"), ["wordpress"]);
+    assert_eq!(suggested_ids("nextclud"), ["nextcloud"]);
+    assert_eq!(suggested_ids("maria db"), Vec::<String>::new(), "both words stand somewhere");
+    assert_eq!(suggested_ids("posgresql x"), ["postgresql"]);
+    assert_eq!(suggested_ids("qqqqqqqqq"), Vec::<String>::new());
+    assert_eq!(suggested_ids("wordpress"), Vec::<String>::new(), "it was found");
+}
+
+#[test]
+fn dependencies_are_in_start_order() {
+    let catalogue = builtin_catalogue();
+    let needed = |id: &str| catalogue.dependencies(id).iter().map(|app| app.id.clone()).collect::<Vec<_>>();
     assert_eq!(needed("zulip"), ["memcached", "rabbitmq", "redis"]);
     assert_eq!(needed("redis"), Vec::<String>::new());
     assert_eq!(needed("nobody"), Vec::<String>::new());
@@ -54,6 +54,6 @@ fn what_an_app_needs_comes_first() {
     };
     let files = [("a", file("A1", &["b", "c"])), ("b", file("B1", &["d"])), ("c", file("C1", &["b"])), ("d", file("D1", &[]))];
     let catalogue = catalogue.extended(files.iter().map(|(id, text)| (*id, text.as_str()))).unwrap_or_else(|why| panic!("{why}"));
-    let needed: Vec<_> = catalogue.needed("a").iter().map(|app| app.id.as_str()).collect();
+    let needed: Vec<_> = catalogue.dependencies("a").iter().map(|app| app.id.as_str()).collect();
     assert_eq!(needed, ["d", "b", "c"]);
 }

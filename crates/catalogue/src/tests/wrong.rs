@@ -1,6 +1,6 @@
 //! Wrong files, each with the exact sentences it gets.
 
-use super::compiled;
+use super::builtin_catalogue;
 use crate::{Catalogue, parse};
 
 /// A file with nothing wrong.
@@ -31,52 +31,52 @@ secret = 24
 http = "/"
 "#;
 
-fn sentences(id: &str, text: &str) -> Vec<String> {
+fn error_messages(id: &str, text: &str) -> Vec<String> {
     match parse(id, text) {
         Ok(_) => Vec::new(),
-        Err(problems) => problems.0.iter().map(|complaint| format!("{}: {}", complaint.file, complaint.says)).collect(),
+        Err(problems) => problems.0.iter().map(|error| format!("{}: {}", error.file, error.says)).collect(),
     }
 }
 
 /// What is said when a piece of the good file is another one.
 #[track_caller]
-fn instead(good: &str, wrong: &str, expected: &[&str]) {
+fn assert_errors(good: &str, wrong: &str, expected: &[&str]) {
     assert!(GOOD.contains(good), "{good}");
     let expected: Vec<String> = expected.iter().map(|says| format!("apps/blog.toml: {says}")).collect();
-    assert_eq!(sentences("blog", &GOOD.replacen(good, wrong, 1)), expected, "{wrong}");
+    assert_eq!(error_messages("blog", &GOOD.replacen(good, wrong, 1)), expected, "{wrong}");
 }
 
 #[test]
-fn nothing_is_wrong_with_the_good_one() {
-    assert_eq!(sentences("blog", GOOD), Vec::<String>::new());
+fn the_valid_file_has_no_errors() {
+    assert_eq!(error_messages("blog", GOOD), Vec::<String>::new());
 }
 
 #[test]
 fn the_example_in_the_document_is_right() {
     let document = include_str!("../../../../docs/catalogue.md");
     let example = document.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
-    assert_eq!(sentences("notes", example), Vec::<String>::new());
+    assert_eq!(error_messages("notes", example), Vec::<String>::new());
 }
 
 #[test]
 fn names_and_texts() {
     assert_eq!(
-        sentences("My_Blog", GOOD),
+        error_messages("My_Blog", GOOD),
         [
             "apps/My_Blog.toml: \"My_Blog\" is not a valid app name: use 1 to 63 of a-z, 0-9 and -, beginning and ending with a letter or digit"
         ]
     );
-    instead("title = \"Blog\"", "", &["title is missing: its name as its makers write it"]);
-    instead("\"Blog\"", "3", &["title cannot be this integer: write a text, in quotes"]);
-    instead("\"Blog\"", "\"  \"", &["title is not one line of text"]);
-    instead("\"MIT\"", "\"MIT\\nor not\"", &["licence is not one line of text"]);
-    instead("https://blog", "blog", &["home \"blog.example.org\" is not an address: begin with https:// or http://"]);
-    instead(
+    assert_errors("title = \"Blog\"", "", &["title is missing: its name as its makers write it"]);
+    assert_errors("\"Blog\"", "3", &["title cannot be this integer: write a text, in quotes"]);
+    assert_errors("\"Blog\"", "\"  \"", &["title is not one line of text"]);
+    assert_errors("\"MIT\"", "\"MIT\\nor not\"", &["licence is not one line of text"]);
+    assert_errors("https://blog", "blog", &["home \"blog.example.org\" is not an address: begin with https:// or http://"]);
+    assert_errors(
         "known =",
         "kown =",
         &["known is missing: where these facts are from", "there is no field kown: did you mean known?"],
     );
-    instead(
+    assert_errors(
         "web = 80",
         "web = 80\nauthor = \"me\"",
         &[
@@ -84,35 +84,35 @@ fn names_and_texts() {
          command, database, needs, settings, check, serves, packages and url",
         ],
     );
-    instead("title", "title title", &["line 1 is not TOML: key with no value, expected `=`"]);
+    assert_errors("title", "title title", &["line 1 is not TOML: key with no value, expected `=`"]);
 }
 
 #[test]
 fn images() {
     let image = "docker.io/example/blog:1";
-    instead(image, "a blog", &["image: \"a blog\" is not an image name: ' ' cannot be part of one"]);
-    instead(
+    assert_errors(image, "a blog", &["image: \"a blog\" is not an image name: ' ' cannot be part of one"]);
+    assert_errors(
         image,
         "docker.io//blog",
         &["image: \"docker.io//blog\" is not an image name: each part between slashes begins with a letter or digit"],
     );
-    instead(image, "docker.io/blog", &["image \"docker.io/blog\" has no tag: say which version, as in docker.io/blog:1"]);
+    assert_errors(image, "docker.io/blog", &["image \"docker.io/blog\" has no tag: say which version, as in docker.io/blog:1"]);
 }
 
 #[test]
 fn ports_and_volumes() {
-    instead("53/udp", "70000", &["port 70000 is not a port: 1 to 65535"]);
-    instead("53/udp", "0/udp", &["port 0 is not a port: 1 to 65535"]);
-    instead("53/udp", "http", &["port http is not a port: 1 to 65535"]);
-    instead("53/udp", "53/sctp", &["port 53/sctp has the protocol \"sctp\": write /udp, or nothing for TCP"]);
-    instead("53/udp", "80/tcp", &["port 80 is listed twice: once is enough"]);
-    instead(
+    assert_errors("53/udp", "70000", &["port 70000 is not a port: 1 to 65535"]);
+    assert_errors("53/udp", "0/udp", &["port 0 is not a port: 1 to 65535"]);
+    assert_errors("53/udp", "http", &["port http is not a port: 1 to 65535"]);
+    assert_errors("53/udp", "53/sctp", &["port 53/sctp has the protocol \"sctp\": write /udp, or nothing for TCP"]);
+    assert_errors("53/udp", "80/tcp", &["port 80 is listed twice: once is enough"]);
+    assert_errors(
         "web = 80",
         "web = 70000",
         &["port 70000 is not a port: 1 to 65535", "check.http asks the web port, and there is none: set web"],
     );
-    instead("web = 80", "web = 81", &["web is port 81, which it does not listen on: add \"81\" to ports"]);
-    instead(
+    assert_errors("web = 80", "web = 81", &["web is port 81, which it does not listen on: add \"81\" to ports"]);
+    assert_errors(
         "[\"80\", \"53/udp\"]",
         "[80]",
         &[
@@ -122,22 +122,22 @@ fn ports_and_volumes() {
     );
     for volume in ["data", "/", "/a/../b", "/a/", "//a", ""] {
         let says = format!("volume {volume:?} is not a directory below /: begin with /, without . and ..");
-        instead("\"/data\"", &format!("{volume:?}"), &[&says]);
+        assert_errors("\"/data\"", &format!("{volume:?}"), &[&says]);
     }
-    instead("\"/data\"", "\"/data\", \"/data\"", &["volume /data is listed twice: once is enough"]);
+    assert_errors("\"/data\"", "\"/data\", \"/data\"", &["volume /data is listed twice: once is enough"]);
 }
 
 #[test]
 fn databases() {
     let engines = "[\"mysql\", \"postgresql\"]";
-    instead(
+    assert_errors(
         engines,
         "[\"mysql\", \"oracle\"]",
         &["database engine \"oracle\" is not known: use mysql, postgresql, mongodb or redis"],
     );
-    instead(engines, "[\"mysql\", \"mysql\"]", &["database engine mysql is listed twice: once is enough"]);
-    instead(engines, "[]", &["database.engines is empty: list mysql, postgresql, mongodb or redis"]);
-    instead(
+    assert_errors(engines, "[\"mysql\", \"mysql\"]", &["database engine mysql is listed twice: once is enough"]);
+    assert_errors(engines, "[]", &["database.engines is empty: list mysql, postgresql, mongodb or redis"]);
+    assert_errors(
         engines,
         "[\"mysql\"]\nwords = { redis = \"valkey\", mysql = 3 }",
         &[
@@ -145,12 +145,12 @@ fn databases() {
             "database.words.redis is a word for an engine that is not among its engines",
         ],
     );
-    instead(
+    assert_errors(
         "[database]\nengines = [\"mysql\", \"postgresql\"]",
         "",
         &["settings.HOST refers to ${database.host}, but it has no database: add [database]"],
     );
-    instead(
+    assert_errors(
         "secret = 24",
         "secret = 24\nengine = \"redis\"",
         &["settings.TOKEN is for redis, which is not among database.engines"],
@@ -160,34 +160,38 @@ fn databases() {
 #[test]
 fn settings() {
     let token = "secret = 24";
-    instead(token, "", &["settings.TOKEN has no value: give one of value, secret, required or optional"]);
-    instead(
+    assert_errors(token, "", &["settings.TOKEN has no value: give one of value, secret, required or optional"]);
+    assert_errors(
         token,
         "secret = 24\nvalue = \"x\"\nrequired = true",
         &["settings.TOKEN has value, secret and required: give exactly one of value, secret, required or optional"],
     );
-    instead(token, "secret = 4", &["settings.TOKEN.secret is 4: use 8 to 256"]);
-    instead(token, "secret = 24\nform = \"octal\"", &["settings.TOKEN.form \"octal\" is not known: use hex or base64"]);
-    instead(token, "value = \"x\"\nform = \"hex\"", &["settings.TOKEN.form belongs to a secret, and there is none"]);
-    instead(token, "value = \"x\"\nabot = \"y\"", &["there is no field settings.TOKEN.abot: did you mean about?"]);
-    instead(
+    assert_errors(token, "secret = 4", &["settings.TOKEN.secret is 4: use 8 to 256"]);
+    assert_errors(token, "secret = 24\nform = \"octal\"", &["settings.TOKEN.form \"octal\" is not known: use hex or base64"]);
+    assert_errors(token, "value = \"x\"\nform = \"hex\"", &["settings.TOKEN.form belongs to a secret, and there is none"]);
+    assert_errors(token, "value = \"x\"\nabot = \"y\"", &["there is no field settings.TOKEN.abot: did you mean about?"]);
+    assert_errors(
         "[settings.TOKEN]",
         "[settings.\"A TOKEN\"]",
         &["setting \"A TOKEN\" is not the name of an environment variable: letters, digits and _ . -"],
     );
-    instead("[settings.HOST]\nvalue", "[settings]\nHOST", &["settings.HOST must be a table: [settings.HOST], value = \"…\""]);
+    assert_errors(
+        "[settings.HOST]\nvalue",
+        "[settings]\nHOST",
+        &["settings.HOST must be a table: [settings.HOST], value = \"…\""],
+    );
 }
 
 #[test]
 fn references() {
     let token = "secret = 24";
-    instead(
+    assert_errors(
         "${url}",
         "${setting.TOKE}",
         &["settings.HOST refers to ${setting.TOKE}, but there is no such setting: did you mean TOKEN?"],
     );
-    instead("${url}", "${setting.NOBODY}", &["settings.HOST refers to ${setting.NOBODY}, but there is no such setting"]);
-    instead(
+    assert_errors("${url}", "${setting.NOBODY}", &["settings.HOST refers to ${setting.NOBODY}, but there is no such setting"]);
+    assert_errors(
         "${url}",
         "${secret.HOST}",
         &[
@@ -195,21 +199,25 @@ fn references() {
             "settings.HOST refers to itself: HOST refers to HOST",
         ],
     );
-    instead("${url}", "${ulr}", &["settings.HOST: ${ulr} leads nowhere: refer to name, url, database, needs, secret or setting"]);
-    instead("${url}", "${url", &["settings.HOST: \"${database.host} ${needs.redis.host} ${url\" has a ${ without its }"]);
-    instead(
+    assert_errors(
+        "${url}",
+        "${ulr}",
+        &["settings.HOST: ${ulr} leads nowhere: refer to name, url, database, needs, secret or setting"],
+    );
+    assert_errors("${url}", "${url", &["settings.HOST: \"${database.host} ${needs.redis.host} ${url\" has a ${ without its }"]);
+    assert_errors(
         "${needs.redis.host}",
         "${needs.valkey.host}",
         &["settings.HOST refers to ${needs.valkey.host}, but it does not need valkey: add [[needs]], app = \"valkey\""],
     );
-    instead(
+    assert_errors(
         token,
         "value = \"${setting.HOST}\"\n[settings.A]\nvalue = \"${setting.B}\"\n[settings.B]\nvalue = \"${setting.A}\"",
         &["settings.A refers to itself: A refers to B, B refers to A"],
     );
-    instead("known", "url = \"maybe\"\nknown", &["url \"maybe\" is not known: use required or optional"]);
+    assert_errors("known", "url = \"maybe\"\nknown", &["url \"maybe\" is not known: use required or optional"]);
     assert_eq!(
-        sentences("blog", &GOOD.replace(" ${url}", "").replace("known", "url = \"optional\"\nknown")),
+        error_messages("blog", &GOOD.replace(" ${url}", "").replace("known", "url = \"optional\"\nknown")),
         ["apps/blog.toml: url says whether its address must be known, but no setting refers to ${url}: leave it out"]
     );
 }
@@ -217,13 +225,17 @@ fn references() {
 #[test]
 fn checks_and_commands() {
     let check = "http = \"/\"";
-    instead(check, "http = \"health\"", &["check.http \"health\" is not a path: begin with /"]);
-    instead(check, "tcp = 70000", &["port 70000 is not a port: 1 to 65535"]);
-    instead(check, "tcp = 81", &["check.tcp is port 81, which it does not listen on: add \"81\" to ports"]);
-    instead(check, "", &["check is empty: give one of http, tcp or command"]);
-    instead(check, "tcp = 80\ncommand = [\"true\"]", &["check has tcp and command: give exactly one of http, tcp or command"]);
-    instead(check, "command = []", &["check.command is empty: leave it out, or write the program and its arguments"]);
-    instead(
+    assert_errors(check, "http = \"health\"", &["check.http \"health\" is not a path: begin with /"]);
+    assert_errors(check, "tcp = 70000", &["port 70000 is not a port: 1 to 65535"]);
+    assert_errors(check, "tcp = 81", &["check.tcp is port 81, which it does not listen on: add \"81\" to ports"]);
+    assert_errors(check, "", &["check is empty: give one of http, tcp or command"]);
+    assert_errors(
+        check,
+        "tcp = 80\ncommand = [\"true\"]",
+        &["check has tcp and command: give exactly one of http, tcp or command"],
+    );
+    assert_errors(check, "command = []", &["check.command is empty: leave it out, or write the program and its arguments"]);
+    assert_errors(
         "known",
         "command = [\"run\", \"${name}\"]\nknown",
         &["command has a ${ in it: only values of settings are filled in"],
@@ -231,7 +243,7 @@ fn checks_and_commands() {
 }
 
 #[test]
-fn everything_wrong_is_said_at_once() {
+fn all_errors_are_reported_at_once() {
     let wrong = GOOD
         .replace("\"80\", \"53/udp\"", "\"80\", \"70000\"")
         .replace("\"/data\"", "\"data\"")
@@ -251,10 +263,10 @@ fn everything_wrong_is_said_at_once() {
 fn packages() {
     let packages =
         "[packages]\ninstall = [\"blog\"]\ncommand = [\"/usr/bin/blog\"]\n\n[packages.files]\n\"/etc/blog\" = \"a\"\n\n[check]";
-    instead("[check]", packages, &[]);
+    assert_errors("[check]", packages, &[]);
     let wrong = |good: &str, wrong: &str, expected: &[&str]| {
         assert!(packages.contains(good), "{good}");
-        instead("[check]", &packages.replacen(good, wrong, 1), expected);
+        assert_errors("[check]", &packages.replacen(good, wrong, 1), expected);
     };
     wrong("\"blog\"", "", &["packages.install is empty: list the packages it is made from"]);
     wrong("\"blog\"", "\"Blog\"", &["\"Blog\" is not the name of a package: use lower-case letters, digits and +-."]);
@@ -293,15 +305,15 @@ fn packages() {
 #[test]
 fn serves() {
     let serves = "[serves]\nengine = \"mysql\"\nport = 80\npassword = \"TOKEN\"\n\n[check]";
-    instead("[check]", serves, &[]);
-    instead("[check]", &serves.replace("80", "70000"), &["port 70000 is not a port: 1 to 65535"]);
-    instead("[check]", &serves.replace("TOKEN", "KEY"), &["serves.password is \"KEY\", and there is no such setting"]);
+    assert_errors("[check]", serves, &[]);
+    assert_errors("[check]", &serves.replace("80", "70000"), &["port 70000 is not a port: 1 to 65535"]);
+    assert_errors("[check]", &serves.replace("TOKEN", "KEY"), &["serves.password is \"KEY\", and there is no such setting"]);
     let engine = "database engine \"sql\" is not known: use mysql, postgresql, mongodb or redis";
-    instead("[check]", &serves.replace("\"mysql\"", "\"sql\""), &[engine]);
+    assert_errors("[check]", &serves.replace("\"mysql\"", "\"sql\""), &[engine]);
 }
 
 #[test]
-fn between_apps() {
+fn errors_between_apps() {
     let says = |files: &[(&str, &str)]| {
         let refused = Catalogue::default().extended(files.iter().copied()).map(|_| String::new());
         refused.unwrap_or_else(|problems| problems.to_string())
@@ -318,7 +330,7 @@ fn between_apps() {
     );
     let twice = says(&[("a", &a), ("a", &a)]);
     assert_eq!(twice, "apps/a.toml: there are two files of this name: keep one");
-    let titled = compiled().extended([("mine", GOOD.replace("\"Blog\"", "\"wordPress\"").as_str())]).unwrap_err();
+    let titled = builtin_catalogue().extended([("mine", GOOD.replace("\"Blog\"", "\"wordPress\"").as_str())]).unwrap_err();
     assert_eq!(
         titled.to_string(),
         "apps/mine.toml, line 1: title \"wordPress\" is also that of apps/wordpress.toml: give each its own"
@@ -326,15 +338,16 @@ fn between_apps() {
 }
 
 #[test]
-fn a_file_of_ones_own_takes_the_place_of_another() {
+fn a_user_file_replaces_a_builtin_app() {
     let own = GOOD.replace("\"Blog\"", "\"WordPress\"");
-    let catalogue = compiled().extended([("wordpress", own.as_str()), ("blog", GOOD)]).unwrap_or_else(|why| panic!("{why}"));
+    let catalogue =
+        builtin_catalogue().extended([("wordpress", own.as_str()), ("blog", GOOD)]).unwrap_or_else(|why| panic!("{why}"));
     assert_eq!(catalogue.get("wordpress").map(|app| app.image.as_str()), Some("docker.io/example/blog:1"));
-    assert_eq!(catalogue.apps().count(), compiled().apps().count() + 1);
+    assert_eq!(catalogue.apps().count(), builtin_catalogue().apps().count() + 1);
 }
 
 #[test]
 fn a_file_that_is_too_long_is_not_read() {
     let long = format!("{GOOD}# {}", "x".repeat(70_000));
-    assert_eq!(sentences("blog", &long), [format!("apps/blog.toml: the file has {} bytes: at most 65536", long.len())]);
+    assert_eq!(error_messages("blog", &long), [format!("apps/blog.toml: the file has {} bytes: at most 65536", long.len())]);
 }

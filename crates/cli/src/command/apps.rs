@@ -2,9 +2,9 @@
 
 use crate::{
     connect,
-    flags::{Global, TryArgs},
+    flags::{DryRunArgs, Global},
     output::{self, Column, Format, ListArgs, column, or_dash, wide},
-    several::Several,
+    several::Batch,
     store,
 };
 use api::{Error, Name, Result, app::AppRecord, path};
@@ -38,7 +38,7 @@ pub enum AppsVerb {
     /// List what was got, or show one of them
     ///
     /// Example: roost apps got blog --secrets
-    Got(GotArgs),
+    Got(InstalledArgs),
     /// Forget an app that was got, and remove its data; its containers must be gone
     ///
     /// Example: roost rm -f blog blog-db && roost apps delete blog
@@ -52,13 +52,13 @@ pub struct ShowArgs {
     /// Its name
     pub app: String,
     /// Output format; table is text for people
-    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
 /// An app that was got, or all of them.
 #[derive(Args)]
-pub struct GotArgs {
+pub struct InstalledArgs {
     /// The name it was got under
     pub name: Option<Name>,
     /// With its passwords
@@ -78,7 +78,7 @@ pub struct DeleteArgs {
     #[arg(long)]
     pub keep_volumes: bool,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Search the app store by name, category and summary
@@ -163,7 +163,7 @@ impl From<&App> for AppView {
                 Check::Command(words) => words.join(" "),
             }),
             notes: app.notes.clone(),
-            known: app.known.clone(),
+            known: app.provenance.clone(),
         }
     }
 }
@@ -182,7 +182,7 @@ pub async fn run(global: &Global, args: AppsArgs) -> Result<u8> {
     match args.verb {
         None => list(&store::catalogue()?, args.category.as_deref(), &args.list),
         Some(AppsVerb::Show(args)) => show(&store::catalogue()?, &args),
-        Some(AppsVerb::Got(args)) => got(global, args).await,
+        Some(AppsVerb::Got(args)) => show_installed(global, args).await,
         Some(AppsVerb::Delete(args)) => return delete(global, args).await,
     }?;
     Ok(0)
@@ -191,13 +191,13 @@ pub async fn run(global: &Global, args: AppsArgs) -> Result<u8> {
 fn list(catalogue: &Catalogue, category: Option<&str>, list: &ListArgs) -> Result<()> {
     let apps: Vec<&App> = match category {
         None => catalogue.apps().collect(),
-        Some(word) => shelf(catalogue, word)?,
+        Some(word) => apps_in_category(catalogue, word)?,
     };
     output::list(apps.into_iter().map(AppView::from).collect(), COLUMNS, list)
 }
 
 /// The apps of the categories in which a word stands, without regard to case.
-fn shelf<'a>(catalogue: &'a Catalogue, word: &str) -> Result<Vec<&'a App>> {
+fn apps_in_category<'a>(catalogue: &'a Catalogue, word: &str) -> Result<Vec<&'a App>> {
     let word = word.to_lowercase();
     let shelves = catalogue.categories();
     let found: Vec<&App> = shelves
@@ -213,11 +213,11 @@ fn shelf<'a>(catalogue: &'a Catalogue, word: &str) -> Result<Vec<&'a App>> {
 }
 
 fn show(catalogue: &Catalogue, args: &ShowArgs) -> Result<()> {
-    output::one(AppView::from(catalogue.find(&args.app)?), &[], args.output)
+    output::print_object(AppView::from(catalogue.find(&args.app)?), &[], args.output)
 }
 
 /// The app of this name as `roost show` shows it, if there is one.
-pub fn known(name: &str) -> Option<AppView> {
+pub fn find_view(name: &str) -> Option<AppView> {
     Some(AppView::from(store::catalogue().ok()?.get(name)?))
 }
 
@@ -228,14 +228,14 @@ pub fn search(args: &SearchArgs) -> Result<u8> {
     let found = catalogue.search(&words);
     if found.apps.is_empty() {
         let error = Error::not_found(format!("no app has {words} in its name, category or summary"));
-        let near = found.near.join(", ");
+        let near = found.suggestions.join(", ");
         return Err(if near.is_empty() { error.hint("see: roost apps") } else { error.hint(format!("did you mean {near}?")) });
     }
     output::list(found.apps.into_iter().map(AppView::from).collect(), COLUMNS, &args.list)?;
     Ok(0)
 }
 
-const GOT: &[Column<AppRecord>] = &[
+const INSTALLED_COLUMNS: &[Column<AppRecord>] = &[
     column("NAME", |record| record.name.to_string()),
     column("APP", |record| record.app.clone()),
     column("URL", |record| or_dash(record.url.as_ref())),
@@ -249,24 +249,24 @@ const GOT: &[Column<AppRecord>] = &[
     wide("VOLUMES", |record| record.parts.iter().flat_map(|part| part.volumes.keys().cloned()).collect::<Vec<_>>().join(" ")),
 ];
 
-async fn got(global: &Global, args: GotArgs) -> Result<()> {
+async fn show_installed(global: &Global, args: InstalledArgs) -> Result<()> {
     let client = connect::client(global)?;
     let Some(name) = args.name else {
-        return output::list(client.get::<Vec<AppRecord>>(path::APPS).await?, GOT, &args.list);
+        return output::list(client.get::<Vec<AppRecord>>(path::APPS).await?, INSTALLED_COLUMNS, &args.list);
     };
     let record: AppRecord = client.get(&format!("{}/{name}", path::APPS)).await?;
     let record = if args.secrets { record } else { record.without_secrets() };
-    output::one(record, &[], args.list.output)
+    output::print_object(record, &[], args.list.output)
 }
 
 async fn delete(global: &Global, args: DeleteArgs) -> Result<u8> {
     let client = connect::client(global)?;
-    let mut all = Several::default();
+    let mut all = Batch::default();
     for name in &args.names {
         let path = format!("{}/{name}?keep_volumes={}", path::APPS, args.keep_volumes);
-        all.done(super::change(&client, super::To::delete(&path), &(), args.change.dry_run).await)?;
+        all.record_code(super::apply_change(&client, super::Route::delete(&path), &(), args.change.dry_run).await)?;
     }
-    Ok(all.code())
+    Ok(all.exit_code())
 }
 
 #[cfg(test)]
@@ -275,17 +275,17 @@ mod tests {
 
     #[test]
     fn categories_are_found_by_a_word() {
-        let catalogue = Catalogue::compiled().unwrap();
-        let mail = shelf(&catalogue, "mail").unwrap();
+        let catalogue = Catalogue::builtin().unwrap();
+        let mail = apps_in_category(&catalogue, "mail").unwrap();
         assert!(mail.iter().any(|app| app.id == "roundcube") && mail.iter().all(|app| app.category == "Mail"));
-        let refused = shelf(&catalogue, "weather").map(|_| ()).unwrap_err();
+        let refused = apps_in_category(&catalogue, "weather").map(|_| ()).unwrap_err();
         assert_eq!(refused.message, "no category weather");
         assert!(refused.hint.is_some_and(|hint| hint.contains("Wiki & documents")));
     }
 
     #[test]
-    fn an_app_as_it_is_shown() {
-        let catalogue = Catalogue::compiled().unwrap();
+    fn app_view_has_settings_packages_and_check() {
+        let catalogue = Catalogue::builtin().unwrap();
         let view = AppView::from(catalogue.get("wordpress").unwrap());
         assert_eq!(view.settings["WORDPRESS_DB_PASSWORD"].default, "${database.password}");
         assert!(view.packages.contains(&"wordpress".to_owned()));

@@ -7,19 +7,19 @@ mod wait;
 pub use args::{Command, RecoveryArgs};
 
 use super::{
-    To, change,
-    noun::{self, Which},
-    try_out,
+    Route, apply_change,
+    noun::{self, ResourceRef},
+    send_dry_run,
 };
 use crate::{output, say};
 use api::{
     Error, Name, Result,
     backup::{BackupRestore, Status, Subject},
-    noun::{Backup, Kind, Noun as _},
+    noun::{Backup, Kind, Resource as _},
     path,
-    view::{Changed, VolumeView},
+    view::{ChangeSummary, VolumeView},
 };
-use args::{AddArgs, RestoreArgs, SetArgs, WorkArgs};
+use args::{AddArgs, OperationArgs, RestoreArgs, SetArgs};
 use http::Method;
 use serde::de::IgnoredAny;
 use wire::client::Client;
@@ -29,52 +29,54 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
         Command::Set(args) => set(client, args).await,
-        Command::List(args) => list::backups(client, &args).await,
+        Command::List(args) => list::list_backups(client, &args).await,
         Command::Show(args) => noun::show(client, Kind::Backup, &args).await,
         Command::Points { name, output } => {
             let args = output::ListArgs { output, ..Default::default() };
-            output::list(client.get(&route(&name, "points")).await?, list::POINTS, &args).map(|()| 0)
+            output::list(client.get(&action_path(&name, "points")).await?, list::POINT_COLUMNS, &args).map(|()| 0)
         }
-        Command::Run(args) => work(client, &args, "run", &()).await,
-        Command::Prove(args) => work(client, &args, "prove", &()).await,
+        Command::Run(args) => run_operation(client, &args, "run", &()).await,
+        Command::Prove(args) => run_operation(client, &args, "prove", &()).await,
         Command::Restore(RestoreArgs { work: args, point, only, from, beside, server, replace, keep_volumes, path, to }) => {
             let request = BackupRestore { point, only, from, name: beside, server, replace, keep_volumes, path, to };
-            work(client, &args, "restore", &request).await
+            run_operation(client, &args, "restore", &request).await
         }
-        Command::Cancel { name, change: args } => change(client, To::post(&route(&name, "cancel")), &(), args.dry_run).await,
+        Command::Cancel { name, change: args } => {
+            apply_change(client, Route::post(&action_path(&name, "cancel")), &(), args.dry_run).await
+        }
         Command::Release { name, change: args } => release(client, &name, args.dry_run).await,
         Command::Delete(args) => noun::delete(client, Kind::Backup, &args).await,
     }
 }
 
-fn route(name: &Name, verb: &str) -> String {
-    format!("{}/{verb}", noun::one(Kind::Backup, name))
+fn action_path(name: &Name, verb: &str) -> String {
+    format!("{}/{verb}", noun::resource_path(Kind::Backup, name))
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
-    let subject = subject(client, &args.subject).await?;
+    let subject = resolve_subject(client, &args.subject).await?;
     let name = args.name.map_or_else(|| Name::parse("backup", &api::name::host_label(subject.name())), Ok)?;
     let mut spec = Backup { paused: args.paused, ..Backup::new(subject, args.to) };
     args.settings.apply(&mut spec);
-    api::validate::check(spec.complaints())?;
-    args.keys.read(&spec.to)?.or_ask(true).await?.apply(&mut spec);
-    let code = noun::add(client, Which { kind: Kind::Backup, name: &name }, &spec, &args.change).await?;
+    api::validate::check(spec.validate())?;
+    args.keys.read(&spec.to)?.or_prompt(true).await?.apply(&mut spec);
+    let code = noun::add(client, ResourceRef { kind: Kind::Backup, name: &name }, &spec, &args.change).await?;
     if args.change.dry_run {
         return Ok(code);
     }
     say::done(&format!("added backup {name}; keep its passphrase outside the cluster"));
-    if args.detach || args.paused { Ok(0) } else { wait::outcomes(client, &name, &Status::default(), true).await }
+    if args.detach || args.paused { Ok(0) } else { wait::wait_and_report(client, &name, &Status::default(), true).await }
 }
 
 /// A bare name means the database, container or volume that has it. It means a job only if none of those has it.
-async fn subject(client: &Client, text: &str) -> Result<Subject> {
+async fn resolve_subject(client: &Client, text: &str) -> Result<Subject> {
     if text.contains('/') || text == "cluster" {
         return text.parse();
     }
     let is_volume = client.get::<Vec<VolumeView>>(path::VOLUMES).await?.iter().any(|volume| volume.name == text);
     let exists = async |list: &str| client.get::<IgnoredAny>(&format!("{list}/{text}")).await.is_ok();
     let other = match Name::parse("container", text) {
-        Ok(name) if exists(&path::nouns(Kind::Db)).await => Some(Subject::Db(name)),
+        Ok(name) if exists(&path::resources(Kind::Db)).await => Some(Subject::Db(name)),
         Ok(name) if exists(path::CONTAINERS).await => Some(Subject::Container(name)),
         Ok(name) if !is_volume && exists(path::JOBS).await => Some(Subject::Job(name)),
         _ => None,
@@ -96,25 +98,25 @@ async fn set(client: &Client, args: SetArgs) -> Result<u8> {
         spec.paused = args.pause || spec.paused && !args.resume;
         Ok(())
     };
-    noun::edit(client, Which { kind: Kind::Backup, name: &args.name }, edit, &args.change).await
+    noun::edit(client, ResourceRef { kind: Kind::Backup, name: &args.name }, edit, &args.change).await
 }
 
 async fn release(client: &Client, name: &Name, dry_run: bool) -> Result<u8> {
-    let path = route(name, "release");
+    let path = action_path(name, "release");
     if dry_run {
-        return try_out(client, To::post(&path), &()).await;
+        return send_dry_run(client, Route::post(&path), &()).await;
     }
-    let changed: Changed = client.send(Method::POST, &path, &()).await?;
+    let changed: ChangeSummary = client.send(Method::POST, &path, &()).await?;
     changed.summary.iter().for_each(|line| if changed.unchanged { say::note(line) } else { say::done(line) });
     Ok(0)
 }
 
-async fn work(client: &Client, args: &WorkArgs, verb: &str, body: &(impl serde::Serialize + Sync)) -> Result<u8> {
-    let path = route(&args.name, verb);
+async fn run_operation(client: &Client, args: &OperationArgs, verb: &str, body: &(impl serde::Serialize + Sync)) -> Result<u8> {
+    let path = action_path(&args.name, verb);
     if args.change.dry_run {
-        return try_out(client, To::post(&path), body).await;
+        return send_dry_run(client, Route::post(&path), body).await;
     }
-    let before = wait::view(client, &args.name).await?.status;
-    client.send::<_, Changed>(Method::POST, &path, body).await?;
-    if args.detach { Ok(0) } else { wait::outcomes(client, &args.name, &before, false).await }
+    let before = wait::fetch_view(client, &args.name).await?.status;
+    client.send::<_, ChangeSummary>(Method::POST, &path, body).await?;
+    if args.detach { Ok(0) } else { wait::wait_and_report(client, &args.name, &before, false).await }
 }

@@ -6,13 +6,13 @@ mod context;
 mod given;
 mod show;
 
-pub use brief::watch_briefly;
+pub use brief::follow_on_one_line;
 
 use super::image;
 use crate::{
     credentials,
-    docker::idle::{OfBuild, Unneeded},
-    flags::TryArgs,
+    docker::idle::{BuildFlagSet, IgnoredFlags},
+    flags::DryRunArgs,
     input,
 };
 use api::{
@@ -28,7 +28,7 @@ use base::supervise::Scope;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::{Args, ValueEnum};
 use commands::{CommandsArgs, ProgressArg};
-use given::Given;
+use given::StdinContext;
 use http::Method;
 use recipe::{Ignore, Kind, Options, Plan, Platform};
 use std::{
@@ -41,9 +41,9 @@ use std::{
 use wire::client::{Client, Lines};
 
 /// Files that are looked for, in this order.
-const FILES: [&str; 3] = ["Dockerfile", "roost.recipe", "Recipe"];
+const DEFAULT_BUILD_FILES: [&str; 3] = ["Dockerfile", "roost.recipe", "Recipe"];
 /// Most bytes of one secret.
-const SECRET_MAX: u64 = 500 << 10;
+const MAX_SECRET_BYTES: u64 = 500 << 10;
 
 /// Build an image from a Dockerfile or a recipe
 ///
@@ -112,9 +112,9 @@ pub struct BuildArgs {
     #[command(flatten)]
     pub commands: CommandsArgs,
     #[command(flatten)]
-    pub unneeded: Unneeded<OfBuild>,
+    pub unneeded: IgnoredFlags<BuildFlagSet>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Kinds of images.
@@ -137,21 +137,21 @@ impl From<Type> for ContainerKind {
 
 /// `roost build`.
 pub async fn build(client: &Client, args: BuildArgs) -> Result<u8> {
-    args.unneeded.say()?;
-    let given = (args.folder.as_os_str() == "-").then(Given::read).transpose()?;
-    let folder = folder(given.as_ref().map_or(&args.folder, Given::folder))?;
-    let (file, text) = file(&folder, args.file.as_deref())?;
-    let name = args.names.first().cloned().map_or_else(|| name_of(&folder), Ok)?;
+    args.unneeded.report()?;
+    let given = (args.folder.as_os_str() == "-").then(StdinContext::read).transpose()?;
+    let folder = resolve_context_dir(given.as_ref().map_or(&args.folder, StdinContext::path))?;
+    let (file, text) = read_build_file(&folder, args.file.as_deref())?;
+    let name = args.names.first().cloned().map_or_else(|| default_image_name(&folder), Ok)?;
     let full = normalise(&name)?;
     let request = BuildRequest {
         name,
         file,
         text,
         target: args.target,
-        build_args: args.build_arg.iter().map(|text| argument(text)).collect::<Result<_>>()?,
-        labels: labels(&args.label),
+        build_args: args.build_arg.iter().map(|text| parse_build_arg(text)).collect::<Result<_>>()?,
+        labels: parse_labels(&args.label),
         no_cache: args.no_cache,
-        secrets: args.secret.iter().map(|text| secret(text)).collect::<Result<_>>()?,
+        secrets: args.secret.iter().map(|text| parse_secret(text)).collect::<Result<_>>()?,
         kind: args.kind.map(Into::into),
         commands: args.commands.commands()?,
         ..BuildRequest::default()
@@ -162,24 +162,24 @@ pub async fn build(client: &Client, args: BuildArgs) -> Result<u8> {
     }
     if args.change.dry_run {
         let steps: usize = plan.stages.iter().map(|stage| 1 + stage.instructions.len()).sum();
-        return super::would(&format!("build image {full} in {steps} steps"));
+        return super::print_planned_action(&format!("build image {full} in {steps} steps"));
     }
-    base_systems(client, &plan, args.server.as_ref()).await?;
+    ensure_base_systems(client, &plan, args.server.as_ref()).await?;
     if args.pull {
-        renew(client, &plan).await?;
+        pull_base_images(client, &plan).await?;
     }
-    let request = BuildRequest { logins: logins(client, &plan).await?, ..request };
-    let ignore = ignore(&folder, args.file.as_deref().unwrap_or(Path::new(&request.file)))?;
+    let request = BuildRequest { logins: registry_logins(client, &plan).await?, ..request };
+    let ignore = read_ignore_file(&folder, args.file.as_deref().unwrap_or(Path::new(&request.file)))?;
     let progress = if args.quiet { ProgressArg::Quiet } else { args.progress.unwrap_or_default() };
     let lines = send(client, &request, args.server.as_ref(), move |to| context::pack(&folder, &ignore, to)).await?;
     let (image, took) = show::follow(lines, &full, progress).await?;
     if let Some(platform) = &args.platform {
-        image::fits(&image, platform)?;
+        image::check_platform(&image, platform)?;
     }
     if args.quiet {
         crate::output::print(&format!("{}\n", image.digest))?;
     } else {
-        image::announce(&image, took);
+        image::print_image_ready(&image, took);
     }
     if let Some(file) = &args.iidfile {
         let written = fs::write(file, &image.digest);
@@ -195,18 +195,18 @@ pub async fn build(client: &Client, args: BuildArgs) -> Result<u8> {
 }
 
 /// Who asks the registries that the build's images come from, as far as they are not here already: a login may cost a person's answer.
-async fn logins(client: &Client, plan: &Plan) -> Result<BTreeMap<String, Login>> {
+async fn registry_logins(client: &Client, plan: &Plan) -> Result<BTreeMap<String, Login>> {
     let here: Vec<ImageRecord> = client.get(path::IMAGES).await?;
     let is_here = |name: &str| normalise(name).is_ok_and(|name| here.iter().any(|image| image.name == name));
     let images = plan.images();
     let wanted = images.iter().filter(|(name, _)| !is_here(name));
-    let one_of_each: BTreeMap<&str, &str> = wanted.map(|(name, _)| (outside::of_image(name), name.as_str())).collect();
-    let login = |(registry, name): (&str, &str)| Some((registry.to_owned(), credentials::of_image(name)?));
+    let one_of_each: BTreeMap<&str, &str> = wanted.map(|(name, _)| (outside::registry_of_image(name), name.as_str())).collect();
+    let login = |(registry, name): (&str, &str)| Some((registry.to_owned(), credentials::login_for_image(name)?));
     Ok(one_of_each.into_iter().filter_map(login).collect())
 }
 
 /// `KEY=VALUE`, or a key alone, whose value is empty.
-fn labels(typed: &[String]) -> BTreeMap<String, String> {
+fn parse_labels(typed: &[String]) -> BTreeMap<String, String> {
     typed
         .iter()
         .map(|text| text.split_once('=').unwrap_or((text, "")))
@@ -215,9 +215,9 @@ fn labels(typed: &[String]) -> BTreeMap<String, String> {
 }
 
 /// Pulls what the build begins or copies from, unless it is a base system of the cluster's own making, or an image made here.
-async fn renew(client: &Client, plan: &Plan) -> Result<()> {
+async fn pull_base_images(client: &Client, plan: &Plan) -> Result<()> {
     for (name, _) in plan.images().into_iter().filter(|(name, _)| !image::is_base_system(name)) {
-        if let Err(error) = image::pull(client, &image::wanted(&name)).await {
+        if let Err(error) = image::pull(client, &image::pull_request(&name)).await {
             let here = client.get::<ImageRecord>(&format!("{}/{}", path::IMAGES, path::segment(&name))).await;
             here.map_err(|_| error.clone())?;
             crate::say::note(&format!("image {name} stays as it is here: {}", error.message));
@@ -233,7 +233,7 @@ pub async fn build_files(
     files: Vec<(String, Vec<u8>)>,
     server: Option<&Name>,
 ) -> Result<ImageRecord> {
-    base_systems(client, &plan(&request)?, server).await?;
+    ensure_base_systems(client, &plan(&request)?, server).await?;
     let full = normalise(&request.name)?;
     let lines = send(client, &request, server, move |to| context::pack_files(&files, to)).await?;
     show::follow(lines, &full, ProgressArg::Auto).await.map(|(image, _)| image)
@@ -241,18 +241,18 @@ pub async fn build_files(
 
 /// What will be done. What is wrong in the file is said before anything is sent.
 pub fn plan(request: &BuildRequest) -> Result<Plan> {
-    let recipe = recipe::read(Kind::of_file(&request.file), &request.text)?;
+    let recipe = recipe::read(Kind::from_file_name(&request.file), &request.text)?;
     let options = Options {
         target: request.target.clone(),
         build_args: request.build_args.clone(),
         // Which it is decides nothing here.
         ..Options::new(Platform::linux("amd64"))
     };
-    Ok(Plan::of(&recipe.build, &options)?)
+    Ok(Plan::new(&recipe.build, &options)?)
 }
 
 /// Makes what the build begins from and is not there yet, where it is a distribution's base system. All else is the builder's to get.
-async fn base_systems(client: &Client, plan: &Plan, server: Option<&Name>) -> Result<()> {
+async fn ensure_base_systems(client: &Client, plan: &Plan, server: Option<&Name>) -> Result<()> {
     let mut needed: Vec<String> = plan.images().into_iter().map(|(name, _)| name).collect();
     needed.retain(|name| image::is_base_system(name));
     needed.dedup();
@@ -261,7 +261,7 @@ async fn base_systems(client: &Client, plan: &Plan, server: Option<&Name>) -> Re
     }
     let there: Vec<ImageRecord> = client.get(path::IMAGES).await?;
     for name in needed.iter().filter(|name| !there.iter().any(|image| image.name == **name)) {
-        image::obtain(client, name, server, Error::not_found(format!("no image {name}"))).await?;
+        image::fetch_missing(client, name, server, Error::not_found(format!("no image {name}"))).await?;
     }
     Ok(())
 }
@@ -274,7 +274,7 @@ async fn send(
     pack: impl FnOnce(File) -> std::io::Result<()> + Send + 'static,
 ) -> Result<Lines<ImageProgress>> {
     let json = serde_json::to_vec(request).map_err(|error| Error::failed(format!("cannot write the request: {error}")))?;
-    let member = api::build::member(&json)?;
+    let member = api::build::encode_request_member(&json)?;
     let query = server.map(|server| format!("?server={server}")).unwrap_or_default();
     let target = format!("{}:build{query}", path::IMAGES);
     let (reader, writer): (OwnedFd, OwnedFd) =
@@ -294,9 +294,9 @@ async fn send(
     }
 }
 
-fn folder(path: &Path) -> Result<PathBuf> {
+fn resolve_context_dir(path: &Path) -> Result<PathBuf> {
     let shown = path.display().to_string();
-    let found = path.canonicalize().map_err(|error| super::unreadable(&shown, &error))?;
+    let found = path.canonicalize().map_err(|error| super::read_error(&shown, &error))?;
     if found.is_dir() {
         Ok(found)
     } else {
@@ -305,14 +305,14 @@ fn folder(path: &Path) -> Result<PathBuf> {
 }
 
 /// The file to build, its name and what is in it.
-fn file(folder: &Path, asked: Option<&Path>) -> Result<(String, String)> {
-    let path = match asked {
+fn read_build_file(folder: &Path, requested: Option<&Path>) -> Result<(String, String)> {
+    let path = match requested {
         Some(path) if path.as_os_str() == "-" => return Ok(("Dockerfile".to_owned(), input::text(path)?)),
         Some(path) => path.to_owned(),
         None => {
-            let found = FILES.iter().map(|name| folder.join(name)).find(|path| path.is_file());
+            let found = DEFAULT_BUILD_FILES.iter().map(|name| folder.join(name)).find(|path| path.is_file());
             found.ok_or_else(|| {
-                Error::not_found(format!("there is no {} in {}", FILES.join(", "), folder.display()))
+                Error::not_found(format!("there is no {} in {}", DEFAULT_BUILD_FILES.join(", "), folder.display()))
                     .hint("give the file with -f")
             })?
         }
@@ -323,7 +323,7 @@ fn file(folder: &Path, asked: Option<&Path>) -> Result<(String, String)> {
 }
 
 /// The image's name by the folder's: what cannot be part of one becomes a hyphen.
-fn name_of(folder: &Path) -> Result<String> {
+fn default_image_name(folder: &Path) -> Result<String> {
     let name = folder.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
     let name: String = name.chars().map(|c| if c.is_ascii_alphanumeric() || "._-".contains(c) { c } else { '-' }).collect();
     let name = name.trim_matches(['-', '.', '_']);
@@ -334,7 +334,7 @@ fn name_of(folder: &Path) -> Result<String> {
 }
 
 /// `NAME=VALUE`, or a name whose value is in the environment.
-fn argument(text: &str) -> Result<(String, String)> {
+fn parse_build_arg(text: &str) -> Result<(String, String)> {
     let (name, value) = match text.split_once('=') {
         Some((name, value)) => (name, value.to_owned()),
         None => {
@@ -349,7 +349,7 @@ fn argument(text: &str) -> Result<(String, String)> {
 }
 
 /// `id=NAME,src=FILE` or `id=NAME,env=VARIABLE`.
-fn secret(text: &str) -> Result<(String, Secret)> {
+fn parse_secret(text: &str) -> Result<(String, Secret)> {
     let wrong = |why: &str| Error::usage(format!("--secret {text}: {why}: write id=NAME,src=FILE"));
     let (mut id, mut src, mut env) = (None, None, None);
     for field in text.split(',') {
@@ -365,21 +365,21 @@ fn secret(text: &str) -> Result<(String, Secret)> {
     let bytes = match (src, env) {
         (Some(src), None) => {
             let mut bytes = Vec::new();
-            let read = File::open(src).and_then(|file| file.take(SECRET_MAX + 1).read_to_end(&mut bytes));
-            read.map_err(|error| super::unreadable(src, &error))?;
+            let read = File::open(src).and_then(|file| file.take(MAX_SECRET_BYTES + 1).read_to_end(&mut bytes));
+            read.map_err(|error| super::read_error(src, &error))?;
             bytes
         }
         (None, Some(env)) => std::env::var(env).map_err(|_| wrong(&format!("the environment has no {env}")))?.into_bytes(),
         _ => return Err(wrong("it needs one source")),
     };
-    if bytes.len() as u64 > SECRET_MAX {
-        return Err(Error::usage(format!("the secret {id} is larger than {} bytes", SECRET_MAX)));
+    if bytes.len() as u64 > MAX_SECRET_BYTES {
+        return Err(Error::usage(format!("the secret {id} is larger than {} bytes", MAX_SECRET_BYTES)));
     }
     Ok((id.to_owned(), Secret(STANDARD.encode(bytes))))
 }
 
 /// What is not sent: the file's own list, else the folder's.
-fn ignore(folder: &Path, file: &Path) -> Result<Ignore> {
+fn read_ignore_file(folder: &Path, file: &Path) -> Result<Ignore> {
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let own = match file.parent().filter(|_| file.components().count() > 1) {
         Some(parent) => parent.join(format!("{name}.dockerignore")),
@@ -398,20 +398,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_folders() {
-        let name = |text: &str| name_of(Path::new(text)).map_err(|error| error.message);
+    fn image_name_is_derived_from_the_directory() {
+        let name = |text: &str| default_image_name(Path::new(text)).map_err(|error| error.message);
         assert_eq!(name("/src/Web Site").as_deref(), Ok("web-site"));
         assert_eq!(name("/src/.hidden").as_deref(), Ok("hidden"));
         assert_eq!(name("/").unwrap_err(), "/ has no name an image could have: give one with -t");
     }
 
     #[test]
-    fn arguments_and_secrets_as_typed() {
-        assert_eq!(argument("A=b=c").unwrap(), ("A".to_owned(), "b=c".to_owned()));
-        assert!(argument("=b").is_err() && argument("NO_SUCH_VARIABLE_HERE").is_err());
+    fn build_args_and_secrets_are_parsed() {
+        assert_eq!(parse_build_arg("A=b=c").unwrap(), ("A".to_owned(), "b=c".to_owned()));
+        assert!(parse_build_arg("=b").is_err() && parse_build_arg("NO_SUCH_VARIABLE_HERE").is_err());
         for wrong in ["", "id=a", "src=/x", "id=,src=/x", "id=a,src=/x,env=Y", "id=a,colour=red"] {
-            assert!(secret(wrong).unwrap_err().message.starts_with(&format!("--secret {wrong}: ")), "{wrong}");
+            assert!(parse_secret(wrong).unwrap_err().message.starts_with(&format!("--secret {wrong}: ")), "{wrong}");
         }
-        assert_eq!(secret("id=a,src=/no/such/file").unwrap_err().kind, api::Kind::NotFound);
+        assert_eq!(parse_secret("id=a,src=/no/such/file").unwrap_err().kind, api::Kind::NotFound);
     }
 }

@@ -18,7 +18,7 @@ use std::{
 use wire::{client::Client, web::Get};
 
 /// Longest wait for the answer to a URL.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The chain of the managed service of this name, if there is one.
 pub async fn find(client: &Client, name: &str) -> Result<Option<Chain>> {
@@ -30,11 +30,11 @@ pub async fn find(client: &Client, name: &str) -> Result<Option<Chain>> {
 }
 
 /// Warns of each given backend that takes no requests now. The service keeps such a backend, because it may start later.
-pub async fn mention_broken(client: &Client, name: &Name, backends: &[Backend]) -> Result<()> {
+pub async fn warn_about_broken_backends(client: &Client, name: &Name, backends: &[Backend]) -> Result<()> {
     let chain = find(client, name.as_str()).await?.unwrap_or_default();
     for backend in backends.iter().map(Backend::to_string) {
         let faults: Option<Vec<_>> =
-            chain.of(Part::Backend).filter(|link| link.name == backend).map(|link| link.fault.as_ref()).collect();
+            chain.links_of_kind(Part::Backend).filter(|link| link.name == backend).map(|link| link.fault.as_ref()).collect();
         if let Some(why) = faults.into_iter().flatten().next() {
             crate::say::note(&format!("warning: backend {backend} takes no requests now: {}", printable(why)));
         }
@@ -43,15 +43,15 @@ pub async fn mention_broken(client: &Client, name: &Name, backends: &[Backend]) 
 }
 
 /// The chain of a URL as this machine sees it: DNS, the service that has the site, and a real request.
-pub async fn of_url(client: &Client, text: &str) -> Result<Chain> {
+pub async fn trace_url(client: &Client, text: &str) -> Result<Chain> {
     let text = &wire::site::ascii_url(text);
     let url = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
     let uri = url.parse::<Uri>().map_err(|_| Error::usage(format!("{text:?} is not a URL")))?;
     let host = uri.host().unwrap_or_default().to_ascii_lowercase();
     let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
     let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
-    let mut views = noun::all(client, &[Kind::Webserver, Kind::Lb]).await?;
-    views.retain(|view| view.record.spec.fronts().iter().any(|front| front.serves(&host)));
+    let mut views = noun::fetch_all(client, &[Kind::Webserver, Kind::Lb]).await?;
+    views.retain(|view| view.record.spec.fronts().iter().any(|front| front.matches_host(&host)));
     let first = views.first().ok_or_else(|| Error::not_found(format!("no web server or load balancer has the site {host}")))?;
     let found = tokio::net::lookup_host((host.as_str(), port)).await.ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
     let meant = views.iter().find(|view| found.is_some_and(|at| addresses(view, &servers).contains(&at.ip())));
@@ -65,16 +65,16 @@ pub async fn of_url(client: &Client, text: &str) -> Result<Chain> {
         return Ok(chain);
     }
     let answer = match found.or(own) {
-        Some(at) => Some(ask(&url, at).await),
+        Some(at) => Some(probe_url(&url, at).await),
         None => None,
     };
     // A router or a CDN may have the address. It is suspect only if the request fails too.
     let is_astray = meant.is_none() && answer.as_ref().is_some_and(|answer| answer.fault.is_some());
     let fix = own.map(|at| format!(": point it to {}", at.ip())).unwrap_or_default();
     let name = match found {
-        None => Link::new(Part::Name, &host, "").unless(Some(format!("this machine cannot resolve it{fix}"))),
+        None => Link::new(Part::Name, &host, "").with_fault(Some(format!("this machine cannot resolve it{fix}"))),
         Some(at) => Link::new(Part::Name, &host, format!("is {}", at.ip()))
-            .unless(is_astray.then(|| format!("that is not {}{fix}", view.record.name))),
+            .with_fault(is_astray.then(|| format!("that is not {}{fix}", view.record.name))),
     };
     chain.links = std::iter::once(name).chain(chain.links).chain(answer).collect();
     Ok(chain)
@@ -86,7 +86,7 @@ fn addresses(view: &RecordView, servers: &[ServerView]) -> Vec<IpAddr> {
     let homes = servers
         .iter()
         .filter(|server| is_published && view.runs.iter().any(|runs| runs.server.as_ref() == Some(&server.spec.name)));
-    let floating = view.record.spec.floating().map(|vip| vip.address.into());
+    let floating = view.record.spec.floating_ip().map(|vip| vip.address.into());
     floating
         .into_iter()
         .chain(homes.map(|server| server.spec.address))
@@ -94,23 +94,23 @@ fn addresses(view: &RecordView, servers: &[ServerView]) -> Vec<IpAddr> {
         .collect()
 }
 
-async fn ask(url: &str, at: SocketAddr) -> Link {
-    let get = Get { url, at, verify: true };
-    let link = |detail| Link::new(Part::Answer, format!("from {at}"), detail);
-    match tokio::time::timeout(PATIENCE, get.send())
+async fn probe_url(url: &str, address: SocketAddr) -> Link {
+    let get = Get { url, address, verify: true };
+    let link = |detail| Link::new(Part::Answer, format!("from {address}"), detail);
+    match tokio::time::timeout(REQUEST_TIMEOUT, get.send())
         .await
-        .unwrap_or_else(|_| Err(format!("none within {} s", PATIENCE.as_secs())))
+        .unwrap_or_else(|_| Err(format!("none within {} s", REQUEST_TIMEOUT.as_secs())))
     {
         Ok(answer) => {
-            link(format!("status {}", answer.status)).unless((answer.status >= 500).then(|| "the request fails".to_owned()))
+            link(format!("status {}", answer.status)).with_fault((answer.status >= 500).then(|| "the request fails".to_owned()))
         }
-        Err(why) => link(String::new()).unless(Some(why)),
+        Err(why) => link(String::new()).with_fault(Some(why)),
     }
 }
 
 /// Prints a chain: as a picture, or for programs.
 pub fn print(chain: &Chain, format: Format) -> Result<()> {
-    if format == Format::Table { output::print(&draw(chain)) } else { output::one(chain, &[], format) }
+    if format == Format::Table { output::print(&draw(chain)) } else { output::print_object(chain, &[], format) }
 }
 
 /// Each kind of hop stands one step to the right of the kind before it.
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn only_the_first_broken_hop_is_marked() {
-        let down = |name| Link::new(Part::Backend, name, "").unless(Some("down".to_owned()));
+        let down = |name| Link::new(Part::Backend, name, "").with_fault(Some("down".to_owned()));
         let links =
             vec![Link::new(Part::Container, "ha1", "on s1"), Link::new(Part::Site, "http://*", ""), down("a:1"), down("b:1")];
         let expected =

@@ -4,9 +4,9 @@ mod schedule;
 
 use super::{build, image, run};
 use crate::{
-    flags::{ChangeArgs, TryArgs},
+    flags::{ChangeArgs, DryRunArgs},
     output::{self, Column, ListArgs, column},
-    progress::{self, Awaited, Standing},
+    progress::{self, WaitOptions, WaitState},
     say,
 };
 use api::{
@@ -14,7 +14,7 @@ use api::{
     build::BuildRequest,
     image::ImageRecord,
     path,
-    view::{Changed, CloneRequest, CommitRequest, ContainerView, SnapshotRequest},
+    view::{ChangeSummary, CloneRequest, CommitRequest, ContainerView, SnapshotRequest},
 };
 use clap::{ArgAction, Args, Subcommand};
 use http::Method;
@@ -56,7 +56,7 @@ pub struct CommitArgs {
     #[command(flatten)]
     pub pause: PauseArgs,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Copy a container with its files and volumes
@@ -95,11 +95,11 @@ pub struct SnapshotArgs {
     /// Name of the snapshot; snap0, snap1… when absent
     pub name: Option<String>,
     #[command(flatten)]
-    pub keeping: schedule::Keeping,
+    pub keeping: schedule::SnapshotOptions,
     #[command(flatten)]
     pub pause: PauseArgs,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Keep a container's files as they are now
@@ -112,11 +112,11 @@ pub struct AddArgs {
     /// Name of the snapshot; snap0, snap1… when absent
     pub name: Option<String>,
     #[command(flatten)]
-    pub keeping: schedule::Keeping,
+    pub keeping: schedule::SnapshotOptions,
     #[command(flatten)]
     pub pause: PauseArgs,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 #[derive(Subcommand)]
@@ -165,36 +165,36 @@ pub struct DeleteArgs {
     /// Name of the snapshot
     pub name: String,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
-fn one(target: &str) -> String {
+fn container_path(target: &str) -> String {
     format!("{}/{}", path::CONTAINERS, path::segment(target))
 }
 
 /// Asks for something whose progress comes as lines; the image it ended with.
-async fn ask<B: Serialize>(client: &Client, path: &str, body: &B, name: &str) -> Result<(ImageRecord, Duration)> {
+async fn request_image<B: Serialize>(client: &Client, path: &str, body: &B, name: &str) -> Result<(ImageRecord, Duration)> {
     let body = serde_json::to_vec(body).map_err(|error| Error::failed(error.to_string()))?;
     let headers = [("content-type", "application/json".to_owned())];
-    image::arrival(client.lines(Method::POST, path, Some(body.into()), &headers).await?, name).await
+    image::wait_for_image(client.lines(Method::POST, path, Some(body.into()), &headers).await?, name).await
 }
 
 /// Instructions that change how an image is run, and no files of it.
-const CHANGES: [&str; 8] = ["CMD", "ENTRYPOINT", "ENV", "EXPOSE", "LABEL", "USER", "VOLUME", "WORKDIR"];
+const CONFIG_INSTRUCTIONS: [&str; 8] = ["CMD", "ENTRYPOINT", "ENV", "EXPOSE", "LABEL", "USER", "VOLUME", "WORKDIR"];
 
 /// `roost commit`.
 pub async fn commit(client: &Client, args: CommitArgs) -> Result<u8> {
     let is_change = |text: &String| {
         let word = text.split_whitespace().next().unwrap_or_default().to_uppercase();
-        CHANGES.contains(&word.as_str()) && !text.trim().contains('\n')
+        CONFIG_INSTRUCTIONS.contains(&word.as_str()) && !text.trim().contains('\n')
     };
     if let Some(wrong) = args.changes.iter().find(|text| !is_change(text)) {
         return Err(Error::usage(format!(
             "{wrong:?} cannot be changed here: use one line that begins with {}",
-            CHANGES.join(", ")
+            CONFIG_INSTRUCTIONS.join(", ")
         )));
     }
-    let path = format!("{}/commit", one(&args.target));
+    let path = format!("{}/commit", container_path(&args.target));
     let author = args.author.iter().map(|name| format!("LABEL org.opencontainers.image.authors={name:?}"));
     let changes: Vec<String> = author.chain(args.changes).collect();
     let (pause, dry_run) = (args.pause.pause, args.change.dry_run);
@@ -211,41 +211,41 @@ pub async fn commit(client: &Client, args: CommitArgs) -> Result<u8> {
         build::plan(&changed)?;
     }
     if request.dry_run {
-        return super::dry(&client.send(Method::POST, &path, &request).await?);
+        return super::print_dry_run(&client.send(Method::POST, &path, &request).await?);
     }
-    let (image, took) = ask(client, &path, &request, &args.target).await?;
+    let (image, took) = request_image(client, &path, &request, &args.target).await?;
     if is_changed {
         build::build_files(client, changed, Vec::new(), None).await?;
     } else {
-        image::announce(&image, took);
+        image::print_image_ready(&image, took);
     }
     Ok(0)
 }
 
 /// `roost clone`.
 pub async fn clone(client: &Client, args: CloneArgs) -> Result<u8> {
-    let (server, name) = run::place(&args.to, None)?;
-    let path = format!("{}/clone", one(&args.from));
+    let (server, name) = run::parse_server_and_name(&args.to, None)?;
+    let path = format!("{}/clone", container_path(&args.from));
     let dry_run = args.change.dry_run;
     let request = CloneRequest { name: name.clone(), server, start: args.start, pause: args.pause.pause, dry_run };
     if dry_run {
-        return super::dry(&client.send(Method::POST, &path, &request).await?);
+        return super::print_dry_run(&client.send(Method::POST, &path, &request).await?);
     }
     // The answer to the real request is a stream of progress, so a dry run fetches the warnings.
     say::warnings(&client.send(Method::POST, &path, &CloneRequest { dry_run: true, ..request.clone() }).await?);
-    ask(client, &path, &request, &args.from).await?;
+    request_image(client, &path, &request, &args.from).await?;
     if !args.start {
         say::done(&format!("{name} made of {}; start it: roost start {name}", args.from));
     } else if !args.change.detach {
-        let watch = format!("{}?watch=true", one(name.as_str()));
-        let (view, _) = progress::follow(
+        let watch = format!("{}?watch=true", container_path(name.as_str()));
+        let (view, _) = progress::wait_until(
             client,
-            Awaited { name: name.as_str(), path: &watch, timeout: args.change.timeout.duration() },
-            progress::running,
+            WaitOptions { name: name.as_str(), path: &watch, timeout: args.change.timeout.duration() },
+            progress::running_state,
         )
         .await?;
         if let Some(view) = view {
-            run::announce(client, &view).await;
+            run::print_container_summary(client, &view).await;
         }
     }
     Ok(0)
@@ -259,8 +259,8 @@ pub async fn snapshot(client: &Client, args: SnapshotArgs) -> Result<u8> {
         (Some(SnapshotCommand::Schedule(args)), _) => schedule::run(client, args).await,
         (Some(SnapshotCommand::Restore(args)), _) => restore(client, args).await,
         (Some(SnapshotCommand::Delete(args)), _) => {
-            let path = format!("{}/snapshots/{}", one(&args.target), path::segment(&args.name));
-            super::change(client, super::To::delete(&path), &(), args.change.dry_run).await
+            let path = format!("{}/snapshots/{}", container_path(&args.target), path::segment(&args.name));
+            super::apply_change(client, super::Route::delete(&path), &(), args.change.dry_run).await
         }
         (None, Some(target)) => {
             add(client, AddArgs { target, keeping: args.keeping, name: args.name, pause: args.pause, change: args.change }).await
@@ -270,26 +270,26 @@ pub async fn snapshot(client: &Client, args: SnapshotArgs) -> Result<u8> {
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
-    let path = format!("{}/snapshots", one(&args.target));
-    let schedule::Keeping { volumes, expire } = args.keeping;
+    let path = format!("{}/snapshots", container_path(&args.target));
+    let schedule::SnapshotOptions { volumes, expire } = args.keeping;
     let request = SnapshotRequest { volumes, expire, name: args.name, pause: args.pause.pause, dry_run: args.change.dry_run };
     if request.dry_run {
-        return super::dry(&client.send(Method::POST, &path, &request).await?);
+        return super::print_dry_run(&client.send(Method::POST, &path, &request).await?);
     }
-    let (image, took) = ask(client, &path, &request, &args.target).await?;
-    let name = name(&image);
+    let (image, took) = request_image(client, &path, &request, &args.target).await?;
+    let name = snapshot_name(&image);
     say::done(&format!("{} kept as {name}   {} in {:.1} s", args.target, image.size, took.as_secs_f32()));
     say::note(&format!("  back: roost snapshot restore {} {name}", args.target));
     output::print(&format!("{name}\n")).map(|()| 0)
 }
 
-fn name(image: &ImageRecord) -> String {
+fn snapshot_name(image: &ImageRecord) -> String {
     image.snapshot().unwrap_or_default().to_owned()
 }
 
 const COLUMNS: &[Column<ImageRecord>] = &[
-    column("CONTAINER", |image| image.made_of().unwrap_or_default().to_owned()),
-    column("NAME", name),
+    column("CONTAINER", |image| image.source_container().unwrap_or_default().to_owned()),
+    column("NAME", snapshot_name),
     column("SIZE", |image| image.size.to_string()),
     column("AGE", |image| Timestamp(base::env::now_millis()).since(image.created).to_string()),
     column("IMAGE", |image| image.name.clone()),
@@ -298,36 +298,36 @@ const COLUMNS: &[Column<ImageRecord>] = &[
 
 async fn list(client: &Client, args: SnapshotListArgs) -> Result<()> {
     let rows: Vec<ImageRecord> = match &args.target {
-        Some(target) => client.get(&format!("{}/snapshots", one(target))).await?,
+        Some(target) => client.get(&format!("{}/snapshots", container_path(target))).await?,
         None => {
             let all: Vec<ImageRecord> = client.get(path::IMAGES).await?;
-            all.into_iter().filter(|image| image.is_ours() && image.snapshot().is_some()).collect()
+            all.into_iter().filter(|image| image.is_internal() && image.snapshot().is_some()).collect()
         }
     };
     output::list(rows, COLUMNS, &args.list)
 }
 
 async fn restore(client: &Client, args: RestoreArgs) -> Result<u8> {
-    let one = one(&args.target);
+    let one = container_path(&args.target);
     let path = format!("{one}/snapshots/{}/restore", path::segment(&args.name));
     let before: ContainerView = client.get(&one).await?;
     if args.change.dry_run {
-        return super::try_out(client, super::To::post(&path), &()).await;
+        return super::send_dry_run(client, super::Route::post(&path), &()).await;
     }
-    let changed: Changed = client.clone().within(super::volume::PATIENCE).send(Method::POST, &path, &()).await?;
+    let changed: ChangeSummary = client.clone().with_timeout(super::volume::COPY_TIMEOUT).send(Method::POST, &path, &()).await?;
     say::warnings(&changed);
     if args.change.detach {
         return Ok(0);
     }
     let judge = |view: &ContainerView| match view.id {
         // The instance as it was is still on its way out, or the new one is not placed yet.
-        id if id == before.id || id.is_none() => Standing::Under { done: 0, of: 1, word: "restoring".to_owned() },
-        _ if ran(&before) => progress::running(view),
-        _ => Standing::True,
+        id if id == before.id || id.is_none() => WaitState::Pending { done: 0, total: 1, message: "restoring".to_owned() },
+        _ if was_running(&before) => progress::running_state(view),
+        _ => WaitState::Reached,
     };
-    progress::follow(
+    progress::wait_until(
         client,
-        Awaited { name: &args.target, path: &format!("{one}?watch=true"), timeout: args.change.timeout.duration() },
+        WaitOptions { name: &args.target, path: &format!("{one}?watch=true"), timeout: args.change.timeout.duration() },
         judge,
     )
     .await?;
@@ -339,6 +339,6 @@ async fn restore(client: &Client, args: RestoreArgs) -> Result<u8> {
 }
 
 /// Whether it is started again.
-fn ran(before: &ContainerView) -> bool {
+fn was_running(before: &ContainerView) -> bool {
     before.phase == Some(api::report::Phase::Running)
 }

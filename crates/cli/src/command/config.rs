@@ -48,8 +48,8 @@ pub enum Command {
     Delete(DeleteArgs),
 }
 
-fn config(args: &ContentArgs) -> Result<Config> {
-    let text = String::from_utf8(noun::content(args.file.as_deref())?);
+fn read_config(args: &ContentArgs) -> Result<Config> {
+    let text = String::from_utf8(noun::read_content(args.file.as_deref())?);
     let text = text.map_err(|error| {
         let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
         let (name, line) = (crate::input::name(args.file.as_deref().unwrap_or("-")), valid.split(|byte| *byte == b'\n').count());
@@ -62,10 +62,12 @@ fn config(args: &ContentArgs) -> Result<Config> {
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => {
-            noun::add(client, noun::Which { kind: Kind::Config, name: &args.name }, &config(&args)?, &args.change).await
+            noun::add(client, noun::ResourceRef { kind: Kind::Config, name: &args.name }, &read_config(&args)?, &args.change)
+                .await
         }
         Command::Set(args) => {
-            versions::set(client, noun::Which { kind: Kind::Config, name: &args.name }, &config(&args)?, &args.change).await
+            versions::set(client, noun::ResourceRef { kind: Kind::Config, name: &args.name }, &read_config(&args)?, &args.change)
+                .await
         }
         Command::List(args) => noun::list(client, Kind::Config, &args).await,
         Command::Show(args) => noun::show(client, Kind::Config, &args).await,

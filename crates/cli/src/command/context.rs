@@ -1,10 +1,10 @@
 //! Contexts: clusters that this machine reaches over HTTPS with a token.
 
-use super::{login, would};
+use super::{login, print_planned_action};
 use crate::{
     connect,
     contexts::{self, LOCAL},
-    flags::{Global, TryArgs},
+    flags::{DryRunArgs, Global},
     output::{self, Column, Format, ListArgs, column, or_dash, wide},
     say, terminal,
 };
@@ -35,7 +35,7 @@ pub enum ContextCommand {
     /// Example: roost context show
     Show {
         /// How to show it
-        #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+        #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
         output: Format,
     },
     /// Print the cluster's CA certificate, with which curl, docker and Prometheus verify the manager
@@ -67,7 +67,7 @@ pub struct AddArgs {
     #[arg(long = "address", value_name = "HOST[:PORT]")]
     addresses: Vec<ApiAddress>,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 #[derive(Args)]
@@ -75,7 +75,7 @@ pub struct NameArgs {
     /// The context
     name: Name,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 #[derive(Serialize)]
@@ -93,7 +93,7 @@ const COLUMNS: &[Column<Row>] = &[
     wide("AUTHORITY", |row| or_dash(row.authority.as_ref())),
 ];
 
-const WHOAMI: &[Column<Whoami>] = &[
+const WHOAMI_COLUMNS: &[Column<Whoami>] = &[
     column("CLUSTER", |me| me.cluster.to_string()),
     column("ROLE", |me| me.role.to_string()),
     column("TOKEN", |me| or_dash(me.token.as_ref().map(|token| &token.id))),
@@ -106,17 +106,17 @@ pub async fn run(global: &Global, command: ContextCommand) -> Result<u8> {
     match command {
         ContextCommand::Add(args) => add(global, args).await,
         ContextCommand::List(args) => output::list(rows(global)?, COLUMNS, &args).map(|()| 0),
-        ContextCommand::Use(args) => choose(global, &args),
-        ContextCommand::Show { output } => output::one(whoami().await?, WHOAMI, output).map(|()| 0),
+        ContextCommand::Use(args) => use_context(global, &args),
+        ContextCommand::Show { output } => output::print_object(whoami().await?, WHOAMI_COLUMNS, output).map(|()| 0),
         ContextCommand::Ca => output::print(&whoami().await?.authority).map(|()| 0),
         ContextCommand::Delete(args) => delete(&args),
     }
 }
 
 async fn add(global: &Global, args: AddArgs) -> Result<u8> {
-    let mut link = given(args.link).await?;
+    let mut link = read_link(args.link).await?;
     link.addresses.splice(..0, args.addresses);
-    let me: Whoami = Client::linked(link.clone())?.get(path::WHOAMI).await?;
+    let me: Whoami = Client::from_link(link.clone())?.get(path::WHOAMI).await?;
     let is_named = args.name.is_some();
     let name = args.name.unwrap_or(me.cluster);
     let former = contexts::link(&name).ok().flatten();
@@ -128,32 +128,32 @@ async fn add(global: &Global, args: AddArgs) -> Result<u8> {
         return Err(error.hint(format!("add --name {name} to replace it, or another name to keep both")));
     }
     if args.change.dry_run {
-        return would(&format!("save context {name} with the role {}", me.role));
+        return print_planned_action(&format!("save context {name} with the role {}", me.role));
     }
     contexts::save(&name, &link)?;
     if contexts::current()?.is_none() {
-        contexts::choose(&name)?;
+        contexts::set_current(&name)?;
     }
     let verb = if former.is_some() { "replaced" } else { "added" };
     say::done(&format!("context {name} {verb}   role {}   {}", me.role, link.address_list()));
-    match connect::context(global)?.as_ref() == Some(&name) {
+    match connect::selected_context(global)?.as_ref() == Some(&name) {
         true => say::note("  commands go to this cluster now"),
         false => say::note(&format!("  switch to it: roost context use {name}")),
     }
     Ok(0)
 }
 
-async fn given(argument: Option<String>) -> Result<Link> {
+async fn read_link(argument: Option<String>) -> Result<Link> {
     match argument.filter(|text| text != "-") {
         Some(text) => text.parse(),
-        None if terminal::is_there() => login::typed("Link: ", true).await?.parse(),
+        None if terminal::is_interactive() => login::prompt("Link: ", true).await?.parse(),
         None => crate::input::text("-")?.parse(),
     }
 }
 
 fn rows(global: &Global) -> Result<Vec<Row>> {
     let local: Name = LOCAL.parse()?;
-    let current = connect::context(global)?.unwrap_or_else(|| local.clone());
+    let current = connect::selected_context(global)?.unwrap_or_else(|| local.clone());
     let row = |name: Name| {
         let link = contexts::link(&name).inspect_err(|error| say::note(&error.message)).ok().flatten();
         let addresses = link.iter().flat_map(|link| &link.addresses).map(ToString::to_string).collect();
@@ -162,14 +162,14 @@ fn rows(global: &Global) -> Result<Vec<Row>> {
     Ok(std::iter::once(local).chain(contexts::names()?).map(row).collect())
 }
 
-fn choose(global: &Global, NameArgs { name, change }: &NameArgs) -> Result<u8> {
+fn use_context(global: &Global, NameArgs { name, change }: &NameArgs) -> Result<u8> {
     contexts::link(name)?;
     if change.dry_run {
-        return would(&format!("use context {name}"));
+        return print_planned_action(&format!("use context {name}"));
     }
-    contexts::choose(name)?;
+    contexts::set_current(name)?;
     say::done(&format!("the current context is {name}"));
-    if connect::context(global)?.as_ref() != Some(name) {
+    if connect::selected_context(global)?.as_ref() != Some(name) {
         say::note("  ROOST_SOCKET or ROOST_CONTEXT overrides it in this shell");
     }
     Ok(0)
@@ -180,10 +180,10 @@ fn delete(NameArgs { name, change }: &NameArgs) -> Result<u8> {
         return Err(Error::usage(format!("context {LOCAL} means this machine, and cannot be deleted")));
     }
     if !contexts::names()?.contains(name) {
-        return Err(contexts::absent(name));
+        return Err(contexts::not_found_error(name));
     }
     if change.dry_run {
-        return would(&format!("delete context {name}"));
+        return print_planned_action(&format!("delete context {name}"));
     }
     contexts::remove(name).map(|()| 0)
 }

@@ -8,19 +8,19 @@ mod upgrade;
 mod users;
 
 use super::{
-    managed::{self, Row, Table, cell},
-    noun::{self, DeleteArgs, Which},
+    managed::{self, Row, Table, join_cell},
+    noun::{self, DeleteArgs, ResourceRef},
     stream,
 };
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Format, ListArgs, column, or_dash, wide},
     say,
 };
 use api::name::database_volume;
 use api::{
     Name, Result,
-    chain::control,
+    chain::control_command,
     noun::{
         Db, Kind, Spec,
         db::{DbTls, Engine, TlsMode},
@@ -119,12 +119,12 @@ pub struct AddArgs {
     #[arg(long)]
     pub image: Option<String>,
     /// The major version: 10.11 (default) or 11.8 of MariaDB, 15 (default) or 17 of PostgreSQL
-    #[arg(long, value_name = "VERSION", conflicts_with = "image")]
+    #[arg(long, value_name = "VERSION", conflicts_with = "image_or_default")]
     pub engine_version: Option<String>,
     #[command(flatten)]
     pub settings: settings::SettingsArgs,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 fn spec(row: &Row) -> Option<&Db> {
@@ -133,20 +133,20 @@ fn spec(row: &Row) -> Option<&Db> {
 
 const TABLE: Table = Table {
     kinds: &[Kind::Db],
-    has: |_| true,
+    filter: |_| true,
     columns: &[
         column("NAME", |row| row.view.record.name.to_string()),
-        column("ENGINE", |row| or_dash(spec(row).map(|spec| spec.engine.word()))),
+        column("ENGINE", |row| or_dash(spec(row).map(|spec| spec.engine.as_str()))),
         column("SERVER", |row| or_dash(spec(row).map(|spec| &spec.server))),
         column("ADDRESS", |row| {
             or_dash(spec(row).and_then(|spec| Some(format!("{}:{}", row.view.runs.first()?.address?, spec.engine.port()))))
         }),
-        column("DATABASES", |row| cell(spec(row).iter().flat_map(|spec| &spec.databases))),
-        column("USERS", |row| cell(spec(row).iter().flat_map(|spec| spec.users.keys()))),
-        column("ALLOWED", |row| cell(spec(row).iter().flat_map(|spec| spec.allowed()))),
+        column("DATABASES", |row| join_cell(spec(row).iter().flat_map(|spec| &spec.databases))),
+        column("USERS", |row| join_cell(spec(row).iter().flat_map(|spec| spec.users.keys()))),
+        column("ALLOWED", |row| join_cell(spec(row).iter().flat_map(|spec| spec.allowed()))),
         column("REPLICA", |row| or_dash(spec(row).and_then(|spec| spec.replica.as_ref()))),
         column("STATE", state),
-        wide("TLS", |row| or_dash(spec(row).map(|spec| spec.tls.mode.word()))),
+        wide("TLS", |row| or_dash(spec(row).map(|spec| spec.tls.mode.as_str()))),
         wide("MEMORY", |row| or_dash(spec(row).and_then(|spec| spec.limits.memory))),
         wide("CPU", |row| or_dash(spec(row).and_then(|spec| spec.limits.cpu))),
         wide("LAG", |row| or_dash(row.chain.lag)),
@@ -163,8 +163,8 @@ fn state(row: &Row) -> String {
     if serves && row.chain.links.iter().any(|link| link.fault.is_some()) { "degraded".to_owned() } else { row.state() }
 }
 
-const fn which(name: &Name) -> Which<'_> {
-    Which { kind: Kind::Db, name }
+const fn db_ref(name: &Name) -> ResourceRef<'_> {
+    ResourceRef { kind: Kind::Db, name }
 }
 
 /// Runs a command about databases.
@@ -173,11 +173,11 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Add(args) => add(client, args).await,
         Command::List(args) => managed::list(client, &TABLE, &args).await,
         Command::Show { show, password: false, .. } => noun::show(client, Kind::Db, &show).await,
-        Command::Show { show, password: true, user } => passwords(client, &show, user).await.map(|()| 0),
+        Command::Show { show, password: true, user } => print_passwords(client, &show, user).await.map(|()| 0),
         Command::Delete(args) => delete(client, &args).await,
         Command::Shell { name, database } => {
             noun::get::<Db>(client, Kind::Db, &name).await?;
-            stream::interact(client, &name, control(&["shell"]).into_iter().chain(database).collect()).await
+            stream::exec_interactive(client, &name, control_command(&["shell"]).into_iter().chain(database).collect()).await
         }
         Command::Users(command) => users::run(client, command).await,
         Command::Data(command) => data::run(client, command).await,
@@ -192,7 +192,7 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         EngineArg::Mysql => Engine::Mysql,
         EngineArg::Postgresql => Engine::Postgresql,
     };
-    let app = upgrade::app(engine, args.engine_version.as_deref())?;
+    let app = upgrade::catalogue_app(engine, args.engine_version.as_deref())?;
     let mut account = args.password.account(&args.user).await?;
     account.databases.insert(args.database.clone());
     let servers: Vec<Name> = std::iter::once(args.server.clone()).chain(args.replica.clone()).collect();
@@ -200,12 +200,12 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         engine,
         server: args.server,
         replica: args.replica,
-        image: managed::image(args.image, app),
+        image: managed::image_or_default(args.image, app),
         allow: args.allow.iter().map(|range| range.0).collect(),
         databases: [args.database].into(),
         users: [(args.user, account)].into(),
-        clients: args.allow.named(),
-        replication: managed::generated(),
+        clients: args.allow.named_clients(),
+        replication: managed::generate_password(),
         publish: Vec::new(),
         stopped: false,
         settings: Default::default(),
@@ -216,20 +216,20 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     };
     args.settings.read()?.apply(&mut spec);
     managed::prepare(client, &mut spec, &servers, &args.change).await?;
-    let name = &managed::name(client, args.name, Kind::Db, engine.word()).await?;
-    finds_its_data(client, name, &spec).await?;
-    let code = noun::add(client, which(name), &spec, &args.change).await?;
+    let name = &managed::choose_name(client, args.name, Kind::Db, engine.as_str()).await?;
+    check_existing_data(client, name, &spec).await?;
+    let code = noun::add(client, db_ref(name), &spec, &args.change).await?;
     if !args.change.dry_run {
-        life::serving(client, name).await?;
-        clients::announce(client, name).await?;
-        users::mention_passwords(client, name).await?;
+        life::wait_until_ready(client, name).await?;
+        clients::print_allowed_clients(client, name).await?;
+        users::print_password_hint(client, name).await?;
         settings::confirm_added(client, name, &spec).await?;
     }
     Ok(code)
 }
 
 /// Refuses to begin empty under a name whose data is on another server, and warns when several servers have data of that name.
-async fn finds_its_data(client: &Client, name: &Name, Db { server, engine, .. }: &Db) -> Result<()> {
+async fn check_existing_data(client: &Client, name: &Name, Db { server, engine, .. }: &Db) -> Result<()> {
     let all: Vec<VolumeView> = client.get(path::VOLUMES).await?;
     let homes: Vec<Name> = all
         .into_iter()
@@ -239,7 +239,7 @@ async fn finds_its_data(client: &Client, name: &Name, Db { server, engine, .. }:
     if homes.contains(server) {
         say::note(&format!(
             "  {name} takes over the {} data in volume {}, if there is any",
-            engine.word(),
+            engine.as_str(),
             database_volume(name)
         ));
         for other in homes.iter().filter(|home| *home != server) {
@@ -252,14 +252,14 @@ async fn finds_its_data(client: &Client, name: &Name, Db { server, engine, .. }:
     } else if !homes.is_empty() {
         let error = api::Error::conflict(format!(
             "the data of an earlier {name} is on {}: use that server, or another name",
-            cell(homes)
+            join_cell(homes)
         ));
         return Err(error.hint(format!("to delete the data: roost volume delete {}", database_volume(name))));
     }
     Ok(())
 }
 
-async fn passwords(client: &Client, args: &noun::ShowArgs, user: Option<String>) -> Result<()> {
+async fn print_passwords(client: &Client, args: &noun::ShowArgs, user: Option<String>) -> Result<()> {
     // The output is often piped into a secret, which must not get the passwords of others.
     let (_, spec): (_, Db) = noun::get(client, Kind::Db, &args.name).await?;
     let unseen: Vec<&str> = spec.users.iter().filter(|(_, own)| own.unseen).map(|(user, _)| user.as_str()).collect();
@@ -272,31 +272,31 @@ async fn passwords(client: &Client, args: &noun::ShowArgs, user: Option<String>)
     }
     let whose = user.map(|user| format!("?user={}", api::path::segment(&user))).unwrap_or_default();
     let all: BTreeMap<String, String> =
-        client.send(Method::POST, &format!("{}/passwords{whose}", noun::one(Kind::Db, &args.name)), &()).await?;
+        client.send(Method::POST, &format!("{}/passwords{whose}", noun::resource_path(Kind::Db, &args.name)), &()).await?;
     match all.first_key_value() {
         // Only a terminal gets a line end, so that a pipe into `secret add` stores exactly the password.
         Some((_, only)) if all.len() == 1 && args.output != Format::Json => {
             let end = if std::io::IsTerminal::is_terminal(&std::io::stdout()) { "\n" } else { "" };
             output::print(&format!("{only}{end}"))
         }
-        _ => output::one(all, &[], args.output),
+        _ => output::print_object(all, &[], args.output),
     }
 }
 
 async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
-    let before = noun::all(client, &[Kind::Db]).await?;
+    let before = noun::fetch_all(client, &[Kind::Db]).await?;
     let code = managed::delete(client, Kind::Db, args).await?;
     let servers: Vec<ServerView> = client.get(path::SERVERS).await?;
     for record in before.iter().map(|view| &view.record).filter(|record| code == 0 && args.names.contains(&record.name)) {
         if let (name, Spec::Db(spec)) = (&record.name, &record.spec) {
-            say::note(&kept(name, spec, |server| servers.iter().any(|view| view.spec.name == *server)));
+            say::note(&describe_remaining_data(name, spec, |server| servers.iter().any(|view| view.spec.name == *server)));
         }
     }
     Ok(code)
 }
 
 /// Where the data of a deleted instance is. The hint names the server, so that it cannot delete a replica's copy instead.
-fn kept(name: &Name, Db { server, replica, .. }: &Db, is_member: impl Fn(&Name) -> bool) -> String {
+fn describe_remaining_data(name: &Name, Db { server, replica, .. }: &Db, is_member: impl Fn(&Name) -> bool) -> String {
     if is_member(server) {
         return format!(
             "the data of {name} is kept on {server}; to delete it: roost volume delete {} --server {server}",
@@ -316,9 +316,9 @@ mod tests {
     fn no_hint_deletes_the_only_copy_that_is_left() {
         let spec = r#"{"engine": "mysql", "server": "s2", "replica": "s1", "image": {"name": "a"}, "replication": {}}"#;
         let (name, spec) = ("db".parse().unwrap(), serde_json::from_str(spec).unwrap());
-        assert!(kept(&name, &spec, |_| true).ends_with("db.db --server s2"));
-        let said = kept(&name, &spec, |server| server.as_str() == "s1");
+        assert!(describe_remaining_data(&name, &spec, |_| true).ends_with("db.db --server s2"));
+        let said = describe_remaining_data(&name, &spec, |server| server.as_str() == "s1");
         assert!(said.contains("copy is kept on s1") && !said.contains("delete"), "{said}");
-        assert!(!kept(&name, &spec, |_| false).contains("kept"));
+        assert!(!describe_remaining_data(&name, &spec, |_| false).contains("kept"));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::noun::{self, DeleteArgs, ShowArgs};
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{Column, ListArgs, column, or_dash},
     say,
 };
@@ -68,7 +68,7 @@ pub struct AddArgs {
     #[arg(long, value_name = "SECRET")]
     pub client_secret: Option<Name>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Who knows the services.
@@ -99,14 +99,14 @@ const COLUMNS: &[Column<RecordView>] = &[
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
-        Command::List(args) => noun::listed(client, &path::nouns(Kind::Endpoint), COLUMNS, &args).await.map(|()| 0),
+        Command::List(args) => noun::print_list(client, &path::resources(Kind::Endpoint), COLUMNS, &args).await.map(|()| 0),
         Command::Show(args) => noun::show(client, Kind::Endpoint, &args).await,
         Command::Delete(args) => noun::delete(client, Kind::Endpoint, &args).await,
     }
 }
 
 /// `consul-10` at 10.0.4.10, and a number behind that if somebody has the name.
-async fn free(client: &Client, address: Ipv4Addr) -> Result<Name> {
+async fn default_name(client: &Client, address: Ipv4Addr) -> Result<Name> {
     let containers: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     let first = format!("consul-{}", address.octets()[3]);
     let mut names = std::iter::once(first.clone()).chain((2..).map(|number: u32| format!("{first}-{number}")));
@@ -115,10 +115,10 @@ async fn free(client: &Client, address: Ipv4Addr) -> Result<Name> {
 }
 
 /// Reads certificates. A distribution's whole bundle has about 200 KiB.
-fn authority(file: &str) -> Result<String> {
-    const BYTES_MAX: usize = 512 << 10;
+fn read_ca_file(file: &str) -> Result<String> {
+    const MAX_BYTES: usize = 512 << 10;
     match crate::input::text(file)? {
-        text if text.len() > BYTES_MAX => Err(Error::usage(format!("{file} is too large for certificates: 512K at most"))),
+        text if text.len() > MAX_BYTES => Err(Error::usage(format!("{file} is too large for certificates: 512K at most"))),
         text => Ok(text),
     }
 }
@@ -126,16 +126,16 @@ fn authority(file: &str) -> Result<String> {
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let name = match args.name {
         Some(name) => name,
-        None => free(client, args.address).await?,
+        None => default_name(client, args.address).await?,
     };
     let consul = args.agent.filter(|_| args.engine == Engine::Consul);
-    let authority = args.ca_file.as_deref().map(authority).transpose()?;
+    let authority = args.ca_file.as_deref().map(read_ca_file).transpose()?;
     let access =
         ConsulAccess { token: args.token_secret, authority, server_name: args.tls_server_name, client: args.client_secret };
     let spec = Endpoint { consul, access, ..Endpoint::new(args.server, args.address) };
-    let code = noun::add(client, noun::Which { kind: Kind::Endpoint, name: &name }, &spec, &args.change).await?;
+    let code = noun::add(client, noun::ResourceRef { kind: Kind::Endpoint, name: &name }, &spec, &args.change).await?;
     if !args.change.dry_run {
-        noun::up(client, &name).await?;
+        noun::wait_for_container(client, &name).await?;
         say::note(&format!("services are at <service>.consul, and at http://{}:{}", args.address, path::CONSUL_PORT));
     }
     Ok(code)

@@ -3,11 +3,11 @@
 use super::chain;
 use crate::{
     filter,
-    moment::MomentArg,
+    moment::TimeArg,
     output::{self, Format},
     ports::PairArg,
 };
-use api::{Error, Result, event::Event, noun::Kind, path, view::Why};
+use api::{Error, Result, event::Event, noun::Kind, path, view::Explanation};
 use clap::Args;
 use http::Method;
 use std::time::Duration;
@@ -23,15 +23,15 @@ pub struct EventsArgs {
     pub follow: bool,
     /// Only those since then: 10m, 2026-01-31T08:00:00Z
     #[arg(long, value_name = "TIME")]
-    pub since: Option<MomentArg>,
+    pub since: Option<TimeArg>,
     /// Only those before this, written alike
     #[arg(long, value_name = "TIME")]
-    pub until: Option<MomentArg>,
+    pub until: Option<TimeArg>,
     /// Only those of a kind, or of one thing: type=container, container=web
     #[arg(long, value_name = "KIND=NAME")]
     pub filter: Vec<PairArg>,
     /// table or json
-    #[arg(short, long, value_parser = output::only(output::LINES), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::STREAM_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
@@ -47,57 +47,57 @@ pub struct WhyArgs {
     /// Its name
     pub what: String,
     /// How to show it
-    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
-fn show(event: &Event, format: Format) -> Result<()> {
+fn print_event(event: &Event, format: Format) -> Result<()> {
     if format == Format::Json {
         let text = serde_json::to_string(event).map_err(|error| Error::failed(format!("cannot be written as JSON: {error}")))?;
         return output::print(&(text + "\n"));
     }
-    output::print(&format!("{}  {:<9} {:<9} {}\n", event.at, event.noun.word(), event.name, event.message))
+    output::print(&format!("{}  {:<9} {:<9} {}\n", event.at, event.noun.as_str(), event.name, event.message))
 }
 
 impl EventsArgs {
     /// Does an event pass the filters and the times?
-    fn wants(&self, event: &Event) -> bool {
+    fn matches(&self, event: &Event) -> bool {
         let within = self.since.is_none_or(|since| event.at >= since.0) && self.until.is_none_or(|until| event.at <= until.0);
         let holds = |PairArg(key, value): &PairArg| match key.as_str() {
-            "type" => event.noun.word() == value,
-            key => event.noun.word() == key && event.name == *value,
+            "type" => event.noun.as_str() == value,
+            key => event.noun.as_str() == key && event.name == *value,
         };
-        within && filter::hold(&self.filter, holds)
+        within && filter::matches_all(&self.filter, holds)
     }
 }
 
 /// Kinds of things beside nouns, and what says their kind.
-const KEYS: [&str; 6] = ["type", "cluster", "server", "job", "container", "image"];
+const FILTER_KEYS: [&str; 6] = ["type", "cluster", "server", "job", "container", "image"];
 
-fn check(filters: &[PairArg]) -> Result<()> {
-    let nouns = || Kind::ALL.iter().map(|kind| kind.word());
-    let unknown = filters.iter().find(|PairArg(key, _)| !KEYS.iter().copied().chain(nouns()).any(|known| known == key));
+fn check_filters(filters: &[PairArg]) -> Result<()> {
+    let nouns = || Kind::ALL.iter().map(|kind| kind.as_str());
+    let unknown = filters.iter().find(|PairArg(key, _)| !FILTER_KEYS.iter().copied().chain(nouns()).any(|known| known == key));
     unknown.map_or(Ok(()), |PairArg(key, _)| {
-        let known: Vec<&str> = KEYS.into_iter().chain(nouns()).collect();
+        let known: Vec<&str> = FILTER_KEYS.into_iter().chain(nouns()).collect();
         Err(Error::usage(format!("events have no {key}: filter by one of {}", known.join(", "))))
     })
 }
 
 /// `roost events`.
 pub async fn events(client: &Client, args: EventsArgs) -> Result<()> {
-    check(&args.filter)?;
+    check_filters(&args.filter)?;
     // What is to come before a time that is over has come.
-    let left = args.until.map(|MomentArg(until)| Duration::from_millis(until.0.saturating_sub(base::env::now_millis())));
+    let left = args.until.map(|TimeArg(until)| Duration::from_millis(until.0.saturating_sub(base::env::now_millis())));
     if !args.follow || left.is_some_and(|left| left.is_zero()) {
         let events: Vec<Event> = client.get(path::EVENTS).await?;
-        return events.iter().filter(|event| args.wants(event)).try_for_each(|event| show(event, args.output));
+        return events.iter().filter(|event| args.matches(event)).try_for_each(|event| print_event(event, args.output));
     }
     let mut lines = client.lines::<Event>(Method::GET, &format!("{}?follow=true", path::EVENTS), None, &[]).await?;
     let shown = async {
         while let Some(event) = lines.next().await {
             let event = event?;
-            if args.wants(&event) {
-                show(&event, args.output)?;
+            if args.matches(&event) {
+                print_event(&event, args.output)?;
             }
         }
         Ok(())
@@ -111,24 +111,24 @@ pub async fn events(client: &Client, args: EventsArgs) -> Result<()> {
 /// `roost why`.
 pub async fn why(client: &Client, args: WhyArgs) -> Result<u8> {
     let chain = if args.what.contains('.') {
-        Some(chain::of_url(client, &args.what).await?)
+        Some(chain::trace_url(client, &args.what).await?)
     } else {
         chain::find(client, &args.what).await?
     };
-    let explained = || async { client.get::<Why>(&format!("{}/{}", path::WHY, path::segment(&args.what))).await };
-    let Some(chain) = chain else { return explain(explained().await?, &args).map(|()| 0) };
+    let explained = || async { client.get::<Explanation>(&format!("{}/{}", path::WHY, path::segment(&args.what))).await };
+    let Some(chain) = chain else { return print_explanation(explained().await?, &args).map(|()| 0) };
     chain::print(&chain, args.output)?;
     // The container of its name knows more about itself.
-    let is_down = chain.of(api::chain::Part::Container).any(|link| link.name == args.what && link.fault.is_some());
+    let is_down = chain.links_of_kind(api::chain::Part::Container).any(|link| link.name == args.what && link.fault.is_some());
     if is_down && args.output == Format::Table {
-        explain(explained().await?, &args)?;
+        print_explanation(explained().await?, &args)?;
     }
     Ok(chain.links.iter().any(|link| link.fault.is_some()).into())
 }
 
-fn explain(why: Why, args: &WhyArgs) -> Result<()> {
+fn print_explanation(why: Explanation, args: &WhyArgs) -> Result<()> {
     if args.output != Format::Table {
-        return output::one(why, &[], args.output);
+        return output::print_object(why, &[], args.output);
     }
     let facts: String = why.facts.iter().map(|fact| format!("  {fact}\n")).collect();
     let fix = why.fix.as_ref().map(|fix| format!("  fix: {fix}\n")).unwrap_or_default();

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use wire::client::Client;
 
 /// Refuses `--filter server=TEXT` if no server's name contains the text.
-pub async fn filtered_servers(client: &Client, args: &ListArgs) -> Result<()> {
+pub async fn check_server_filter(client: &Client, args: &ListArgs) -> Result<()> {
     let filters = args.filter.iter().filter(|PairArg(column, _)| column.eq_ignore_ascii_case("server"));
     // The column may list several servers, say "all", or have a dash for none.
     for text in filters.flat_map(|PairArg(_, text)| text.split(',')).filter(|text| !matches!(*text, "all" | "-")) {
@@ -21,12 +21,12 @@ pub async fn filtered_servers(client: &Client, args: &ListArgs) -> Result<()> {
 }
 
 /// The jobs and containers that a `[server:]name[/slot]` stands for. It must be a container, a job, an instance or a managed service.
-pub async fn workload(client: &Client, text: &str) -> Result<BTreeSet<String>> {
+pub async fn resolve_workload(client: &Client, text: &str) -> Result<BTreeSet<String>> {
     let Target { server, name, slot } = text.parse()?;
     let mut names = BTreeSet::from([name.to_string()]);
     if server.is_none() && slot.is_none() {
         for kind in api::noun::Kind::MANAGED {
-            if let Ok(view) = client.get::<RecordView>(&format!("{}/{name}", path::nouns(kind))).await {
+            if let Ok(view) = client.get::<RecordView>(&format!("{}/{name}", path::resources(kind))).await {
                 names.extend(view.runs.iter().map(|runs| runs.name.to_string()));
                 return Ok(names);
             }

@@ -15,7 +15,7 @@ use api::{
     path,
     view::Login,
 };
-use catalogue::{Catalogue, Order};
+use catalogue::{Catalogue, Installation};
 use clap::{Args, ValueEnum};
 use std::{collections::BTreeMap, path::PathBuf};
 use wire::client::Client;
@@ -77,7 +77,7 @@ pub struct GetArgs {
     #[arg(long, default_value = "10m", value_name = "DURATION")]
     pub timeout: Span,
     /// How to show what came of it
-    #[arg(short, long, value_parser = output::only(output::WHOLE), default_value = "yaml")]
+    #[arg(short, long, value_parser = output::format_parser(output::OBJECT_FORMATS), default_value = "yaml")]
     pub output: Format,
     /// Only say what would change: exit code 0 nothing, 1 error, 2 would change
     #[arg(long)]
@@ -86,7 +86,7 @@ pub struct GetArgs {
 
 /// `roost get`.
 pub async fn get(client: &Client, args: GetArgs) -> Result<u8> {
-    let store::Own { catalogue, files } = store::own()?;
+    let store::LocalCatalogue { catalogue, files } = store::load_with_files()?;
     let app = catalogue.find(&args.app)?;
     let name = match &args.name {
         Some(name) => name.clone(),
@@ -99,9 +99,9 @@ pub async fn get(client: &Client, args: GetArgs) -> Result<u8> {
         files,
         url: if https { args.url.as_deref().map(secured) } else { args.url.clone() },
         https,
-        acme: args.ca.of(args.acme.as_deref())?,
-        settings: settings(&args)?,
-        publish: args.publish.iter().map(|ports| ports.or_same()).collect(),
+        acme: args.ca.to_acme(args.acme.as_deref())?,
+        settings: collect_settings(&args)?,
+        publish: args.publish.iter().map(|ports| ports.with_default_host_port()).collect(),
         server: args.server.clone(),
         from: args.from.map(|from| if from == OriginArg::Image { Origin::Image } else { Origin::Packages }),
         database: args.database.clone(),
@@ -110,39 +110,39 @@ pub async fn get(client: &Client, args: GetArgs) -> Result<u8> {
         resume: None,
         dry_run: args.dry_run,
     };
-    let request = GetRequest { logins: logins(&catalogue, &name, &request), ..request };
+    let request = GetRequest { logins: registry_logins(&catalogue, &name, &request), ..request };
     let path = format!("{}/{name}/get", path::APPS);
-    match getting::follow(client, &path, request).await? {
-        getting::End::Got(got) => {
-            output::one(*got, &[], args.output)?;
+    match getting::install(client, &path, request).await? {
+        getting::InstallOutcome::Installed(got) => {
+            output::print_object(*got, &[], args.output)?;
             match args.acme.and(args.url) {
-                Some(url) => super::https::issued(client, &super::site::split(&url).0).await.map(|()| 0),
+                Some(url) => super::https::wait_until_issued(client, &super::site::split_url(&url).0).await.map(|()| 0),
                 None => Ok(0),
             }
         }
-        getting::End::Would(summary) => super::would(&summary.join("\n")),
+        getting::InstallOutcome::DryRun(summary) => super::print_planned_action(&summary.join("\n")),
     }
 }
 
 /// Who pulls the images of its parts, where somebody is logged in.
-fn logins(catalogue: &Catalogue, name: &Name, request: &GetRequest) -> BTreeMap<String, Login> {
+fn registry_logins(catalogue: &Catalogue, name: &Name, request: &GetRequest) -> BTreeMap<String, Login> {
     // What is wrong with it the manager says.
-    let parts = Order { catalogue, name, request, record: None, domain: "" }.parts().unwrap_or_default();
-    parts.into_iter().filter_map(|part| Some((part.app.image.clone(), credentials::of_image(&part.app.image)?))).collect()
+    let parts = Installation { catalogue, name, request, record: None, domain: "" }.parts().unwrap_or_default();
+    parts.into_iter().filter_map(|part| Some((part.app.image.clone(), credentials::login_for_image(&part.app.image)?))).collect()
 }
 
 /// Settings from flags and from a file; flags come last.
-fn settings(args: &GetArgs) -> Result<BTreeMap<String, String>> {
+fn collect_settings(args: &GetArgs) -> Result<BTreeMap<String, String>> {
     let mut settings = BTreeMap::new();
     if let Some(file) = &args.settings_from {
-        settings = lines(&input::name(file), &input::text(file)?)?;
+        settings = parse_settings_file(&input::name(file), &input::text(file)?)?;
     }
     settings.extend(args.setting.iter().map(|PairArg(key, value)| (key.clone(), value.clone())));
     Ok(settings)
 }
 
 /// `KEY=VALUE` on each line. Values are not repeated in complaints.
-fn lines(file: &str, text: &str) -> Result<BTreeMap<String, String>> {
+fn parse_settings_file(file: &str, text: &str) -> Result<BTreeMap<String, String>> {
     let mut settings = BTreeMap::new();
     for entry in api::text::entries(text, file)? {
         let pair = entry.text.split_once('=').filter(|(key, _)| !key.is_empty());
@@ -157,10 +157,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_of_a_file() {
-        let read = lines("f", "# a comment\nA=1\n\nB=x=y\n").unwrap();
+    fn settings_file_is_parsed() {
+        let read = parse_settings_file("f", "# a comment\nA=1\n\nB=x=y\n").unwrap();
         assert_eq!(read, [("A".to_owned(), "1".to_owned()), ("B".to_owned(), "x=y".to_owned())].into());
-        let error = lines("f", "A=1\nhidden\n").unwrap_err();
+        let error = parse_settings_file("f", "A=1\nhidden\n").unwrap_err();
         assert_eq!(error.message, "f, line 2: write KEY=VALUE");
     }
 }

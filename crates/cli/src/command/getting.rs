@@ -1,14 +1,14 @@
 //! What is shown while the manager gets an app, and how that is given up.
 
 use crate::{
-    command::{build, image::announce, run},
+    command::{build, image::print_image_ready, run},
     interrupt::Interrupt,
-    progress::{self, AGAIN, AWAY, Awaited},
+    progress::{self, RECONNECT_INTERVAL, RECONNECT_TIMEOUT, WaitOptions},
     say,
 };
 use api::{
     Error, Kind, Name, Result,
-    app::{AppImageRequest, GetProgress, GetRequest, Got},
+    app::{AppImageRequest, GetProgress, GetRequest, InstalledApp},
     image::ImageProgress,
     path,
 };
@@ -20,23 +20,23 @@ use tokio::time::{Instant, timeout};
 use wire::client::{Client, Lines};
 
 /// What is still shown of containers when the app is there.
-const SHOWN: Duration = Duration::from_secs(5);
+const FINAL_PROGRESS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The manager says when it has taken too long.
-const FOR_EVER: Duration = Duration::from_secs(1 << 30);
+const NO_TIMEOUT: Duration = Duration::from_secs(1 << 30);
 
 /// How it ended well.
-pub enum End {
+pub enum InstallOutcome {
     /// It is there.
-    Got(Box<Got>),
+    Installed(Box<InstalledApp>),
     /// What would be done.
-    Would(Vec<String>),
+    DryRun(Vec<String>),
 }
 
 /// Has an app made, and shows how it goes. Who interrupts this finds nothing of it afterwards.
-pub async fn follow(client: &Client, path: &str, request: GetRequest) -> Result<End> {
+pub async fn install(client: &Client, path: &str, request: GetRequest) -> Result<InstallOutcome> {
     let mut interrupt = Interrupt::listen()?;
     let app = request.app.clone();
-    let following = patiently(client, path, request);
+    let following = install_with_retries(client, path, request);
     tokio::pin!(following);
     tokio::select! {
         // First, since what is shown hears Ctrl-C as well.
@@ -52,59 +52,61 @@ pub async fn follow(client: &Client, path: &str, request: GetRequest) -> Result<
 }
 
 /// What was heard so far.
-struct Heard {
+struct ResumeState {
     /// When something came last.
-    at: Instant,
+    last_message: Instant,
     generation: Option<u64>,
     secrets: BTreeMap<String, String>,
 }
 
 /// How one answer ended.
-enum Answer {
-    Whole(Result<End>),
+enum Attempt {
+    Finished(Result<InstallOutcome>),
     /// The connection broke. A manager that is started again goes on where it was.
-    Broken(Error),
+    Disconnected(Error),
 }
 
-impl Answer {
+impl Attempt {
     fn failed(error: Error) -> Self {
-        if error.kind == Kind::Unreachable { Self::Broken(error) } else { Self::Whole(Err(error)) }
+        if error.kind == Kind::Unreachable { Self::Disconnected(error) } else { Self::Finished(Err(error)) }
     }
 }
 
-async fn patiently(client: &Client, path: &str, mut request: GetRequest) -> Result<End> {
-    let mut heard = Heard { at: timer(), generation: None, secrets: BTreeMap::new() };
+async fn install_with_retries(client: &Client, path: &str, mut request: GetRequest) -> Result<InstallOutcome> {
+    let mut heard = ResumeState { last_message: timer(), generation: None, secrets: BTreeMap::new() };
     loop {
-        match once(client, path, &request, &mut heard).await {
-            Answer::Broken(_) if heard.at.elapsed() < AWAY => tokio::time::sleep(AGAIN).await,
-            Answer::Broken(error) => return Err(error),
-            Answer::Whole(Ok(End::Got(got))) => {
+        match try_install(client, path, &request, &mut heard).await {
+            Attempt::Disconnected(_) if heard.last_message.elapsed() < RECONNECT_TIMEOUT => {
+                tokio::time::sleep(RECONNECT_INTERVAL).await
+            }
+            Attempt::Disconnected(error) => return Err(error),
+            Attempt::Finished(Ok(InstallOutcome::Installed(got))) => {
                 let url = got.url.as_ref().map_or_else(String::new, |url| format!(" · {url}"));
                 say::done(&format!("{} is there{url}", got.name));
-                return Ok(End::Got(Box::new(Got { secrets: heard.secrets, ..*got })));
+                return Ok(InstallOutcome::Installed(Box::new(InstalledApp { secrets: heard.secrets, ..*got })));
             }
-            Answer::Whole(end) => return end,
+            Attempt::Finished(end) => return end,
         }
         request.resume = heard.generation;
     }
 }
 
-async fn once(client: &Client, path: &str, request: &GetRequest, heard: &mut Heard) -> Answer {
-    let mut lines = match ask(client, path, request).await {
+async fn try_install(client: &Client, path: &str, request: &GetRequest, state: &mut ResumeState) -> Attempt {
+    let mut lines = match post_for_progress(client, path, request).await {
         Ok(lines) => lines,
-        Err(error) => return Answer::failed(error),
+        Err(error) => return Attempt::failed(error),
     };
     loop {
         let line = lines.next().await;
-        heard.at = timer();
+        state.last_message = timer();
         match line {
-            Some(Ok(GetProgress::Image { name, progress })) => arrival(&mut lines, &name, progress).await,
+            Some(Ok(GetProgress::Image { name, progress })) => show_image_progress(&mut lines, &name, progress).await,
             Some(Ok(GetProgress::Begun { generation, secrets })) => {
-                (heard.generation, heard.secrets) = (Some(generation), secrets);
+                (state.generation, state.secrets) = (Some(generation), secrets);
             }
-            Some(Ok(GetProgress::Made(containers))) => return made(client, &mut lines, &containers).await,
+            Some(Ok(GetProgress::Made(containers))) => return show_container_progress(client, &mut lines, &containers).await,
             line => {
-                if let Some(answer) = last(line) {
+                if let Some(answer) = final_result(line) {
                     return answer;
                 }
             }
@@ -113,13 +115,13 @@ async fn once(client: &Client, path: &str, request: &GetRequest, heard: &mut Hea
 }
 
 /// What a line says that may be the last one. None: there are more.
-fn last(line: Option<Result<GetProgress>>) -> Option<Answer> {
+fn final_result(line: Option<Result<GetProgress>>) -> Option<Attempt> {
     match line {
-        None => Some(Answer::Broken(Error::unreachable("the connection broke off before the app was there"))),
-        Some(Err(error)) => Some(Answer::failed(error)),
-        Some(Ok(GetProgress::Done(got))) => Some(Answer::Whole(Ok(End::Got(got)))),
-        Some(Ok(GetProgress::Would(summary))) => Some(Answer::Whole(Ok(End::Would(summary)))),
-        Some(Ok(GetProgress::Failed(error))) => Some(Answer::Whole(Err(error))),
+        None => Some(Attempt::Disconnected(Error::unreachable("the connection broke off before the app was there"))),
+        Some(Err(error)) => Some(Attempt::failed(error)),
+        Some(Ok(GetProgress::Done(got))) => Some(Attempt::Finished(Ok(InstallOutcome::Installed(got)))),
+        Some(Ok(GetProgress::Would(summary))) => Some(Attempt::Finished(Ok(InstallOutcome::DryRun(summary)))),
+        Some(Ok(GetProgress::Failed(error))) => Some(Attempt::Finished(Err(error))),
         Some(Ok(GetProgress::Note(message))) => {
             say::note(&message);
             None
@@ -129,14 +131,14 @@ fn last(line: Option<Result<GetProgress>>) -> Option<Answer> {
 }
 
 /// Has the image of an app, and shows how it comes: its name in the cluster.
-pub async fn image(client: &Client, request: &AppImageRequest) -> Result<String> {
-    let mut lines = ask(client, &format!("{}:app", path::IMAGES), request).await?;
+pub async fn ensure_app_image(client: &Client, request: &AppImageRequest) -> Result<String> {
+    let mut lines = post_for_progress(client, &format!("{}:app", path::IMAGES), request).await?;
     let mut name = None;
     while let Some(line) = lines.next().await {
         match line? {
             // The last one is the answer, and was shown before if it is news.
             GetProgress::Image { progress: ImageProgress::Done { image }, .. } => name = Some(image.name),
-            GetProgress::Image { name, progress } => arrival(&mut lines, &name, progress).await,
+            GetProgress::Image { name, progress } => show_image_progress(&mut lines, &name, progress).await,
             GetProgress::Note(message) => say::note(&message),
             GetProgress::Failed(error) => return Err(error),
             _ => {}
@@ -145,41 +147,44 @@ pub async fn image(client: &Client, request: &AppImageRequest) -> Result<String>
     name.ok_or_else(|| Error::unreachable("the connection broke off before the image was there"))
 }
 
-async fn ask<B: serde::Serialize + Sync>(client: &Client, path: &str, request: &B) -> Result<Lines<GetProgress>> {
+async fn post_for_progress<B: serde::Serialize + Sync>(client: &Client, path: &str, request: &B) -> Result<Lines<GetProgress>> {
     let body = serde_json::to_vec(request).map_err(|error| Error::failed(error.to_string()))?;
     let headers = [("content-type", "application/json".to_owned())];
     client.lines(Method::POST, path, Some(body.into()), &headers).await
 }
 
 /// Shows how an image comes. Whether it is a pity that one does not, the manager says.
-async fn arrival(lines: &mut Lines<GetProgress>, name: &str, first: ImageProgress) {
+async fn show_image_progress(lines: &mut Lines<GetProgress>, name: &str, first: ImageProgress) {
     let rest = lines.map(|line| match line? {
         GetProgress::Image { progress, .. } => Ok(progress),
         _ => Err(Error::failed("the image is not there yet, and something else was said")),
     });
     let all = stream::iter([Ok(first)]).chain(rest);
-    if let Ok((image, took)) = build::watch_briefly(all, name).await {
-        announce(&image, took);
+    if let Ok((image, took)) = build::follow_on_one_line(all, name).await {
+        print_image_ready(&image, took);
     }
 }
 
 /// Shows each container until it runs, while the manager waits for all of them.
-async fn made(client: &Client, lines: &mut Lines<GetProgress>, containers: &[Name]) -> Answer {
+async fn show_container_progress(client: &Client, lines: &mut Lines<GetProgress>, containers: &[Name]) -> Attempt {
     let shown = async {
         for name in containers {
             let watch = format!("{}/{name}?watch=true", path::CONTAINERS);
-            let followed =
-                progress::follow(client, Awaited { name: name.as_str(), path: &watch, timeout: FOR_EVER }, progress::running)
-                    .await;
+            let followed = progress::wait_until(
+                client,
+                WaitOptions { name: name.as_str(), path: &watch, timeout: NO_TIMEOUT },
+                progress::running_state,
+            )
+            .await;
             let Ok((Some(view), _)) = followed else { return };
             // Whoever comes from outside finds it by its name.
-            progress::settled(client).await;
-            run::announce(client, &view).await;
+            progress::wait_for_routes(client).await;
+            run::print_container_summary(client, &view).await;
         }
     };
     let ended = async {
         loop {
-            if let Some(answer) = last(lines.next().await) {
+            if let Some(answer) = final_result(lines.next().await) {
                 return answer;
             }
         }
@@ -188,8 +193,8 @@ async fn made(client: &Client, lines: &mut Lines<GetProgress>, containers: &[Nam
     tokio::select! {
         () = &mut shown => ended.await,
         answer = &mut ended => {
-            if matches!(answer, Answer::Whole(Ok(_))) {
-                let _ = timeout(SHOWN, shown).await;
+            if matches!(answer, Attempt::Finished(Ok(_))) {
+                let _ = timeout(FINAL_PROGRESS_TIMEOUT, shown).await;
             }
             answer
         }

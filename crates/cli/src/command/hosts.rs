@@ -1,7 +1,7 @@
 //! One marked block in this machine's hosts file. Everything outside the block stays byte for byte.
 
-use super::site::split;
-use crate::flags::TryArgs;
+use super::site::split_url;
+use crate::flags::DryRunArgs;
 use api::{Error, Result, validate};
 use clap::{Args, Subcommand};
 use std::{
@@ -46,14 +46,14 @@ pub struct FileArgs {
     #[arg(long, env = "ROOST_HOSTS_FILE", default_value = "/etc/hosts")]
     file: PathBuf,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 /// Runs a command about the hosts file.
 pub fn run(command: Command) -> Result<u8> {
     let (host, address, FileArgs { file, change }) = match command {
-        Command::Add { url, ip, file } => (split(&url).0, Some(ip), file),
-        Command::Delete { url, file } => (split(&url).0, None, file),
+        Command::Add { url, ip, file } => (split_url(&url).0, Some(ip), file),
+        Command::Delete { url, file } => (split_url(&url).0, None, file),
     };
     validate::check(validate::hosts(std::slice::from_ref(&host), ""))?;
     let failed = |error: io::Error| Error::failed(format!("cannot change {}: {error}", file.display()));
@@ -62,16 +62,16 @@ pub fn run(command: Command) -> Result<u8> {
     let directory = real.parent().unwrap_or(Path::new("/"));
     let _lock = File::open(directory).and_then(|open| open.lock().map(|()| open)).map_err(failed)?;
     let before = fs::read(&real).map_err(failed)?;
-    match edited(&before, &host, address)? {
+    match edit_block(&before, &host, address)? {
         after if after == before => Ok(0),
-        _ if change.dry_run => super::would(&format!("change {host} in {}", file.display())),
-        after => replace(&real, directory, &after).map(|()| 0).map_err(failed),
+        _ if change.dry_run => super::print_planned_action(&format!("change {host} in {}", file.display())),
+        after => replace_file(&real, directory, &after).map(|()| 0).map_err(failed),
     }
 }
 
 /// The file with this entry, or without one for the host. A new block goes to the top: the first entry of a name counts, and the last
 /// line may have no end.
-fn edited(text: &[u8], host: &str, address: Option<IpAddr>) -> Result<Vec<u8>> {
+fn edit_block(text: &[u8], host: &str, address: Option<IpAddr>) -> Result<Vec<u8>> {
     let lines: Vec<&[u8]> = text.split_inclusive(|byte| *byte == b'\n').collect();
     let find = |mark: &str| lines.iter().position(|line| line.trim_ascii() == mark.as_bytes());
     let (above, inside, below) = match (find(BEGIN), find(END)) {
@@ -95,7 +95,7 @@ fn edited(text: &[u8], host: &str, address: Option<IpAddr>) -> Result<Vec<u8>> {
     Ok([above.concat(), block.unwrap_or_default(), below.concat()].concat())
 }
 
-fn replace(file: &Path, directory: &Path, text: &[u8]) -> io::Result<()> {
+fn replace_file(file: &Path, directory: &Path, text: &[u8]) -> io::Result<()> {
     let (old, mut new) = (fs::metadata(file)?, tempfile::NamedTempFile::new_in(directory)?);
     new.write_all(text)?;
     fchown(new.as_file(), Some(old.uid()), Some(old.gid()))?;
@@ -120,11 +120,11 @@ mod tests {
         let at = |last| Some(IpAddr::from([10, 0, 0, last]));
         for text in [&b""[..], b"127.0.0.1 localhost\n", b"# \xff\r\n10.9.9.9\ta.example"] {
             let steps = [("a.example", at(1)), ("b.example", at(2)), ("a.example", at(3))];
-            let full = steps.iter().fold(text.to_vec(), |text, (host, address)| edited(&text, host, *address).unwrap());
+            let full = steps.iter().fold(text.to_vec(), |text, (host, address)| edit_block(&text, host, *address).unwrap());
             assert_eq!(full, [b"# BEGIN Roost\n10.0.0.3 a.example\n10.0.0.2 b.example\n# END Roost\n", text].concat());
-            assert_eq!(edited(&edited(&full, "a.example", None).unwrap(), "b.example", None).unwrap(), text);
-            assert!(edited(text, "a.example", None).is_err());
+            assert_eq!(edit_block(&edit_block(&full, "a.example", None).unwrap(), "b.example", None).unwrap(), text);
+            assert!(edit_block(text, "a.example", None).is_err());
         }
-        assert!(edited(b"# BEGIN Roost\n127.0.0.1 localhost\n", "a.example", at(1)).is_err());
+        assert!(edit_block(b"# BEGIN Roost\n127.0.0.1 localhost\n", "a.example", at(1)).is_err());
     }
 }

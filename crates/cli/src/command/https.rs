@@ -1,6 +1,6 @@
 //! Flags that give a site or a load balancer a certificate, and the list of certificates.
 
-use super::managed::{self, LOOK};
+use super::managed::{self, POLL_INTERVAL};
 use crate::{
     output::{self, Column, ListArgs, column, or_dash},
     progress, say,
@@ -17,11 +17,11 @@ use clap::Args;
 use std::{sync::OnceLock, time::Duration};
 use wire::{
     client::Client,
-    site::{self, Contents},
+    site::{self, CertificateFile},
 };
 
 /// Longest wait for a CA.
-const ISSUED: Duration = Duration::from_secs(180);
+const ISSUE_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Args, Clone)]
 pub struct HttpsArgs {
@@ -65,7 +65,7 @@ pub struct AcmeArgs {
 
 impl AcmeArgs {
     /// How a certificate is ordered for this e-mail address; None without one.
-    pub fn of(&self, email: Option<&str>) -> Result<Option<Acme>> {
+    pub fn to_acme(&self, email: Option<&str>) -> Result<Option<Acme>> {
         let Some(email) = email else {
             return if *self == Self::default() {
                 Ok(None)
@@ -76,7 +76,7 @@ impl AcmeArgs {
         Ok(Some(Acme {
             email: email.to_owned(),
             url: self.acme_url.clone().unwrap_or_else(|| LETS_ENCRYPT.to_owned()),
-            ca: self.acme_ca.as_deref().map(certificates).transpose()?.map(Into::into),
+            ca: self.acme_ca.as_deref().map(read_certificates).transpose()?.map(Into::into),
             dns: self.acme_dns,
             attempt: base::env::now_millis(),
             eab: self.external_account()?,
@@ -121,13 +121,14 @@ impl HttpsArgs {
 
     /// The CA that is to issue one.
     pub fn acme(&self) -> Result<Option<Acme>> {
-        self.ca.of(self.acme.as_deref())
+        self.ca.to_acme(self.acme.as_deref())
     }
 }
 
 /// Reads certificates and their key. The manager checks the pair too, but cannot name the files, and an image may be built first.
 fn read_pair(certificate: &str, key_file: Option<&str>) -> Result<(String, Option<String>)> {
-    let (certificates, key) = site::separate(&read(certificate)?, key_file.map(read).transpose()?.as_ref())?;
+    let (certificates, key) =
+        site::split_certificates_and_key(&read_files(certificate)?, key_file.map(read_files).transpose()?.as_ref())?;
     if let Some(Err(error)) = key.as_ref().map(|key| site::chain_for(&certificates, key)) {
         let files: Vec<String> = std::iter::once(certificate).chain(key_file).map(crate::input::name).collect();
         return Err(Error { message: format!("{}: {}", files.join(" and "), error.message), ..error });
@@ -136,30 +137,30 @@ fn read_pair(certificate: &str, key_file: Option<&str>) -> Result<(String, Optio
 }
 
 /// Reads one file, or several whose names are separated by commas.
-fn read(files: &str) -> Result<Contents> {
-    let one = |file: &str| Contents::read(&crate::input::bytes(file)?, &crate::input::name(file));
+fn read_files(files: &str) -> Result<CertificateFile> {
+    let one = |file: &str| CertificateFile::read(&crate::input::bytes(file)?, &crate::input::name(file));
     match files.rsplit_once(',').filter(|_| !std::path::Path::new(files).exists()) {
-        Some((others, last)) => read(others)?.join(one(last)?),
+        Some((others, last)) => read_files(others)?.join(one(last)?),
         None => one(files),
     }
 }
 
 /// Gives a load balancer its next certificate, and its next key if the files have one.
 pub fn stage_certificate(lb: &mut Lb, files: &str) -> Result<()> {
-    let (certificates, key) = site::separate(&read(files)?, None)?;
+    let (certificates, key) = site::split_certificates_and_key(&read_files(files)?, None)?;
     lb.next_certificate = Some(certificates.into());
     lb.next_key = key.map(managed::secret).or(lb.next_key.take());
     Ok(())
 }
 
 /// The certificates and the private key in a file, as PEM.
-pub fn text(file: &str) -> Result<String> {
-    read(file)?.pem()
+pub fn read_pem(file: &str) -> Result<String> {
+    read_files(file)?.pem()
 }
 
 /// The certificates in a file as PEM, without a key that may be there too.
-pub fn certificates(file: &str) -> Result<String> {
-    let chain = read(file)?.certificates()?;
+pub fn read_certificates(file: &str) -> Result<String> {
+    let chain = read_files(file)?.certificates()?;
     let expires = site::expiry(&chain).ok_or_else(|| Error::usage(format!("the certificate in {file} is damaged")))?;
     if expires.0 < base::env::now_millis() {
         say::note(&format!("the certificate in {file} expired at {expires}: clients will refuse it"));
@@ -173,7 +174,7 @@ pub fn ascii_url(url: &str) -> Result<String> {
 }
 
 /// Waits until the CA has issued the certificate of a host name, or has refused to.
-pub async fn issued(client: &Client, host: &str) -> Result<()> {
+pub async fn wait_until_issued(client: &Client, host: &str) -> Result<()> {
     say::note(&format!("  waiting for the certificate of {host}"));
     let begun = base::env::timer();
     let why = loop {
@@ -181,11 +182,11 @@ pub async fn issued(client: &Client, host: &str) -> Result<()> {
         match all.into_iter().find(|one| one.host == host && one.renews.is_some()) {
             Some(CertificateView { error: Some(why), .. }) => break why,
             Some(_) => {
-                progress::settled(client).await;
+                progress::wait_for_routes(client).await;
                 return Ok(());
             }
-            None if begun.elapsed() > ISSUED => break "the CA has not answered yet".to_owned(),
-            None => tokio::time::sleep(LOOK).await,
+            None if begun.elapsed() > ISSUE_TIMEOUT => break "the CA has not answered yet".to_owned(),
+            None => tokio::time::sleep(POLL_INTERVAL).await,
         }
     };
     let error = Error::not_placed(format!("{host} has no certificate yet: {why}"));

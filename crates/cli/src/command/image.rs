@@ -8,22 +8,22 @@ mod list;
 mod names;
 mod outdated;
 
-pub use arrival::{announce, arrival};
+pub use arrival::{print_image_ready, wait_for_image};
 
 use crate::{
     credentials,
-    docker::idle::{OfPull, Unneeded},
-    flags::TryArgs,
+    docker::idle::{IgnoredFlags, PullFlagSet},
+    flags::DryRunArgs,
     output::{self, Format},
     say,
 };
 use api::{
     Error, Name, Result,
-    image::{ImageProgress, ImageRecord, ON_THEIR_WAY, Platform},
+    image::{ImageProgress, ImageRecord, Platform, TRANSFERS_IN_PROGRESS},
     path,
-    view::{BootstrapRequest, Changed, Login, Pruned, PullRequest, PushRequest},
+    view::{BootstrapRequest, ChangeSummary, Login, Pruned, PullRequest, PushRequest},
 };
-use arrival::{end, follow};
+use arrival::{follow, wait_for_outcome};
 use clap::{Args, Subcommand};
 use http::Method;
 use wire::client::{Client, Lines};
@@ -59,7 +59,7 @@ pub struct ShowArgs {
     /// Its name
     pub name: String,
     /// Output format; table is text for people
-    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
@@ -79,11 +79,11 @@ pub struct PullArgs {
     #[command(flatten)]
     pub quiet: QuietArgs,
     #[command(flatten)]
-    pub unneeded: Unneeded<OfPull>,
+    pub unneeded: IgnoredFlags<PullFlagSet>,
     #[command(flatten)]
     pub registry: RegistryArgs,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// What docker's `pull` and `push` have beside.
@@ -123,11 +123,11 @@ pub struct PushArgs {
     #[command(flatten)]
     pub quiet: QuietArgs,
     #[command(flatten)]
-    pub unneeded: Unneeded<OfPull>,
+    pub unneeded: IgnoredFlags<PullFlagSet>,
     #[command(flatten)]
     pub registry: RegistryArgs,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Remove content that nothing needs from every server
@@ -144,7 +144,7 @@ pub struct PruneArgs {
     #[arg(short, long)]
     pub force: bool,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Make a base system from a distribution's packages, with the server's own package sources
@@ -169,7 +169,7 @@ pub struct BootstrapArgs {
     #[arg(last = true)]
     pub command: Vec<String>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Runs an image command.
@@ -178,9 +178,9 @@ pub async fn run(client: &Client, command: ImageCommand) -> Result<u8> {
         ImageCommand::List(args) => list::list(client, args).await?,
         ImageCommand::Show(args) => {
             let image: ImageRecord = client.get(&format!("{}/{}", path::IMAGES, path::segment(&args.name))).await?;
-            output::one(image, &[], args.output)?
+            output::print_object(image, &[], args.output)?
         }
-        ImageCommand::Pull(args) => return pulled(client, args).await,
+        ImageCommand::Pull(args) => return run_pull(client, args).await,
         ImageCommand::Push(args) => return push(client, args).await,
         ImageCommand::Outdated(args) => return outdated::outdated(client, args).await,
         ImageCommand::Export(args) => return archives::export(client, args).await,
@@ -198,21 +198,21 @@ pub async fn run(client: &Client, command: ImageCommand) -> Result<u8> {
 
 /// Gets what a command needed and did not find: `debian/<release>` and `ubuntu/<release>` are made from packages, all else is
 /// pulled. The first error, with why, when that fails too.
-pub async fn obtain(client: &Client, image: &str, server: Option<&Name>, missing: Error) -> Result<()> {
+pub async fn fetch_missing(client: &Client, image: &str, server: Option<&Name>, missing: Error) -> Result<()> {
     if let Some(request) = base_system(image) {
         say::note(&format!("image {image} is not there yet: making it from packages"));
-        return make(client, &BootstrapRequest { server: server.cloned(), ..request }).await;
+        return build_base_system(client, &BootstrapRequest { server: server.cloned(), ..request }).await;
     }
-    match pull(client, &wanted(image)).await {
+    match pull(client, &pull_request(image)).await {
         Ok(()) => Ok(()),
         Err(why) => Err(Error { details: vec![format!("and it cannot be pulled: {}", why.message)], ..missing }),
     }
 }
 
 /// What a dry run says of a change that needs an image first: getting it would change something already.
-pub fn would_obtain(image: &str, then: String) -> Changed {
+pub fn dry_run_with_missing_image(image: &str, then: String) -> ChangeSummary {
     let first = if is_base_system(image) { format!("make image {image} from packages") } else { format!("pull image {image}") };
-    Changed { revision: 0, unchanged: false, summary: vec![first, then] }
+    ChangeSummary { revision: 0, unchanged: false, summary: vec![first, then] }
 }
 
 /// Whether a name means a base system that can be made from packages.
@@ -235,13 +235,13 @@ fn base_system(image: &str) -> Option<BootstrapRequest> {
 }
 
 /// The login for a user whose password comes on standard input, up to the end of its line; else the one that is kept.
-async fn login(user: Option<String>, image: &str) -> Result<Option<Login>> {
-    let Some(user) = user else { return Ok(credentials::of_image(image)) };
-    password(&user).await.map(|password| Some(Login { user, password }))
+async fn resolve_login(user: Option<String>, image: &str) -> Result<Option<Login>> {
+    let Some(user) = user else { return Ok(credentials::login_for_image(image)) };
+    read_password(&user).await.map(|password| Some(Login { user, password }))
 }
 
 /// A password on standard input, up to the end of its line.
-pub async fn password(user: &str) -> Result<String> {
+pub async fn read_password(user: &str) -> Result<String> {
     let text = base::supervise::Scope::blocking(|| crate::input::text("-")).await.map_err(Error::failed)??;
     match text.lines().next().filter(|line| !line.is_empty()) {
         Some(password) => Ok(password.to_owned()),
@@ -250,40 +250,40 @@ pub async fn password(user: &str) -> Result<String> {
 }
 
 /// `roost image pull`.
-async fn pulled(client: &Client, args: PullArgs) -> Result<u8> {
-    args.unneeded.say()?;
+async fn run_pull(client: &Client, args: PullArgs) -> Result<u8> {
+    args.unneeded.report()?;
     let name = api::image::normalise(&args.image)?;
     if args.all_tags {
         return every::pull(client, args).await;
     }
     if args.change.dry_run {
-        return super::would(&format!("pull image {name}"));
+        return super::print_planned_action(&format!("pull image {name}"));
     }
-    let login = login(args.registry.user, &args.image).await?;
+    let login = resolve_login(args.registry.user, &args.image).await?;
     let (server, insecure) = (args.server, args.registry.insecure);
-    pull_one(client, &PullRequest { server, insecure, login, ..PullRequest::of(&args.image) }, &args.quiet).await.map(|()| 0)
+    pull_one(client, &PullRequest { server, insecure, login, ..PullRequest::new(&args.image) }, &args.quiet).await.map(|()| 0)
 }
 
 async fn pull_one(client: &Client, request: &PullRequest, quiet: &QuietArgs) -> Result<()> {
     let name = api::image::normalise(&request.image)?;
-    let (image, took) = arrival(ask(client, "pull", request).await?, &name).await?;
-    quiet.fits(&image)?;
+    let (image, took) = wait_for_image(start_operation(client, "pull", request).await?, &name).await?;
+    quiet.check_platform(&image)?;
     if quiet.quiet {
         return output::print(&format!("{name}\n"));
     }
-    announce(&image, took);
+    print_image_ready(&image, took);
     Ok(())
 }
 
 impl QuietArgs {
     /// An image for another machine is found out before it is used.
-    fn fits(&self, image: &ImageRecord) -> Result<()> {
-        self.platform.as_deref().map_or(Ok(()), |platform| fits(image, platform))
+    fn check_platform(&self, image: &ImageRecord) -> Result<()> {
+        self.platform.as_deref().map_or(Ok(()), |platform| check_platform(image, platform))
     }
 }
 
 /// Whether an image is for this kind of machine: `linux/amd64`, `arm64`.
-pub fn fits(image: &ImageRecord, platform: &str) -> Result<()> {
+pub fn check_platform(image: &ImageRecord, platform: &str) -> Result<()> {
     let mut parts = platform.split('/');
     let wanted = match (parts.next(), parts.next()) {
         (Some("linux"), Some(architecture)) => architecture,
@@ -291,34 +291,34 @@ pub fn fits(image: &ImageRecord, platform: &str) -> Result<()> {
         (Some(architecture), None) => architecture,
         _ => return Err(Error::usage(format!("containers run on Linux, not on {platform}: use linux/amd64 or linux/arm64"))),
     };
-    let (wanted, own) = (Platform::new(wanted, ""), Platform::of_image(&image.config));
+    let (wanted, own) = (Platform::new(wanted, ""), Platform::from_image(&image.config));
     let Some(own) = own.filter(|own| own.architecture() != wanted.architecture()) else { return Ok(()) };
     let (wanted, own) = (wanted.architecture(), own.architecture());
     Err(Error::usage(format!("image {} is for {own}, not for {wanted}: leave --platform out", image.name)))
 }
 
 async fn push(client: &Client, args: PushArgs) -> Result<u8> {
-    args.unneeded.say()?;
+    args.unneeded.report()?;
     if args.all_tags {
         return every::push(client, args).await;
     }
     let to = args.to.unwrap_or_else(|| args.image.clone());
     if args.quiet.platform.is_some() {
-        args.quiet.fits(&client.get(&format!("{}/{}", path::IMAGES, path::segment(&args.image))).await?)?;
+        args.quiet.check_platform(&client.get(&format!("{}/{}", path::IMAGES, path::segment(&args.image))).await?)?;
     }
     if args.change.dry_run {
-        return super::would(&format!("push image {} to {to}", api::image::normalise(&args.image)?));
+        return super::print_planned_action(&format!("push image {} to {to}", api::image::normalise(&args.image)?));
     }
     let request = PushRequest {
         image: args.image.clone(),
         to: to.clone(),
         insecure: args.registry.insecure,
-        login: login(args.registry.user, &to).await?,
+        login: resolve_login(args.registry.user, &to).await?,
         ..PushRequest::default()
     };
-    let lines = ask(client, "push", &request).await?;
+    let lines = start_operation(client, "push", &request).await?;
     if args.quiet.quiet {
-        end(lines, &to).await?;
+        wait_for_outcome(lines, &to).await?;
         return output::print(&format!("{to}\n")).map(|()| 0);
     }
     follow(lines, &to).await.map(|()| 0)
@@ -331,7 +331,7 @@ async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     let pruned = loop {
         match send().await {
             // It has waited for a while already.
-            Err(error) if error.message == ON_THEIR_WAY => {
+            Err(error) if error.message == TRANSFERS_IN_PROGRESS => {
                 if !std::mem::replace(&mut waits, true) {
                     say::note("waiting for images that are on their way");
                 }
@@ -340,37 +340,41 @@ async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
         }
     };
     if dry_run {
-        return super::would(&format!("remove {} names, and content that nothing needs", pruned.names));
+        return super::print_planned_action(&format!("remove {} names, and content that nothing needs", pruned.names));
     }
     say::done(&format!("{} names gone, {} freed", pruned.names, pruned.freed));
     Ok(0)
 }
 
 /// An image to be pulled, by whoever is logged in to its registry.
-pub fn wanted(image: &str) -> PullRequest {
-    PullRequest { login: credentials::of_image(image), ..PullRequest::of(image) }
+pub fn pull_request(image: &str) -> PullRequest {
+    PullRequest { login: credentials::login_for_image(image), ..PullRequest::new(image) }
 }
 
 /// Has an image pulled, and shows how it goes.
 pub async fn pull(client: &Client, request: &PullRequest) -> Result<()> {
-    follow(ask(client, "pull", request).await?, &request.image).await
+    follow(start_operation(client, "pull", request).await?, &request.image).await
 }
 
 /// Gives an image another name.
 pub async fn tag(client: &Client, image: &str, to: &str) -> Result<()> {
     let path = format!("{}/{}/tag", path::IMAGES, path::segment(image));
-    client.send::<_, Changed>(Method::POST, &path, &serde_json::json!({ "to": to })).await.map(drop)
+    client.send::<_, ChangeSummary>(Method::POST, &path, &serde_json::json!({ "to": to })).await.map(drop)
 }
 
 /// Has an image pushed to the registry in a name.
 pub async fn push_as(client: &Client, image: &str, to: &str) -> Result<()> {
-    let request =
-        PushRequest { image: image.to_owned(), to: to.to_owned(), login: credentials::of_image(to), ..PushRequest::default() };
-    follow(ask(client, "push", &request).await?, to).await
+    let request = PushRequest {
+        image: image.to_owned(),
+        to: to.to_owned(),
+        login: credentials::login_for_image(to),
+        ..PushRequest::default()
+    };
+    follow(start_operation(client, "push", &request).await?, to).await
 }
 
 /// Asks for long work on an image.
-async fn ask<B: serde::Serialize + Sync>(client: &Client, verb: &str, request: &B) -> Result<Lines<ImageProgress>> {
+async fn start_operation<B: serde::Serialize + Sync>(client: &Client, verb: &str, request: &B) -> Result<Lines<ImageProgress>> {
     let body = serde_json::to_vec(request).map_err(|error| Error::failed(error.to_string()))?;
     let headers = [("content-type", "application/json".to_owned())];
     client.lines(Method::POST, &format!("{}:{verb}", path::IMAGES), Some(body.into()), &headers).await
@@ -379,7 +383,12 @@ async fn ask<B: serde::Serialize + Sync>(client: &Client, verb: &str, request: &
 async fn bootstrap(client: &Client, args: BootstrapArgs) -> Result<u8> {
     let name = args.name.clone().unwrap_or_else(|| format!("{}/{}", args.distribution, args.release));
     if args.change.dry_run {
-        return super::would(&format!("make image {} of {} {}", api::image::normalise(&name)?, args.distribution, args.release));
+        return super::print_planned_action(&format!(
+            "make image {} of {} {}",
+            api::image::normalise(&name)?,
+            args.distribution,
+            args.release
+        ));
     }
     let request = BootstrapRequest {
         distribution: args.distribution,
@@ -389,13 +398,13 @@ async fn bootstrap(client: &Client, args: BootstrapArgs) -> Result<u8> {
         command: args.command,
         server: args.server,
     };
-    make(client, &request).await.map(|()| 0)
+    build_base_system(client, &request).await.map(|()| 0)
 }
 
 /// Has a base system made, and shows how it goes.
-pub async fn make(client: &Client, request: &BootstrapRequest) -> Result<()> {
+pub async fn build_base_system(client: &Client, request: &BootstrapRequest) -> Result<()> {
     let name = request.name.clone().unwrap_or_else(|| format!("{}/{}", request.distribution, request.release));
-    follow(ask(client, "bootstrap", request).await?, &name).await
+    follow(start_operation(client, "bootstrap", request).await?, &name).await
 }
 
 #[cfg(test)]

@@ -3,10 +3,10 @@
 mod container;
 mod image;
 
-pub use container::{NETWORK, program, published};
+pub use container::{NETWORK, command_line, format_published_port};
 
-use super::list::Size;
-use crate::{format::Template, output, several::Several};
+use super::list::DiskUsage;
+use crate::{format::Template, output, several::Batch};
 use api::{
     Error, Kind, Result,
     image::ImageRecord,
@@ -34,7 +34,7 @@ pub struct InspectArgs {
     pub format: Option<String>,
     /// Only things of this kind
     #[arg(long = "type", value_enum, value_name = "KIND")]
-    pub kind: Option<What>,
+    pub kind: Option<ObjectKind>,
     /// With what containers have on disk: SizeRw, their own, and SizeRootFs, together with their image
     #[arg(short, long)]
     pub size: bool,
@@ -42,7 +42,7 @@ pub struct InspectArgs {
 
 /// What can be inspected.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum What {
+pub enum ObjectKind {
     /// A container, or an instance of a job
     Container,
     /// An image
@@ -51,21 +51,21 @@ pub enum What {
 
 /// `roost inspect`.
 pub async fn inspect(client: &Client, args: InspectArgs) -> Result<u8> {
-    let template = Template::asked(args.format.as_deref())?;
-    let (mut all, mut found) = (Several::default(), Vec::new());
+    let template = Template::from_flag(args.format.as_deref())?;
+    let (mut all, mut found) = (Batch::default(), Vec::new());
     for name in &args.names {
-        found.extend(all.one(one(client, name, &args).await)?);
+        found.extend(all.record(inspect_one(client, name, &args).await)?);
     }
     match template {
-        Some(template) => found.iter().try_for_each(|one| output::print(&template.one(one)?))?,
+        Some(template) => found.iter().try_for_each(|one| output::print(&template.render(one)?))?,
         None => output::print(&output::json(&found)?)?,
     }
-    Ok(all.code())
+    Ok(all.exit_code())
 }
 
-async fn one(client: &Client, name: &str, args: &InspectArgs) -> Result<Value> {
+async fn inspect_one(client: &Client, name: &str, args: &InspectArgs) -> Result<Value> {
     let kind = args.kind;
-    if kind != Some(What::Image) {
+    if kind != Some(ObjectKind::Image) {
         let path = format!("{}/{}/detail", path::CONTAINERS, path::segment(name));
         match client.get::<ContainerDetail>(&path).await {
             Ok(detail) => {
@@ -73,10 +73,10 @@ async fn one(client: &Client, name: &str, args: &InspectArgs) -> Result<Value> {
                     Some(server) => client.get::<ServerView>(&format!("{}/{server}", path::SERVERS)).await.ok(),
                     None => None,
                 };
-                let mut shape = container::shape(&detail, server.map(|server| server.spec).as_ref());
+                let mut shape = container::to_docker_json(&detail, server.map(|server| server.spec).as_ref());
                 if args.size {
                     let images: Vec<ImageRecord> = client.get(path::IMAGES).await?;
-                    let size = Size::of(client, &detail.view, &images).await?;
+                    let size = DiskUsage::measure(client, &detail.view, &images).await?;
                     let own = size.map(|size| size.written.0).unwrap_or_default();
                     shape["SizeRw"] = own.into();
                     shape["SizeRootFs"] = (own + size.map(|size| size.image.0).unwrap_or_default()).into();
@@ -88,7 +88,7 @@ async fn one(client: &Client, name: &str, args: &InspectArgs) -> Result<Value> {
         }
     }
     match client.get::<ImageRecord>(&format!("{}/{}", path::IMAGES, path::segment(name))).await {
-        Ok(image) => Ok(image::shape(&image)),
+        Ok(image) => Ok(image::to_docker_json(&image)),
         Err(error) if kind.is_none() && matches!(error.kind, Kind::NotFound | Kind::Usage) => {
             Err(Error::not_found(format!("no container and no image {name}")))
         }

@@ -4,13 +4,13 @@ use super::noun;
 use crate::say;
 use api::{
     Error, Name, Result,
-    noun::{Kind, RecordView, Runs},
+    noun::{Kind, RecordView, ResourceContainer},
     view::InstanceState,
 };
 use wire::client::Client;
 
 /// Whether a service has instances on several servers.
-pub fn has_several(view: &RecordView) -> bool {
+pub fn has_several_servers(view: &RecordView) -> bool {
     view.record.spec.instance_servers().len() > 1
 }
 
@@ -27,13 +27,13 @@ pub fn confirm_change(view: &RecordView) -> Result<()> {
     let failed = view
         .instances()
         .find(|runs| runs.message.is_some() && runs.state != InstanceState::Unknown && (runs.serves || !runs_somewhere));
-    if let Some(Runs { name, message: Some(why), .. }) = failed {
+    if let Some(ResourceContainer { name, message: Some(why), .. }) = failed {
         return Err(Error::failed(format!("{name}: {why}")).detail(kept).hint(format!("see: roost why {name}")));
     }
     if view.instances().all(|runs| runs.state == InstanceState::Unknown) {
         return Err(Error::unreachable(format!("no server of {} answers: {kept}", view.record.name)));
     }
-    for Runs { name, state, .. } in view.instances().filter(|runs| !runs.serves) {
+    for ResourceContainer { name, state, .. } in view.instances().filter(|runs| !runs.serves) {
         let why = if *state == InstanceState::Unknown {
             "its server does not answer".to_owned()
         } else {
@@ -46,7 +46,7 @@ pub fn confirm_change(view: &RecordView) -> Result<()> {
 
 /// The containers of the web server or load balancer of this name, if it has several.
 pub async fn containers_of(client: &Client, name: &str) -> Vec<Name> {
-    let all = noun::all(client, &[Kind::Webserver, Kind::Lb]).await.unwrap_or_default();
-    let meant = all.iter().filter(|view| view.record.name.as_str() == name && has_several(view));
+    let all = noun::fetch_all(client, &[Kind::Webserver, Kind::Lb]).await.unwrap_or_default();
+    let meant = all.iter().filter(|view| view.record.name.as_str() == name && has_several_servers(view));
     meant.flat_map(RecordView::instances).map(|runs| runs.name.clone()).collect()
 }

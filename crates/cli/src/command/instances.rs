@@ -1,27 +1,27 @@
 //! Changes the servers and the floating IP of a web server or load balancer.
 
 use super::{
-    managed::{self, LOOK, UP, cell},
-    noun::{self, Which},
+    managed::{self, POLL_INTERVAL, READY_TIMEOUT, join_cell},
+    noun::{self, ResourceRef},
     vip,
 };
 use crate::{
-    flags::TryArgs,
-    progress::{self, Awaited},
+    flags::DryRunArgs,
+    progress::{self, WaitOptions},
     say,
 };
 use api::{
     Error, Name, Result,
-    noun::{Noun, RecordView, Vip, Webserver},
+    noun::{RecordView, Resource, Vip, Webserver},
     path,
-    view::{Changed, ContainerView, InstanceState},
+    view::{ChangeSummary, ContainerView, InstanceState},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::net::Ipv4Addr;
 use wire::client::Client;
 
 /// The spec of a service that runs on a list of servers.
-pub trait OnServers: Noun + Serialize + DeserializeOwned + Sync {
+pub trait MultiServerSpec: Resource + Serialize + DeserializeOwned + Sync {
     /// Its servers, the preferred holder of the floating IP first.
     fn servers(&self) -> &[Name];
     /// Replaces its servers and those of its floating IP.
@@ -32,7 +32,7 @@ pub trait OnServers: Noun + Serialize + DeserializeOwned + Sync {
     fn set_vip(&mut self, vip: Option<Vip>);
 }
 
-impl OnServers for Webserver {
+impl MultiServerSpec for Webserver {
     fn servers(&self) -> &[Name] {
         self.all_servers()
     }
@@ -56,7 +56,12 @@ pub fn parse_servers(list: &str) -> Result<Vec<Name>> {
 }
 
 /// Changes the servers. The new ones serve, and hold the floating IP, before an old one is removed.
-pub async fn set_servers<S: OnServers>(client: &Client, which: Which<'_>, servers: &[Name], change: &TryArgs) -> Result<u8> {
+pub async fn set_servers<S: MultiServerSpec>(
+    client: &Client,
+    which: ResourceRef<'_>,
+    servers: &[Name],
+    change: &DryRunArgs,
+) -> Result<u8> {
     let (_, before): (_, S) = noun::get(client, which.kind, which.name).await?;
     if before.vip().is_some() && servers.len() < 2 {
         return Err(Error::usage("a floating IP needs 2 to 8 different servers")
@@ -71,25 +76,38 @@ pub async fn set_servers<S: OnServers>(client: &Client, which: Which<'_>, server
         spec
     };
     client
-        .send::<_, Changed>(http::Method::PUT, &format!("{}?dry_run=true", noun::one(which.kind, which.name)), &moved(servers))
+        .send::<_, ChangeSummary>(
+            http::Method::PUT,
+            &format!("{}?dry_run=true", noun::resource_path(which.kind, which.name)),
+            &moved(servers),
+        )
         .await?;
-    let view: RecordView = client.get(&noun::one(which.kind, which.name)).await?;
+    let view: RecordView = client.get(&noun::resource_path(which.kind, which.name)).await?;
     let leaving = view.record.spec.instance_servers().iter().filter(|server| !servers.contains(server));
     let both: Vec<Name> = servers.iter().chain(leaving).cloned().collect();
     // Both lists together may be more than a floating IP can have. The change is then made in one step.
-    if both.len() > servers.len() && moved(&both).complaints().is_empty() {
+    if both.len() > servers.len() && moved(&both).validate().is_empty() {
         store_servers::<S>(client, which, &both, change).await?;
-        let kept = format!("{} keeps {} for now", which.name, cell(&both[servers.len()..]));
-        wait_until_serving(client, which, servers).await.map_err(|error| error.detail(kept))?;
+        let kept = format!("{} keeps {} for now", which.name, join_cell(&both[servers.len()..]));
+        wait_until_ready(client, which, servers).await.map_err(|error| error.detail(kept))?;
     }
     store_servers::<S>(client, which, servers, change).await?;
-    let after = wait_until_serving(client, which, servers).await?;
+    let after = wait_until_ready(client, which, servers).await?;
     wait_until_removed(client, &view, &after).await?;
-    say::done(&format!("{} running on {}", which.name, if servers.is_empty() { "any server".to_owned() } else { cell(servers) }));
+    say::done(&format!(
+        "{} running on {}",
+        which.name,
+        if servers.is_empty() { "any server".to_owned() } else { join_cell(servers) }
+    ));
     Ok(0)
 }
 
-async fn store_servers<S: OnServers>(client: &Client, which: Which<'_>, servers: &[Name], change: &TryArgs) -> Result<u8> {
+async fn store_servers<S: MultiServerSpec>(
+    client: &Client,
+    which: ResourceRef<'_>,
+    servers: &[Name],
+    change: &DryRunArgs,
+) -> Result<u8> {
     let edit = |spec: &mut S| {
         spec.move_to(servers);
         Ok(())
@@ -98,7 +116,12 @@ async fn store_servers<S: OnServers>(client: &Client, which: Which<'_>, servers:
 }
 
 /// Adds the floating IP with this address, or removes it if `value` is `none`.
-pub async fn set_vip<S: OnServers>(client: &Client, which: Which<'_>, value: &str, change: &TryArgs) -> Result<u8> {
+pub async fn set_vip<S: MultiServerSpec>(
+    client: &Client,
+    which: ResourceRef<'_>,
+    value: &str,
+    change: &DryRunArgs,
+) -> Result<u8> {
     let wrong = |_| Error::usage(format!("{value:?} is not a value for this setting: use an IPv4 address or none"));
     let address = Some(value).filter(|value| *value != "none").map(str::parse::<Ipv4Addr>).transpose().map_err(wrong)?;
     let (_, before): (_, S) = noun::get(client, which.kind, which.name).await?;
@@ -110,7 +133,7 @@ pub async fn set_vip<S: OnServers>(client: &Client, which: Which<'_>, value: &st
                 .hint(format!("remove it first: {} vip none", which.kind.command("set", which.name))));
         }
         (Some(address), None) => {
-            let mut new = vip::new(before.servers().to_vec(), address, None);
+            let mut new = vip::new_spec(before.servers().to_vec(), address, None);
             managed::prepare(client, &mut new, before.servers(), change).await?;
             Some(new)
         }
@@ -119,16 +142,16 @@ pub async fn set_vip<S: OnServers>(client: &Client, which: Which<'_>, value: &st
         spec.set_vip(wanted.clone());
         Ok(())
     };
-    let view: RecordView = client.get(&noun::one(which.kind, which.name)).await?;
+    let view: RecordView = client.get(&noun::resource_path(which.kind, which.name)).await?;
     let code = noun::edit(client, which, edit, change).await?;
     if !change.dry_run {
-        wait_until_removed(client, &view, &wait_until_serving(client, which, before.servers()).await?).await?;
+        wait_until_removed(client, &view, &wait_until_ready(client, which, before.servers()).await?).await?;
     }
     Ok(code)
 }
 
 /// Waits until a service serves on these servers, and its floating IP has a holder. A lost server counts only if all are lost.
-pub async fn wait_until_serving(client: &Client, which: Which<'_>, servers: &[Name]) -> Result<RecordView> {
+pub async fn wait_until_ready(client: &Client, which: ResourceRef<'_>, servers: &[Name]) -> Result<RecordView> {
     let standing = |view: &RecordView| {
         let mut view = view.clone();
         view.runs.retain(|runs| servers.is_empty() || runs.server.as_ref().is_some_and(|server| servers.contains(server)));
@@ -136,16 +159,18 @@ pub async fn wait_until_serving(client: &Client, which: Which<'_>, servers: &[Na
             view.runs.retain(|runs| runs.state != InstanceState::Unknown);
         }
         if view.runs.is_empty() && !view.record.spec.instance_servers().is_empty() {
-            return progress::Standing::Never(Error::not_found(format!("{} is not in the cluster", cell(servers))));
+            return progress::WaitState::Failed(Error::not_found(format!("{} is not in the cluster", join_cell(servers))));
         }
-        managed::standing(&view)
+        managed::readiness(&view)
     };
-    let watch = format!("{}?watch=true", noun::one(which.kind, which.name));
-    let (view, _) = progress::follow(client, Awaited { name: which.name.as_str(), path: &watch, timeout: UP }, standing).await?;
+    let watch = format!("{}?watch=true", noun::resource_path(which.kind, which.name));
+    let (view, _) =
+        progress::wait_until(client, WaitOptions { name: which.name.as_str(), path: &watch, timeout: READY_TIMEOUT }, standing)
+            .await?;
     let view = view.ok_or_else(|| Error::not_found(format!("{} was deleted meanwhile", which.name)))?;
-    progress::settled(client).await;
-    if let Some(floating) = view.record.spec.floating() {
-        vip::held(client, which.name, floating).await?;
+    progress::wait_for_routes(client).await;
+    if let Some(floating) = view.record.spec.floating_ip() {
+        vip::wait_for_holder(client, which.name, floating).await?;
     }
     Ok(view)
 }
@@ -158,8 +183,8 @@ async fn wait_until_removed(client: &Client, before: &RecordView, after: &Record
     let removed: Vec<String> = old.flatten().filter(|old| after.runs.iter().all(|runs| runs.name.as_str() != old)).collect();
     let is_going = |view: &ContainerView| view.state == InstanceState::Removing && removed.contains(&view.name);
     let begun = base::env::timer();
-    while begun.elapsed() < UP && client.get::<Vec<ContainerView>>(path::CONTAINERS).await?.iter().any(is_going) {
-        tokio::time::sleep(LOOK).await;
+    while begun.elapsed() < READY_TIMEOUT && client.get::<Vec<ContainerView>>(path::CONTAINERS).await?.iter().any(is_going) {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

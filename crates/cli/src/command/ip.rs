@@ -1,9 +1,9 @@
 //! Addresses of containers.
 
-use super::container::{self, PowerArgs, Verb};
+use super::container::{self, Action, PowerArgs};
 use crate::{
     flags::ChangeArgs,
-    progress::{self, Awaited, Standing},
+    progress::{self, WaitOptions, WaitState},
     say,
 };
 use api::{Name, Result, path, report::Phase, view::ContainerView};
@@ -41,23 +41,24 @@ pub async fn run(client: &Client, IpCommand::Set(args): IpCommand) -> Result<u8>
     // What is wrong with the name is said by the change.
     let before = client.get::<ContainerView>(&one).await;
     let body = json!({ "address": args.address, "network": args.network });
-    let code = super::change(client, super::To::post(&format!("{one}/address")), &body, args.change.dry_run).await?;
+    let code = super::apply_change(client, super::Route::post(&format!("{one}/address")), &body, args.change.dry_run).await?;
     if args.change.dry_run {
         return Ok(code);
     }
-    let awaited = Awaited { name: &args.container, path: &format!("{one}?watch=true"), timeout: args.change.timeout.duration() };
-    let (after, _) = progress::follow(client, awaited, |view: &ContainerView| assigned(view, args.address)).await?;
+    let awaited =
+        WaitOptions { name: &args.container, path: &format!("{one}?watch=true"), timeout: args.change.timeout.duration() };
+    let (after, _) = progress::wait_until(client, awaited, |view: &ContainerView| address_status(view, args.address)).await?;
     let former = before?.address;
     let Some(after) = after.filter(|after| after.address != former && after.phase == Some(Phase::Running)) else {
-        progress::settled(client).await;
+        progress::wait_for_routes(client).await;
         return Ok(code);
     };
     say::note(&format!("restarting {} with address {}", after.name, args.address));
-    container::power(client, PowerArgs { targets: vec![args.container], change: args.change }, Verb::Restart).await
+    container::power(client, PowerArgs { targets: vec![args.container], change: args.change }, Action::Restart).await
 }
 
 /// Whether the planner has assigned the address. A container without a place gets it when it is placed.
-fn assigned(view: &ContainerView, address: Ipv4Addr) -> Standing {
+fn address_status(view: &ContainerView, address: Ipv4Addr) -> WaitState {
     let has = view.address == Some(address) || view.leases.iter().any(|lease| lease.address == address);
-    if has || view.id.is_none() { Standing::True } else { container::waiting("assigning the address") }
+    if has || view.id.is_none() { WaitState::Reached } else { container::in_progress("assigning the address") }
 }

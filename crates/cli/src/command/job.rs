@@ -11,15 +11,15 @@ use crate::{
     flags::ChangeArgs,
     output::{self, Column, Format, ListArgs, column, or_dash, wide},
     ports::PairArg,
-    progress::{self, Asked, Awaited},
+    progress::{self, JobChange, WaitOptions},
     say,
-    several::Several,
+    several::Batch,
 };
 use api::{
     Error, Name, Reason, Result, path,
     plan::{RolloutState, Wanted},
     spec::{Limits, PlacementRules, PodTemplate, Restart, Strategy, UpdateRules},
-    view::{Changed, ContainerDetail, ContainerView, JobMade, JobRequest, JobView, ScaleRequest, UpgradeRequest},
+    view::{ChangeSummary, ContainerDetail, ContainerView, JobCreated, JobRequest, JobView, ScaleRequest, UpgradeRequest},
 };
 use args::{AddArgs, DeleteArgs, RollbackArgs, ScaleArgs, ShowArgs, StartEmptyArgs, StrategyArg, UpgradeArgs};
 use http::Method;
@@ -27,8 +27,8 @@ use std::collections::BTreeMap;
 use wire::client::Client;
 
 /// The image of what runs: after an upgrade that was taken back, the one before.
-fn image_of(job: &JobView) -> String {
-    let in_force = progress::in_force(job);
+fn active_image(job: &JobView) -> String {
+    let in_force = progress::active_revision(job);
     let past = job.spec.history.iter().rev().find(|past| past.revision == in_force).filter(|_| in_force != job.spec.revision);
     past.map_or(&job.spec.template, |past| &past.template)
         .containers
@@ -52,10 +52,10 @@ fn state(job: &JobView) -> String {
 
 const COLUMNS: &[Column<JobView>] = &[
     column("NAME", |job| job.spec.name.to_string()),
-    column("IMAGE", image_of),
+    column("IMAGE", active_image),
     column("HEALTHY", |job| format!("{}/{}", job.running, job.spec.count)),
     column("STATE", state),
-    column("REVISION", |job| progress::in_force(job).to_string()),
+    column("REVISION", |job| progress::active_revision(job).to_string()),
     wide("STRATEGY", |job| format!("{:?}", job.spec.placement.strategy).to_lowercase()),
     wide("GROUP", |job| or_dash(job.spec.placement.group.as_ref())),
     wide("PER-SERVER", |job| or_dash(job.spec.placement.per_server)),
@@ -66,7 +66,7 @@ const COLUMNS: &[Column<JobView>] = &[
 pub async fn run(client: &Client, command: JobCommand) -> Result<u8> {
     match command {
         JobCommand::Add(args) => add(client, *args).await,
-        JobCommand::List(args) => noun::listed(client, path::JOBS, COLUMNS, &args).await.map(|()| 0),
+        JobCommand::List(args) => noun::print_list(client, path::JOBS, COLUMNS, &args).await.map(|()| 0),
         JobCommand::Show(args) => show(client, args).await.map(|()| 0),
         JobCommand::Scale(args) => scale(client, args).await,
         JobCommand::Set(args) => set::set(client, args).await,
@@ -77,7 +77,7 @@ pub async fn run(client: &Client, command: JobCommand) -> Result<u8> {
     }
 }
 
-fn one(name: &Name) -> String {
+fn job_path(name: &Name) -> String {
     format!("{}/{name}", path::JOBS)
 }
 
@@ -106,19 +106,19 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         template,
         placement: rules,
         update,
-        vip: args.vip.wish(),
+        vip: args.vip.to_vip(),
         dry_run,
     };
     // Its base may have to be read first.
-    let patient = client.clone().within(args.change.timeout.duration());
-    let name = match make(&patient, &request).await? {
-        Made::Job(name) => name,
-        Made::Dry(changed) => return super::dry(&changed),
+    let patient = client.clone().with_timeout(args.change.timeout.duration());
+    let name = match create_job(&patient, &request).await? {
+        CreateOutcome::Job(name) => name,
+        CreateOutcome::DryRun(changed) => return super::print_dry_run(&changed),
     };
-    settle(client, Goal { name: &name, asked: Asked::Count, format: args.places.output }, &args.change).await
+    wait_and_report(client, WaitTarget { name: &name, change: JobChange::Count, format: args.places.output }, &args.change).await
 }
 
-fn flagged(args: &AddArgs) -> Result<PodTemplate> {
+fn template_from_flags(args: &AddArgs) -> Result<PodTemplate> {
     let mut flags = args.template.clone();
     flags.naming.network.extend(args.net.clone());
     flags.template(&args.base, args.command.clone())
@@ -126,17 +126,17 @@ fn flagged(args: &AddArgs) -> Result<PodTemplate> {
 
 /// The base container's template with the flags applied. None without flags: the manager then takes it as it is.
 async fn container_template(client: &Client, args: &AddArgs) -> Result<Option<PodTemplate>> {
-    let (given, plain) = (flagged(args)?, TemplateArgs::default().template(&args.base, Vec::new())?);
+    let (given, plain) = (template_from_flags(args)?, TemplateArgs::default().template(&args.base, Vec::new())?);
     if given == plain {
         return Ok(None);
     }
     let detail: ContainerDetail = client.get(&format!("{}/{}/detail", path::CONTAINERS, path::segment(&args.base))).await?;
-    of_container::changed(detail.template.as_ref().clone(), given, &plain).map(Some)
+    of_container::apply_flags(detail.template.as_ref().clone(), given, &plain).map(Some)
 }
 
 /// Instances of a job come back by themselves, unless told otherwise.
 fn job_template(args: &AddArgs) -> Result<PodTemplate> {
-    let mut template = flagged(args)?;
+    let mut template = template_from_flags(args)?;
     if args.template.restart.is_none() {
         for container in &mut template.containers {
             container.restart = Restart::Always;
@@ -145,58 +145,65 @@ fn job_template(args: &AddArgs) -> Result<PodTemplate> {
     Ok(template)
 }
 
-enum Made {
+enum CreateOutcome {
     Job(Name),
     /// What a dry run would do.
-    Dry(Changed),
+    DryRun(ChangeSummary),
 }
 
-async fn make(client: &Client, request: &JobRequest) -> Result<Made> {
-    let send = || client.send::<_, JobMade>(Method::POST, path::JOBS, request);
+async fn create_job(client: &Client, request: &JobRequest) -> Result<CreateOutcome> {
+    let send = || client.send::<_, JobCreated>(Method::POST, path::JOBS, request);
     let made = match send().await {
         Err(error) if error.reason == Some(Reason::NoImage) => {
             if request.dry_run {
                 let then = format!("make a job of {} instances", request.count);
-                return Ok(Made::Dry(image::would_obtain(&request.base, then)));
+                return Ok(CreateOutcome::DryRun(image::dry_run_with_missing_image(&request.base, then)));
             }
-            image::obtain(client, &request.base, None, error).await?;
+            image::fetch_missing(client, &request.base, None, error).await?;
             send().await?
         }
         other => other?,
     };
     if request.dry_run {
-        return Ok(Made::Dry(made.changed));
+        return Ok(CreateOutcome::DryRun(made.changed));
     }
     say::warnings(&made.changed);
-    Ok(Made::Job(made.name))
+    Ok(CreateOutcome::Job(made.name))
 }
 
 /// What is waited for of a job, and how it is shown then.
-struct Goal<'a> {
+struct WaitTarget<'a> {
     name: &'a Name,
-    asked: Asked,
+    change: JobChange,
     format: Format,
 }
 
 /// Waits until the job is as asked for, and shows where its instances are.
-async fn settle(client: &Client, Goal { name, asked, format }: Goal<'_>, change: &ChangeArgs) -> Result<u8> {
+async fn wait_and_report(
+    client: &Client,
+    WaitTarget { name, change: asked, format }: WaitTarget<'_>,
+    change: &ChangeArgs,
+) -> Result<u8> {
     if change.detach {
         return Ok(0);
     }
-    let watch = format!("{}?watch=true", one(name));
-    let judge = |view: &JobView| progress::job(view, asked);
-    let (job, took) =
-        progress::follow(client, Awaited { name: name.as_str(), path: &watch, timeout: change.timeout.duration() }, judge)
-            .await?;
+    let watch = format!("{}?watch=true", job_path(name));
+    let judge = |view: &JobView| progress::job_state(view, asked);
+    let (job, took) = progress::wait_until(
+        client,
+        WaitOptions { name: name.as_str(), path: &watch, timeout: change.timeout.duration() },
+        judge,
+    )
+    .await?;
     let job = job.ok_or_else(|| Error::conflict(format!("job {name} was deleted meanwhile")))?;
-    progress::settled(client).await;
-    let revision = progress::in_force(&job);
+    progress::wait_for_routes(client).await;
+    let revision = progress::active_revision(&job);
     let revision = if revision > 1 { format!("revision {revision}   ") } else { String::new() };
     let completed = if job.completed > 0 { format!(", {} completed", job.completed) } else { String::new() };
     let (running, count) = (job.running, job.spec.count);
     say::done(&format!("{name}   {revision}{running}/{count} healthy{completed}   {:.1} s", took.as_secs_f32()));
-    places(&job, format == Format::Wide).iter().for_each(|line| say::note(&format!("  {line}")));
-    if asked == Asked::Revision {
+    placement_lines(&job, format == Format::Wide).iter().for_each(|line| say::note(&format!("  {line}")));
+    if asked == JobChange::Revision {
         say::note(&format!("  back: roost job rollback {name}"));
     } else if let Ok(version) = client.get::<api::view::Version>(path::VERSION).await {
         say::note(&format!("  name  {name}.{}", version.domain));
@@ -205,23 +212,23 @@ async fn settle(client: &Client, Goal { name, asked, format }: Goal<'_>, change:
 }
 
 /// Most instances, and most servers, that are named without being asked for.
-const NAMED: usize = 20;
+const MAX_LISTED: usize = 20;
 
 /// A line for each server: its instances with their addresses, or how many there are when all together are too many to read.
-fn places(job: &JobView, wide: bool) -> Vec<String> {
+fn placement_lines(job: &JobView, wide: bool) -> Vec<String> {
     let mut servers: BTreeMap<String, Vec<String>> = BTreeMap::new();
     // Those on their way out finish their connections meanwhile; they are not the job's any more.
     for instance in job.instances.iter().filter(|instance| instance.wanted == Some(Wanted::Run)) {
         let place = format!("{} {}", instance.name, or_dash(instance.address));
         servers.entry(or_dash(instance.server.as_ref())).or_default().push(place);
     }
-    let counted = !wide && servers.values().map(Vec::len).sum::<usize>() > NAMED;
+    let counted = !wide && servers.values().map(Vec::len).sum::<usize>() > MAX_LISTED;
     let line = |(server, places): (&String, &Vec<String>)| match places.len() {
         1 if counted => format!("{server}  1 instance"),
         many if counted => format!("{server}  {many} instances"),
         _ => format!("{server}  {}", places.join("   ")),
     };
-    let shown = if wide { servers.len() } else { NAMED };
+    let shown = if wide { servers.len() } else { MAX_LISTED };
     let mut lines: Vec<String> = servers.iter().take(shown).map(line).collect();
     if let Some(more) = servers.len().checked_sub(shown).filter(|more| *more > 0) {
         lines.push(format!("and {more} more servers"));
@@ -229,7 +236,7 @@ fn places(job: &JobView, wide: bool) -> Vec<String> {
     lines
 }
 
-const INSTANCES: &[Column<ContainerView>] = &[
+const INSTANCE_COLUMNS: &[Column<ContainerView>] = &[
     column("NAME", |row| row.name.clone()),
     column("SERVER", |row| or_dash(row.server.as_ref())),
     column("ADDRESS", |row| or_dash(row.address)),
@@ -240,11 +247,11 @@ const INSTANCES: &[Column<ContainerView>] = &[
 ];
 
 async fn show(client: &Client, args: ShowArgs) -> Result<()> {
-    let job: JobView = client.get(&one(&args.name)).await?;
+    let job: JobView = client.get(&job_path(&args.name)).await?;
     if matches!(args.output, Format::Json | Format::Yaml) {
-        return output::one(job, COLUMNS, args.output);
+        return output::print_object(job, COLUMNS, args.output);
     }
-    output::one(job.clone(), COLUMNS, args.output)?;
+    output::print_object(job.clone(), COLUMNS, args.output)?;
     output::print("\n")?;
     print_instances(job, args.output)
 }
@@ -252,7 +259,7 @@ async fn show(client: &Client, args: ShowArgs) -> Result<()> {
 /// Prints the table of a job's instances, why others are waiting, and how the last upgrade ended.
 pub fn print_instances(job: JobView, format: Format) -> Result<()> {
     let rollout = job.rollout.as_ref().and_then(|rollout| rollout.message.clone());
-    output::list(job.instances, INSTANCES, &ListArgs { output: format, ..ListArgs::default() })?;
+    output::list(job.instances, INSTANCE_COLUMNS, &ListArgs { output: format, ..ListArgs::default() })?;
     for slot in job.waiting {
         output::print(&format!("{}/{} waits: {}\n", job.spec.name, slot.slot, slot.reasons.join("; ")))?;
     }
@@ -265,12 +272,13 @@ async fn scale(client: &Client, args: ScaleArgs) -> Result<u8> {
     let count = args.count.trim_start_matches('+').parse().map_err(|_| bad())?;
     let request =
         ScaleRequest { count, relative, group: args.group.clone(), per_server: args.per_server, dry_run: args.change.dry_run };
-    let changed: Changed = client.send(Method::POST, &format!("{}/scale", one(&args.name)), &request).await?;
+    let changed: ChangeSummary = client.send(Method::POST, &format!("{}/scale", job_path(&args.name)), &request).await?;
     if args.change.dry_run {
-        return super::dry(&changed);
+        return super::print_dry_run(&changed);
     }
     say::warnings(&changed);
-    settle(client, Goal { name: &args.name, asked: Asked::Count, format: args.places.output }, &args.change).await
+    wait_and_report(client, WaitTarget { name: &args.name, change: JobChange::Count, format: args.places.output }, &args.change)
+        .await
 }
 
 async fn upgrade(client: &Client, args: UpgradeArgs) -> Result<u8> {
@@ -289,56 +297,69 @@ async fn upgrade(client: &Client, args: UpgradeArgs) -> Result<u8> {
         rollback: None,
         dry_run: args.change.dry_run,
     };
-    let target = format!("{}/upgrade", one(&args.name));
+    let target = format!("{}/upgrade", job_path(&args.name));
     // Its base may have to be read first.
-    let patient = client.clone().within(args.change.timeout.duration());
-    let send = || patient.send::<_, Changed>(Method::POST, &target, &request);
+    let patient = client.clone().with_timeout(args.change.timeout.duration());
+    let send = || patient.send::<_, ChangeSummary>(Method::POST, &target, &request);
     let changed = match (send().await, &args.image) {
         (Err(error), Some(image)) if error.reason == Some(Reason::NoImage) => {
             if args.change.dry_run {
-                return super::dry(&image::would_obtain(image, format!("upgrade job {}", args.name)));
+                return super::print_dry_run(&image::dry_run_with_missing_image(image, format!("upgrade job {}", args.name)));
             }
-            image::obtain(client, image, None, error).await?;
+            image::fetch_missing(client, image, None, error).await?;
             send().await?
         }
         (other, _) => other?,
     };
     if args.change.dry_run {
-        return super::dry(&changed);
+        return super::print_dry_run(&changed);
     }
     say::warnings(&changed);
-    settle(client, Goal { name: &args.name, asked: Asked::Revision, format: args.places.output }, &args.change).await
+    wait_and_report(
+        client,
+        WaitTarget { name: &args.name, change: JobChange::Revision, format: args.places.output },
+        &args.change,
+    )
+    .await
 }
 
 async fn rollback(client: &Client, args: RollbackArgs) -> Result<u8> {
     let request =
         UpgradeRequest { rollback: Some(args.revision.unwrap_or(0)), dry_run: args.change.dry_run, ..UpgradeRequest::default() };
-    let changed: Changed = client.send(Method::POST, &format!("{}/upgrade", one(&args.name)), &request).await?;
+    let changed: ChangeSummary = client.send(Method::POST, &format!("{}/upgrade", job_path(&args.name)), &request).await?;
     if args.change.dry_run {
-        return super::dry(&changed);
+        return super::print_dry_run(&changed);
     }
     say::warnings(&changed);
-    settle(client, Goal { name: &args.name, asked: Asked::Revision, format: args.places.output }, &args.change).await
+    wait_and_report(
+        client,
+        WaitTarget { name: &args.name, change: JobChange::Revision, format: args.places.output },
+        &args.change,
+    )
+    .await
 }
 
 async fn start_empty(client: &Client, args: StartEmptyArgs) -> Result<u8> {
     let name = &args.instance.name;
     let slot = args.instance.slot.ok_or_else(|| Error::usage(format!("{name} is no instance of a job: write {name}/1")))?;
-    let target = format!("{}/start-empty/{slot}", one(name));
+    let target = format!("{}/start-empty/{slot}", job_path(name));
     if args.change.dry_run {
-        return super::try_out(client, super::To::post(&target), &()).await;
+        return super::send_dry_run(client, super::Route::post(&target), &()).await;
     }
-    client.send::<(), Changed>(Method::POST, &target, &()).await?;
-    settle(client, Goal { name, asked: Asked::Count, format: Format::Table }, &args.change).await
+    client.send::<(), ChangeSummary>(Method::POST, &target, &()).await?;
+    wait_and_report(client, WaitTarget { name, change: JobChange::Count, format: Format::Table }, &args.change).await
 }
 
 /// All are told before the first is waited for.
 async fn delete(client: &Client, args: DeleteArgs) -> Result<u8> {
-    let (mut all, mut told) = (Several::default(), Vec::new());
+    let (mut all, mut told) = (Batch::default(), Vec::new());
     for name in &args.names {
         if args.change.dry_run {
-            all.done(super::try_out(client, super::To::delete(&one(name)), &()).await)?;
-        } else if all.one(client.send::<(), Changed>(Method::DELETE, &one(name), &()).await.inspect(say::warnings))?.is_some() {
+            all.record_code(super::send_dry_run(client, super::Route::delete(&job_path(name)), &()).await)?;
+        } else if all
+            .record(client.send::<(), ChangeSummary>(Method::DELETE, &job_path(name), &()).await.inspect(say::warnings))?
+            .is_some()
+        {
             told.push(name);
         }
     }
@@ -346,22 +367,22 @@ async fn delete(client: &Client, args: DeleteArgs) -> Result<u8> {
         let gone = |all: &Vec<ContainerView>| {
             let left = all.iter().filter(|container| container.job.as_ref() == Some(name)).count();
             match u32::try_from(left).unwrap_or(u32::MAX) {
-                0 => progress::Standing::True,
-                left => progress::Standing::Under { done: 0, of: left, word: format!("{left} left") },
+                0 => progress::WaitState::Reached,
+                left => progress::WaitState::Pending { done: 0, total: left, message: format!("{left} left") },
             }
         };
         let watch = format!("{}?watch=true", path::CONTAINERS);
-        let followed = progress::follow(
+        let followed = progress::wait_until(
             client,
-            Awaited { name: name.as_str(), path: &watch, timeout: args.change.timeout.duration() },
+            WaitOptions { name: name.as_str(), path: &watch, timeout: args.change.timeout.duration() },
             gone,
         )
         .await;
-        if all.one(followed)?.is_some() {
+        if all.record(followed)?.is_some() {
             say::done(&format!("{name} deleted"));
         }
     }
-    Ok(all.code())
+    Ok(all.exit_code())
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! `secret key`: the key that secrets are encrypted with.
 
-use super::{To, change, login::typed, try_out};
+use super::{Route, apply_change, login::prompt, send_dry_run};
 use crate::{
-    flags::{ChangeArgs, TryArgs},
+    flags::{ChangeArgs, DryRunArgs},
     output::{self, Column, Format, column, or_dash},
     say, terminal,
 };
@@ -11,7 +11,7 @@ use api::{
     keyring::{KeyringView, Passphrase},
     path::{KEYRING, SERVERS},
     server::Liveness,
-    view::{Changed, ServerView},
+    view::{ChangeSummary, ServerView},
 };
 use clap::{Args, Subcommand};
 use http::Method;
@@ -25,7 +25,7 @@ pub enum Command {
     /// Example: roost secret key show
     Show {
         /// How to show it
-        #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+        #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
         output: Format,
     },
     /// Encrypt all secrets with a new key, and delete the old key. Containers notice nothing
@@ -54,11 +54,11 @@ pub struct PassphraseArgs {
     /// A file with the passphrase, or - for standard input; asked for when absent
     pub file: Option<String>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Time between two looks at a rotation.
-const POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const COLUMNS: &[Column<KeyringView>] = &[
     column("KEY", |view| or_dash(view.keys.last())),
@@ -82,7 +82,8 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Show { output } => show(client, output).await,
         Command::Rotate { force, change } => rotate(client, force, &change).await,
         Command::Passphrase(args) => {
-            change(client, To::post(&format!("{KEYRING}/passphrase")), &args.read(true).await?, args.change.dry_run).await
+            apply_change(client, Route::post(&format!("{KEYRING}/passphrase")), &args.read(true).await?, args.change.dry_run)
+                .await
         }
         Command::Recover(args) => recover(client, &args).await,
     }
@@ -90,14 +91,14 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 
 async fn show(client: &Client, format: Format) -> Result<u8> {
     let view: KeyringView = client.get(KEYRING).await?;
-    output::one(view.clone(), COLUMNS, format)?;
+    output::print_object(view.clone(), COLUMNS, format)?;
     if view.locked {
         return Err(Error::failed("the manager lacks this key").hint("see: roost secret key recover"));
     }
-    unreadable(&view).map_or(Ok(0), |said| Err(Error::failed(said)))
+    unreadable_message(&view).map_or(Ok(0), |said| Err(Error::failed(said)))
 }
 
-fn unreadable(view: &KeyringView) -> Option<String> {
+fn unreadable_message(view: &KeyringView) -> Option<String> {
     (!view.unreadable.is_empty())
         .then(|| format!("these cannot be decrypted and need new values: {}", view.unreadable.join(", ")))
 }
@@ -105,9 +106,9 @@ fn unreadable(view: &KeyringView) -> Option<String> {
 async fn rotate(client: &Client, force: bool, args: &ChangeArgs) -> Result<u8> {
     let path = format!("{KEYRING}/rotate?force={force}");
     if args.dry_run {
-        return try_out(client, To::post(&path), &()).await;
+        return send_dry_run(client, Route::post(&path), &()).await;
     }
-    client.send::<_, Changed>(Method::POST, &path, &()).await?;
+    client.send::<_, ChangeSummary>(Method::POST, &path, &()).await?;
     if args.detach {
         return Ok(0);
     }
@@ -115,17 +116,17 @@ async fn rotate(client: &Client, force: bool, args: &ChangeArgs) -> Result<u8> {
         Error::new(Kind::NotPlaced, format!("the rotation has not finished after {}, and goes on", args.timeout))
             .hint("see: roost secret key show")
     };
-    let view = tokio::time::timeout(args.timeout.duration(), finished(client)).await.map_err(late)??;
-    crate::progress::settled(client).await;
+    let view = tokio::time::timeout(args.timeout.duration(), wait_for_rotation(client)).await.map_err(late)??;
+    crate::progress::wait_for_routes(client).await;
     say::done(&format!("secrets are encrypted with key {}", or_dash(view.keys.last())));
-    unreadable(&view).iter().for_each(|said| say::note(said));
+    unreadable_message(&view).iter().for_each(|said| say::note(said));
     for server in client.get::<Vec<ServerView>>(SERVERS).await?.iter().filter(|server| server.liveness != Liveness::Alive) {
         say::note(&format!("server {} does not answer, and keeps the old key until it is back", server.spec.name));
     }
     Ok(0)
 }
 
-async fn finished(client: &Client) -> Result<KeyringView> {
+async fn wait_for_rotation(client: &Client) -> Result<KeyringView> {
     let mut said = 0;
     loop {
         let view: KeyringView =
@@ -136,16 +137,16 @@ async fn finished(client: &Client) -> Result<KeyringView> {
         if std::mem::replace(&mut said, view.pending) != view.pending {
             say::note(&state(&view));
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 async fn recover(client: &Client, args: &PassphraseArgs) -> Result<u8> {
     let (path, passphrase) = (format!("{KEYRING}/recover"), args.read(false).await?);
     if args.change.dry_run {
-        return try_out(client, To::post(&path), &passphrase).await;
+        return send_dry_run(client, Route::post(&path), &passphrase).await;
     }
-    let changed: Changed = client.send(Method::POST, &path, &passphrase).await?;
+    let changed: ChangeSummary = client.send(Method::POST, &path, &passphrase).await?;
     say::done(if changed.unchanged {
         "the passphrase is right, and no key is missing"
     } else {
@@ -157,11 +158,11 @@ async fn recover(client: &Client, args: &PassphraseArgs) -> Result<u8> {
 impl PassphraseArgs {
     /// The end of the line is no part of it, so a passphrase from a file can be typed later.
     async fn read(&self, twice: bool) -> Result<Passphrase> {
-        if self.file.is_some() || !terminal::is_there() {
+        if self.file.is_some() || !terminal::is_interactive() {
             return Ok(Passphrase { passphrase: crate::input::passphrase(self.file.as_deref().unwrap_or("-"))? });
         }
-        let passphrase = typed("Recovery passphrase: ", true).await?;
-        if twice && typed("Once more: ", true).await? != passphrase {
+        let passphrase = prompt("Recovery passphrase: ", true).await?;
+        if twice && prompt("Once more: ", true).await? != passphrase {
             return Err(Error::usage("the two passphrases differ: nothing was changed"));
         }
         Ok(Passphrase { passphrase })

@@ -8,21 +8,21 @@ mod set;
 use super::{
     chain,
     https::{self, HttpsArgs},
-    managed::{self, Row, Table, cell},
-    noun::{self, DeleteArgs, ShowArgs, Which},
+    managed::{self, Row, Table, join_cell},
+    noun::{self, DeleteArgs, ResourceRef, ShowArgs},
     vip,
 };
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{ListArgs, column, or_dash, wide},
-    ports::{NumberArg, PortArg},
+    ports::{PortArg, PortNumberArg},
     say,
 };
 use api::{
     Error, Name, Result,
     chain::Part,
     noun::{
-        Backend, Kind, Lb, Runs, Spec,
+        Backend, Kind, Lb, ResourceContainer, Spec,
         lb::{Engine, Traffic},
     },
 };
@@ -94,7 +94,7 @@ pub struct AddArgs {
     pub mode: Option<String>,
     /// The port it listens on
     #[arg(long, default_value = "80")]
-    pub port: NumberArg,
+    pub port: PortNumberArg,
     /// Balance TCP connections instead of HTTP requests
     #[arg(long)]
     pub tcp: bool,
@@ -121,7 +121,7 @@ pub struct AddArgs {
     #[arg(long)]
     pub image: Option<String>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 fn spec(row: &Row) -> Option<&Lb> {
@@ -129,39 +129,39 @@ fn spec(row: &Row) -> Option<&Lb> {
 }
 
 /// Its containers but those of keepalived.
-fn programs(row: &Row) -> impl Iterator<Item = &Runs> {
-    row.view.runs.iter().filter(|runs| row.chain.of(Part::Container).any(|link| link.name == runs.name.as_str()))
+fn balancer_containers(row: &Row) -> impl Iterator<Item = &ResourceContainer> {
+    row.view.runs.iter().filter(|runs| row.chain.links_of_kind(Part::Container).any(|link| link.name == runs.name.as_str()))
 }
 
 fn servers(row: &Row) -> String {
     match spec(row) {
-        Some(spec) if !spec.servers.is_empty() => cell(&spec.servers),
+        Some(spec) if !spec.servers.is_empty() => join_cell(&spec.servers),
         Some(spec) if spec.engine == Engine::L4 => "all".to_owned(),
-        _ => cell(programs(row).flat_map(|runs| &runs.server)),
+        _ => join_cell(balancer_containers(row).flat_map(|runs| &runs.server)),
     }
 }
 
 fn ports(spec: &Lb) -> String {
     let own =
         (spec.engine == Engine::L4).then(|| format!("{}{}", spec.port, if spec.protocol == Traffic::Udp { "/udp" } else { "" }));
-    cell(spec.publish.iter().map(|port| format!("{}:{}", port.host, port.container)).chain(own))
+    join_cell(spec.publish.iter().map(|port| format!("{}:{}", port.host, port.container)).chain(own))
 }
 
 const TABLE: Table = Table {
     kinds: &[Kind::Lb],
-    has: |_| true,
+    filter: |_| true,
     columns: &[
         column("NAME", |row| row.view.record.name.to_string()),
-        column("ENGINE", |row| or_dash(spec(row).map(|spec| spec.engine.word()))),
+        column("ENGINE", |row| or_dash(spec(row).map(|spec| spec.engine.as_str()))),
         column("SERVER", servers),
-        column("ADDRESS", |row| match row.view.record.spec.floating() {
+        column("ADDRESS", |row| match row.view.record.spec.floating_ip() {
             Some(vip) => vip.address.to_string(),
-            None => cell(programs(row).flat_map(|runs| runs.address)),
+            None => join_cell(balancer_containers(row).flat_map(|runs| runs.address)),
         }),
         column("PORTS", |row| or_dash(spec(row).map(ports))),
         column("MODE", |row| or_dash(spec(row).map(Lb::mode))),
         column("BACKENDS", |row| {
-            let all = || row.chain.of(Part::Backend);
+            let all = || row.chain.links_of_kind(Part::Backend);
             format!("{}/{}", all().filter(|link| link.fault.is_none()).count(), all().count())
         }),
         column("CONNECTIONS", |row| or_dash(row.chain.connections)),
@@ -192,11 +192,11 @@ impl AddArgs {
         if engine == Engine::Nginx && self.backend.is_empty() {
             return Err(Error::usage("an nginx balancer needs a backend: add -b 10.0.4.10:80"));
         }
-        let (url, is_l4) = (self.url.as_deref().map(change::host).transpose()?, engine == Engine::L4);
+        let (url, is_l4) = (self.url.as_deref().map(change::parse_host).transpose()?, engine == Engine::L4);
         let mut spec = Lb {
             engine,
             servers: self.servers.clone(),
-            image: (!is_l4 || self.image.is_some()).then(|| managed::image(self.image.clone(), engine.word())),
+            image: (!is_l4 || self.image.is_some()).then(|| managed::image_or_default(self.image.clone(), engine.as_str())),
             protocol: if self.udp {
                 Traffic::Udp
             } else if self.tcp || is_l4 {
@@ -213,7 +213,7 @@ impl AddArgs {
             acme: self.https.acme()?,
             url,
             publish: self.publish.iter().map(|PortArg(port)| *port).collect(),
-            vip: self.vip.map(|address| vip::new(self.servers.clone(), address, None)),
+            vip: self.vip.map(|address| vip::new_spec(self.servers.clone(), address, None)),
             ..Lb::default()
         };
         self.options.apply(&mut spec)?;
@@ -229,29 +229,29 @@ impl AddArgs {
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let mut spec = args.spec()?;
     managed::prepare(client, &mut spec, &args.servers, &args.change).await?;
-    let stem = format!("{}{}", spec.engine.word(), if spec.engine == Engine::Haproxy { "" } else { "lb" });
-    let name = &managed::name(client, args.name, Kind::Lb, &stem).await?;
-    let code = noun::add(client, Which { kind: Kind::Lb, name }, &spec, args.missing.with(&args.change)).await?;
+    let stem = format!("{}{}", spec.engine.as_str(), if spec.engine == Engine::Haproxy { "" } else { "lb" });
+    let name = &managed::choose_name(client, args.name, Kind::Lb, &stem).await?;
+    let code = noun::add(client, ResourceRef { kind: Kind::Lb, name }, &spec, args.missing.to_put_options(&args.change)).await?;
     if args.change.dry_run {
         return Ok(code);
     }
-    let runs = managed::up(client, Which { kind: Kind::Lb, name }).await?;
+    let runs = managed::wait_until_ready(client, ResourceRef { kind: Kind::Lb, name }).await?;
     if let Some(floating) = &spec.vip {
-        vip::held(client, name, floating).await?;
+        vip::wait_for_holder(client, name, floating).await?;
     }
     if let Some(host) = spec.url.as_ref().filter(|_| spec.acme.is_some()) {
-        https::issued(client, host).await?;
+        https::wait_until_issued(client, host).await?;
     }
-    announce(name, &spec, &runs);
-    super::proxy::mention_unverified(&spec.backends, &spec.http);
-    chain::mention_broken(client, name, &spec.backends).await.map(|()| 0)
+    print_summary(name, &spec, &runs);
+    super::proxy::warn_if_unverified(&spec.backends, &spec.http);
+    chain::warn_about_broken_backends(client, name, &spec.backends).await.map(|()| 0)
 }
 
-fn announce(name: &Name, spec: &Lb, runs: &[Runs]) {
-    let servers = if spec.servers.is_empty() { "every server".to_owned() } else { cell(&spec.servers) };
+fn print_summary(name: &Name, spec: &Lb, runs: &[ResourceContainer]) {
+    let servers = if spec.servers.is_empty() { "every server".to_owned() } else { join_cell(&spec.servers) };
     if spec.engine == Engine::L4 || !spec.publish.is_empty() {
         return say::done(&format!("{name} answers on {servers} · ports {}", ports(spec)));
     }
-    say::done(&format!("{name} running on {servers} at {}", cell(runs.iter().flat_map(|runs| runs.address))));
+    say::done(&format!("{name} running on {servers} at {}", join_cell(runs.iter().flat_map(|runs| runs.address))));
     say::note(&format!("  to reach it from outside: roost publish {name} {}", spec.port));
 }

@@ -34,9 +34,9 @@ pub struct LsArgs {
 
 /// A single thing with a format.
 #[derive(Args)]
-pub struct Formatted {
+pub struct FormatArgs {
     /// How to show it
-    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
@@ -50,23 +50,23 @@ pub struct Row {
     cpu_seconds: Option<f64>,
     /// What it has on disk, when that was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub size: Option<Size>,
+    pub size: Option<DiskUsage>,
     #[serde(skip)]
     now: Timestamp,
 }
 
 /// What a container has on disk.
 #[derive(Clone, Copy, Serialize)]
-pub struct Size {
+pub struct DiskUsage {
     /// Files of its own.
     pub written: Bytes,
     /// Its image's.
     pub image: Bytes,
 }
 
-impl Size {
+impl DiskUsage {
     /// Weighs a container. None: it has no place yet, or is gone meanwhile.
-    pub async fn of(client: &Client, view: &ContainerView, images: &[ImageRecord]) -> Result<Option<Self>> {
+    pub async fn measure(client: &Client, view: &ContainerView, images: &[ImageRecord]) -> Result<Option<Self>> {
         let target = format!("{}/{}/size", path::CONTAINERS, path::segment(&view.name));
         let image = images.iter().find(|image| Some(&image.digest) == view.digest.as_ref()).map(|image| image.size);
         match client.get::<SizeView>(&target).await {
@@ -77,7 +77,7 @@ impl Size {
     }
 }
 
-impl std::fmt::Display for Size {
+impl std::fmt::Display for DiskUsage {
     /// As docker has it.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} (virtual {})", self.written, Bytes(self.written.0 + self.image.0))
@@ -93,7 +93,7 @@ fn state(row: &Row) -> String {
 }
 
 fn health(row: &Row) -> String {
-    match row.container.health.filter(|_| row.container.pid.is_some() && !row.container.is_unheard()) {
+    match row.container.health.filter(|_| row.container.pid.is_some() && !row.container.is_server_lost()) {
         Some(Health::Healthy) => "ok".to_owned(),
         Some(Health::Unhealthy) => "failing".to_owned(),
         Some(Health::Starting) => "starting".to_owned(),
@@ -155,7 +155,7 @@ pub const COLUMNS: &[Column<Row>] = &[
 ];
 
 /// Rows with stats put beside the containers.
-pub async fn rows(client: &Client, server: Option<&Name>) -> Result<Vec<Row>> {
+pub async fn fetch_rows(client: &Client, server: Option<&Name>) -> Result<Vec<Row>> {
     let containers: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     let stats: Vec<StatsView> = client.get(path::STATS).await.unwrap_or_default();
     let stats: BTreeMap<_, _> = stats.into_iter().map(|stat| ((stat.name.clone(), stat.server.clone()), stat)).collect();
@@ -172,7 +172,7 @@ pub async fn rows(client: &Client, server: Option<&Name>) -> Result<Vec<Row>> {
 }
 
 /// The server whose containers are asked for, as in `s2:`. It has to be one of the cluster.
-pub async fn server(client: &Client, text: Option<&str>) -> Result<Option<Name>> {
+pub async fn resolve_server(client: &Client, text: Option<&str>) -> Result<Option<Name>> {
     let Some(text) = text else { return Ok(None) };
     let server = Name::parse("server", text.trim_end_matches(':'))?;
     client.get::<serde::de::IgnoredAny>(&format!("{}/{server}", path::SERVERS)).await?;
@@ -181,16 +181,16 @@ pub async fn server(client: &Client, text: Option<&str>) -> Result<Option<Name>>
 
 /// `roost ls`.
 pub async fn ls(client: &Client, args: LsArgs) -> Result<()> {
-    let server = server(client, args.server.as_deref()).await?;
-    super::exists::filtered_servers(client, &args.list).await?;
+    let server = resolve_server(client, args.server.as_deref()).await?;
+    super::exists::check_server_filter(client, &args.list).await?;
     if !args.list.watch {
-        return output::list(rows(client, server.as_ref()).await?, COLUMNS, &args.list);
+        return output::list(fetch_rows(client, server.as_ref()).await?, COLUMNS, &args.list);
     }
     let watched = format!("{}?watch=true&changes=true", path::CONTAINERS);
     let mut lines = client.lines::<serde::de::IgnoredAny>(Method::GET, &watched, None, &[]).await?;
     while let Some(line) = lines.next().await {
         line?;
-        output::list(rows(client, server.as_ref()).await?, COLUMNS, &args.list)?;
+        output::list(fetch_rows(client, server.as_ref()).await?, COLUMNS, &args.list)?;
         output::print("\n")?;
     }
     Ok(())
@@ -221,7 +221,7 @@ pub struct VersionArgs {
     #[arg(short, long, value_name = "TEMPLATE")]
     pub format: Option<String>,
     #[command(flatten)]
-    pub how: Formatted,
+    pub how: FormatArgs,
 }
 
 /// `roost version`.
@@ -230,10 +230,10 @@ pub async fn version(client: &Client, VersionArgs { format, how: args }: Version
     if let Some(format) = format {
         let server = versions.cluster.as_ref().map(|cluster| &cluster.version);
         let said = serde_json::json!({ "Client": { "Version": versions.client }, "Server": { "Version": server } });
-        return output::print(&Template::parse(&format)?.one(&said)?);
+        return output::print(&Template::parse(&format)?.render(&said)?);
     }
     if args.output != Format::Table {
-        return output::one(versions, &[], args.output);
+        return output::print_object(versions, &[], args.output);
     }
     let cluster = match &versions.cluster {
         Some(cluster) => format!("cluster {} runs {}", cluster.cluster, cluster.version),

@@ -1,7 +1,7 @@
 //! `login` and `logout`: who asks registries elsewhere.
 
 use super::image;
-use crate::{credentials::Kept, interrupt::Interrupt, output, say, terminal};
+use crate::{credentials::DockerConfig, interrupt::Interrupt, output, say, terminal};
 use api::{
     Error, Kind, Result, path,
     registry::outside::{self, HUB},
@@ -46,23 +46,23 @@ pub struct LogoutArgs {
 
 /// `roost login`.
 pub async fn login(client: &Client, args: LoginArgs) -> Result<()> {
-    let registry = outside::name(args.registry.as_deref().unwrap_or(HUB))?.to_owned();
-    let mut kept = Kept::open()?;
-    let login = who(&args, &registry).await?;
+    let registry = outside::canonical_name(args.registry.as_deref().unwrap_or(HUB))?.to_owned();
+    let mut kept = DockerConfig::open()?;
+    let login = read_credentials(&args, &registry).await?;
     let request = LoginRequest { registry: registry.clone(), insecure: args.insecure, login, connection: Default::default() };
     client.send::<_, ()>(Method::POST, &format!("{}/login", path::REGISTRY), &request).await?;
-    let place = kept.keep(&registry, &request.login)?;
+    let place = kept.save(&registry, &request.login)?;
     say::note(&format!("kept in {place}"));
     // Scripts look for these words.
     output::print("Login Succeeded\n")
 }
 
-async fn who(args: &LoginArgs, registry: &str) -> Result<Login> {
-    let at_terminal = terminal::is_there();
+async fn read_credentials(args: &LoginArgs, registry: &str) -> Result<Login> {
+    let at_terminal = terminal::is_interactive();
     let missing = || Error::usage("nobody says who logs in").hint("as in: roost login registry.example -u me --password-stdin");
     let user = match &args.username {
         Some(user) => user.clone(),
-        None if at_terminal => typed(&format!("User at {registry}: "), false).await?,
+        None if at_terminal => prompt(&format!("User at {registry}: "), false).await?,
         None => return Err(missing()),
     };
     let password = match &args.password {
@@ -70,17 +70,17 @@ async fn who(args: &LoginArgs, registry: &str) -> Result<Login> {
             say::note("others on this machine can see a password on the command line: --password-stdin keeps it to yourself");
             password.clone()
         }
-        None if at_terminal && !args.password_stdin => typed("Password: ", true).await?,
-        None => image::password(&user).await?,
+        None if at_terminal && !args.password_stdin => prompt("Password: ", true).await?,
+        None => image::read_password(&user).await?,
     };
     if user.is_empty() || password.is_empty() { Err(missing()) } else { Ok(Login { user, password }) }
 }
 
 /// A line that is typed, perhaps without being shown.
-pub async fn typed(question: &str, hidden: bool) -> Result<String> {
+pub async fn prompt(question: &str, hidden: bool) -> Result<String> {
     let mut interrupt = Interrupt::listen()?;
-    let unseen = hidden.then(terminal::Raw::unseen).flatten();
-    say::ask(question);
+    let unseen = hidden.then(terminal::ModeGuard::no_echo).flatten();
+    say::prompt(question);
     let line = Scope::blocking(|| {
         let mut line = String::new();
         std::io::stdin().read_line(&mut line).map(|_| line)
@@ -101,8 +101,8 @@ pub async fn typed(question: &str, hidden: bool) -> Result<String> {
 
 /// `roost logout`.
 pub fn logout(args: &LogoutArgs) -> Result<()> {
-    let registry = outside::name(args.registry.as_deref().unwrap_or(HUB))?;
-    if Kept::open()?.forget(registry)? {
+    let registry = outside::canonical_name(args.registry.as_deref().unwrap_or(HUB))?;
+    if DockerConfig::open()?.remove(registry)? {
         return output::print(&format!("Removing login credentials for {registry}\n"));
     }
     say::note(&format!("nobody is logged in to {registry}"));

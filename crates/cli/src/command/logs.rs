@@ -3,11 +3,11 @@
 mod screen;
 mod sources;
 
-use crate::{moment::MomentArg, output};
+use crate::{moment::TimeArg, output};
 use api::{Name, Result, Timestamp};
 use clap::Args;
 use futures_util::StreamExt as _;
-use screen::Screen;
+use screen::LogPrinter;
 use std::time::Duration;
 use wire::client::Client;
 
@@ -27,14 +27,14 @@ pub struct LogsArgs {
     #[arg(short, long)]
     pub follow: bool,
     /// Only the last so many, or all
-    #[arg(short = 'n', long, value_name = "COUNT", value_parser = tail, allow_negative_numbers = true)]
+    #[arg(short = 'n', long, value_name = "COUNT", value_parser = parse_tail, allow_negative_numbers = true)]
     pub tail: Option<Tail>,
     /// Only those younger than this: 10m, or since a time: 2026-01-31T08:00:00Z
     #[arg(long, value_name = "TIME")]
-    pub since: Option<MomentArg>,
+    pub since: Option<TimeArg>,
     /// Only those before this, written alike
     #[arg(long, value_name = "TIME")]
-    pub until: Option<MomentArg>,
+    pub until: Option<TimeArg>,
     /// Which container of a pod of several. Default: its first
     #[arg(short, long, value_name = "NAME")]
     pub container: Option<Name>,
@@ -48,33 +48,33 @@ pub struct LogsArgs {
     #[arg(short, long)]
     pub timestamps: bool,
     /// As JSON, a line each
-    #[arg(short, long, value_parser = output::only(output::LINES), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::STREAM_FORMATS), default_value = "table")]
     pub output: output::Format,
 }
 
 /// Longest time that is waited for a moment to come.
-const LONGEST: Duration = Duration::from_secs(365 * 86_400);
+const MAX_UNTIL_WAIT: Duration = Duration::from_secs(365 * 86_400);
 
 /// `roost logs`.
 pub async fn logs(client: &Client, args: LogsArgs) -> Result<()> {
-    let until = args.until.map_or(Timestamp(u64::MAX), |MomentArg(until)| until);
-    let over = tokio::time::sleep(until.since(Timestamp(base::env::now_millis())).duration().min(LONGEST));
+    let until = args.until.map_or(Timestamp(u64::MAX), |TimeArg(until)| until);
+    let over = tokio::time::sleep(until.since(Timestamp(base::env::now_millis())).duration().min(MAX_UNTIL_WAIT));
     let sources = sources::open(client, &args).await?;
-    let mut screen = Screen::new(client, &args, &sources.names()).await?;
-    let mut lines = sources.together();
-    let gone = output::reader_gone();
+    let mut screen = LogPrinter::new(client, &args, &sources.names()).await?;
+    let mut lines = sources.merge();
+    let gone = output::wait_for_closed_pipe();
     tokio::pin!(gone, over);
     loop {
         // What is here already is shown together.
         let here = tokio::select! {
             biased;
-            line = lines.next(), if !screen.shown.is_full() => Some(line),
+            line = lines.next(), if !screen.buffer.is_full() => Some(line),
             () = std::future::ready(()) => None,
         };
         let line = match here {
             Some(line) => line,
             None => {
-                screen.shown.flush()?;
+                screen.buffer.flush()?;
                 tokio::select! {
                     line = lines.next() => line,
                     _ = tokio::signal::ctrl_c() => return Ok(()),
@@ -84,14 +84,14 @@ pub async fn logs(client: &Client, args: LogsArgs) -> Result<()> {
             }
         };
         match line {
-            None => return screen.shown.flush(),
+            None => return screen.buffer.flush(),
             Some((source, Err(error))) => {
-                screen.shown.flush()?;
-                screen.broken(&source, error)?;
+                screen.buffer.flush()?;
+                screen.handle_stream_error(&source, error)?;
             }
             Some((source, Ok(line))) => {
                 if line.at > until {
-                    return screen.shown.flush();
+                    return screen.buffer.flush();
                 }
                 screen.add(&source, &line)?;
             }
@@ -103,7 +103,7 @@ pub async fn logs(client: &Client, args: LogsArgs) -> Result<()> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tail(Option<usize>);
 
-fn tail(text: &str) -> std::result::Result<Tail, String> {
+fn parse_tail(text: &str) -> std::result::Result<Tail, String> {
     match text {
         "all" | "-1" => Ok(Tail(None)),
         text => text

@@ -3,7 +3,7 @@
 mod neighbours;
 
 use crate::{
-    command::{image, unreadable},
+    command::{image, read_error},
     ports::ExposedArg,
     say,
 };
@@ -14,7 +14,7 @@ use wire::client::Client;
 
 /// Flags of `run` and `create` that a job does not have.
 #[derive(Args, Clone, Default)]
-pub struct MakingArgs {
+pub struct CreateFlags {
     /// Publish every port that its image or --expose names, each under its own number if that is free
     #[arg(short = 'P', long)]
     pub publish_all: bool,
@@ -52,9 +52,9 @@ pub enum PullArg {
     Never,
 }
 
-impl MakingArgs {
+impl CreateFlags {
     /// The request with what depends on other containers, and on the image, which is here then.
-    pub async fn prepared(&self, client: &Client, mut request: ContainerRequest) -> Result<ContainerRequest> {
+    pub async fn complete_request(&self, client: &Client, mut request: ContainerRequest) -> Result<ContainerRequest> {
         for link in &self.link {
             neighbours::link(client, link, &mut request.spec).await?;
         }
@@ -74,45 +74,45 @@ impl MakingArgs {
         let server = request.spec.server.as_ref();
         let missing = || Error::not_found(format!("no image {image} in this cluster"));
         if self.pull == Some(PullArg::Always) && !image::is_base_system(&image) {
-            image::pull(client, &image::wanted(&image)).await?;
+            image::pull(client, &image::pull_request(&image)).await?;
         }
         if self.pull.is_none() && !self.publish_all && self.platform.is_none() {
             return Ok(request);
         }
-        let record = match record(client, &image).await? {
+        let record = match find_image(client, &image).await? {
             Some(record) => record,
             None if self.pull == Some(PullArg::Never) => {
                 return Err(missing().hint("leave --pull never out, or see: roost image list"));
             }
             None => {
-                image::obtain(client, &image, server, missing()).await?;
-                record(client, &image).await?.ok_or_else(missing)?
+                image::fetch_missing(client, &image, server, missing()).await?;
+                find_image(client, &image).await?.ok_or_else(missing)?
             }
         };
         if let Some(platform) = &self.platform {
-            image::fits(&record, platform)?;
+            image::check_platform(&record, platform)?;
         }
         if self.publish_all {
             let template = Arc::make_mut(&mut request.spec.template);
-            template.publish.extend(exposed(&record, &self.expose, &template.publish));
+            template.publish.extend(unpublished_ports(&record, &self.expose, &template.publish));
             template.publish = api::spec::normalize_ports(std::mem::take(&mut template.publish));
         }
         Ok(request)
     }
 
     /// Writes down whose container this is, before it is made.
-    pub fn note(&self, name: &Name) -> Result<()> {
+    pub fn write_cidfile(&self, name: &Name) -> Result<()> {
         let Some(file) = &self.cidfile else { return Ok(()) };
         let shown = file.display().to_string();
         let write = |mut out: std::fs::File| std::io::Write::write_all(&mut out, name.as_str().as_bytes());
         std::fs::File::create_new(file).and_then(write).map_err(|error| match error.kind() {
             std::io::ErrorKind::AlreadyExists => Error::conflict(format!("{shown} is there already: choose another --cidfile")),
-            _ => unreadable(&shown, &error),
+            _ => read_error(&shown, &error),
         })
     }
 }
 
-async fn record(client: &Client, image: &str) -> Result<Option<ImageRecord>> {
+async fn find_image(client: &Client, image: &str) -> Result<Option<ImageRecord>> {
     match client.get(&format!("{}/{}", path::IMAGES, path::segment(image))).await {
         Ok(record) => Ok(Some(record)),
         Err(error) if error.kind == Kind::NotFound => Ok(None),
@@ -121,7 +121,7 @@ async fn record(client: &Client, image: &str) -> Result<Option<ImageRecord>> {
 }
 
 /// Ports that an image and --expose name, and that nobody has published yet. Their numbers on the server are chosen there.
-fn exposed(image: &ImageRecord, more: &[ExposedArg], published: &[PublishedPort]) -> Vec<PublishedPort> {
+fn unpublished_ports(image: &ImageRecord, more: &[ExposedArg], published: &[PublishedPort]) -> Vec<PublishedPort> {
     let named = image.config.exposed.iter().filter_map(|port| port.parse::<ExposedArg>().ok());
     let mut all: Vec<_> = named.chain(more.iter().copied()).flat_map(|ExposedArg(ports)| ports.singles()).collect();
     all.retain(|port| !published.iter().any(|other| other.container_ports().contains(port.container, port.protocol)));

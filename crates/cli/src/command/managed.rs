@@ -2,12 +2,12 @@
 
 use super::{
     chain, getting, image,
-    noun::{self, DeleteArgs, Which, all},
+    noun::{self, DeleteArgs, ResourceRef, fetch_all},
 };
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Column, ListArgs},
-    progress::{self, Awaited, Standing},
+    progress::{self, WaitOptions, WaitState},
 };
 use api::name::database_volume;
 use api::{
@@ -15,7 +15,7 @@ use api::{
     app::{AppImageRequest, Origin},
     chain::Chain,
     image::ImageRecord,
-    noun::{Kind, RecordView, Runs, Secret, Spec},
+    noun::{Kind, RecordView, ResourceContainer, Secret, Spec},
     path,
     spec::{ImageRef, Protocol, PublishedPort},
     validate,
@@ -27,56 +27,56 @@ use std::{collections::BTreeSet, time::Duration};
 use wire::client::Client;
 
 /// Longest wait for the containers of a service: their images may have to be copied, and a replica's data.
-pub const UP: Duration = Duration::from_secs(600);
+pub const READY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Time between two looks at what no watch tells.
-pub const LOOK: Duration = Duration::from_millis(200);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Stands for the image of an app of the store until that is made.
-const OF_STORE: &str = "store ";
+const CATALOGUE_PREFIX: &str = "store ";
 
 /// The image that was asked for, else that of this app.
-pub fn image(asked: Option<String>, app: &str) -> ImageRef {
-    ImageRef { name: asked.unwrap_or_else(|| format!("{OF_STORE}{app}")), digest: None }
+pub fn image_or_default(requested: Option<String>, app: &str) -> ImageRef {
+    ImageRef { name: requested.unwrap_or_else(|| format!("{CATALOGUE_PREFIX}{app}")), digest: None }
 }
 
 /// Makes or pulls an image, unless the cluster has it.
-pub async fn obtain(client: &Client, image: &mut ImageRef) -> Result<()> {
-    if let Some(app) = image.name.strip_prefix(OF_STORE) {
+pub async fn ensure_image(client: &Client, image: &mut ImageRef) -> Result<()> {
+    if let Some(app) = image.name.strip_prefix(CATALOGUE_PREFIX) {
         // `app@release` names the Debian release.
         let (app, release) = app.split_once('@').map_or((app, None), |(app, release)| (app, Some(release.to_owned())));
-        let files = crate::store::own()?.files;
+        let files = crate::store::load_with_files()?.files;
         let request = AppImageRequest { app: app.to_owned(), files, from: Some(Origin::Packages), release, login: None };
-        image.name = getting::image(client, &request).await?;
+        image.name = getting::ensure_app_image(client, &request).await?;
         return Ok(());
     }
     match client.get::<ImageRecord>(&format!("{}/{}", path::IMAGES, path::segment(&image.name))).await {
-        Err(missing) if missing.kind == ErrorKind::NotFound => image::obtain(client, &image.name, None, missing).await,
+        Err(missing) if missing.kind == ErrorKind::NotFound => image::fetch_missing(client, &image.name, None, missing).await,
         other => other.map(drop),
     }
 }
 
 /// Refuses what is plainly wrong, and then gets the images, which may take minutes. A dry run gets none.
-pub async fn prepare(client: &Client, spec: &mut impl api::noun::Noun, servers: &[Name], change: &TryArgs) -> Result<()> {
-    validate::check(spec.complaints())?;
+pub async fn prepare(client: &Client, spec: &mut impl api::noun::Resource, servers: &[Name], change: &DryRunArgs) -> Result<()> {
+    validate::check(spec.validate())?;
     for server in servers {
         client.get::<ServerView>(&format!("{}/{server}", path::SERVERS)).await?;
     }
     for image in spec.images() {
         if change.dry_run {
             // The manager tries a record with this image whether it has been made or not.
-            image.name = api::noun::PROGRAM.to_owned();
+            image.name = api::noun::ROOST_IMAGE.to_owned();
         } else {
-            obtain(client, image).await?;
+            ensure_image(client, image).await?;
         }
     }
     Ok(())
 }
 
 /// The name that was asked for, else the first of `<stem>1`, `<stem>2`, … that has no service, no container and no data left.
-pub async fn name(client: &Client, asked: Option<Name>, kind: Kind, stem: &str) -> Result<Name> {
-    if let Some(name) = asked {
+pub async fn choose_name(client: &Client, requested: Option<Name>, kind: Kind, stem: &str) -> Result<Name> {
+    if let Some(name) = requested {
         return Ok(name);
     }
-    let mut taken: BTreeSet<String> = all(client, &[kind]).await?.iter().map(|view| view.record.name.to_string()).collect();
+    let mut taken: BTreeSet<String> = fetch_all(client, &[kind]).await?.iter().map(|view| view.record.name.to_string()).collect();
     taken.extend(
         client
             .get::<Vec<ContainerView>>(path::CONTAINERS)
@@ -97,7 +97,7 @@ pub fn secret(value: impl AsRef<[u8]>) -> Secret {
 }
 
 /// A password of 24 letters and digits, which needs no quoting anywhere.
-pub fn generated() -> Secret {
+pub fn generate_password() -> Secret {
     let random = std::iter::repeat_with(base::env::random_bytes::<64>).flatten();
     secret(random.filter(u8::is_ascii_alphanumeric).take(24).collect::<Vec<_>>())
 }
@@ -108,30 +108,34 @@ pub const fn same_port(port: u16) -> PublishedPort {
 }
 
 /// Waits until all containers of a service serve.
-pub async fn up(client: &Client, Which { kind, name }: Which<'_>) -> Result<Vec<Runs>> {
-    let watch = format!("{}?watch=true", noun::one(kind, name));
-    let (view, _) = progress::follow(client, Awaited { name: name.as_str(), path: &watch, timeout: UP }, standing).await?;
-    progress::settled(client).await;
+pub async fn wait_until_ready(client: &Client, ResourceRef { kind, name }: ResourceRef<'_>) -> Result<Vec<ResourceContainer>> {
+    let watch = format!("{}?watch=true", noun::resource_path(kind, name));
+    let (view, _) =
+        progress::wait_until(client, WaitOptions { name: name.as_str(), path: &watch, timeout: READY_TIMEOUT }, readiness)
+            .await?;
+    progress::wait_for_routes(client).await;
     Ok(view.map(|view| view.runs).unwrap_or_default())
 }
 
 /// How far the containers of a service are on their way to serving.
-pub fn standing(view: &RecordView) -> Standing {
-    let Some(Runs { name, state, message, .. }) = view.runs.iter().find(|runs| !runs.serves) else { return Standing::True };
+pub fn readiness(view: &RecordView) -> WaitState {
+    let Some(ResourceContainer { name, state, message, .. }) = view.runs.iter().find(|runs| !runs.serves) else {
+        return WaitState::Reached;
+    };
     match state {
         InstanceState::Failed | InstanceState::BackOff | InstanceState::Unhealthy => {
             let why = message.clone().unwrap_or_else(|| state.to_string());
-            Standing::Never(Error::not_placed(format!("{name} does not start: {why}")).hint(format!("see: roost logs {name}")))
+            WaitState::Failed(Error::not_placed(format!("{name} does not start: {why}")).hint(format!("see: roost logs {name}")))
         }
-        InstanceState::Unknown => Standing::Unheard(Error::unreachable(format!("the server of {name} does not answer"))),
-        _ => Standing::Under { done: 0, of: 1, word: format!("{name} is starting") },
+        InstanceState::Unknown => WaitState::Unreachable(Error::unreachable(format!("the server of {name} does not answer"))),
+        _ => WaitState::Pending { done: 0, total: 1, message: format!("{name} is starting") },
     }
 }
 
 /// Changes a service, and refuses to call that done when none of its containers has taken it in.
 pub async fn edit<S>(
     client: &Client,
-    which: Which<'_>,
+    which: ResourceRef<'_>,
     edit: impl Fn(&mut S) -> Result<()>,
     change: impl Into<super::put::PutOptions>,
 ) -> Result<u8>
@@ -140,11 +144,11 @@ where
 {
     let change: super::put::PutOptions = change.into();
     let code = noun::edit(client, which, edit, change).await?;
-    let view: RecordView = client.get(&noun::one(which.kind, which.name)).await?;
-    if !change.dry_run && super::instance_state::has_several(&view) {
+    let view: RecordView = client.get(&noun::resource_path(which.kind, which.name)).await?;
+    if !change.dry_run && super::instance_state::has_several_servers(&view) {
         return super::instance_state::confirm_change(&view).map(|()| code);
     }
-    let is_fine = |runs: &Runs| runs.serves && runs.message.is_none();
+    let is_fine = |runs: &ResourceContainer| runs.serves && runs.message.is_none();
     let Some(first) = view.runs.first().filter(|_| !change.dry_run && !view.runs.iter().any(is_fine)) else { return Ok(code) };
     let (name, kept) = (&first.name, "the change is kept, and takes effect as soon as it can");
     match (first.state, &first.message) {
@@ -156,16 +160,19 @@ where
 
 /// Deletes services, and waits until their containers are gone, and with them their addresses.
 pub async fn delete(client: &Client, kind: Kind, args: &DeleteArgs) -> Result<u8> {
-    let meant = all(client, &[kind]).await?.into_iter().filter(|view| args.names.contains(&view.record.name));
+    let meant = fetch_all(client, &[kind]).await?.into_iter().filter(|view| args.names.contains(&view.record.name));
     let own: BTreeSet<String> = meant.flat_map(|view| view.runs).map(|runs| runs.name.to_string()).collect();
     let (code, begun) = (noun::delete(client, kind, args).await?, base::env::timer());
     let is_going = |view: &ContainerView| {
         (view.state == InstanceState::Removing || view.wanted != Some(api::plan::Wanted::Run))
-            && !view.is_unheard()
+            && !view.is_server_lost()
             && view.name.split('/').next().is_some_and(|name| own.contains(name))
     };
-    while code == 0 && begun.elapsed() < UP && client.get::<Vec<ContainerView>>(path::CONTAINERS).await?.iter().any(is_going) {
-        tokio::time::sleep(LOOK).await;
+    while code == 0
+        && begun.elapsed() < READY_TIMEOUT
+        && client.get::<Vec<ContainerView>>(path::CONTAINERS).await?.iter().any(is_going)
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(code)
 }
@@ -191,16 +198,16 @@ impl Row {
 /// Which records a list has, and what it shows of them.
 pub struct Table {
     pub kinds: &'static [Kind],
-    pub has: fn(&Spec) -> bool,
+    pub filter: fn(&Spec) -> bool,
     pub columns: &'static [Column<Row>],
 }
 
 /// Prints a list: once or, when it is watched, whenever the probes of a second find something else.
 pub async fn list(client: &Client, table: &Table, args: &ListArgs) -> Result<u8> {
-    super::exists::filtered_servers(client, args).await?;
+    super::exists::check_server_filter(client, args).await?;
     let mut shown = None;
     loop {
-        let views = all(client, table.kinds).await?.into_iter().filter(|view| (table.has)(&view.record.spec));
+        let views = fetch_all(client, table.kinds).await?.into_iter().filter(|view| (table.filter)(&view.record.spec));
         let row = |view: RecordView| async {
             chain::find(client, view.record.name.as_str()).await.map(|chain| Row { chain: chain.unwrap_or_default(), view })
         };
@@ -216,7 +223,7 @@ pub async fn list(client: &Client, table: &Table, args: &ListArgs) -> Result<u8>
 }
 
 /// A cell with several values.
-pub fn cell<T: ToString>(all: impl IntoIterator<Item = T>) -> String {
+pub fn join_cell<T: ToString>(all: impl IntoIterator<Item = T>) -> String {
     let all: Vec<String> = all.into_iter().map(|one| one.to_string()).collect();
     if all.is_empty() { "-".to_owned() } else { all.join(",") }
 }

@@ -65,8 +65,8 @@ pub mod wait;
 pub mod webhook;
 pub mod webserver;
 
-use crate::input::unreadable;
-use api::{Result, view::Changed};
+use crate::input::read_error;
+use api::{Result, view::ChangeSummary};
 use http::Method;
 use wire::client::Client;
 
@@ -74,12 +74,12 @@ use wire::client::Client;
 const WOULD_CHANGE: u8 = 2;
 
 /// Where a change is asked for.
-struct To<'a> {
+struct Route<'a> {
     method: Method,
     path: &'a str,
 }
 
-impl<'a> To<'a> {
+impl<'a> Route<'a> {
     const fn post(path: &'a str) -> Self {
         Self { method: Method::POST, path }
     }
@@ -98,30 +98,30 @@ impl<'a> To<'a> {
 }
 
 /// Asks what a change would do, and says it; the exit code of the dry run.
-async fn try_out<B: serde::Serialize + Sync>(client: &Client, To { method, path }: To<'_>, body: &B) -> Result<u8> {
+async fn send_dry_run<B: serde::Serialize + Sync>(client: &Client, Route { method, path }: Route<'_>, body: &B) -> Result<u8> {
     let mark = if path.contains('?') { '&' } else { '?' };
-    dry(&client.send(method, &format!("{path}{mark}dry_run=true"), body).await?)
+    print_dry_run(&client.send(method, &format!("{path}{mark}dry_run=true"), body).await?)
 }
 
 /// Makes a change that is true once names and routes have followed, or only says what it would do; its exit code.
-async fn change<B: serde::Serialize + Sync>(client: &Client, to: To<'_>, body: &B, dry_run: bool) -> Result<u8> {
+async fn apply_change<B: serde::Serialize + Sync>(client: &Client, to: Route<'_>, body: &B, dry_run: bool) -> Result<u8> {
     if dry_run {
-        return try_out(client, to, body).await;
+        return send_dry_run(client, to, body).await;
     }
-    if !client.send::<_, Changed>(to.method, to.path, body).await?.unchanged {
-        crate::progress::settled(client).await;
+    if !client.send::<_, ChangeSummary>(to.method, to.path, body).await?.unchanged {
+        crate::progress::wait_for_routes(client).await;
     }
     Ok(0)
 }
 
 /// Says what would be done that only its doing could judge.
-fn would(line: &str) -> Result<u8> {
+fn print_planned_action(line: &str) -> Result<u8> {
     crate::output::print(&format!("{line}\n"))?;
     Ok(WOULD_CHANGE)
 }
 
 /// Says what a dry run would change; its exit code.
-fn dry(changed: &Changed) -> Result<u8> {
+fn print_dry_run(changed: &ChangeSummary) -> Result<u8> {
     let text: String = changed.summary.iter().map(|line| format!("{line}\n")).collect();
     crate::output::print(&text)?;
     Ok(if changed.unchanged { 0 } else { WOULD_CHANGE })

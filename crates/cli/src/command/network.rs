@@ -3,10 +3,10 @@
 mod addresses;
 mod keys;
 
-use super::noun::{self, DeleteArgs, ShowArgs, Which};
+use super::noun::{self, DeleteArgs, ResourceRef, ShowArgs};
 use crate::{
-    docker::idle::{OfNetwork, Unneeded},
-    flags::TryArgs,
+    docker::idle::{IgnoredFlags, NetworkFlagSet},
+    flags::DryRunArgs,
     output::{self, Column, ListArgs, column, or_dash, wide},
 };
 use api::{
@@ -16,7 +16,7 @@ use api::{
         network::{Bgp, Router},
     },
     path,
-    reach::{Hop, WayView},
+    reach::{Hop, PathCheckView},
     spec::Attachment,
 };
 use clap::{Args, Subcommand, ValueEnum};
@@ -73,7 +73,7 @@ pub struct AddArgs {
     #[arg(short, long, value_name = "DRIVER", hide = true, conflicts_with = "kind")]
     pub driver: Option<String>,
     #[command(flatten)]
-    pub unneeded: Unneeded<OfNetwork>,
+    pub unneeded: IgnoredFlags<NetworkFlagSet>,
     #[command(flatten)]
     pub addresses: addresses::AddressArgs,
     /// Only on these servers
@@ -85,11 +85,11 @@ pub struct AddArgs {
     #[command(flatten)]
     pub bgp: BgpArgs,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Docker's drivers `bridge` and `overlay` connect all containers, as the type vxlan does here. Other types keep their names.
-fn driver(name: &str) -> Result<TypeArg> {
+fn type_for_driver(name: &str) -> Result<TypeArg> {
     match name {
         "bridge" | "overlay" => Ok(TypeArg::Vxlan),
         "macvlan" => Ok(TypeArg::Bridge),
@@ -114,7 +114,7 @@ pub struct BgpArgs {
 
 impl BgpArgs {
     /// What was said, beside what was so before.
-    fn over(&self, before: Option<Bgp>) -> Option<Bgp> {
+    fn apply_to(&self, before: Option<Bgp>) -> Option<Bgp> {
         if self.number.is_none() && self.router.is_empty() && self.reflectors.is_empty() {
             return before;
         }
@@ -146,7 +146,7 @@ pub struct SetArgs {
     #[command(flatten)]
     pub bgp: BgpArgs,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Types of networks.
@@ -182,7 +182,7 @@ pub struct JoinArgs {
     #[arg(long, value_name = "NAME")]
     pub alias: Vec<Name>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Have a container or job leave a network while it runs
@@ -199,7 +199,7 @@ pub struct LeaveArgs {
     #[arg(short, long, hide = true)]
     pub force: bool,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Find the hop that is broken between two servers or containers, and what to do about it; between all servers when none is named
@@ -216,10 +216,10 @@ pub struct CheckArgs {
     pub list: ListArgs,
 }
 
-const WAYS: &[Column<WayView>] = &[
+const CHECK_COLUMNS: &[Column<PathCheckView>] = &[
     column("FROM", |way| way.from.clone()),
     column("TO", |way| way.to.clone()),
-    column("BROKEN", |way| or_dash(way.broken.map(Hop::word))),
+    column("BROKEN", |way| or_dash(way.broken.map(Hop::as_str))),
     column("WHY", |way| or_dash(way.message.as_ref())),
     column("WHAT-TO-DO", |way| or_dash(way.hint.as_ref())),
 ];
@@ -227,9 +227,9 @@ const WAYS: &[Column<WayView>] = &[
 async fn check(client: &Client, args: CheckArgs) -> Result<u8> {
     let ends = [("from", args.from), ("to", args.to)];
     let query: Vec<String> = ends.into_iter().filter_map(|(key, end)| Some(format!("{key}={}", end?))).collect();
-    let ways: Vec<WayView> = client.get(&format!("{}?{}", path::CHECK, query.join("&"))).await?;
+    let ways: Vec<PathCheckView> = client.get(&format!("{}?{}", path::CHECK, query.join("&"))).await?;
     let broken = ways.iter().any(|way| way.broken.is_some());
-    output::list(ways, WAYS, &args.list)?;
+    output::list(ways, CHECK_COLUMNS, &args.list)?;
     Ok(u8::from(broken))
 }
 
@@ -248,7 +248,7 @@ fn encrypted(view: &RecordView) -> &'static str {
     }
 }
 
-fn words(names: &[Name]) -> String {
+fn join_names(names: &[Name]) -> String {
     names.iter().map(Name::as_str).collect::<Vec<_>>().join(", ")
 }
 
@@ -256,12 +256,12 @@ const COLUMNS: &[Column<RecordView>] = &[
     column("NAME", |view| view.record.name.to_string()),
     column("TYPE", |view| or_dash(spec(view).map(|network| network.kind))),
     column("SUBNET", |view| or_dash(spec(view).and_then(|network| network.subnet))),
-    column("SERVERS", |view| match spec(view).map(|network| words(&network.servers)) {
+    column("SERVERS", |view| match spec(view).map(|network| join_names(&network.servers)) {
         Some(servers) if !servers.is_empty() => servers,
         _ => "all".to_owned(),
     }),
     column("ENCRYPTED", |view| encrypted(view).to_owned()),
-    column("USED-BY", |view| words(&view.used_by)),
+    column("USED-BY", |view| join_names(&view.used_by)),
     wide("IPV6", |view| or_dash(spec(view).and_then(|network| network.subnet6))),
     wide("INTERFACE", |view| or_dash(spec(view).and_then(|network| Some(&network.lan.as_ref()?.interface)))),
     wide("MTU", |view| or_dash(spec(view).and_then(|network| network.mtu))),
@@ -275,12 +275,12 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
             let edit = |spec: &mut Network| {
                 spec.servers = args.servers.clone().unwrap_or_else(|| spec.servers.clone());
                 spec.mtu = args.mtu.or(spec.mtu);
-                spec.bgp = args.bgp.over(spec.bgp.take());
+                spec.bgp = args.bgp.apply_to(spec.bgp.take());
                 Ok(())
             };
-            noun::edit(client, Which { kind: Kind::Network, name: &args.name }, edit, &args.change).await
+            noun::edit(client, ResourceRef { kind: Kind::Network, name: &args.name }, edit, &args.change).await
         }
-        Command::List(args) => noun::listed(client, &path::nouns(Kind::Network), COLUMNS, &args).await.map(|()| 0),
+        Command::List(args) => noun::print_list(client, &path::resources(Kind::Network), COLUMNS, &args).await.map(|()| 0),
         Command::Show(args) => noun::show(client, Kind::Network, &args).await,
         Command::Delete(args) => noun::delete(client, Kind::Network, &args).await,
         Command::Keys(args) => keys::list(client, &args).await,
@@ -297,8 +297,8 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
-    args.unneeded.say()?;
-    let kind = match args.driver.as_deref().map_or(Ok(args.kind), driver)? {
+    args.unneeded.report()?;
+    let kind = match args.driver.as_deref().map_or(Ok(args.kind), type_for_driver)? {
         TypeArg::Bridge => NetworkType::Bridge,
         TypeArg::Vxlan => NetworkType::Vxlan,
         TypeArg::Routed => NetworkType::Routed,
@@ -309,17 +309,17 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         kind,
         servers: args.servers,
         mtu: args.mtu,
-        bgp: args.bgp.over(None),
+        bgp: args.bgp.apply_to(None),
         ..args.addresses.network(args.driver.as_deref() == Some("macvlan"))?
     };
-    let code = noun::add(client, Which { kind: Kind::Network, name: &args.name }, &spec, &args.change).await?;
+    let code = noun::add(client, ResourceRef { kind: Kind::Network, name: &args.name }, &spec, &args.change).await?;
     if spec.lan.is_some_and(|lan| lan.ip_range.is_none()) {
         crate::say::note("containers may get addresses that other hosts of the LAN have: --ip-range keeps them apart");
     }
     Ok(code)
 }
 
-async fn attach(client: &Client, container: &str, body: &serde_json::Value, change: &TryArgs) -> Result<u8> {
+async fn attach(client: &Client, container: &str, body: &serde_json::Value, change: &DryRunArgs) -> Result<u8> {
     let path = format!("{}/{}/networks", path::CONTAINERS, path::segment(container));
-    super::change(client, super::To::post(&path), body, change.dry_run).await
+    super::apply_change(client, super::Route::post(&path), body, change.dry_run).await
 }

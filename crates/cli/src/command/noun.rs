@@ -2,9 +2,9 @@
 
 use crate::{
     deferred::Deferred,
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Column, Format, ListArgs, column, or_dash, wide},
-    progress::{self, Awaited},
+    progress::{self, WaitOptions},
 };
 use api::{
     Name, Result,
@@ -21,17 +21,17 @@ macro_rules! commands {
     ($($word:ident: $noun:ident, $many:literal, $about:literal;)*) => {
         /// Every noun, with the commands in its own file.
         #[derive(Subcommand)]
-        pub enum Nouns {
+        pub enum ResourceCommand {
             $(#[command(subcommand, about = summary(Kind::$noun))] $noun(Deferred<super::$word::Command>),)*
         }
 
         /// Runs a command about one.
-        pub async fn run(client: &Client, command: Nouns) -> Result<u8> {
-            match command { $(Nouns::$noun(Deferred(command)) => super::$word::run(client, command).await),* }
+        pub async fn run(client: &Client, command: ResourceCommand) -> Result<u8> {
+            match command { $(ResourceCommand::$noun(Deferred(command)) => super::$word::run(client, command).await),* }
         }
     };
 }
-api::nouns!(commands);
+api::resources!(commands);
 
 /// The description of a kind's commands in the top-level help.
 const fn summary(kind: Kind) -> &'static str {
@@ -60,7 +60,7 @@ pub struct ContentArgs {
     /// A file of this machine; standard input when it is - or absent
     pub file: Option<String>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Arguments that show one.
@@ -69,7 +69,7 @@ pub struct ShowArgs {
     /// Its name
     pub name: Name,
     /// Output format; table is text for people
-    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
@@ -80,7 +80,7 @@ pub struct DeleteArgs {
     #[arg(required = true)]
     pub names: Vec<Name>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 const COLUMNS: &[Column<RecordView>] = &[
@@ -93,32 +93,32 @@ const COLUMNS: &[Column<RecordView>] = &[
 ];
 
 /// Its path in the API.
-pub fn one(kind: Kind, name: &Name) -> String {
-    format!("{}/{name}", path::nouns(kind))
+pub fn resource_path(kind: Kind, name: &Name) -> String {
+    format!("{}/{name}", path::resources(kind))
 }
 
 /// All records of some kinds.
-pub async fn all(client: &Client, kinds: &[Kind]) -> Result<Vec<RecordView>> {
+pub async fn fetch_all(client: &Client, kinds: &[Kind]) -> Result<Vec<RecordView>> {
     let mut all = Vec::new();
     for kind in kinds {
-        all.extend(client.get::<Vec<RecordView>>(&path::nouns(*kind)).await?);
+        all.extend(client.get::<Vec<RecordView>>(&path::resources(*kind)).await?);
     }
     Ok(all)
 }
 
 /// Lists those of a kind.
 pub async fn list(client: &Client, kind: Kind, args: &ListArgs) -> Result<u8> {
-    listed::<RecordView>(client, &path::nouns(kind), COLUMNS, args).await.map(|()| 0)
+    print_list::<RecordView>(client, &path::resources(kind), COLUMNS, args).await.map(|()| 0)
 }
 
 /// Prints the list at this path: once or, when it is watched, again whenever it changes.
-pub async fn listed<T: Serialize + DeserializeOwned>(
+pub async fn print_list<T: Serialize + DeserializeOwned>(
     client: &Client,
     path: &str,
     columns: &[Column<T>],
     args: &ListArgs,
 ) -> Result<()> {
-    super::exists::filtered_servers(client, args).await?;
+    super::exists::check_server_filter(client, args).await?;
     if !args.watch {
         return output::list(client.get::<Vec<T>>(path).await?, columns, args);
     }
@@ -132,21 +132,23 @@ pub async fn listed<T: Serialize + DeserializeOwned>(
 
 /// Shows one.
 pub async fn show(client: &Client, kind: Kind, args: &ShowArgs) -> Result<u8> {
-    output::one(client.get::<RecordView>(&one(kind, &args.name)).await?, &[], args.output).map(|()| 0)
+    output::print_object(client.get::<RecordView>(&resource_path(kind, &args.name)).await?, &[], args.output).map(|()| 0)
 }
 
 /// Deletes them, one after the other.
 pub async fn delete(client: &Client, kind: Kind, args: &DeleteArgs) -> Result<u8> {
-    let mut all = crate::several::Several::default();
+    let mut all = crate::several::Batch::default();
     for name in &args.names {
-        all.done(super::change(client, super::To::delete(&one(kind, name)), &(), args.change.dry_run).await)?;
+        all.record_code(
+            super::apply_change(client, super::Route::delete(&resource_path(kind, name)), &(), args.change.dry_run).await,
+        )?;
     }
-    Ok(all.code())
+    Ok(all.exit_code())
 }
 
 /// A noun that is meant.
 #[derive(Clone, Copy)]
-pub struct Which<'a> {
+pub struct ResourceRef<'a> {
     /// What it is.
     pub kind: Kind,
     /// Which one.
@@ -156,45 +158,45 @@ pub struct Which<'a> {
 /// Makes a new one.
 pub async fn add<S: Serialize + Sync>(
     client: &Client,
-    Which { kind, name }: Which<'_>,
+    ResourceRef { kind, name }: ResourceRef<'_>,
     spec: &S,
     change: impl Into<super::put::PutOptions>,
 ) -> Result<u8> {
-    let path = format!("{}?generation=0", one(kind, name));
+    let path = format!("{}?generation=0", resource_path(kind, name));
     change.into().put(client, &path, spec).await
 }
 
 /// Changes one that is there.
 pub async fn set<S: Serialize + Sync>(
     client: &Client,
-    Which { kind, name }: Which<'_>,
+    ResourceRef { kind, name }: ResourceRef<'_>,
     spec: &S,
-    change: &TryArgs,
+    change: &DryRunArgs,
 ) -> Result<u8> {
     let (version, _): (_, serde::de::IgnoredAny) = get(client, kind, name).await?;
-    let path = format!("{}?generation={version}", one(kind, name));
-    super::change(client, super::To::put(&path), spec, change.dry_run).await
+    let path = format!("{}?generation={version}", resource_path(kind, name));
+    super::apply_change(client, super::Route::put(&path), spec, change.dry_run).await
 }
 
 /// The version and the spec of one, without what is secret in it.
 pub async fn get<S: DeserializeOwned>(client: &Client, kind: Kind, name: &Name) -> Result<(u64, S)> {
     /// As much of it as is looked at.
     #[derive(Deserialize)]
-    struct Seen<S> {
+    struct VersionedSpec<S> {
         generation: u64,
         spec: S,
     }
-    let Seen { generation, spec } = client.get::<Seen<S>>(&one(kind, name)).await?;
+    let VersionedSpec { generation, spec } = client.get::<VersionedSpec<S>>(&resource_path(kind, name)).await?;
     Ok((generation, spec))
 }
 
 /// Times a change is thought over again because somebody else was quicker.
-const TRIES: u32 = 100;
+const MAX_EDIT_ATTEMPTS: u32 = 100;
 
 /// Changes something about one, whatever others change at the same time.
 pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
     client: &Client,
-    Which { kind, name }: Which<'_>,
+    ResourceRef { kind, name }: ResourceRef<'_>,
     edit: impl Fn(&mut S) -> Result<()>,
     change: impl Into<super::put::PutOptions>,
 ) -> Result<u8> {
@@ -202,10 +204,10 @@ pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
     loop {
         let (version, mut spec) = get::<S>(client, kind, name).await?;
         edit(&mut spec)?;
-        let path = format!("{}?generation={version}", one(kind, name));
+        let path = format!("{}?generation={version}", resource_path(kind, name));
         tries += 1;
         match change.put(client, &path, &spec).await {
-            Err(error) if error.kind == api::Kind::Conflict && tries < TRIES => {
+            Err(error) if error.kind == api::Kind::Conflict && tries < MAX_EDIT_ATTEMPTS => {
                 // Other conflicts, such as a port that is taken, stay however often they are tried.
                 if get::<serde::de::IgnoredAny>(client, kind, name).await?.0 == version {
                     return Err(error);
@@ -219,22 +221,26 @@ pub async fn edit<S: Serialize + DeserializeOwned + Sync>(
 }
 
 /// Longest wait for what a noun comes to.
-const UP: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Waits until the container runs that a noun comes to.
-pub async fn up(client: &Client, container: &Name) -> Result<()> {
+pub async fn wait_for_container(client: &Client, container: &Name) -> Result<()> {
     let watch = format!("{}/{container}?watch=true", path::CONTAINERS);
-    let (view, _) =
-        progress::follow(client, Awaited { name: container.as_str(), path: &watch, timeout: UP }, progress::running).await?;
-    progress::settled(client).await;
+    let (view, _) = progress::wait_until(
+        client,
+        WaitOptions { name: container.as_str(), path: &watch, timeout: START_TIMEOUT },
+        progress::running_state,
+    )
+    .await?;
+    progress::wait_for_routes(client).await;
     if let Some(view) = view {
-        super::run::announce(client, &view).await;
+        super::run::print_container_summary(client, &view).await;
     }
     Ok(())
 }
 
 /// The unchanged bytes of a config or secret: those of a file, or of standard input when the file is `-` or absent.
-pub fn content(file: Option<&str>) -> Result<Vec<u8>> {
+pub fn read_content(file: Option<&str>) -> Result<Vec<u8>> {
     let bytes = crate::input::bytes(file.unwrap_or("-"))?;
     // A script that forgot the file has an empty standard input, and would empty the config or secret.
     if bytes.is_empty() && file.is_none() {

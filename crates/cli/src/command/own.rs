@@ -25,7 +25,7 @@ pub struct DiffArgs {
     /// [server:]name, or job/number
     pub target: String,
     /// table or json
-    #[arg(short, long, value_parser = output::only(output::LINES), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::STREAM_FORMATS), default_value = "table")]
     pub output: Format,
 }
 

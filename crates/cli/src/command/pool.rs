@@ -1,10 +1,10 @@
 //! GlusterFS and MooseFS pools.
 
 use super::{
-    noun::{self, Which},
+    noun::{self, ResourceRef},
     shared::{self, DeleteArgs, ShowArgs},
 };
-use crate::{flags::TryArgs, output::ListArgs};
+use crate::{flags::DryRunArgs, output::ListArgs};
 use api::{
     Error, Name, Result,
     noun::{
@@ -91,12 +91,12 @@ pub struct PoolArgs {
     /// The pool's name
     pub name: Name,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 impl PoolArgs {
-    const fn which(&self) -> Which<'_> {
-        Which { kind: Kind::Pool, name: &self.name }
+    const fn resource_ref(&self) -> ResourceRef<'_> {
+        ResourceRef { kind: Kind::Pool, name: &self.name }
     }
 }
 
@@ -108,31 +108,36 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Delete(args) => return shared::delete(client, Kind::Pool, &args).await,
         Command::Add { pool, kind, parts, replicas } => {
             let replicas = replicas.unwrap_or(if kind == PoolType::Gluster { 3 } else { 2 });
-            (noun::add(client, pool.which(), &Pool { kind, replicas, parts, master: None }, &pool.change).await?, pool)
+            (noun::add(client, pool.resource_ref(), &Pool { kind, replicas, parts, master: None }, &pool.change).await?, pool)
         }
         Command::Grow { pool, parts } => {
             let grow = |spec: &mut Pool| {
                 spec.parts.extend_from_slice(&parts);
                 Ok(())
             };
-            (noun::edit(client, pool.which(), grow, &pool.change).await?, pool)
+            (noun::edit(client, pool.resource_ref(), grow, &pool.change).await?, pool)
         }
         Command::Replace { pool, old, new } => {
-            (noun::edit(client, pool.which(), |spec| replace(spec, &old, &new), &pool.change).await?, pool)
+            (noun::edit(client, pool.resource_ref(), |spec| replace_part(spec, &old, &new), &pool.change).await?, pool)
         }
         Command::Promote { pool, i_have_stopped } => {
-            let path = format!("{}/promote", noun::one(Kind::Pool, &pool.name));
+            let path = format!("{}/promote", noun::resource_path(Kind::Pool, &pool.name));
             (
-                super::change(client, super::To::post(&path), &Promotion { stopped: i_have_stopped }, pool.change.dry_run)
-                    .await?,
+                super::apply_change(
+                    client,
+                    super::Route::post(&path),
+                    &Promotion { stopped: i_have_stopped },
+                    pool.change.dry_run,
+                )
+                .await?,
                 pool,
             )
         }
     };
-    shared::up(client, pool.which(), code, &pool.change).await
+    shared::wait_until_applied(client, pool.resource_ref(), code, &pool.change).await
 }
 
-fn replace(spec: &mut Pool, old: &str, new: &Part) -> Result<()> {
+fn replace_part(spec: &mut Pool, old: &str, new: &Part) -> Result<()> {
     let mut found =
         spec.parts.iter_mut().filter(|part| part.server.as_str() == old || part.to_string() == old.trim_end_matches('/'));
     match (found.next(), found.next()) {

@@ -5,7 +5,7 @@ use api::{
     Error, Result, Span,
     noun::{
         Backend,
-        proxy::{HeaderRules, HttpOptions, pem_certificates, set_rule, trusted_range},
+        proxy::{HeaderRules, HttpOptions, parse_trusted_range, pem_certificates, set_rule},
     },
 };
 use clap::Args;
@@ -62,7 +62,7 @@ impl TrustArgs {
             return Ok(Vec::new());
         }
         let words = self.trusted_proxy.iter().flat_map(|text| text.split(',')).flat_map(str::split_whitespace);
-        let ranges: Vec<IpNet> = words.map(trusted_range).collect::<Result<_>>()?;
+        let ranges: Vec<IpNet> = words.map(parse_trusted_range).collect::<Result<_>>()?;
         if ranges.is_empty() && !self.trusted_proxy.is_empty() {
             return Err(Error::usage("the list of trusted proxies is empty: give addresses or ranges, or none"));
         }
@@ -75,10 +75,10 @@ impl HttpArgs {
     pub fn apply(&self, options: &mut HttpOptions) -> Result<()> {
         change_rules(&mut options.request_headers, &self.request_header, &self.remove_request_header)?;
         change_rules(&mut options.response_headers, &self.response_header, &self.remove_response_header)?;
-        change(&mut options.idle_timeout, self.idle_timeout.as_deref(), str::parse::<Span>)?;
-        change(&mut options.connect_timeout, self.connect_timeout.as_deref(), str::parse::<Span>)?;
-        change(&mut options.backend_ca, self.backend_ca.as_deref(), |file| self.read_authorities(file))?;
-        change(&mut options.backend_name, self.backend_name.as_deref(), |name| Ok(name.to_ascii_lowercase()))?;
+        set_option(&mut options.idle_timeout, self.idle_timeout.as_deref(), str::parse::<Span>)?;
+        set_option(&mut options.connect_timeout, self.connect_timeout.as_deref(), str::parse::<Span>)?;
+        set_option(&mut options.backend_ca, self.backend_ca.as_deref(), |file| self.read_authorities(file))?;
+        set_option(&mut options.backend_name, self.backend_name.as_deref(), |name| Ok(name.to_ascii_lowercase()))?;
         if !self.trust.trusted_proxy.is_empty() {
             options.trusted_proxies = self.trust.ranges()?;
         }
@@ -89,15 +89,15 @@ impl HttpArgs {
         if let Some(known) = self.authorities.get() {
             return Ok(Arc::clone(known));
         }
-        let text = super::https::text(file)?;
+        let text = super::https::read_pem(file)?;
         let all = pem_certificates(&text).filter(|all| all.iter().all(|one| wire::site::expiry(one).is_some()));
         let all = all.ok_or_else(|| Error::usage(format!("{file} has no certificate in PEM form, or a damaged one")))?;
         Ok(Arc::clone(self.authorities.get_or_init(|| all.concat().into())))
     }
 }
 
-fn change<T>(option: &mut Option<T>, asked: Option<&str>, parse: impl FnOnce(&str) -> Result<T>) -> Result<()> {
-    if let Some(text) = asked {
+fn set_option<T>(option: &mut Option<T>, value: Option<&str>, parse: impl FnOnce(&str) -> Result<T>) -> Result<()> {
+    if let Some(text) = value {
         *option = Some(text).filter(|text| *text != NONE).map(parse).transpose()?;
     }
     Ok(())
@@ -121,7 +121,7 @@ fn change_rules(rules: &mut HeaderRules, set: &[String], remove: &[String]) -> R
 }
 
 /// Tells the user when a TLS backend is used without verification.
-pub fn mention_unverified(backends: &[Backend], options: &HttpOptions) {
+pub fn warn_if_unverified(backends: &[Backend], options: &HttpOptions) {
     if options.backend_ca.is_none() && backends.iter().any(|backend| backend.scheme.is_tls()) {
         say::note("  the backend's certificate is not verified: --backend-ca FILE turns verification on");
     }

@@ -2,12 +2,12 @@
 
 use super::container::{self, RemoveArgs};
 use crate::{
-    docker::idle::Unneeded,
+    docker::idle::IgnoredFlags,
     filter,
     flags::ChangeArgs,
     output,
     ports::PairArg,
-    progress::{self, Standing},
+    progress::{self, WaitState},
     say,
 };
 use api::{Error, Result, path, view::ContainerView};
@@ -37,7 +37,7 @@ pub async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
         return Err(Error::usage(format!("containers cannot be told apart by {key} here: use label=key, or label=key=value")));
     }
     let all: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
-    let targets: Vec<String> = all.into_iter().filter(|view| goes(view, &args.filter)).map(|view| view.name).collect();
+    let targets: Vec<String> = all.into_iter().filter(|view| is_prunable(view, &args.filter)).map(|view| view.name).collect();
     if targets.is_empty() {
         say::note("no container is there that does not run");
         return Ok(0);
@@ -48,7 +48,7 @@ pub async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
     }
     let names: String = targets.iter().map(|name| format!("{name}\n")).collect();
     let dry = args.change.dry_run;
-    let remove = RemoveArgs { targets, force: false, volumes: false, change: args.change, unneeded: Unneeded::default() };
+    let remove = RemoveArgs { targets, force: false, volumes: false, change: args.change, unneeded: IgnoredFlags::default() };
     let code = container::remove(client, remove).await?;
     if !dry {
         output::print(&names)?;
@@ -57,7 +57,7 @@ pub async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
 }
 
 /// Does a container go? It has ended, belongs to no job, and passes the filters.
-fn goes(view: &ContainerView, filters: &[PairArg]) -> bool {
-    let labelled = |PairArg(_, value): &PairArg| filter::is_labelled(&view.labels, value);
-    view.job.is_none() && matches!(progress::stopped(view), Standing::True) && filter::hold(filters, labelled)
+fn is_prunable(view: &ContainerView, filters: &[PairArg]) -> bool {
+    let labelled = |PairArg(_, value): &PairArg| filter::has_label(&view.labels, value);
+    view.job.is_none() && matches!(progress::stopped_state(view), WaitState::Reached) && filter::matches_all(filters, labelled)
 }

@@ -1,6 +1,6 @@
 //! `ps`: the list of `ls` with docker's flags.
 
-use super::list::{self, Row, Size};
+use super::list::{self, DiskUsage, Row};
 use crate::{
     docker::state,
     filter,
@@ -57,25 +57,25 @@ pub struct PsArgs {
 
 /// `roost ps`.
 pub async fn ps(client: &Client, mut args: PsArgs) -> Result<()> {
-    let template = Template::asked(args.format.as_deref())?;
-    let server = list::server(client, args.server.as_deref()).await?;
-    super::exists::filtered_servers(client, &args.list).await?;
+    let template = Template::from_flag(args.format.as_deref())?;
+    let server = list::resolve_server(client, args.server.as_deref()).await?;
+    super::exists::check_server_filter(client, &args.list).await?;
     let filters = std::mem::take(&mut args.list.filter);
-    let (dockers, columns): (Vec<_>, Vec<_>) = filters.into_iter().partition(|PairArg(key, _)| is_filter(key));
+    let (dockers, columns): (Vec<_>, Vec<_>) = filters.into_iter().partition(|PairArg(key, _)| is_docker_filter(key));
     args.list.filter = columns;
-    let mut rows = list::rows(client, server.as_ref()).await?;
+    let mut rows = list::fetch_rows(client, server.as_ref()).await?;
     let last = if args.latest { Some(1) } else { args.last };
     let by_state = dockers.iter().any(|PairArg(key, _)| matches!(key.as_str(), "status" | "exited"));
     if !args.all && !by_state && last.is_none() {
         rows.retain(|row| matches!(state::state(&row.container), "running" | "paused" | "restarting" | "unknown"));
     }
-    check(&dockers)?;
+    check_filters(&dockers)?;
     let volumes = dockers.iter().any(|PairArg(key, _)| key == "volume");
-    let volumes = if volumes { mounted(client, &rows).await? } else { BTreeMap::new() };
-    let names = patterns(&dockers)?;
+    let volumes = if volumes { fetch_mounts(client, &rows).await? } else { BTreeMap::new() };
+    let names = name_patterns(&dockers)?;
     rows.retain(|row| names.is_empty() || names.iter().any(|name| name.is_match(&row.container.name)));
-    output::select(&mut rows, list::COLUMNS, &args.list)?;
-    rows.retain(|row| keeps(&row.container, &dockers, volumes.get(&row.container.name).map_or(&[], Vec::as_slice)));
+    output::filter_and_sort(&mut rows, list::COLUMNS, &args.list)?;
+    rows.retain(|row| matches_filters(&row.container, &dockers, volumes.get(&row.container.name).map_or(&[], Vec::as_slice)));
     if let Some(last) = last {
         rows.sort_by_key(|row| std::cmp::Reverse(row.container.created));
         rows.truncate(last);
@@ -83,29 +83,33 @@ pub async fn ps(client: &Client, mut args: PsArgs) -> Result<()> {
     if args.size || args.format.as_deref().is_some_and(|text| text.contains(".Size")) {
         let images: Vec<ImageRecord> = client.get(path::IMAGES).await?;
         for row in &mut rows {
-            row.size = Size::of(client, &row.container, &images).await?;
+            row.size = DiskUsage::measure(client, &row.container, &images).await?;
         }
     }
     let Some(template) = template.filter(|_| !args.list.quiet) else {
-        return if args.size { output::list(rows, &sized(), &args.list) } else { output::list(rows, list::COLUMNS, &args.list) };
+        return if args.size {
+            output::list(rows, &columns_with_size(), &args.list)
+        } else {
+            output::list(rows, list::COLUMNS, &args.list)
+        };
     };
     let whole = args.format.is_some_and(|text| text.contains("json") || text.contains(".Command") || text.contains("Mounts"));
     let mut all = Vec::new();
     for row in &rows {
-        let detail = if whole { detail(client, &row.container.name).await? } else { None };
-        all.push(Listed::of(row, detail.as_ref()));
+        let detail = if whole { fetch_detail(client, &row.container.name).await? } else { None };
+        all.push(TemplateRow::from_row(row, detail.as_ref()));
     }
-    output::print(&template.list(&all, HEADINGS)?)
+    output::print(&template.render_list(&all, HEADINGS)?)
 }
 
 /// The columns of `ls`, and what each has on disk.
-fn sized() -> Vec<Column<Row>> {
+fn columns_with_size() -> Vec<Column<Row>> {
     let own = list::COLUMNS.iter().map(|own| Column { head: own.head, wide: own.wide, cell: own.cell });
     own.chain([column("SIZE", |row: &Row| output::or_dash(row.size))]).collect()
 }
 
 /// What one was made of; none for what is gone meanwhile.
-async fn detail(client: &Client, name: &str) -> Result<Option<ContainerDetail>> {
+async fn fetch_detail(client: &Client, name: &str) -> Result<Option<ContainerDetail>> {
     match client.get(&format!("{}/{}/detail", path::CONTAINERS, path::segment(name))).await {
         Ok(detail) => Ok(Some(detail)),
         Err(error) if error.kind == api::Kind::NotFound => Ok(None),
@@ -114,11 +118,11 @@ async fn detail(client: &Client, name: &str) -> Result<Option<ContainerDetail>> 
 }
 
 /// What each of them has mounted: sources and targets.
-async fn mounted(client: &Client, rows: &[Row]) -> Result<BTreeMap<String, Vec<String>>> {
+async fn fetch_mounts(client: &Client, rows: &[Row]) -> Result<BTreeMap<String, Vec<String>>> {
     let mut all = BTreeMap::new();
     for row in rows {
         let name = &row.container.name;
-        let detail = detail(client, name).await?;
+        let detail = fetch_detail(client, name).await?;
         let mounts = detail.iter().flat_map(|detail| &detail.template.containers).flat_map(|container| &container.mounts);
         all.insert(name.clone(), mounts.flat_map(|mount| [mount.source.clone(), mount.target.clone()]).collect());
     }
@@ -126,7 +130,7 @@ async fn mounted(client: &Client, rows: &[Row]) -> Result<BTreeMap<String, Vec<S
 }
 
 /// Names are looked for with regular expressions, in docker's with a slash in front.
-fn patterns(filters: &[PairArg]) -> Result<Vec<Regex>> {
+fn name_patterns(filters: &[PairArg]) -> Result<Vec<Regex>> {
     let pattern = |text: &str| {
         let bare = text.replacen("^/", "^", 1);
         let bare = bare.strip_prefix('/').unwrap_or(&bare);
@@ -137,14 +141,14 @@ fn patterns(filters: &[PairArg]) -> Result<Vec<Regex>> {
 }
 
 /// Docker's filters that are no column here, or are more than that.
-fn is_filter(key: &str) -> bool {
+fn is_docker_filter(key: &str) -> bool {
     matches!(
         key,
         "name" | "status" | "id" | "label" | "ancestor" | "exited" | "publish" | "expose" | "volume" | "network" | "is-task"
     ) || key == "health"
 }
 
-fn check(filters: &[PairArg]) -> Result<()> {
+fn check_filters(filters: &[PairArg]) -> Result<()> {
     /// Words of `status`.
     const STATES: [&str; 7] = ["created", "restarting", "running", "removing", "paused", "exited", "dead"];
     for PairArg(key, value) in filters {
@@ -156,11 +160,11 @@ fn check(filters: &[PairArg]) -> Result<()> {
 }
 
 /// Does a container pass the filters?
-fn keeps(view: &ContainerView, filters: &[PairArg], mounts: &[String]) -> bool {
+fn matches_filters(view: &ContainerView, filters: &[PairArg], mounts: &[String]) -> bool {
     let holds = |PairArg(key, value): &PairArg| match key.as_str() {
         "status" => state::state(view) == value,
         "id" => view.name.starts_with(value.as_str()),
-        "label" => filter::is_labelled(&view.labels, value),
+        "label" => filter::has_label(&view.labels, value),
         "ancestor" => {
             api::image::normalise(value).is_ok_and(|name| api::image::normalise(&view.image).is_ok_and(|own| own == name))
         }
@@ -182,7 +186,7 @@ fn keeps(view: &ContainerView, filters: &[PairArg], mounts: &[String]) -> bool {
         }
         _ => true,
     };
-    filter::hold(filters, holds)
+    filter::matches_all(filters, holds)
 }
 
 /// The networks that a container is in. Who is in named ones only has the address of one of them.
@@ -194,7 +198,7 @@ fn networks(view: &ContainerView) -> impl Iterator<Item = &str> {
 /// A container as templates know it.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Listed {
+struct TemplateRow {
     #[serde(rename = "ID")]
     id: String,
     names: String,
@@ -218,22 +222,22 @@ struct Listed {
 const HEADINGS: &[(&str, &str)] =
     &[("ID", "CONTAINER ID"), ("CreatedAt", "CREATED AT"), ("RunningFor", "CREATED"), ("LabelSet", "LABEL")];
 
-impl Listed {
-    fn of(row: &Row, detail: Option<&ContainerDetail>) -> Self {
+impl TemplateRow {
+    fn from_row(row: &Row, detail: Option<&ContainerDetail>) -> Self {
         let view = &row.container;
         let now = Timestamp(base::env::now_millis());
         let since = |at: Option<Timestamp>| at.map(|at| now.since(at)).unwrap_or_default();
         let main = detail.and_then(|detail| detail.template.containers.first());
         let mounts = main.iter().flat_map(|main| &main.mounts).map(|mount| mount.source.clone());
         let labels = view.labels.iter().map(|(name, value)| format!("{name}={value}"));
-        let ports = view.publish.iter().map(super::inspect::published);
+        let ports = view.publish.iter().map(super::inspect::format_published_port);
         Self {
             id: view.name.clone(),
             names: view.name.clone(),
             image: view.image.clone(),
-            command: detail.map(|detail| format!("\"{}\"", super::inspect::program(detail).join(" "))).unwrap_or_default(),
+            command: detail.map(|detail| format!("\"{}\"", super::inspect::command_line(detail).join(" "))).unwrap_or_default(),
             created_at: view.created.map(|at| at.to_string()).unwrap_or_default(),
-            running_for: format!("{} ago", state::words(since(view.created))),
+            running_for: format!("{} ago", state::human_duration(since(view.created))),
             state: state::state(view),
             status: state::status(view, since(view.started)),
             ports: ports.collect::<Vec<_>>().join(", "),
@@ -256,7 +260,7 @@ mod tests {
     #[test]
     fn names_are_found_as_docker_finds_them() {
         let found =
-            |pattern: &str, name: &str| patterns(&[format!("name={pattern}").parse().unwrap()]).unwrap()[0].is_match(name);
+            |pattern: &str, name: &str| name_patterns(&[format!("name={pattern}").parse().unwrap()]).unwrap()[0].is_match(name);
         for (pattern, name, is) in [
             ("we", "web", true),
             ("^we$", "web", false),
@@ -266,7 +270,7 @@ mod tests {
         ] {
             assert_eq!(found(pattern, name), is, "{pattern}");
         }
-        assert!(patterns(&["name=(".parse().unwrap()]).is_err());
+        assert!(name_patterns(&["name=(".parse().unwrap()]).is_err());
     }
 
     #[test]
@@ -278,7 +282,7 @@ mod tests {
         .unwrap();
         let kept = |filters: &str| {
             let filters: Vec<PairArg> = filters.split(' ').map(|filter| filter.parse().unwrap()).collect();
-            keeps(&view, &filters, &["data".to_owned()])
+            matches_filters(&view, &filters, &["data".to_owned()])
         };
         for yes in [
             "status=exited",
@@ -296,6 +300,6 @@ mod tests {
         {
             assert!(!kept(no), "{no}");
         }
-        assert!(check(&["status=up".parse().unwrap()]).is_err());
+        assert!(check_filters(&["status=up".parse().unwrap()]).is_err());
     }
 }

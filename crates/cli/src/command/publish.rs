@@ -1,7 +1,7 @@
 //! Ports of servers that lead to containers.
 
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Column, ListArgs, column, or_dash},
     ports::PortsArg,
 };
@@ -34,7 +34,7 @@ pub struct PublishArgs {
     #[command(flatten)]
     pub output: ListArgs,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Stop publishing a port of a container or job
@@ -47,7 +47,7 @@ pub struct UnpublishArgs {
     /// [host:]port[/udp], where each side may be a range such as 8000-8999
     pub port: PortsArg,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 #[derive(Serialize)]
@@ -77,22 +77,22 @@ const COLUMNS: &[Column<Row>] = &[
 ];
 
 /// A port that is to be published, or no longer.
-struct Wish {
+struct PortChange {
     port: PortsArg,
     remove: bool,
 }
 
-async fn change(client: &Client, target: &str, Wish { port, remove }: Wish, dry_run: bool) -> Result<u8> {
+async fn send_port_change(client: &Client, target: &str, PortChange { port, remove }: PortChange, dry_run: bool) -> Result<u8> {
     let path = format!("{}/{}/publish", path::CONTAINERS, path::segment(target));
-    let body = serde_json::json!({"port": port.or_same(), "remove": remove});
-    super::change(client, super::To::post(&path), &body, dry_run).await
+    let body = serde_json::json!({"port": port.with_default_host_port(), "remove": remove});
+    super::apply_change(client, super::Route::post(&path), &body, dry_run).await
 }
 
 /// `roost publish`.
 pub async fn publish(client: &Client, args: PublishArgs) -> Result<u8> {
     match (&args.target, args.port) {
         (Some(target), Some(port)) if !args.list => {
-            change(client, target, Wish { port, remove: false }, args.change.dry_run).await
+            send_port_change(client, target, PortChange { port, remove: false }, args.change.dry_run).await
         }
         _ if args.list => list(client, args.target.as_deref(), &args.output).await.map(|()| 0),
         _ => Err(Error::usage("say which container and port: roost publish c1 8080:80")),
@@ -101,15 +101,15 @@ pub async fn publish(client: &Client, args: PublishArgs) -> Result<u8> {
 
 /// `roost unpublish`.
 pub async fn unpublish(client: &Client, args: UnpublishArgs) -> Result<u8> {
-    change(client, &args.target, Wish { port: args.port, remove: true }, args.change.dry_run).await
+    send_port_change(client, &args.target, PortChange { port: args.port, remove: true }, args.change.dry_run).await
 }
 
 async fn list(client: &Client, target: Option<&str>, args: &ListArgs) -> Result<()> {
-    super::exists::filtered_servers(client, args).await?;
+    super::exists::check_server_filter(client, args).await?;
     let mut containers: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     let mut jobs: Vec<JobView> = client.get(path::JOBS).await?;
     if let Some(target) = target {
-        let names = super::exists::workload(client, target).await?;
+        let names = super::exists::resolve_workload(client, target).await?;
         containers.retain(|container| names.contains(&container.name));
         jobs.retain(|job| names.contains(job.spec.name.as_str()));
     }

@@ -1,8 +1,8 @@
 //! Sends a record to the manager, with the flags that affect its admission.
 
-use super::To;
-use crate::{flags::TryArgs, progress, say};
-use api::{Result, view::Changed};
+use super::Route;
+use crate::{flags::DryRunArgs, progress, say};
+use api::{Result, view::ChangeSummary};
 use clap::Args;
 use serde::Serialize;
 use wire::client::Client;
@@ -17,7 +17,7 @@ pub struct MissingArgs {
 
 impl MissingArgs {
     /// The options of a change with this flag.
-    pub const fn with(self, change: &TryArgs) -> PutOptions {
+    pub const fn to_put_options(self, change: &DryRunArgs) -> PutOptions {
         PutOptions { dry_run: change.dry_run, allow_missing: self.allow_missing }
     }
 }
@@ -30,8 +30,8 @@ pub struct PutOptions {
     allow_missing: bool,
 }
 
-impl From<&TryArgs> for PutOptions {
-    fn from(change: &TryArgs) -> Self {
+impl From<&DryRunArgs> for PutOptions {
+    fn from(change: &DryRunArgs) -> Self {
         Self { dry_run: change.dry_run, allow_missing: false }
     }
 }
@@ -41,12 +41,12 @@ impl PutOptions {
     pub async fn put<S: Serialize + Sync>(self, client: &Client, path: &str, spec: &S) -> Result<u8> {
         let path = format!("{path}{}", if self.allow_missing { "&allow_missing=true" } else { "" });
         if self.dry_run {
-            return super::try_out(client, To::put(&path), spec).await;
+            return super::send_dry_run(client, Route::put(&path), spec).await;
         }
-        let changed: Changed = client.send(http::Method::PUT, &path, spec).await?;
+        let changed: ChangeSummary = client.send(http::Method::PUT, &path, spec).await?;
         changed.summary.iter().filter(|line| line.starts_with("warning: ")).for_each(|line| say::note(line));
         if !changed.unchanged {
-            progress::settled(client).await;
+            progress::wait_for_routes(client).await;
         }
         Ok(0)
     }

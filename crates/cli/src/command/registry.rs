@@ -1,14 +1,14 @@
 //! The registry inside: where it is, and what everybody may do there; and how registries elsewhere are reached.
 
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Column, Format, ListArgs, column},
 };
 use api::{
     Result, path,
     registry::{
         RegistryView,
-        outside::{self, Outside},
+        outside::{self, ExternalRegistry},
     },
 };
 use clap::{Args, Subcommand};
@@ -22,7 +22,7 @@ pub enum RegistryCommand {
     Set(SetArgs),
     Add(AddArgs),
     #[command(visible_alias = "ls")]
-    List(ListedArgs),
+    List(RegistryListArgs),
     #[command(visible_alias = "rm")]
     Delete(DeleteArgs),
 }
@@ -49,14 +49,14 @@ pub struct AddArgs {
     #[arg(long, value_name = "URL")]
     pub proxy: Option<String>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// List registries elsewhere that something is set for
 ///
 /// Example: roost registry list
 #[derive(Args)]
-pub struct ListedArgs {
+pub struct RegistryListArgs {
     #[command(flatten)]
     pub list: ListArgs,
 }
@@ -69,7 +69,7 @@ pub struct DeleteArgs {
     /// The registry
     pub registry: String,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// A registry elsewhere.
@@ -77,7 +77,7 @@ pub struct DeleteArgs {
 struct Row {
     name: String,
     #[serde(flatten)]
-    way: Outside,
+    way: ExternalRegistry,
 }
 
 const COLUMNS: &[Column<Row>] = &[
@@ -94,7 +94,7 @@ const COLUMNS: &[Column<Row>] = &[
 #[derive(Args)]
 pub struct ShowArgs {
     /// Output format; table is text for people
-    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
@@ -107,7 +107,7 @@ pub struct SetArgs {
     #[arg(long, value_name = "BOOL", action = clap::ArgAction::Set)]
     pub anonymous_pull: bool,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Runs a registry command.
@@ -115,18 +115,18 @@ pub async fn run(client: &Client, command: RegistryCommand) -> Result<u8> {
     match command {
         RegistryCommand::Show(args) => {
             let view: RegistryView = client.get(path::REGISTRY).await?;
-            output::one(view, &[], args.output).map(|()| 0)
+            output::print_object(view, &[], args.output).map(|()| 0)
         }
         RegistryCommand::Set(args) => {
             let body = serde_json::json!({"anonymous_pull": args.anonymous_pull});
-            super::change(client, super::To::patch(path::REGISTRY), &body, args.change.dry_run).await
+            super::apply_change(client, super::Route::patch(path::REGISTRY), &body, args.change.dry_run).await
         }
         RegistryCommand::Add(args) => {
             let ca = args.ca.as_deref().map(crate::input::text).transpose()?;
-            let way = Outside { mirrors: args.mirrors, insecure: args.insecure, ca, proxy: args.proxy };
-            reach(client, &args.registry, Some(way), args.change.dry_run).await
+            let way = ExternalRegistry { mirrors: args.mirrors, insecure: args.insecure, ca, proxy: args.proxy };
+            set_external_registry(client, &args.registry, Some(way), args.change.dry_run).await
         }
-        RegistryCommand::Delete(args) => reach(client, &args.registry, None, args.change.dry_run).await,
+        RegistryCommand::Delete(args) => set_external_registry(client, &args.registry, None, args.change.dry_run).await,
         RegistryCommand::List(args) => {
             let view: RegistryView = client.get(path::REGISTRY).await?;
             let rows = view.settings.outside.into_iter().map(|(name, way)| Row { name, way }).collect();
@@ -135,7 +135,7 @@ pub async fn run(client: &Client, command: RegistryCommand) -> Result<u8> {
     }
 }
 
-async fn reach(client: &Client, registry: &str, way: Option<Outside>, dry_run: bool) -> Result<u8> {
-    let body = serde_json::json!({"outside": { outside::name(registry)?: way }});
-    super::change(client, super::To::patch(path::REGISTRY), &body, dry_run).await
+async fn set_external_registry(client: &Client, registry: &str, settings: Option<ExternalRegistry>, dry_run: bool) -> Result<u8> {
+    let body = serde_json::json!({"outside": { outside::canonical_name(registry)?: settings }});
+    super::apply_change(client, super::Route::patch(path::REGISTRY), &body, dry_run).await
 }

@@ -1,8 +1,8 @@
 //! Rules between networks.
 
-use super::noun::{self, DeleteArgs, ShowArgs, Which};
+use super::noun::{self, DeleteArgs, ResourceRef, ShowArgs};
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{Column, ListArgs, column, or_dash},
 };
 use api::{
@@ -52,7 +52,7 @@ pub struct AddArgs {
     #[arg(long)]
     pub name: Option<Name>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// What a rule does.
@@ -73,17 +73,17 @@ fn spec(view: &RecordView) -> Option<&Rule> {
 
 const COLUMNS: &[Column<RecordView>] = &[
     column("NAME", |view| view.record.name.to_string()),
-    column("ACTION", |view| or_dash(spec(view).map(|rule| rule.action.word()))),
+    column("ACTION", |view| or_dash(spec(view).map(|rule| rule.action.as_str()))),
     column("FROM", |view| or_dash(spec(view).map(|rule| &rule.from))),
     column("TO", |view| or_dash(spec(view).map(|rule| &rule.to))),
     column("PORT", |view| match spec(view).map(|rule| (rule.protocol, rule.port)) {
-        Some((protocol, Some(port))) => protocol.port(port),
+        Some((protocol, Some(port))) => protocol.format_port(port),
         _ => "all".to_owned(),
     }),
 ];
 
 /// `5432`, `5432/tcp`, `53/udp`.
-fn port(text: &str) -> Result<(u16, Protocol)> {
+fn parse_port(text: &str) -> Result<(u16, Protocol)> {
     let (number, protocol) = match text.split_once('/') {
         None | Some((_, "tcp")) => (text.trim_end_matches("/tcp"), Protocol::Tcp),
         Some((number, "udp")) => (number, Protocol::Udp),
@@ -97,14 +97,14 @@ fn port(text: &str) -> Result<(u16, Protocol)> {
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
-        Command::List(args) => noun::listed(client, &path::nouns(Kind::Rule), COLUMNS, &args).await.map(|()| 0),
+        Command::List(args) => noun::print_list(client, &path::resources(Kind::Rule), COLUMNS, &args).await.map(|()| 0),
         Command::Show(args) => noun::show(client, Kind::Rule, &args).await,
         Command::Delete(args) => noun::delete(client, Kind::Rule, &args).await,
     }
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
-    let port = args.port.as_deref().map(port).transpose()?;
+    let port = args.port.as_deref().map(parse_port).transpose()?;
     let action = match args.action {
         ActionArg::Allow => Action::Allow,
         ActionArg::Deny => Action::Deny,
@@ -113,13 +113,13 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         Some(name) => name,
         None => {
             let parts = [args.from.to_string(), args.to.to_string()].into_iter();
-            let parts = parts.chain(port.map(|(port, protocol)| protocol.port(port).replace('/', "-")));
+            let parts = parts.chain(port.map(|(port, protocol)| protocol.format_port(port).replace('/', "-")));
             Name::parse("rule", &parts.collect::<Vec<_>>().join("-")).map_err(|error| error.hint("say --name"))?
         }
     };
     let (port, protocol) = port.map_or((None, Protocol::Tcp), |(port, protocol)| (Some(port), protocol));
     let rule = Rule { action, from: args.from, to: args.to, port, protocol };
-    noun::add(client, Which { kind: Kind::Rule, name: &name }, &rule, &args.change).await
+    noun::add(client, ResourceRef { kind: Kind::Rule, name: &name }, &rule, &args.change).await
 }
 
 #[cfg(test)]
@@ -127,8 +127,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_written_as_everywhere() {
-        let read = |text| port(text).ok();
+    fn ports_are_parsed_with_an_optional_protocol() {
+        let read = |text| parse_port(text).ok();
         assert_eq!(read("5432"), Some((5432, Protocol::Tcp)));
         assert_eq!((read("5432/tcp"), read("53/udp")), (Some((5432, Protocol::Tcp)), Some((53, Protocol::Udp))));
         assert_eq!((read("53/sctp"), read("http"), read("70000")), (None, None, None));

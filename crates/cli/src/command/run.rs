@@ -1,26 +1,26 @@
 //! `run` and `create`: a container is made, from an image that is had first where it is missing.
 
 use super::{
-    container::gone,
-    making::MakingArgs,
-    subject::{Subject, SubjectArgs},
+    container::wait_until_removed,
+    making::CreateFlags,
+    subject::{PositionalArgs, Positionals},
     template::TemplateArgs,
 };
 use crate::{
     command::{
-        foreground::{self, ConsoleArgs, Program},
+        foreground::{self, ConsoleArgs, ForegroundContainer},
         image,
     },
     interrupt::Interrupt,
     output,
-    progress::{self, Awaited, Standing},
+    progress::{self, WaitOptions, WaitState},
     say,
 };
 use api::{
     Error, Name, Reason, Result, Span, Timestamp, path,
     report::Phase,
     spec::{ContainerSpec, NetworkMode, Offers, PodTemplate, Power},
-    view::{Changed, ContainerRequest, ContainerView},
+    view::{ChangeSummary, ContainerRequest, ContainerView},
 };
 use clap::Args;
 use http::Method;
@@ -40,7 +40,7 @@ use wire::client::Client;
 #[derive(Args)]
 pub struct RunArgs {
     #[command(flatten)]
-    pub subject: SubjectArgs,
+    pub subject: PositionalArgs,
     /// Come back once it runs
     #[arg(short, long)]
     pub detach: bool,
@@ -48,11 +48,11 @@ pub struct RunArgs {
     #[arg(long)]
     pub rm: bool,
     #[command(flatten)]
-    pub making: MakingArgs,
+    pub making: CreateFlags,
     #[command(flatten)]
     pub console: ConsoleArgs,
     #[command(flatten)]
-    pub place: PlaceArgs,
+    pub place: PlacementArgs,
     #[command(flatten)]
     pub template: TemplateArgs,
     /// Wait no longer than this for its image, and for it to run: 5m for the latter when absent
@@ -65,7 +65,7 @@ pub struct RunArgs {
 
 /// Where a container goes.
 #[derive(Args, Clone)]
-pub struct PlaceArgs {
+pub struct PlacementArgs {
     /// Server to put it on; chosen when absent
     #[arg(long)]
     pub server: Option<Name>,
@@ -82,13 +82,13 @@ pub struct PlaceArgs {
 #[derive(Args)]
 pub struct CreateArgs {
     #[command(flatten)]
-    pub subject: SubjectArgs,
+    pub subject: PositionalArgs,
     #[command(flatten)]
-    pub making: MakingArgs,
+    pub making: CreateFlags,
     #[command(flatten)]
     pub console: ConsoleArgs,
     #[command(flatten)]
-    pub place: PlaceArgs,
+    pub place: PlacementArgs,
     #[command(flatten)]
     pub template: TemplateArgs,
     /// Wait no longer than this for its image
@@ -103,12 +103,12 @@ pub struct CreateArgs {
 }
 
 /// `[server:]name`, with `--server` as the other way to say the same.
-pub fn place(name: &str, asked: Option<Name>) -> Result<(Option<Name>, Name)> {
+pub fn parse_server_and_name(name: &str, server_flag: Option<Name>) -> Result<(Option<Name>, Name)> {
     let (server, name) = match name.split_once(':') {
         Some((server, name)) => (Some(Name::parse("server", server)?), name),
         None => (None, name),
     };
-    if let (Some(a), Some(b)) = (&server, &asked)
+    if let (Some(a), Some(b)) = (&server, &server_flag)
         && a != b
     {
         return Err(Error::usage(format!("the server is said twice: {a} and {b}")));
@@ -118,40 +118,40 @@ pub fn place(name: &str, asked: Option<Name>) -> Result<(Option<Name>, Name)> {
     if plain != name {
         say::note(&format!("{name} is called {plain} here, for names are those of hosts; both lead to it"));
     }
-    Ok((server.or(asked), parsed))
+    Ok((server.or(server_flag), parsed))
 }
 
 /// `roost create`.
 pub async fn create(client: &Client, args: CreateArgs) -> Result<u8> {
-    let subject = args.subject.told(client, "create", args.dry_run, &args.making).await?;
-    let args = match again("create", &args.subject, &subject) {
-        Some(words) => crate::create_args(words)?,
+    let subject = args.subject.resolve(client, "create", args.dry_run, &args.making).await?;
+    let args = match reordered_command_line("create", &args.subject, &subject) {
+        Some(words) => crate::parse_create_args(words)?,
         None => args,
     };
-    let (server, name) = place(&subject.name, args.place.server)?;
+    let (server, name) = parse_server_and_name(&subject.name, args.place.server)?;
     let mut template = args.template.template(&subject.image, subject.command)?;
-    args.console.open(&mut template, false);
-    let spec = spec(name.clone(), template, Power::Off);
-    let spec = addressed(ContainerSpec { server, remove_on_exit: args.rm, ..spec }, args.place.ip);
-    let request = args.making.prepared(client, ContainerRequest { spec, dry_run: args.dry_run }).await?;
-    let changed = make(client, Wanted { request, timeout: args.timeout }, &Cell::default()).await?;
+    args.console.apply(&mut template, false);
+    let spec = default_spec(name.clone(), template, Power::Off);
+    let spec = with_address(ContainerSpec { server, remove_on_exit: args.rm, ..spec }, args.place.ip);
+    let request = args.making.complete_request(client, ContainerRequest { spec, dry_run: args.dry_run }).await?;
+    let changed = create_container(client, CreateRequest { request, timeout: args.timeout }, &Cell::default()).await?;
     if args.dry_run {
-        return super::dry(&changed);
+        return super::print_dry_run(&changed);
     }
-    args.making.note(&name)?;
+    args.making.write_cidfile(&name)?;
     say::done(&format!("{name} made; start it: roost start {name}"));
     output::print(&format!("{name}\n")).map(|()| 0)
 }
 
 /// The same command with the flags that stood behind its image among the others; None if there were none.
-fn again(verb: &str, typed: &SubjectArgs, subject: &Subject) -> Option<Vec<String>> {
+fn reordered_command_line(verb: &str, typed: &PositionalArgs, subject: &Positionals) -> Option<Vec<String>> {
     let head = ["roost", verb].map(str::to_owned);
     let flags = typed.flags.iter().chain(&subject.flags).cloned();
     let whole = head.into_iter().chain(flags).chain(["--".to_owned(), subject.image.clone()]);
     (!subject.flags.is_empty()).then(|| whole.collect())
 }
 
-fn spec(name: Name, template: PodTemplate, power: Power) -> ContainerSpec {
+fn default_spec(name: Name, template: PodTemplate, power: Power) -> ContainerSpec {
     ContainerSpec {
         name,
         template: Arc::new(template),
@@ -169,7 +169,7 @@ fn spec(name: Name, template: PodTemplate, power: Power) -> ContainerSpec {
 }
 
 /// With a wished address: in the cluster's network, or in the first of those it is in instead.
-fn addressed(mut spec: ContainerSpec, ip: Option<Ipv4Addr>) -> ContainerSpec {
+fn with_address(mut spec: ContainerSpec, ip: Option<Ipv4Addr>) -> ContainerSpec {
     let template = Arc::make_mut(&mut spec.template);
     match template.attachments.first_mut() {
         Some(first) if template.network == NetworkMode::Attached => first.address = ip.or(first.address),
@@ -179,7 +179,7 @@ fn addressed(mut spec: ContainerSpec, ip: Option<Ipv4Addr>) -> ContainerSpec {
 }
 
 /// A container that is asked for.
-struct Wanted {
+struct CreateRequest {
     request: ContainerRequest,
     /// Longest wait for its image.
     timeout: Option<Span>,
@@ -188,20 +188,24 @@ struct Wanted {
 /// Makes it; an image that is not in the cluster is pulled, or made from packages, first.
 ///
 /// `fetching` says whether that is under way.
-async fn make(client: &Client, Wanted { request, timeout }: Wanted, fetching: &Cell<bool>) -> Result<Changed> {
+async fn create_container(
+    client: &Client,
+    CreateRequest { request, timeout }: CreateRequest,
+    fetching: &Cell<bool>,
+) -> Result<ChangeSummary> {
     let first = client.send(Method::POST, path::CONTAINERS, &request).await;
     let image = request.spec.template.containers.first().map(|c| c.image.name.clone()).unwrap_or_default();
     let made = match first {
         Err(error) if error.reason == Some(Reason::NoImage) => {
             if request.dry_run {
-                return Ok(image::would_obtain(&image, format!("make container {}", request.spec.name)));
+                return Ok(image::dry_run_with_missing_image(&image, format!("make container {}", request.spec.name)));
             }
             fetching.set(true);
-            let obtained = image::obtain(client, &image, request.spec.server.as_ref(), error);
+            let obtained = image::fetch_missing(client, &image, request.spec.server.as_ref(), error);
             match timeout {
-                Some(timeout) => {
-                    tokio::time::timeout(timeout.duration(), obtained).await.map_err(|_| late(&image, timeout))??
-                }
+                Some(timeout) => tokio::time::timeout(timeout.duration(), obtained)
+                    .await
+                    .map_err(|_| image_timeout_error(&image, timeout))??,
                 None => obtained.await?,
             }
             fetching.set(false);
@@ -215,7 +219,7 @@ async fn make(client: &Client, Wanted { request, timeout }: Wanted, fetching: &C
     made
 }
 
-fn late(image: &str, timeout: Span) -> Error {
+fn image_timeout_error(image: &str, timeout: Span) -> Error {
     Error::not_placed(format!("image {image} was not there after {timeout}"))
 }
 
@@ -224,49 +228,54 @@ pub async fn run(client: &Client, args: RunArgs) -> Result<u8> {
     if !args.detach && !args.dry_run {
         args.console.check()?;
     }
-    let subject = args.subject.told(client, "run", args.dry_run, &args.making).await?;
-    let args = match again("run", &args.subject, &subject) {
-        Some(words) => crate::run_args(words)?,
+    let subject = args.subject.resolve(client, "run", args.dry_run, &args.making).await?;
+    let args = match reordered_command_line("run", &args.subject, &subject) {
+        Some(words) => crate::parse_run_args(words)?,
         None => args,
     };
     if !args.detach && !args.dry_run {
         args.console.check()?;
     }
-    let (server, name) = place(&subject.name, args.place.server.clone())?;
+    let (server, name) = parse_server_and_name(&subject.name, args.place.server.clone())?;
     let mut template = args.template.template(&subject.image, subject.command)?;
-    args.console.open(&mut template, !args.detach);
-    let spec = spec(name.clone(), template, Power::On);
-    let spec = addressed(ContainerSpec { server, remove_on_exit: args.rm, ..spec }, args.place.ip);
-    let request = args.making.prepared(client, ContainerRequest { spec, dry_run: args.dry_run }).await?;
-    let wanted = Wanted { request, timeout: args.timeout };
+    args.console.apply(&mut template, !args.detach);
+    let spec = default_spec(name.clone(), template, Power::On);
+    let spec = with_address(ContainerSpec { server, remove_on_exit: args.rm, ..spec }, args.place.ip);
+    let request = args.making.complete_request(client, ContainerRequest { spec, dry_run: args.dry_run }).await?;
+    let wanted = CreateRequest { request, timeout: args.timeout };
     if args.dry_run {
-        return super::dry(&make(client, wanted, &Cell::default()).await?);
+        return super::print_dry_run(&create_container(client, wanted, &Cell::default()).await?);
     }
-    args.making.note(&name)?;
-    let watch = Watch { name, remove: args.rm, patience: args.timeout.map_or(RUNS, |timeout| timeout.duration()) };
-    if args.detach { detached(client, wanted, watch).await } else { attended(client, wanted, watch, args.console).await }
+    args.making.write_cidfile(&name)?;
+    let watch =
+        StartWatch { name, remove: args.rm, timeout: args.timeout.map_or(DEFAULT_START_TIMEOUT, |timeout| timeout.duration()) };
+    if args.detach {
+        run_detached(client, wanted, watch).await
+    } else {
+        run_in_foreground(client, wanted, watch, args.console).await
+    }
 }
 
 /// What is waited for, how long, and what becomes of it.
-struct Watch {
+struct StartWatch {
     name: Name,
     remove: bool,
-    patience: Duration,
+    timeout: Duration,
 }
 
-impl Watch {
-    async fn until(&self, client: &Client, judge: fn(&ContainerView) -> Standing) -> Result<Option<ContainerView>> {
+impl StartWatch {
+    async fn until(&self, client: &Client, judge: fn(&ContainerView) -> WaitState) -> Result<Option<ContainerView>> {
         let path = format!("{}/{}?watch=true", path::CONTAINERS, self.name);
-        progress::follow(client, Awaited { name: self.name.as_str(), path: &path, timeout: self.patience }, judge)
+        progress::wait_until(client, WaitOptions { name: self.name.as_str(), path: &path, timeout: self.timeout }, judge)
             .await
             .map(|(view, _)| view)
     }
 
     /// What could not be started: says why, and gives the exit code of that.
-    async fn failed(&self, client: &Client, error: Error, attended: bool) -> Result<u8> {
-        let refused = foreground::refusal(client, &self.name).await;
+    async fn handle_failure(&self, client: &Client, error: Error, attended: bool) -> Result<u8> {
+        let refused = foreground::start_failure_code(client, &self.name).await;
         if self.remove && (refused.is_some() || attended) {
-            foreground::give_up(client, &self.name, true).await;
+            foreground::abort_run(client, &self.name, true).await;
         }
         let code = refused.ok_or_else(|| error.clone())?;
         say::error(&error);
@@ -274,17 +283,17 @@ impl Watch {
     }
 }
 
-async fn detached(client: &Client, wanted: Wanted, watch: Watch) -> Result<u8> {
-    make(client, wanted, &Cell::default()).await?;
+async fn run_detached(client: &Client, wanted: CreateRequest, watch: StartWatch) -> Result<u8> {
+    create_container(client, wanted, &Cell::default()).await?;
     // A program may be quick. As in docker it was started all the same, however soon it is looked at.
-    let view = match watch.until(client, progress::begun).await {
+    let view = match watch.until(client, progress::started_state).await {
         Ok(view) => view,
-        Err(error) => return watch.failed(client, error, false).await,
+        Err(error) => return watch.handle_failure(client, error, false).await,
     };
-    progress::healthy(client, view.as_ref()).await?;
-    progress::settled(client).await;
+    progress::wait_for_health(client, view.as_ref()).await?;
+    progress::wait_for_routes(client).await;
     match view {
-        Some(view) if view.phase == Some(Phase::Running) => announce(client, &view).await,
+        Some(view) if view.phase == Some(Phase::Running) => print_container_summary(client, &view).await,
         Some(view) => {
             let code = view.exit_code.map(|code| format!(" with {code}")).unwrap_or_default();
             say::note(&format!("{} has ended already{code}; see: roost logs {}", watch.name, watch.name));
@@ -295,10 +304,10 @@ async fn detached(client: &Client, wanted: Wanted, watch: Watch) -> Result<u8> {
 }
 
 /// In the foreground: whatever ends this command, from the first moment on, ends what it has begun.
-async fn attended(client: &Client, wanted: Wanted, watch: Watch, console: ConsoleArgs) -> Result<u8> {
+async fn run_in_foreground(client: &Client, wanted: CreateRequest, watch: StartWatch, console: ConsoleArgs) -> Result<u8> {
     let mut interrupt = Interrupt::listen()?;
     let (name, fetching) = (&watch.name, Cell::default());
-    let making = make(client, wanted, &fetching);
+    let making = create_container(client, wanted, &fetching);
     tokio::pin!(making);
     let left = tokio::select! {
         made = &mut making => made.map(|_| None)?,
@@ -307,36 +316,40 @@ async fn attended(client: &Client, wanted: Wanted, watch: Watch, console: Consol
     if let Some(signal) = left {
         // What is asked for cannot be taken back: if it is made, it goes again. Nothing is made before its image is there.
         if !fetching.get() && making.await.is_ok() {
-            foreground::give_up(client, name, watch.remove).await;
+            foreground::abort_run(client, name, watch.remove).await;
         }
-        return Ok(by(signal));
+        return Ok(signal_exit_code(signal));
     }
     let begun = tokio::select! {
         // First, since the watching hears Ctrl-C as well.
         biased;
         signal = interrupt.next() => Err(signal),
-        begun = watch.until(client, progress::begun) => Ok(begun),
+        begun = watch.until(client, progress::started_state) => Ok(begun),
     };
     let view = match begun {
         Ok(Ok(view)) => view,
-        Ok(Err(error)) => return watch.failed(client, error, true).await,
+        Ok(Err(error)) => return watch.handle_failure(client, error, true).await,
         Err(signal) => {
-            foreground::give_up(client, name, watch.remove).await;
-            return Ok(by(signal));
+            foreground::abort_run(client, name, watch.remove).await;
+            return Ok(signal_exit_code(signal));
         }
     };
     let kind = view.as_ref().map(|view| view.kind).unwrap_or_default();
-    let came = foreground::join(client, Program { name, kind, console: &console }, &mut interrupt).await?;
+    let came =
+        foreground::attach_until_exit(client, ForegroundContainer { name, kind, console: &console }, &mut interrupt).await?;
     // One that was left runs on, and goes when it has ended.
     let Some(view) = view.filter(|_| came.ended) else { return Ok(came.code) };
     let settled = async {
         if watch.remove {
-            return gone(client, &view, watch.patience).await;
+            return wait_until_removed(client, &view, watch.timeout).await;
         }
         // The next command finds it ended. How it ended is known already, so that nothing fails by this.
         let path = format!("{}/{name}?watch=true", path::CONTAINERS);
         let _ =
-            progress::follow(client, Awaited { name: name.as_str(), path: &path, timeout: KNOWN }, |now| over(&view, now)).await;
+            progress::wait_until(client, WaitOptions { name: name.as_str(), path: &path, timeout: EXIT_REPORT_TIMEOUT }, |now| {
+                run_ended(&view, now)
+            })
+            .await;
         Ok(())
     };
     tokio::select! {
@@ -348,24 +361,24 @@ async fn attended(client: &Client, wanted: Wanted, watch: Watch, console: Consol
 }
 
 /// Longest wait for a container to run, unless somebody says another.
-const RUNS: Duration = Duration::from_secs(300);
+const DEFAULT_START_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Exit code of who was ended by a signal.
-fn by(signal: i32) -> u8 {
+fn signal_exit_code(signal: i32) -> u8 {
     u8::try_from(128 + signal).unwrap_or(1)
 }
 
 /// Longest wait for the cluster to know that a program has ended.
-const KNOWN: Duration = Duration::from_secs(2);
+const EXIT_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Ended, and perhaps started again.
-fn over(then: &ContainerView, now: &ContainerView) -> Standing {
+fn run_ended(then: &ContainerView, now: &ContainerView) -> WaitState {
     let same = now.phase == Some(Phase::Running) && now.started == then.started;
-    if same { Standing::Under { done: 0, of: 1, word: "ended".to_owned() } } else { Standing::True }
+    if same { WaitState::Pending { done: 0, total: 1, message: "ended".to_owned() } } else { WaitState::Reached }
 }
 
 /// Says where it runs.
-pub async fn announce(client: &Client, view: &ContainerView) {
+pub async fn print_container_summary(client: &Client, view: &ContainerView) {
     let (Some(server), Some(address)) = (&view.server, view.address) else { return };
     if let Some(code) = view.exit_code.filter(|_| view.pid.is_none()) {
         return say::done(&format!("{} ran on {server} at {address} and ended with exit code {code}", view.name));

@@ -53,8 +53,8 @@ pub enum Command {
     Key(super::keyring::Command),
 }
 
-fn secret(args: &ContentArgs) -> Result<Secret> {
-    let value = base64::engine::general_purpose::STANDARD.encode(noun::content(args.file.as_deref())?);
+fn read_secret(args: &ContentArgs) -> Result<Secret> {
+    let value = base64::engine::general_purpose::STANDARD.encode(noun::read_content(args.file.as_deref())?);
     Ok(Secret { value: Some(value), sealed: None })
 }
 
@@ -62,10 +62,12 @@ fn secret(args: &ContentArgs) -> Result<Secret> {
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => {
-            noun::add(client, noun::Which { kind: Kind::Secret, name: &args.name }, &secret(&args)?, &args.change).await
+            noun::add(client, noun::ResourceRef { kind: Kind::Secret, name: &args.name }, &read_secret(&args)?, &args.change)
+                .await
         }
         Command::Set(args) => {
-            versions::set(client, noun::Which { kind: Kind::Secret, name: &args.name }, &secret(&args)?, &args.change).await
+            versions::set(client, noun::ResourceRef { kind: Kind::Secret, name: &args.name }, &read_secret(&args)?, &args.change)
+                .await
         }
         Command::List(args) => noun::list(client, Kind::Secret, &args).await,
         Command::Show(args) => noun::show(client, Kind::Secret, &args).await,

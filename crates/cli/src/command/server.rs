@@ -17,16 +17,16 @@ pub use cloud_init::user_data;
 
 use super::noun;
 use crate::{
-    flags::{ChangeArgs, TryArgs},
+    flags::{ChangeArgs, DryRunArgs},
     output::{self, Column, Format, ListArgs, column, or_dash, wide},
     ports::PairArg,
-    progress::{self, Awaited, Standing},
+    progress::{self, WaitOptions, WaitState},
     say,
 };
 use api::{
     Error, Name, Result, path,
     server::Liveness,
-    view::{Changed, ContainerView, ServerView},
+    view::{ChangeSummary, ContainerView, ServerView},
 };
 use clap::{Args, Subcommand};
 use http::Method;
@@ -65,7 +65,7 @@ pub struct ShowArgs {
     /// Its name
     pub name: Name,
     /// Output format; table is text for people
-    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
@@ -89,7 +89,7 @@ pub struct SetArgs {
     #[arg(required = true, value_name = "KEY=VALUE")]
     pub labels: Vec<PairArg>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Set the addresses of a server's containers
@@ -101,7 +101,7 @@ pub struct SetSubnetArgs {
     #[arg(required = true, num_args = 1..=2)]
     pub words: Vec<String>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 fn state(server: &ServerView) -> String {
@@ -138,15 +138,17 @@ fn labels(server: &ServerView) -> String {
     if all.is_empty() { "-".to_owned() } else { all.join(",") }
 }
 
-fn one(name: &Name) -> String {
+fn server_path(name: &Name) -> String {
     format!("{}/{name}", path::SERVERS)
 }
 
 /// Runs a server command.
 pub async fn run(client: &Client, command: ServerCommand) -> Result<u8> {
     match command {
-        ServerCommand::List(args) => noun::listed(client, path::SERVERS, COLUMNS, &args).await.map(|()| 0),
-        ServerCommand::Show(args) => output::one(client.get::<ServerView>(&one(&args.name)).await?, &[], args.output).map(|()| 0),
+        ServerCommand::List(args) => noun::print_list(client, path::SERVERS, COLUMNS, &args).await.map(|()| 0),
+        ServerCommand::Show(args) => {
+            output::print_object(client.get::<ServerView>(&server_path(&args.name)).await?, &[], args.output).map(|()| 0)
+        }
         ServerCommand::Drain(args) => drain(client, args).await,
         ServerCommand::Undrain(args) => undrain(client, args).await,
         ServerCommand::Set(args) => set(client, args).await,
@@ -162,17 +164,17 @@ async fn resumable(work: impl Future<Output = Result<u8>>) -> Result<u8> {
     let mut interrupt = crate::interrupt::Interrupt::listen()?;
     tokio::select! {
         biased;
-        () = interrupt.wait() => Err(Error::new(api::Kind::Interrupted, "interrupted").hint(consent::RESUME)),
+        () = interrupt.wait() => Err(Error::new(api::Kind::Interrupted, "interrupted").hint(consent::RESUME_HINT)),
         done = Box::pin(work) => done,
     }
 }
 
 async fn drain(client: &Client, args: DrainArgs) -> Result<u8> {
-    let order = format!("{}/drain", one(&args.name));
+    let order = format!("{}/drain", server_path(&args.name));
     if args.change.dry_run {
-        return super::try_out(client, super::To::post(&order), &()).await;
+        return super::send_dry_run(client, super::Route::post(&order), &()).await;
     }
-    client.send::<(), Changed>(Method::POST, &order, &()).await?;
+    client.send::<(), ChangeSummary>(Method::POST, &order, &()).await?;
     if args.change.detach {
         return Ok(0);
     }
@@ -183,14 +185,16 @@ async fn drain(client: &Client, args: DrainArgs) -> Result<u8> {
         let left = all.iter().filter(|container| container.job.is_some() && container.server.as_ref() == Some(&name));
         let left: Vec<&str> = left.map(|container| container.name.as_str()).collect();
         match u32::try_from(left.len()).unwrap_or(u32::MAX) {
-            0 => Standing::True,
-            of => Standing::Under { done: 0, of, word: format!("{}; see: roost why {}", still_there(&left), left[0]) },
+            0 => WaitState::Reached,
+            total => {
+                WaitState::Pending { done: 0, total, message: format!("{}; see: roost why {}", format_remaining(&left), left[0]) }
+            }
         }
     };
-    let drained = progress::follow(client, Awaited { name: args.name.as_str(), path: &watch, timeout }, empty);
+    let drained = progress::wait_until(client, WaitOptions { name: args.name.as_str(), path: &watch, timeout }, empty);
     let (left, took) = tokio::select! {
         drained = drained => drained?,
-        error = undrained(client, &args.name) => return Err(error?),
+        error = wait_for_undrain(client, &args.name) => return Err(error?),
     };
     say::done(&format!("{} drained in {:.1} s", args.name, took.as_secs_f32()));
     let stays = left.unwrap_or_default().iter().filter(|container| container.server.as_ref() == Some(&args.name)).count();
@@ -203,17 +207,17 @@ async fn drain(client: &Client, args: DrainArgs) -> Result<u8> {
 }
 
 /// So many are named of those that are waited for.
-const NAMED: usize = 3;
+const MAX_NAMES_SHOWN: usize = 3;
 
-fn still_there(names: &[&str]) -> String {
-    let more = names.len().saturating_sub(NAMED);
+fn format_remaining(names: &[&str]) -> String {
+    let more = names.len().saturating_sub(MAX_NAMES_SHOWN);
     let some = names[..names.len() - more].join(", ");
     if more == 0 { format!("{some} still there") } else { format!("{some} and {more} more still there") }
 }
 
 /// Until somebody lets the server take instances again.
-async fn undrained(client: &Client, name: &Name) -> Result<Error> {
-    let watch = format!("{}?watch=true", one(name));
+async fn wait_for_undrain(client: &Client, name: &Name) -> Result<Error> {
+    let watch = format!("{}?watch=true", server_path(name));
     let mut seen = client.lines::<ServerView>(Method::GET, &watch, None, &[]).await?;
     while let Some(server) = seen.next().await.transpose()? {
         if !server.spec.draining {
@@ -224,7 +228,8 @@ async fn undrained(client: &Client, name: &Name) -> Result<Error> {
 }
 
 async fn undrain(client: &Client, args: DrainArgs) -> Result<u8> {
-    super::change(client, super::To::post(&format!("{}/undrain", one(&args.name))), &(), args.change.dry_run).await
+    super::apply_change(client, super::Route::post(&format!("{}/undrain", server_path(&args.name))), &(), args.change.dry_run)
+        .await
 }
 
 async fn set(client: &Client, args: SetArgs) -> Result<u8> {
@@ -234,8 +239,8 @@ async fn set(client: &Client, args: SetArgs) -> Result<u8> {
         .map(|PairArg(key, value)| (key.clone(), Some(value.clone()).filter(|value| !value.is_empty())))
         .collect();
     // A dry run reports that nothing would change, so it is not strict.
-    let path = format!("{}{}", one(&args.name), if args.change.dry_run { "" } else { "?strict=true" });
-    super::change(client, super::To::patch(&path), &serde_json::json!({ "labels": labels }), args.change.dry_run).await
+    let path = format!("{}{}", server_path(&args.name), if args.change.dry_run { "" } else { "?strict=true" });
+    super::apply_change(client, super::Route::patch(&path), &serde_json::json!({ "labels": labels }), args.change.dry_run).await
 }
 
 async fn set_subnet(client: &Client, args: SetSubnetArgs) -> Result<u8> {
@@ -247,7 +252,13 @@ async fn set_subnet(client: &Client, args: SetSubnetArgs) -> Result<u8> {
     if !subnet.contains('/') {
         return Err(Error::usage(format!("{subnet:?} is not a subnet: write an address and a prefix, as in 10.0.4.0/24")));
     }
-    super::change(client, super::To::patch(&one(&name)), &serde_json::json!({ "subnet": subnet }), args.change.dry_run).await
+    super::apply_change(
+        client,
+        super::Route::patch(&server_path(&name)),
+        &serde_json::json!({ "subnet": subnet }),
+        args.change.dry_run,
+    )
+    .await
 }
 
 /// The server whose host name is this machine's, else the only one there is.

@@ -3,17 +3,17 @@
 mod probe;
 
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Column, ListArgs, column, or_dash, wide},
-    ports::NumberArg,
+    ports::PortNumberArg,
 };
 use api::{
     Error, Name, Result, Span, path,
-    spec::{HealthCheck, Offer, Offering, Probe},
-    view::{OutsideOptions, PublishRequest, ServiceKind, ServiceView},
+    spec::{HealthCheck, Offer, OfferChange, Probe},
+    view::{ExternalCheckOptions, PublishRequest, ServiceKind, ServiceView},
 };
 use clap::{Args, Subcommand, ValueEnum};
-use probe::{RequestArgs, VerifyArgs, outside, with_options};
+use probe::{RequestArgs, VerifyArgs, external_check_request, probe_from_args};
 use std::str::FromStr;
 use wire::client::Client;
 
@@ -32,7 +32,7 @@ pub enum ServiceCommand {
     ///
     /// Example: roost service list, roost service list c1
     #[command(visible_alias = "ls")]
-    List(OfArgs),
+    List(ServiceListArgs),
     /// Withdraw a service of a container or job; all of them, when none is named
     ///
     /// Example: roost service delete c1 wordpress
@@ -43,7 +43,7 @@ pub enum ServiceCommand {
         /// The service
         service: Option<Name>,
         #[command(flatten)]
-        change: TryArgs,
+        change: DryRunArgs,
     },
 }
 
@@ -56,7 +56,7 @@ pub struct PublishArgs {
     pub service: Name,
     /// Where it is
     #[arg(value_name = "HOST:PORT")]
-    pub address: PlaceArg,
+    pub address: HostPortArg,
     /// Attach a tag, which may be any text; can be repeated
     #[arg(short, long, value_name = "TEXT")]
     pub tag: Vec<String>,
@@ -74,17 +74,17 @@ pub struct AddArgs {
     /// The name that others find it under
     pub service: Name,
     /// The port that it is served at
-    pub port: NumberArg,
+    pub port: PortNumberArg,
     /// Attach a tag, which may be any text, such as a Traefik rule; can be repeated
     #[arg(short, long, value_name = "TEXT")]
     pub tag: Vec<String>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Whose are to be listed.
 #[derive(Args)]
-pub struct OfArgs {
+pub struct ServiceListArgs {
     /// Only those of this container or job
     pub target: Option<String>,
     #[command(flatten)]
@@ -106,7 +106,7 @@ pub enum CheckCommand {
     ///
     /// Example: roost check list c1
     #[command(visible_alias = "ls")]
-    List(OfArgs),
+    List(ServiceListArgs),
     /// Remove a check
     ///
     /// Example: roost check delete c1 mycheck
@@ -117,7 +117,7 @@ pub enum CheckCommand {
         /// The check
         check: Name,
         #[command(flatten)]
-        change: TryArgs,
+        change: DryRunArgs,
     },
 }
 
@@ -152,7 +152,7 @@ pub struct CheckArgs {
     #[arg(long, value_name = "COUNT", default_value = "1")]
     pub retries: u32,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Have all endpoints check something outside of the cluster's containers. While it fails, nobody is led to services at its address
@@ -181,18 +181,18 @@ pub struct PublishCheckArgs {
 
 /// Where something outside of the cluster's containers is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlaceArg {
+pub struct HostPortArg {
     /// An address or a host name.
     pub host: String,
     /// The port.
     pub port: u16,
 }
 
-impl FromStr for PlaceArg {
+impl FromStr for HostPortArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
         match text.rsplit_once(':') {
-            Some((host, port)) if !host.is_empty() => Ok(Self { host: host.to_owned(), port: port.parse::<NumberArg>()?.0 }),
+            Some((host, port)) if !host.is_empty() => Ok(Self { host: host.to_owned(), port: port.parse::<PortNumberArg>()?.0 }),
             _ => Err(Error::usage(format!("{text:?} is no address with a port: write it as in 10.0.7.10:9000"))),
         }
     }
@@ -218,14 +218,14 @@ const COLUMNS: &[Column<ServiceView>] = &[
     column("NAME", |row| row.name.clone()),
     column("CONTAINER", |row| or_dash(row.container.as_ref())),
     column("SERVER", |row| or_dash(row.server.as_ref())),
-    column("ADDRESS", |row| or_dash(row.address.clone().or_else(|| row.probe.as_ref().map(tried)))),
-    column("STATE", |row| or_dash(row.state.map(api::report::CheckState::word))),
+    column("ADDRESS", |row| or_dash(row.address.clone().or_else(|| row.probe.as_ref().map(format_probe)))),
+    column("STATE", |row| or_dash(row.state.map(api::report::CheckState::as_str))),
     column("MESSAGE", |row| or_dash(row.output.as_ref())),
     wide("TAGS", |row| row.tags.join(", ")),
 ];
 
 /// What a check tries, as it is typed.
-fn tried(probe: &Probe) -> String {
+fn format_probe(probe: &Probe) -> String {
     match probe {
         Probe::Tcp(port) => format!("tcp {port}"),
         Probe::Http { port, path, host, options } => match host {
@@ -247,11 +247,14 @@ pub async fn run(client: &Client, command: ServiceCommand) -> Result<u8> {
     match command {
         ServiceCommand::Add(args) => {
             let offer = Offer { port: args.port.0, tags: args.tag };
-            change(client, &args.target, &Offering::Service { name: args.service, offer }, args.change).await
+            update_offers(client, &args.target, &OfferChange::Service { name: args.service, offer }, args.change).await
         }
-        ServiceCommand::Publish(PublishArgs { service: name, address: PlaceArg { host, port }, tag }) => {
-            publish(client, &PublishRequest { name, host, port, check: None, tags: tag, options: OutsideOptions::default() })
-                .await
+        ServiceCommand::Publish(PublishArgs { service: name, address: HostPortArg { host, port }, tag }) => {
+            publish(
+                client,
+                &PublishRequest { name, host, port, check: None, tags: tag, options: ExternalCheckOptions::default() },
+            )
+            .await
         }
         ServiceCommand::Unpublish { service } => withdraw(client, ServiceKind::Service, &service).await,
         // `roost service list` shows all there is to know; a container's are only its services.
@@ -260,55 +263,55 @@ pub async fn run(client: &Client, command: ServiceCommand) -> Result<u8> {
             list(client, args, kind).await
         }
         ServiceCommand::Delete { target, service, change: how } => {
-            change(client, &target, &Offering::WithdrawService(service), how).await
+            update_offers(client, &target, &OfferChange::WithdrawService(service), how).await
         }
     }
 }
 
 /// Runs a command about checks.
-pub async fn check(client: &Client, command: CheckCommand) -> Result<u8> {
+pub async fn run_check(client: &Client, command: CheckCommand) -> Result<u8> {
     match command {
         CheckCommand::Add(args) => {
             let CheckArgs { interval, timeout, retries, .. } = args;
-            let check = HealthCheck { interval, timeout, retries, ..HealthCheck::new(with_options(&args)?) };
-            change(client, &args.target, &Offering::Check { name: args.check, check }, args.change).await
+            let check = HealthCheck { interval, timeout, retries, ..HealthCheck::new(probe_from_args(&args)?) };
+            update_offers(client, &args.target, &OfferChange::Check { name: args.check, check }, args.change).await
         }
-        CheckCommand::Publish(args) => publish(client, &outside(args)?).await,
+        CheckCommand::Publish(args) => publish(client, &external_check_request(args)?).await,
         CheckCommand::Unpublish { check } => withdraw(client, ServiceKind::Check, &check).await,
         CheckCommand::List(args) => list(client, args, Some(ServiceKind::Check)).await,
         CheckCommand::Delete { target, check, change: how } => {
-            change(client, &target, &Offering::WithdrawCheck(check), how).await
+            update_offers(client, &target, &OfferChange::WithdrawCheck(check), how).await
         }
     }
 }
 
 async fn publish(client: &Client, request: &PublishRequest) -> Result<u8> {
-    super::change(client, super::To::post(path::SERVICES), request, false).await
+    super::apply_change(client, super::Route::post(path::SERVICES), request, false).await
 }
 
 async fn withdraw(client: &Client, kind: ServiceKind, name: &Name) -> Result<u8> {
     let kind = if kind == ServiceKind::Service { "service" } else { "check" };
-    super::change(client, super::To::delete(&format!("{}/{name}?kind={kind}", path::SERVICES)), &(), false).await
+    super::apply_change(client, super::Route::delete(&format!("{}/{name}?kind={kind}", path::SERVICES)), &(), false).await
 }
 
-async fn change(client: &Client, target: &str, offering: &Offering, how: TryArgs) -> Result<u8> {
+async fn update_offers(client: &Client, target: &str, offering: &OfferChange, how: DryRunArgs) -> Result<u8> {
     let path = format!("{}/{}/offers", path::CONTAINERS, path::segment(target));
-    super::change(client, super::To::post(&path), offering, how.dry_run).await
+    super::apply_change(client, super::Route::post(&path), offering, how.dry_run).await
 }
 
-async fn list(client: &Client, args: OfArgs, kind: Option<ServiceKind>) -> Result<u8> {
-    super::exists::filtered_servers(client, &args.list).await?;
+async fn list(client: &Client, args: ServiceListArgs, kind: Option<ServiceKind>) -> Result<u8> {
+    super::exists::check_server_filter(client, &args.list).await?;
     if let Some(target) = &args.target {
-        super::exists::workload(client, target).await?;
+        super::exists::resolve_workload(client, target).await?;
     }
     let mut all: Vec<ServiceView> = client.get(path::SERVICES).await?;
     let own = args.target.as_deref().map(|target| target.split_once(':').map_or(target, |(_, name)| name));
-    all.retain(|row| kind.is_none_or(|kind| row.kind == kind) && own.is_none_or(|own| is_of(row, own)));
+    all.retain(|row| kind.is_none_or(|kind| row.kind == kind) && own.is_none_or(|own| belongs_to(row, own)));
     output::list(all, COLUMNS, &args.list).map(|()| 0)
 }
 
 /// A job's name means each of its instances.
-fn is_of(row: &ServiceView, name: &str) -> bool {
+fn belongs_to(row: &ServiceView, name: &str) -> bool {
     let container = row.container.as_deref().unwrap_or_default();
     container == name || container.split_once('/').is_some_and(|(job, _)| job == name)
 }

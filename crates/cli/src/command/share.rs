@@ -1,10 +1,10 @@
 //! NFS shares.
 
 use super::{
-    noun::{self, Which},
+    noun::{self, ResourceRef},
     shared::{self, DeleteArgs, ShowArgs},
 };
-use crate::{flags::TryArgs, output::ListArgs};
+use crate::{flags::DryRunArgs, output::ListArgs};
 use api::{
     Error, Name, Result,
     noun::{
@@ -64,7 +64,7 @@ pub struct AddArgs {
     /// The directory. It is created if it is missing
     pub path: String,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 #[derive(Args)]
@@ -75,7 +75,7 @@ pub struct ClientArgs {
     #[arg(required = true)]
     pub servers: Vec<Name>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Runs a command about shares.
@@ -93,19 +93,19 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 async fn add(client: &Client, AddArgs { name, server, path, change }: AddArgs) -> Result<u8> {
     let path = path.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(&path).to_owned();
     let (which, spec) = (
-        Which { kind: Kind::Share, name: &name },
+        ResourceRef { kind: Kind::Share, name: &name },
         Share { server, path, clients: BTreeMap::new(), number: 0, export: Export::default() },
     );
-    shared::up(client, which, noun::add(client, which, &spec, &change).await?, &change).await
+    shared::wait_until_applied(client, which, noun::add(client, which, &spec, &change).await?, &change).await
 }
 
 async fn mount(client: &Client, ClientArgs { name, servers, change }: &ClientArgs, access: Access) -> Result<u8> {
-    let which = Which { kind: Kind::Share, name };
+    let which = ResourceRef { kind: Kind::Share, name };
     let edit = |share: &mut Share| {
         share.clients.extend(servers.iter().filter(|server| **server != share.server).map(|server| (server.clone(), access)));
         Ok(())
     };
-    shared::up(client, which, noun::edit(client, which, edit, change).await?, change).await
+    shared::wait_until_applied(client, which, noun::edit(client, which, edit, change).await?, change).await
 }
 
 async fn unmount(client: &Client, ClientArgs { name, servers, change }: &ClientArgs) -> Result<u8> {
@@ -118,5 +118,5 @@ async fn unmount(client: &Client, ClientArgs { name, servers, change }: &ClientA
             Ok(())
         }
     };
-    noun::edit(client, Which { kind: Kind::Share, name }, edit, change).await
+    noun::edit(client, ResourceRef { kind: Kind::Share, name }, edit, change).await
 }

@@ -30,7 +30,7 @@ pub struct ShowArgs {
     /// Its name
     pub name: String,
     /// Output format; table is text for people
-    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
@@ -52,13 +52,13 @@ pub async fn show(client: &Client, ShowArgs { name, output: format }: ShowArgs) 
         return show_job(job, format);
     }
     if let Ok(server) = client.get::<ServerView>(&format!("{}/{segment}", path::SERVERS)).await {
-        return output::one(server, &[], format);
+        return output::print_object(server, &[], format);
     }
     if let Ok(image) = client.get::<ImageRecord>(&format!("{}/{segment}", path::IMAGES)).await {
-        return output::one(image, &[], format);
+        return output::print_object(image, &[], format);
     }
-    if let Some(app) = apps::known(&name) {
-        return output::one(app, &[], format);
+    if let Some(app) = apps::find_view(&name) {
+        return output::print_object(app, &[], format);
     }
     if show_record(client, &name, format).await? || volume::show_if_exists(client, &name, format).await? {
         return Ok(());
@@ -70,14 +70,14 @@ fn show_container(container: ContainerDetail, format: Format) -> Result<()> {
     match format {
         // The line of the image has the digest, and `state` sums up the other two.
         Format::Table => output::print(&output::details::render(&container, &["digest", "phase", "wanted"])?),
-        _ => output::one(container, &[], format),
+        _ => output::print_object(container, &[], format),
     }
 }
 
 fn show_job(mut job: JobView, format: Format) -> Result<()> {
     hide_environment(&mut job.spec.template);
     if format != Format::Table {
-        return output::one(job, &[], format);
+        return output::print_object(job, &[], format);
     }
     output::print(&output::details::render(&job, &["instances", "waiting", "history"])?)?;
     output::print("\n")?;
@@ -88,7 +88,7 @@ fn show_job(mut job: JobView, format: Format) -> Result<()> {
 async fn show_record(client: &Client, name: &str, format: Format) -> Result<bool> {
     let Ok(name) = name.parse::<Name>() else { return Ok(false) };
     for kind in RecordKind::ALL.iter().copied() {
-        let view = match client.get::<RecordView>(&noun::one(kind, &name)).await {
+        let view = match client.get::<RecordView>(&noun::resource_path(kind, &name)).await {
             Ok(view) => view,
             Err(error) if error.kind == Kind::Unreachable => return Err(error),
             // A token's role may not allow it to read every kind.
@@ -96,7 +96,7 @@ async fn show_record(client: &Client, name: &str, format: Format) -> Result<bool
         };
         return match kind {
             RecordKind::Pool | RecordKind::Share => shared::print(view, format),
-            _ => output::one(view, &[], format),
+            _ => output::print_object(view, &[], format),
         }
         .map(|()| true);
     }

@@ -5,11 +5,11 @@ mod lookup;
 use super::{
     https::{self, HttpsArgs},
     managed,
-    noun::{self, Which},
+    noun::{self, ResourceRef},
     proxy::{self, HttpArgs},
 };
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Column, ListArgs, column},
     say,
 };
@@ -47,7 +47,7 @@ pub enum Command {
         /// Their host names. With a path, only that path is removed
         urls: Vec<String>,
         #[command(flatten)]
-        change: TryArgs,
+        change: DryRunArgs,
     },
 }
 
@@ -62,13 +62,13 @@ pub enum Command {
 ///
 /// Example: roost site add nginx1 blog.example.org/api job:api:8080
 #[derive(Args)]
-#[command(mut_args(lookup::loosen), override_usage = "roost site add [OPTIONS] [WEBSERVER] <URL> [HOST:PORT]")]
+#[command(mut_args(lookup::make_url_optional), override_usage = "roost site add [OPTIONS] [WEBSERVER] <URL> [HOST:PORT]")]
 pub struct SiteArgs {
     /// The web server, which may be left out if there is only one, or only one has the host name
     #[arg(value_name = "WEBSERVER")]
     pub first: String,
     /// The web server that was named or found.
-    #[arg(skip = lookup::unchosen())]
+    #[arg(skip = lookup::placeholder_name())]
     pub webserver: Name,
     /// The host name, perhaps with a path, which the backend gets unless --strip-prefix removes it
     pub url: String,
@@ -101,7 +101,7 @@ pub struct SiteArgs {
     #[command(flatten)]
     pub http: HttpArgs,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// A site, or one of its paths, in a list.
@@ -124,7 +124,7 @@ const COLUMNS: &[Column<Row>] = &[
 /// Runs a command about sites.
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
-        Command::Add(args) => publish(client, &lookup::complete(client, *args).await?).await,
+        Command::Add(args) => add_site(client, &lookup::resolve_args(client, *args).await?).await,
         Command::List { webserver, list } => {
             let all = match &webserver {
                 Some(name) => [(name.clone(), noun::get::<Webserver>(client, Kind::Webserver, name).await?.1)].into(),
@@ -144,10 +144,12 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         }
         Command::Delete { webserver, urls, change } => {
             let mut code = 0;
-            for (webserver, urls) in lookup::by_webserver(client, webserver, urls).await? {
+            for (webserver, urls) in lookup::group_by_webserver(client, webserver, urls).await? {
                 let absent = |url| Error::not_found(format!("{webserver} has no site {url}"));
-                let all = |spec: &mut Webserver| urls.iter().try_for_each(|url| remove(spec, url).ok_or_else(|| absent(url)));
-                code = code.max(managed::edit(client, Which { kind: Kind::Webserver, name: &webserver }, all, &change).await?);
+                let all =
+                    |spec: &mut Webserver| urls.iter().try_for_each(|url| remove_site(spec, url).ok_or_else(|| absent(url)));
+                code =
+                    code.max(managed::edit(client, ResourceRef { kind: Kind::Webserver, name: &webserver }, all, &change).await?);
             }
             Ok(code)
         }
@@ -159,28 +161,28 @@ const fn is_secure(site: &Site) -> bool {
 }
 
 /// The host name and the path of a URL. The path has no slash at its end.
-pub fn split(url: &str) -> (String, &str) {
+pub fn split_url(url: &str) -> (String, &str) {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     (wire::site::ascii_host(host), path.trim_end_matches('/'))
 }
 
 /// Fills in the present backend if the command has none, as when it renews a certificate. None: the site or path is new.
-fn with_current_backend(asked: &Site, site: &Site, path: &str) -> Option<Site> {
+fn with_current_backend(requested: &Site, site: &Site, path: &str) -> Option<Site> {
     let backend = match path {
-        _ if !asked.backend.is_empty() => &asked.backend,
+        _ if !requested.backend.is_empty() => &requested.backend,
         "" if !site.backend.is_empty() || !site.paths.is_empty() => &site.backend,
         _ => site.paths.get(path)?,
     };
-    Some(Site { backend: backend.clone(), ..asked.clone() })
+    Some(Site { backend: backend.clone(), ..requested.clone() })
 }
 
-fn needs_backend(webserver: &Name, host: &str, path: &str) -> Error {
+fn missing_backend_error(webserver: &Name, host: &str, path: &str) -> Error {
     Error::not_found(format!("{webserver} has no site {host}{path}")).hint("to create it, name its backend after the host name")
 }
 
-fn remove(spec: &mut Webserver, url: &str) -> Option<()> {
-    let (host, path) = split(url);
+fn remove_site(spec: &mut Webserver, url: &str) -> Option<()> {
+    let (host, path) = split_url(url);
     let site = spec.sites.get_mut(&host)?;
     if !path.is_empty() {
         site.paths.remove(path)?;
@@ -192,21 +194,21 @@ fn remove(spec: &mut Webserver, url: &str) -> Option<()> {
     Some(())
 }
 
-async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
-    let ((host, path), name) = (split(&args.url), &args.webserver);
+async fn add_site(client: &Client, args: &SiteArgs) -> Result<u8> {
+    let ((host, path), name) = (split_url(&args.url), &args.webserver);
     if !path.is_empty() && (args.auth.is_some() || args.rate.is_some() || args.max_body.is_some()) {
         return Err(Error::usage(format!(
             "--auth, --rate and --max-body hold for all of {host}: give them without the path {path}"
         )));
     }
-    let asked = args.with_path(args.site(&host)?, path)?;
+    let asked = args.apply_strip_prefix(args.site(&host)?, path)?;
     let options = Cell::new(HttpOptions::default());
-    let aliases = other_names(client, &asked.backend).await?;
+    let aliases = service_addresses(client, &asked.backend).await?;
     let (secure, is_closed) = (Cell::new(false), Cell::new(false));
     let add = |spec: &mut Webserver| {
         is_closed.set(!spec.publish.is_empty() && !spec.publish.iter().any(|port| port.container == 443));
         let site = spec.sites.entry(host.clone()).or_default();
-        let asked = with_current_backend(&asked, site, path).ok_or_else(|| needs_backend(name, &host, path))?;
+        let asked = with_current_backend(&asked, site, path).ok_or_else(|| missing_backend_error(name, &host, path))?;
         // Who gives a site its first certificate publishes it anew, at another port.
         let is_anew = args.replace || is_secure(&asked) && !is_secure(site);
         let place = if path.is_empty() { &mut site.backend } else { site.paths.entry(path.to_owned()).or_default() };
@@ -225,13 +227,14 @@ async fn publish(client: &Client, args: &SiteArgs) -> Result<u8> {
         secure.set(is_secure(site));
         Ok(())
     };
-    let code = managed::edit(client, Which { kind: Kind::Webserver, name }, add, args.missing.with(&args.change)).await?;
+    let code = managed::edit(client, ResourceRef { kind: Kind::Webserver, name }, add, args.missing.to_put_options(&args.change))
+        .await?;
     if !args.change.dry_run {
         if asked.acme.is_some() {
-            https::issued(client, &host).await?;
+            https::wait_until_issued(client, &host).await?;
         }
         say::done(&format!("{host}{path} is at {name} · {}://{host}{path}", if secure.get() { "https" } else { "http" }));
-        proxy::mention_unverified(asked.backend.parse::<Backend>().ok().as_slice(), &options.take());
+        proxy::warn_if_unverified(asked.backend.parse::<Backend>().ok().as_slice(), &options.take());
         if secure.get() && is_closed.get() {
             say::note(&format!(
                 "warning: requests are redirected to HTTPS, whose port is not published: roost publish {name} 8443:443"
@@ -247,7 +250,7 @@ fn is_same_place(one: &str, other: &str) -> bool {
 }
 
 /// The addresses of the service that a backend names. To go from one of them to the name changes nothing for the site.
-async fn other_names(client: &Client, backend: &str) -> Result<Vec<String>> {
+async fn service_addresses(client: &Client, backend: &str) -> Result<Vec<String>> {
     let Some((service, _)) = backend.split_once(".consul:") else { return Ok(Vec::new()) };
     let all: Vec<ServiceView> = client.get(path::SERVICES).await?;
     Ok(all.into_iter().filter(|one| one.name == service).filter_map(|one| one.address).collect())
@@ -256,7 +259,7 @@ async fn other_names(client: &Client, backend: &str) -> Result<Vec<String>> {
 impl SiteArgs {
     /// What the flags ask for.
     fn site(&self, host: &str) -> Result<Site> {
-        validate::check(Site::default().front(host).complaints())?;
+        validate::check(Site::default().front(host).validate())?;
         Ok(Site {
             backend: self.redirect.as_ref().map(|url| format!("{REDIRECT}{url}")).or(self.backend.clone()).unwrap_or_default(),
             paths: Default::default(),
@@ -264,21 +267,24 @@ impl SiteArgs {
             acme: self.https.acme()?,
             max_body: self.max_body,
             rate: self.rate.and_then(NonZeroU16::new),
-            users: self.auth.as_deref().filter(|file| *file != "none").map(users).transpose()?,
+            users: self.auth.as_deref().filter(|file| *file != "none").map(read_users_file).transpose()?,
             ..Site::default()
         })
     }
 
     /// Writes `--strip-prefix` into the backend, as the path that replaces the site's.
-    fn with_path(&self, mut asked: Site, path: &str) -> Result<Site> {
+    fn apply_strip_prefix(&self, mut requested: Site, path: &str) -> Result<Site> {
         if self.strip_prefix {
             if path.is_empty() {
-                return Err(Error::usage(format!("--strip-prefix needs a site with a path, as in {}/api", split(&self.url).0)));
+                return Err(Error::usage(format!(
+                    "--strip-prefix needs a site with a path, as in {}/api",
+                    split_url(&self.url).0
+                )));
             }
-            let backend: Backend = asked.backend.parse()?;
-            asked.backend = Backend { path: Some(backend.path.clone().unwrap_or("/".to_owned())), ..backend }.to_string();
+            let backend: Backend = requested.backend.parse()?;
+            requested.backend = Backend { path: Some(backend.path.clone().unwrap_or("/".to_owned())), ..backend }.to_string();
         }
-        Ok(asked)
+        Ok(requested)
     }
 
     /// Puts the HTTP options that were given into a site, or into one of its paths.
@@ -289,22 +295,22 @@ impl SiteArgs {
     }
 
     /// Puts the settings that were given into a site.
-    fn merge(&self, asked: &Site, site: &mut Site) {
-        if is_secure(asked) {
+    fn merge(&self, requested: &Site, site: &mut Site) {
+        if is_secure(requested) {
             // The old certificate is served until the CA has issued one.
-            (site.tls, site.acme) = (asked.tls.clone().or(site.tls.take()), asked.acme.clone());
+            (site.tls, site.acme) = (requested.tls.clone().or(site.tls.take()), requested.acme.clone());
         }
-        site.max_body = asked.max_body.or(site.max_body);
+        site.max_body = requested.max_body.or(site.max_body);
         if self.rate.is_some() {
-            site.rate = asked.rate;
+            site.rate = requested.rate;
         }
         if self.auth.is_some() {
-            site.users.clone_from(&asked.users);
+            site.users.clone_from(&requested.users);
         }
     }
 }
 
-fn users(file: &str) -> Result<Secret> {
+fn read_users_file(file: &str) -> Result<Secret> {
     let text = crate::input::text(file)?;
     let lines: Vec<&str> = api::text::entries(&text, file)?.iter().map(|entry| entry.text).collect();
     if lines.is_empty() || !lines.iter().all(|line| line.split_once(':').is_some_and(|(_, hash)| hash.starts_with(['$', '{']))) {
@@ -318,9 +324,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_known_by_its_host() {
+    fn urls_are_split_into_host_and_path() {
         for (url, path) in [("myminio.org", ""), ("http://MyMinio.org/", ""), ("https://myminio.org/a/B/", "/a/B")] {
-            assert_eq!(split(url), ("myminio.org".to_owned(), path));
+            assert_eq!(split_url(url), ("myminio.org".to_owned(), path));
         }
     }
 }

@@ -1,16 +1,16 @@
 //! `roost start`: containers that were made, or have ended.
 
 use super::{
-    container::{self, PowerArgs, Verb},
+    container::{self, Action, PowerArgs},
     logs::{self, LogsArgs},
     stream::{self, AttachArgs},
 };
 use crate::{
     flags::ChangeArgs,
-    moment::MomentArg,
+    moment::TimeArg,
     output,
-    progress::{self, Awaited, Standing},
-    terminal::Detach,
+    progress::{self, WaitOptions, WaitState},
+    terminal::DetachKeys,
 };
 use api::{Error, Kind, Result, path, view::ContainerView};
 use clap::Args;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use wire::client::Client;
 
 /// Longest wait for the exit code of a program that has ended.
-const KNOWN: Duration = Duration::from_secs(10);
+const EXIT_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Start stopped containers
 ///
@@ -36,7 +36,7 @@ pub struct StartArgs {
     pub interactive: bool,
     /// Keys that detach from it, instead of ctrl-p,ctrl-q
     #[arg(long, value_name = "KEYS")]
-    pub detach_keys: Option<Detach>,
+    pub detach_keys: Option<DetachKeys>,
     #[command(flatten)]
     pub change: ChangeArgs,
 }
@@ -49,7 +49,7 @@ pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
         [one] => Some(one.clone()),
         _ => return Err(Error::usage("one container is watched at a time").hint("name one, or leave out -a and -i")),
     };
-    let verb = if watched.is_some() { Verb::Begin } else { Verb::Start };
+    let verb = if watched.is_some() { Action::StartAttached } else { Action::Start };
     let code = container::power(client, PowerArgs { targets, change }, verb).await?;
     let Some(target) = watched.filter(|_| code == 0) else { return Ok(code) };
     if interactive {
@@ -67,7 +67,7 @@ pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
         follow: true,
         previous: false,
         tail: None,
-        since: begun.map(MomentArg),
+        since: begun.map(TimeArg),
         until: None,
         container: None,
         details: false,
@@ -77,11 +77,15 @@ pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
     logs::logs(client, logs).await?;
     // The log ends before the cluster has heard the exit code.
     let known = |view: &ContainerView| match view.started == begun && view.exit_code.is_none() {
-        true => Standing::Under { done: 0, of: 1, word: "ending".to_owned() },
-        false => Standing::True,
+        true => WaitState::Pending { done: 0, total: 1, message: "ending".to_owned() },
+        false => WaitState::Reached,
     };
-    let (ended, _) =
-        progress::follow(client, Awaited { name: &target, path: &format!("{one}?watch=true"), timeout: KNOWN }, known).await?;
+    let (ended, _) = progress::wait_until(
+        client,
+        WaitOptions { name: &target, path: &format!("{one}?watch=true"), timeout: EXIT_REPORT_TIMEOUT },
+        known,
+    )
+    .await?;
     let code = ended.and_then(|view| view.exit_code);
     Ok(code.and_then(|code| u8::try_from(code & 0xff).ok()).unwrap_or_default())
 }

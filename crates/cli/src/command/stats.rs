@@ -5,7 +5,7 @@ mod select;
 
 use crate::{
     format::Template,
-    moment::MomentArg,
+    moment::TimeArg,
     output::{self, Column, ListArgs, column, or_dash, wide},
 };
 use api::{
@@ -32,7 +32,7 @@ pub struct StatsArgs {
     pub all: bool,
     /// What was used since then, instead of now: 1h, 2026-01-31T08:00:00Z. Two hours are remembered, while the agent runs
     #[arg(long, value_name = "TIME", conflicts_with_all = ["all", "format", "watch"])]
-    pub since: Option<MomentArg>,
+    pub since: Option<TimeArg>,
     /// Once, which it is unless --watch says otherwise
     #[arg(long)]
     pub no_stream: bool,
@@ -60,9 +60,9 @@ pub struct TopArgs {
 }
 
 /// Time over which processor use is measured.
-const WINDOW: Duration = Duration::from_millis(500);
+const CPU_WINDOW: Duration = Duration::from_millis(500);
 /// Time between two screens of `top`.
-const REFRESH: Duration = Duration::from_secs(2);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Serialize)]
 struct Row {
@@ -91,19 +91,19 @@ fn cpu_seconds(row: &Row) -> String {
 /// Two looks, a window apart: use of the processor is the difference.
 async fn measure(client: &Client) -> Result<Vec<Row>> {
     let before: Vec<StatsView> = client.get(path::STATS).await?;
-    tokio::time::sleep(WINDOW).await;
+    tokio::time::sleep(CPU_WINDOW).await;
     let after: Vec<StatsView> = client.get(path::STATS).await?;
     let before: BTreeMap<_, _> = before.into_iter().map(|stat| ((stat.name.clone(), stat.server.clone()), stat)).collect();
     let row = |now: StatsView| {
         let earlier = before.get(&(now.name.clone(), now.server.clone()));
-        let cpu_percent = earlier.map_or(0.0, |earlier| percent(earlier, &now));
+        let cpu_percent = earlier.map_or(0.0, |earlier| cpu_usage_percent(earlier, &now));
         Row { now, cpu_percent }
     };
     Ok(after.into_iter().map(row).collect())
 }
 
 /// Containers that do not run. One without a place has no server that could say so.
-async fn still(client: &Client, running: &[Row]) -> Result<Vec<Row>> {
+async fn stopped_rows(client: &Client, running: &[Row]) -> Result<Vec<Row>> {
     let mut all: Vec<ContainerView> = client.get(path::CONTAINERS).await?;
     all.retain(|container| !running.iter().any(|row| row.now.name == container.name));
     let at = Timestamp(base::env::now_millis());
@@ -117,7 +117,7 @@ async fn still(client: &Client, running: &[Row]) -> Result<Vec<Row>> {
 
 /// Share of one core between two looks.
 #[allow(clippy::cast_precision_loss)]
-fn percent(earlier: &StatsView, now: &StatsView) -> f64 {
+fn cpu_usage_percent(earlier: &StatsView, now: &StatsView) -> f64 {
     let micros = now.stats.cpu_micros.saturating_sub(earlier.stats.cpu_micros) as f64;
     let millis = now.at.since(earlier.at).0.max(1) as f64;
     micros / millis / 10.0
@@ -126,7 +126,7 @@ fn percent(earlier: &StatsView, now: &StatsView) -> f64 {
 /// One as templates know it.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Listed {
+struct TemplateRow {
     name: String,
     container: String,
     #[serde(rename = "ID")]
@@ -151,9 +151,9 @@ const HEADINGS: &[(&str, &str)] = &[
     ("NetIO", "NET I/O"),
 ];
 
-impl Listed {
+impl TemplateRow {
     #[allow(clippy::cast_precision_loss)]
-    fn of(row: &Row) -> Self {
+    fn from_row(row: &Row) -> Self {
         let (now, stats) = (&row.now, &row.now.stats);
         let part =
             now.memory_limit.filter(|limit| limit.0 > 0).map_or(0.0, |limit| stats.memory.0 as f64 * 100.0 / limit.0 as f64);
@@ -173,17 +173,17 @@ impl Listed {
 
 /// `roost stats`.
 pub async fn stats(client: &Client, args: StatsArgs) -> Result<()> {
-    if let Some(MomentArg(since)) = args.since {
+    if let Some(TimeArg(since)) = args.since {
         let names = if args.names.is_empty() { Vec::new() } else { select::containers(client, &args.names).await? };
         let is_none_selected = names.is_empty() && !args.names.is_empty();
-        let all = if is_none_selected { Vec::new() } else { past::ask(client, &names, since).await? };
-        return past::show(all, &args.list);
+        let all = if is_none_selected { Vec::new() } else { past::fetch_history(client, &names, since).await? };
+        return past::print_history(all, &args.list);
     }
-    let template = Template::asked(args.format.as_deref())?;
+    let template = Template::from_flag(args.format.as_deref())?;
     loop {
         let mut rows = measure(client).await?;
         if args.all {
-            rows.extend(still(client, &rows).await?);
+            rows.extend(stopped_rows(client, &rows).await?);
         }
         if !args.names.is_empty() {
             let names = select::containers(client, &args.names).await?;
@@ -191,8 +191,8 @@ pub async fn stats(client: &Client, args: StatsArgs) -> Result<()> {
         }
         match &template {
             Some(template) => {
-                let all: Vec<_> = rows.iter().map(Listed::of).collect();
-                output::print(&template.list(&all, HEADINGS)?)?;
+                let all: Vec<_> = rows.iter().map(TemplateRow::from_row).collect();
+                output::print(&template.render_list(&all, HEADINGS)?)?;
             }
             None => output::list(rows, COLUMNS, &args.list)?,
         }
@@ -220,7 +220,7 @@ pub async fn top(client: &Client, args: TopArgs) -> Result<()> {
         output::list(rows, COLUMNS, &ListArgs::default())?;
         left -= 1;
         if left > 0 {
-            tokio::time::sleep(REFRESH).await;
+            tokio::time::sleep(REFRESH_INTERVAL).await;
         }
     }
     Ok(())

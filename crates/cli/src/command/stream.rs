@@ -1,10 +1,10 @@
 //! `exec` and `attach`.
 
 use crate::{
-    command::template::variables,
-    conversation::{self, Conversation, Manner, Outcome},
+    command::template::parse_variables,
+    conversation::{self, Outcome, Session, SessionOptions},
     say,
-    terminal::{self, Detach},
+    terminal::{self, DetachKeys},
 };
 use api::{
     Name, Result, path,
@@ -52,7 +52,7 @@ pub struct ExecArgs {
     pub container: Option<Name>,
     /// Keys that leave it and let it run on, as in ctrl-p,ctrl-q; without this it ends with you
     #[arg(long, value_name = "KEYS")]
-    pub detach_keys: Option<Detach>,
+    pub detach_keys: Option<DetachKeys>,
     /// [server:]name, or job/number
     pub target: String,
     /// Program and arguments
@@ -77,21 +77,21 @@ pub struct AttachArgs {
     pub no_stdin: bool,
     /// Keys that detach from it, instead of ctrl-p,ctrl-q
     #[arg(long, value_name = "KEYS")]
-    pub detach_keys: Option<Detach>,
+    pub detach_keys: Option<DetachKeys>,
 }
 
 /// `roost exec`.
 pub async fn exec(client: &Client, args: ExecArgs) -> Result<u8> {
     let (input, terminal) = (args.interactive && !args.detach, args.tty && !args.detach);
     if terminal && input {
-        terminal::required()?;
+        terminal::require_tty()?;
     }
-    let (lets_go, detach) = (args.detach_keys.is_some(), args.detach_keys.unwrap_or_default());
-    let manner = Manner { input, closes: true, terminal, lets_go, detach, ..Manner::default() };
+    let (can_release, detach) = (args.detach_keys.is_some(), args.detach_keys.unwrap_or_default());
+    let manner = SessionOptions { input, closes_stdin: true, terminal, can_release, detach, ..SessionOptions::default() };
     let request = ExecRequest {
         container: args.container,
         command: args.command,
-        env: variables(&args.env, &args.env_file)?.into_iter().map(|(key, value)| format!("{key}={value}")).collect(),
+        env: parse_variables(&args.env, &args.env_file)?.into_iter().map(|(key, value)| format!("{key}={value}")).collect(),
         user: args.user,
         workdir: args.workdir,
         terminal: terminal.then(terminal::size),
@@ -99,54 +99,55 @@ pub async fn exec(client: &Client, args: ExecArgs) -> Result<u8> {
         detached: args.detach,
         privileged: args.privileged,
     };
-    let stream = client.upgrade(&one(&args.target, "exec"), &request).await?;
-    let outcome = Conversation::new(stream).run(manner).await?;
+    let stream = client.upgrade(&action_path(&args.target, "exec"), &request).await?;
+    let outcome = Session::new(stream).run(manner).await?;
     Ok(match outcome {
         // The command is ended with us.
-        Outcome::Left(signal) => u8::try_from(128 + signal).unwrap_or(1),
+        Outcome::Interrupted(signal) => u8::try_from(128 + signal).unwrap_or(1),
         Outcome::Detached => {
             say::note(&format!("left the command, which runs on in {}", args.target));
             0
         }
-        other => conversation::code(&other, &args.target),
+        other => conversation::report_outcome(&other, &args.target),
     })
 }
 
 /// Runs a command with this standard input, and with this terminal if there is one.
-pub async fn interact(client: &Client, container: &Name, command: Vec<String>) -> Result<u8> {
-    let manner = Manner { input: true, closes: true, terminal: terminal::is_there(), ..Manner::default() };
+pub async fn exec_interactive(client: &Client, container: &Name, command: Vec<String>) -> Result<u8> {
+    let manner =
+        SessionOptions { input: true, closes_stdin: true, terminal: terminal::is_interactive(), ..SessionOptions::default() };
     let terminal = manner.terminal.then(terminal::size);
-    let request = ExecRequest { container: None, stdin: true, terminal, ..ExecRequest::of(container.clone(), command) };
-    let stream = client.upgrade(&one(container.as_str(), "exec"), &request).await?;
-    Ok(conversation::code(&Conversation::new(stream).run(manner).await?, container.as_str()))
+    let request = ExecRequest { container: None, stdin: true, terminal, ..ExecRequest::new(container.clone(), command) };
+    let stream = client.upgrade(&action_path(container.as_str(), "exec"), &request).await?;
+    Ok(conversation::report_outcome(&Session::new(stream).run(manner).await?, container.as_str()))
 }
 
 /// Starts a command whose input and output a program takes care of.
-pub async fn open(client: &Client, container: &Name, command: Vec<String>) -> Result<wire::Upgraded> {
-    let request = ExecRequest { container: None, stdin: true, ..ExecRequest::of(container.clone(), command) };
-    client.upgrade(&one(container.as_str(), "exec"), &request).await
+pub async fn open_exec_stream(client: &Client, container: &Name, command: Vec<String>) -> Result<wire::Upgraded> {
+    let request = ExecRequest { container: None, stdin: true, ..ExecRequest::new(container.clone(), command) };
+    client.upgrade(&action_path(container.as_str(), "exec"), &request).await
 }
 
 /// `roost attach`.
 pub async fn attach(client: &Client, args: AttachArgs) -> Result<u8> {
-    let stream = client.upgrade(&one(&args.target, "attach"), &AttachRequest::default()).await?;
-    let (conversation, opened) = Conversation::opened(stream).await?;
-    let typing = terminal::is_there() && !args.no_stdin;
+    let stream = client.upgrade(&action_path(&args.target, "attach"), &AttachRequest::default()).await?;
+    let (conversation, opened) = Session::from_attach(stream).await?;
+    let typing = terminal::is_interactive() && !args.no_stdin;
     if typing && !opened.input {
         say::note(&format!("{} takes no input: its output is shown; a shell in it: roost exec -it {0} -- /bin/sh", args.target));
     }
-    let manner = Manner {
+    let manner = SessionOptions {
         input: opened.input && !args.no_stdin,
         terminal: opened.terminal && typing,
         redraw: true,
-        leaves: true,
+        can_leave: true,
         detach: args.detach_keys.unwrap_or_default(),
-        ..Manner::default()
+        ..SessionOptions::default()
     };
     let outcome = conversation.run(manner).await?;
-    Ok(conversation::code(&outcome, &args.target))
+    Ok(conversation::report_outcome(&outcome, &args.target))
 }
 
-fn one(target: &str, verb: &str) -> String {
+fn action_path(target: &str, verb: &str) -> String {
     format!("{}/{}/{verb}", path::CONTAINERS, path::segment(target))
 }

@@ -3,13 +3,13 @@
 use crate::{
     flags::ChangeArgs,
     ports::{PairArg, StorageArg},
-    progress::{self, Awaited, Standing},
+    progress::{self, WaitOptions, WaitState},
 };
 use api::{
     Bytes, Cpu, Error, Result, Span, path,
     report::Phase,
     system::SystemRules,
-    view::{Changed, ContainerView, LimitName, LimitsRequest},
+    view::{ChangeSummary, ContainerView, LimitName, LimitsRequest},
 };
 use clap::Args;
 use http::Method;
@@ -54,15 +54,15 @@ impl SystemArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LimitArg<T> {
     /// This much.
-    At(T),
+    Value(T),
     /// No limit.
-    Without,
+    Remove,
 }
 
 impl<T: FromStr<Err = Error>> FromStr for LimitArg<T> {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
-        if text == "none" { Ok(Self::Without) } else { text.parse().map(Self::At) }
+        if text == "none" { Ok(Self::Remove) } else { text.parse().map(Self::Value) }
     }
 }
 
@@ -103,23 +103,23 @@ pub struct SetArgs {
 
 impl SetArgs {
     fn request(&self) -> LimitsRequest {
-        fn at<T: Copy>(limit: Option<LimitArg<T>>) -> Option<T> {
+        fn value<T: Copy>(limit: Option<LimitArg<T>>) -> Option<T> {
             match limit {
-                Some(LimitArg::At(value)) => Some(value),
-                Some(LimitArg::Without) | None => None,
+                Some(LimitArg::Value(value)) => Some(value),
+                Some(LimitArg::Remove) | None => None,
             }
         }
         let without = [
-            (LimitName::Memory, matches!(self.memory, Some(LimitArg::Without))),
-            (LimitName::Cpu, matches!(self.cpu, Some(LimitArg::Without))),
-            (LimitName::Pids, matches!(self.pids, Some(LimitArg::Without))),
-            (LimitName::Disk, matches!(self.storage_opt, Some(LimitArg::Without))),
+            (LimitName::Memory, matches!(self.memory, Some(LimitArg::Remove))),
+            (LimitName::Cpu, matches!(self.cpu, Some(LimitArg::Remove))),
+            (LimitName::Pids, matches!(self.pids, Some(LimitArg::Remove))),
+            (LimitName::Disk, matches!(self.storage_opt, Some(LimitArg::Remove))),
         ];
         LimitsRequest {
-            memory: at(self.memory),
-            cpu: at(self.cpu),
-            pids: at(self.pids).map(|CountArg(count)| count),
-            disk: at(self.storage_opt).map(|StorageArg(size)| size),
+            memory: value(self.memory),
+            cpu: value(self.cpu),
+            pids: value(self.pids).map(|CountArg(count)| count),
+            disk: value(self.storage_opt).map(|StorageArg(size)| size),
             without: without.into_iter().filter(|(_, asked)| *asked).map(|(name, _)| name).collect(),
         }
     }
@@ -133,26 +133,30 @@ pub async fn set(client: &Client, args: SetArgs) -> Result<u8> {
         return Err(Error::usage("nothing to change: give --memory, --cpu, --pids or --storage-opt"));
     }
     if args.change.dry_run {
-        return super::try_out(client, super::To::post(&order), &request).await;
+        return super::send_dry_run(client, super::Route::post(&order), &request).await;
     }
-    let changed: Changed = client.send(Method::POST, &order, &request).await?;
+    let changed: ChangeSummary = client.send(Method::POST, &order, &request).await?;
     if args.change.detach || changed.unchanged {
         return Ok(0);
     }
     let watch = format!("{one}?watch=true");
-    progress::follow(client, Awaited { name: &args.target, path: &watch, timeout: args.change.timeout.duration() }, in_force)
-        .await?;
+    progress::wait_until(
+        client,
+        WaitOptions { name: &args.target, path: &watch, timeout: args.change.timeout.duration() },
+        limits_status,
+    )
+    .await?;
     Ok(0)
 }
 
 /// The limits asked for hold, or nothing runs that they could hold.
-fn in_force(view: &ContainerView) -> Standing {
+fn limits_status(view: &ContainerView) -> WaitState {
     let runs = matches!(view.phase, Some(Phase::Running | Phase::Frozen));
     if !runs || view.limits_in_force.as_ref() == Some(&view.limits) {
-        return Standing::True;
+        return WaitState::Reached;
     }
-    let word = view.message.clone().unwrap_or_else(|| "changing limits".to_owned());
-    Standing::Under { done: 0, of: 1, word }
+    let message = view.message.clone().unwrap_or_else(|| "changing limits".to_owned());
+    WaitState::Pending { done: 0, total: 1, message }
 }
 
 #[cfg(test)]

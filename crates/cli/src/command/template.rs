@@ -12,22 +12,22 @@ mod order;
 mod rights;
 mod tuning;
 
-pub use environment::{EnvironmentArgs, variables};
-pub use given::GivenChanges;
+pub use environment::{EnvironmentArgs, parse_variables};
 use given::OnChangeArg;
+pub use given::ProjectedFileChanges;
 pub use limits::LimitArgs;
-pub use naming::{NamingArgs, NetworkArg};
-pub use only::isolation;
-pub use rights::{SecurityArg, secured as rights};
+pub use naming::{NetworkArg, NetworkingArgs};
+pub use only::parse_isolation;
+pub use rights::{SecurityArg, rights_from_options as rights};
 
 use crate::{
     command::system::SystemArgs,
-    docker::idle::{OfRun, Unneeded},
-    ports::{MountArg, PortsArg, Volume},
+    docker::idle::{IgnoredFlags, RunFlagSet},
+    ports::{MountArg, MountKind, PortsArg},
 };
 use api::{
     Error, Name, Result, Span,
-    spec::{self, ContainerKind, ContainerTemplate, ImageRef, PodTemplate, Restart, Rights},
+    spec::{self, ContainerKind, ContainerTemplate, ImageRef, PodTemplate, Privileges, Restart},
 };
 use clap::{Args, ValueEnum};
 use std::str::FromStr;
@@ -44,10 +44,10 @@ pub struct TemplateArgs {
     #[arg(short, long = "volume", value_name = "FROM:TO")]
     pub volume: Vec<MountArg>,
     /// The same in words: type=bind,source=/on/server,target=/in/container,readonly
-    #[arg(long, value_name = "KEY=VALUE,…", value_parser = MountArg::from_words)]
+    #[arg(long, value_name = "KEY=VALUE,…", value_parser = MountArg::from_mount_flag)]
     pub mount: Vec<MountArg>,
     #[command(flatten)]
-    pub given: given::GivenArgs,
+    pub given: given::ProjectedFileArgs,
     /// Start it when this container or job is healthy, or as far as is said: db, db:started, import:completed
     #[arg(long, value_name = "NAME[:STATE]")]
     pub after: Vec<order::AfterArg>,
@@ -80,19 +80,19 @@ pub struct TemplateArgs {
     #[arg(long)]
     pub read_only: bool,
     #[command(flatten)]
-    pub rights: rights::RightsArgs,
+    pub rights: rights::SecurityFlags,
     #[command(flatten)]
     pub tuning: tuning::TuningArgs,
     #[command(flatten)]
-    pub naming: NamingArgs,
+    pub naming: NetworkingArgs,
     #[command(flatten)]
     pub logging: logging::LoggingArgs,
     #[command(flatten)]
-    pub only: only::OnlyArgs,
+    pub only: only::SingleChoiceArgs,
     #[command(flatten)]
     pub system: SystemArgs,
     #[command(flatten)]
-    pub unneeded: Unneeded<OfRun>,
+    pub unneeded: IgnoredFlags<RunFlagSet>,
 }
 
 /// A restart policy as docker writes it. A container that somebody stopped stays stopped whatever its policy, so `unless-stopped` is `always`.
@@ -128,7 +128,7 @@ pub enum KindArg {
 impl TemplateArgs {
     /// The template these flags describe.
     pub fn template(&self, image: &str, command: Vec<String>) -> Result<PodTemplate> {
-        self.unneeded.say()?;
+        self.unneeded.report()?;
         let RestartArg(restart, restarts_max) = self.restart.unwrap_or(RestartArg(Restart::No, None));
         let image = ImageRef { name: image.to_owned(), digest: None };
         let mut container = ContainerTemplate {
@@ -147,7 +147,7 @@ impl TemplateArgs {
             restarts_max,
             user_namespace: self.rights.user_namespace(),
             read_only: self.read_only,
-            rights: Rights { privileged: self.system.privileged, ..self.rights.rights() },
+            rights: Privileges { privileged: self.system.privileged, ..self.rights.rights() },
             tuning: self.tuning.tuning(),
             logging: self.logging.logging(),
             system: self.system.rules(),
@@ -155,9 +155,9 @@ impl TemplateArgs {
         };
         for MountArg(volume) in self.volume.iter().chain(&self.mount).cloned() {
             match volume {
-                Volume::Mount(mount) => container.mounts.push(mount),
-                Volume::Unnamed(target) => container.volumes.push(target),
-                Volume::Memory(target, options) => drop(container.tuning.tmpfs.insert(target, options)),
+                MountKind::Mount(mount) => container.mounts.push(mount),
+                MountKind::Anonymous(target) => container.volumes.push(target),
+                MountKind::Tmpfs(target, options) => drop(container.tuning.tmpfs.insert(target, options)),
             }
         }
         let (network, attachments) = self.naming.networks()?;

@@ -3,7 +3,7 @@
 mod bearer;
 
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Column, ListArgs, column, or_dash},
 };
 use api::{Result, Span, path, registry::Access, view::Token};
@@ -27,7 +27,7 @@ pub enum TokenCommand {
         /// As in the list
         id: String,
         #[command(flatten)]
-        change: TryArgs,
+        change: DryRunArgs,
     },
 }
 
@@ -59,7 +59,7 @@ pub struct CreateArgs {
     #[command(flatten)]
     pub bearer: bearer::BearerArgs,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 const COLUMNS: &[Column<Token>] = &[
@@ -77,11 +77,15 @@ const COLUMNS: &[Column<Token>] = &[
 /// Runs a token command.
 pub async fn run(client: &Client, command: TokenCommand) -> Result<u8> {
     match command {
-        TokenCommand::Create(args) if args.bearer.is_asked() => {
+        TokenCommand::Create(args) if args.bearer.is_requested() => {
             bearer::create(client, args.bearer, args.valid, args.change.dry_run).await
         }
-        TokenCommand::Create(args) if args.change.dry_run && args.registry => super::would("make a token for the registry"),
-        TokenCommand::Create(args) if args.change.dry_run => super::would(&format!("make a token for {} servers", args.uses)),
+        TokenCommand::Create(args) if args.change.dry_run && args.registry => {
+            super::print_planned_action("make a token for the registry")
+        }
+        TokenCommand::Create(args) if args.change.dry_run => {
+            super::print_planned_action(&format!("make a token for {} servers", args.uses))
+        }
         TokenCommand::Create(args) => {
             let access = if args.push { Access::Push } else { Access::Pull };
             let registry = args.registry.then_some(access);
@@ -96,10 +100,10 @@ pub async fn run(client: &Client, command: TokenCommand) -> Result<u8> {
         TokenCommand::Revoke { id, change } => {
             let path = format!("{}/{}", path::TOKENS, path::segment(&id));
             if change.dry_run {
-                return super::try_out(client, super::To::delete(&path), &()).await;
+                return super::send_dry_run(client, super::Route::delete(&path), &()).await;
             }
             // No further request follows: the token may have been our own.
-            client.send::<_, api::view::Changed>(Method::DELETE, &path, &()).await.map(|_| 0)
+            client.send::<_, api::view::ChangeSummary>(Method::DELETE, &path, &()).await.map(|_| 0)
         }
     }
 }

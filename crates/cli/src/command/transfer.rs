@@ -4,14 +4,14 @@ mod wait;
 
 use super::{image, noun, volume::moving};
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{Column, ListArgs, column, or_dash, wide},
     say,
 };
 use api::{
     Bytes, Error, Kind, Name, Result, Span, Target, path,
     transfer::{TransferAccepted, TransferRequest, TransferState, TransferView},
-    view::Changed,
+    view::ChangeSummary,
 };
 use clap::{Args, Subcommand};
 use http::Method;
@@ -19,14 +19,14 @@ use serde::de::IgnoredAny;
 use wire::client::Client;
 
 /// How long a command waits for a transfer by default.
-const TIMEOUT: Span = Span::seconds(86_400);
+const DEFAULT_TIMEOUT: Span = Span::seconds(86_400);
 
 #[derive(Subcommand)]
 #[command(defer = true)]
-pub enum Verbs {
+pub enum TransferCommands {
     Move(MoveArgs),
-    Push(PushEither),
-    Pull(PullEither),
+    Push(PushImageOrContainerArgs),
+    Pull(PullImageOrContainerArgs),
     /// List or cancel moves and copies of containers between servers
     #[command(subcommand)]
     Transfer(TransferCommand),
@@ -56,9 +56,9 @@ pub struct MoveArgs {
     #[arg(value_name = "SERVER[:NAME]")]
     to: String,
     #[command(flatten)]
-    how: How,
+    how: TransferOptions,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 /// Push an image to a registry, or copy a container to another server
@@ -70,7 +70,7 @@ pub struct MoveArgs {
 #[derive(Args)]
 #[command(mut_arg("image", |arg| arg.index(1).value_name("SOURCE").help("A container or an image")))]
 #[command(mut_arg("to", |arg| arg.index(2).help("SERVER[:NAME] for a container, REGISTRY/NAME[:TAG] for an image")))]
-pub struct PushEither {
+pub struct PushImageOrContainerArgs {
     #[command(flatten)]
     args: image::PushArgs,
     #[command(flatten)]
@@ -85,7 +85,7 @@ pub struct PushEither {
 #[derive(Args)]
 #[command(mut_arg("image", |arg| arg.index(1).value_name("SOURCE").help("SERVER:CONTAINER, or an image")))]
 #[command(mut_arg("server", |arg| arg.help("The server that pulls it")))]
-pub struct PullEither {
+pub struct PullImageOrContainerArgs {
     #[command(flatten)]
     args: image::PullArgs,
     /// The container's name on this server
@@ -102,11 +102,11 @@ struct CopyFlags {
     #[arg(short, long = "move")]
     moves: bool,
     #[command(flatten)]
-    how: How,
+    how: TransferOptions,
 }
 
 #[derive(Args, Default, PartialEq)]
-struct How {
+struct TransferOptions {
     /// Start it on the new server, even if it is a copy or was stopped
     #[arg(long)]
     start: bool,
@@ -135,7 +135,7 @@ pub struct CancelArgs {
     /// The container
     container: Target,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 const COLUMNS: &[Column<TransferView>] = &[
@@ -143,29 +143,31 @@ const COLUMNS: &[Column<TransferView>] = &[
     column("KIND", |row| if row.moves { "move" } else { "copy" }.to_owned()),
     column("FROM", |row| row.from.to_string()),
     column("TO", |row| format!("{}:{}", row.to, row.name)),
-    column("STATE", |row| row.state.word().to_owned()),
+    column("STATE", |row| row.state.as_str().to_owned()),
     column("SIZE", |row| row.progress.total.to_string()),
     column("SENT", |row| row.progress.sent.to_string()),
     column("DOWN", |row| or_dash(row.down)),
     wide("ID", |row| row.id.to_string()),
     wide("STARTED", |row| row.started.to_string()),
-    column("MESSAGE", |row| or_dash(wait::obstacle(row).or(row.error.as_ref().map(ToString::to_string)))),
+    column("MESSAGE", |row| or_dash(wait::blocking_reason(row).or(row.error.as_ref().map(ToString::to_string)))),
 ];
 
 /// Runs one of these commands.
-pub async fn run(client: &Client, verb: Verbs) -> Result<u8> {
+pub async fn run(client: &Client, verb: TransferCommands) -> Result<u8> {
     match verb {
-        Verbs::Move(MoveArgs { container, to, how, change }) => {
+        TransferCommands::Move(MoveArgs { container, to, how, change }) => {
             transfer(client, &container, destination(&to, &change)?, CopyFlags { moves: true, how }).await
         }
-        Verbs::Push(args) => push(client, args).await,
-        Verbs::Pull(args) => pull(client, args).await,
-        Verbs::Transfer(TransferCommand::List(args)) => noun::listed(client, path::TRANSFERS, COLUMNS, &args).await.map(|()| 0),
-        Verbs::Transfer(TransferCommand::Cancel(args)) => cancel(client, args).await,
+        TransferCommands::Push(args) => push(client, args).await,
+        TransferCommands::Pull(args) => pull(client, args).await,
+        TransferCommands::Transfer(TransferCommand::List(args)) => {
+            noun::print_list(client, path::TRANSFERS, COLUMNS, &args).await.map(|()| 0)
+        }
+        TransferCommands::Transfer(TransferCommand::Cancel(args)) => cancel(client, args).await,
     }
 }
 
-fn destination(text: &str, change: &TryArgs) -> Result<TransferRequest> {
+fn destination(text: &str, change: &DryRunArgs) -> Result<TransferRequest> {
     let (server, name) = text.split_once(':').unwrap_or((text, ""));
     let name = (!name.is_empty()).then(|| Name::parse("container", name)).transpose()?;
     Ok(TransferRequest {
@@ -176,10 +178,10 @@ fn destination(text: &str, change: &TryArgs) -> Result<TransferRequest> {
     })
 }
 
-async fn push(client: &Client, PushEither { args, copy }: PushEither) -> Result<u8> {
+async fn push(client: &Client, PushImageOrContainerArgs { args, copy }: PushImageOrContainerArgs) -> Result<u8> {
     match args.to.as_deref().filter(|to| !to.contains('/')) {
         Some(to) => {
-            no_image_flags(args.all_tags, &args.quiet, &args.registry)?;
+            reject_image_flags(args.all_tags, &args.quiet, &args.registry)?;
             transfer(client, &args.image.parse()?, destination(to, &args.change)?, copy).await
         }
         None if copy == CopyFlags::default() => image::run(client, image::ImageCommand::Push(args)).await,
@@ -190,7 +192,7 @@ async fn push(client: &Client, PushEither { args, copy }: PushEither) -> Result<
 }
 
 /// `redis:7` can be an image or a container on a server. It is a container if the cluster has both names.
-async fn pull(client: &Client, PullEither { args, name, copy }: PullEither) -> Result<u8> {
+async fn pull(client: &Client, PullImageOrContainerArgs { args, name, copy }: PullImageOrContainerArgs) -> Result<u8> {
     let source = args.image.parse::<Target>();
     if name.is_none() && copy == CopyFlags::default() {
         let (server, container) = match &source {
@@ -203,7 +205,7 @@ async fn pull(client: &Client, PullEither { args, name, copy }: PullEither) -> R
             return image::run(client, image::ImageCommand::Pull(args)).await.map_err(neither);
         }
     }
-    no_image_flags(args.all_tags, &args.quiet, &args.registry)?;
+    reject_image_flags(args.all_tags, &args.quiet, &args.registry)?;
     let request = TransferRequest { server: args.server, name, dry_run: args.change.dry_run, ..TransferRequest::default() };
     transfer(client, &source?, request, copy).await
 }
@@ -215,7 +217,7 @@ async fn exists(client: &Client, collection: &str, name: &Name) -> Result<bool> 
     }
 }
 
-fn no_image_flags(all_tags: bool, quiet: &image::QuietArgs, registry: &image::RegistryArgs) -> Result<()> {
+fn reject_image_flags(all_tags: bool, quiet: &image::QuietArgs, registry: &image::RegistryArgs) -> Result<()> {
     let flags = [
         ("--all-tags", all_tags),
         ("--quiet", quiet.quiet),
@@ -228,7 +230,7 @@ fn no_image_flags(all_tags: bool, quiet: &image::QuietArgs, registry: &image::Re
 }
 
 async fn transfer(client: &Client, source: &Target, to: TransferRequest, CopyFlags { moves, how }: CopyFlags) -> Result<u8> {
-    let How { start, skip_binds, bwlimit: bandwidth, stop_timeout: grace, detach, timeout } = how;
+    let TransferOptions { start, skip_binds, bwlimit: bandwidth, stop_timeout: grace, detach, timeout } = how;
     let request = TransferRequest { moves, start, skip_binds, bandwidth, grace, ..to };
     let path = format!("{}/{}/transfer", path::CONTAINERS, path::segment(&source.to_string()));
     let answer: Result<TransferAccepted> = client.send(Method::POST, &path, &request).await;
@@ -236,10 +238,13 @@ async fn transfer(client: &Client, source: &Target, to: TransferRequest, CopyFla
     let is_plain = moves && !start && grace.is_none() && request.name.is_none() && request.server.is_some();
     if is_plain
         && answer.as_ref().is_err_and(|error| error.kind == Kind::Conflict)
-        && let Some(volume) = moving::carrier(client, &source.name).await?
+        && let Some(volume) = moving::find_exclusive_volume(client, &source.name).await?
     {
-        let waiting =
-            moving::Waiting { detach, timeout: timeout.unwrap_or(TIMEOUT), change: TryArgs { dry_run: request.dry_run } };
+        let waiting = moving::WaitFlags {
+            detach,
+            timeout: timeout.unwrap_or(DEFAULT_TIMEOUT),
+            change: DryRunArgs { dry_run: request.dry_run },
+        };
         return moving::run(
             client,
             moving::MoveArgs {
@@ -256,13 +261,13 @@ async fn transfer(client: &Client, source: &Target, to: TransferRequest, CopyFla
     }
     let TransferAccepted { id, summary } = answer?;
     if request.dry_run {
-        return super::dry(&Changed { revision: 0, unchanged: id.is_none(), summary });
+        return super::print_dry_run(&ChangeSummary { revision: 0, unchanged: id.is_none(), summary });
     }
     let awaited = id.filter(|_| !detach);
     summary.iter().skip(usize::from(awaited.is_some())).for_each(|line| say::note(line));
     if let Some(id) = awaited {
-        let (view, took) = wait::end(client, &source.name, id, timeout.unwrap_or(TIMEOUT)).await?;
-        wait::announce(view, took)?;
+        let (view, took) = wait::wait_until_finished(client, &source.name, id, timeout.unwrap_or(DEFAULT_TIMEOUT)).await?;
+        wait::report_result(view, took)?;
     }
     Ok(0)
 }
@@ -274,12 +279,12 @@ async fn cancel(client: &Client, args: CancelArgs) -> Result<u8> {
     let id = open.rfind(|view| view.container == *name || view.name == *name).ok_or_else(missing)?.id;
     let path = format!("{}/{id}", path::TRANSFERS);
     if args.change.dry_run {
-        return super::try_out(client, super::To::delete(&path), &()).await;
+        return super::send_dry_run(client, super::Route::delete(&path), &()).await;
     }
-    client.send::<_, Changed>(Method::DELETE, &path, &()).await?;
-    match wait::end(client, name, id, TIMEOUT).await? {
+    client.send::<_, ChangeSummary>(Method::DELETE, &path, &()).await?;
+    match wait::wait_until_finished(client, name, id, DEFAULT_TIMEOUT).await? {
         (TransferView { container, from, error: Some(_), .. }, _) => say::done(&format!("{container} stays on {from}")),
-        (view, took) => wait::announce(view, took)?,
+        (view, took) => wait::report_result(view, took)?,
     }
     Ok(0)
 }

@@ -1,11 +1,11 @@
 //! `set`, `history` and `rollback` of configs and secrets.
 
 use super::{
-    To, change,
-    noun::{self, Which},
+    Route, apply_change,
+    noun::{self, ResourceRef},
 };
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Column, Format, ListArgs, column, or_dash},
 };
 use api::{
@@ -22,7 +22,7 @@ pub struct HistoryArgs {
     /// Its name
     pub name: Name,
     /// How to show it
-    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     pub output: Format,
 }
 
@@ -35,7 +35,7 @@ pub struct RollbackArgs {
     #[arg(value_name = "VERSION")]
     pub to: Option<u64>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 const COLUMNS: &[Column<Record>] = &[
@@ -46,27 +46,27 @@ const COLUMNS: &[Column<Record>] = &[
 
 /// Lists the versions, oldest first.
 pub async fn history(client: &Client, kind: Kind, args: &HistoryArgs) -> Result<u8> {
-    let all = client.get(&format!("{}/versions", noun::one(kind, &args.name))).await?;
+    let all = client.get(&format!("{}/versions", noun::resource_path(kind, &args.name))).await?;
     output::list(all, COLUMNS, &ListArgs { output: args.output, ..ListArgs::default() }).map(|()| 0)
 }
 
 /// Restores one.
 pub async fn rollback(client: &Client, kind: Kind, args: &RollbackArgs) -> Result<u8> {
     let query = args.to.map(|version| format!("?version={version}")).unwrap_or_default();
-    let path = format!("{}/rollback{query}", noun::one(kind, &args.name));
-    let code = change(client, To::post(&path), &(), args.change.dry_run).await?;
-    if args.change.dry_run { Ok(code) } else { delivered(client, Which { kind, name: &args.name }).await }
+    let path = format!("{}/rollback{query}", noun::resource_path(kind, &args.name));
+    let code = apply_change(client, Route::post(&path), &(), args.change.dry_run).await?;
+    if args.change.dry_run { Ok(code) } else { check_delivered(client, ResourceRef { kind, name: &args.name }).await }
 }
 
 /// Makes the next version.
-pub async fn set<S: Serialize + Sync>(client: &Client, which: Which<'_>, spec: &S, change: &TryArgs) -> Result<u8> {
+pub async fn set<S: Serialize + Sync>(client: &Client, which: ResourceRef<'_>, spec: &S, change: &DryRunArgs) -> Result<u8> {
     let code = noun::set(client, which, spec, change).await?;
-    if change.dry_run { Ok(code) } else { delivered(client, which).await }
+    if change.dry_run { Ok(code) } else { check_delivered(client, which).await }
 }
 
 /// Fails if a running container has not taken in the newest version.
-async fn delivered(client: &Client, Which { kind, name }: Which<'_>) -> Result<u8> {
-    let RecordView { undelivered, .. } = client.get(&noun::one(kind, name)).await?;
+async fn check_delivered(client: &Client, ResourceRef { kind, name }: ResourceRef<'_>) -> Result<u8> {
+    let RecordView { undelivered, .. } = client.get(&noun::resource_path(kind, name)).await?;
     let Some((first, why)) = undelivered.first_key_value() else { return Ok(0) };
     let others = if undelivered.len() > 1 { format!(" and {} more", undelivered.len() - 1) } else { String::new() };
     Err(Error::failed(format!("{first}{others}: {why}"))

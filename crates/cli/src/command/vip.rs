@@ -2,11 +2,11 @@
 
 use super::{
     chain,
-    managed::{self, LOOK, Row, Table, cell},
-    noun::{self, DeleteArgs, ShowArgs, Which},
+    managed::{self, POLL_INTERVAL, Row, Table, join_cell},
+    noun::{self, DeleteArgs, ResourceRef, ShowArgs},
 };
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{ListArgs, column, or_dash},
     say,
 };
@@ -22,7 +22,7 @@ use std::{net::Ipv4Addr, num::NonZeroU16, time::Duration};
 use wire::client::Client;
 
 /// Longest wait for the preferred holder. An election takes three seconds.
-const ELECTION: Duration = Duration::from_secs(15);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -66,17 +66,17 @@ pub struct AddArgs {
     #[arg(long)]
     pub image: Option<String>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 const TABLE: Table = Table {
     kinds: &[Kind::Vip, Kind::Lb, Kind::Webserver],
-    has: |spec| spec.floating().is_some(),
+    filter: |spec| spec.floating_ip().is_some(),
     columns: &[
         column("NAME", |row| row.view.record.name.to_string()),
-        column("ADDRESS", |row| or_dash(row.view.record.spec.floating().map(|vip| vip.address))),
-        column("SERVERS", |row| cell(row.view.record.spec.floating().iter().flat_map(|vip| &vip.servers))),
-        column("HOLDER", |row| cell(&row.chain.holders)),
+        column("ADDRESS", |row| or_dash(row.view.record.spec.floating_ip().map(|vip| vip.address))),
+        column("SERVERS", |row| join_cell(row.view.record.spec.floating_ip().iter().flat_map(|vip| &vip.servers))),
+        column("HOLDER", |row| join_cell(&row.chain.holders)),
         column("STATE", |row| state(row).to_owned()),
         column("SINCE", |row| or_dash(row.chain.since)),
     ],
@@ -85,7 +85,7 @@ const TABLE: Table = Table {
 fn state(row: &Row) -> &'static str {
     match row.chain.holders.len() {
         0 => "down",
-        1 if row.chain.of(Part::Server).all(|link| link.fault.is_none()) => "up",
+        1 if row.chain.links_of_kind(Part::Server).all(|link| link.fault.is_none()) => "up",
         1 => "degraded",
         _ => "split",
     }
@@ -103,8 +103,8 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 
 /// The list also has the floating IPs of load balancers and web servers, which are no records of their own.
 async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
-    let services = noun::all(client, &[Kind::Lb, Kind::Webserver]).await?;
-    let mut owners = services.iter().map(|view| &view.record).filter(|record| record.spec.floating().is_some());
+    let services = noun::fetch_all(client, &[Kind::Lb, Kind::Webserver]).await?;
+    let mut owners = services.iter().map(|view| &view.record).filter(|record| record.spec.floating_ip().is_some());
     if let Some(owner) = owners.find(|record| args.names.contains(&record.name)) {
         let (name, kind) = (&owner.name, owner.spec.kind());
         let (what, delete) = if kind == Kind::Lb {
@@ -119,33 +119,34 @@ async fn delete(client: &Client, args: &DeleteArgs) -> Result<u8> {
 }
 
 /// A new floating IP.
-pub fn new(servers: Vec<Name>, address: Ipv4Addr, image: Option<String>) -> Vip {
+pub fn new_spec(servers: Vec<Name>, address: Ipv4Addr, image: Option<String>) -> Vip {
     let password = managed::secret(base::env::random_bytes::<6>());
-    Vip { servers, address, checks: Vec::new(), password, image: managed::image(image, "keepalived"), router: 0 }
+    Vip { servers, address, checks: Vec::new(), password, image: managed::image_or_default(image, "keepalived"), router: 0 }
 }
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let servers = [args.first, args.second];
-    let mut spec = Vip { checks: args.check, ..new(servers.to_vec(), args.ip, args.image) };
+    let mut spec = Vip { checks: args.check, ..new_spec(servers.to_vec(), args.ip, args.image) };
     managed::prepare(client, &mut spec, &servers, &args.change).await?;
-    let which = Which { kind: Kind::Vip, name: &managed::name(client, args.name, Kind::Vip, "vip").await? };
+    let which = ResourceRef { kind: Kind::Vip, name: &managed::choose_name(client, args.name, Kind::Vip, "vip").await? };
     let code = noun::add(client, which, &spec, &args.change).await?;
     if !args.change.dry_run {
-        managed::up(client, which).await?;
-        held(client, which.name, &spec).await?;
+        managed::wait_until_ready(client, which).await?;
+        wait_for_holder(client, which.name, &spec).await?;
     }
     Ok(code)
 }
 
 /// Waits until one server holds the address, the preferred one if it can, and says which.
-pub async fn held(client: &Client, name: &Name, spec: &Vip) -> Result<()> {
+pub async fn wait_for_holder(client: &Client, name: &Name, spec: &Vip) -> Result<()> {
     let all: Vec<ServerView> = client.get(api::path::SERVERS).await?;
     let can_hold = |server: &&Name| {
         all.iter().any(|view| view.spec.name == **server && view.liveness == Liveness::Alive && !view.spec.draining)
     };
     let (preferred, begun) = (spec.servers.iter().find(can_hold), base::env::timer());
     loop {
-        let (chain, is_late) = (chain::find(client, name.as_str()).await?.unwrap_or_default(), begun.elapsed() > ELECTION);
+        let (chain, is_late) =
+            (chain::find(client, name.as_str()).await?.unwrap_or_default(), begun.elapsed() > ELECTION_TIMEOUT);
         if let [holder] = &chain.holders[..]
             && (is_late || preferred.is_none_or(|preferred| preferred == holder))
         {
@@ -156,6 +157,6 @@ pub async fn held(client: &Client, name: &Name, spec: &Vip) -> Result<()> {
             let why = chain.links.into_iter().find_map(|link| link.fault).unwrap_or_default();
             return Err(Error::not_placed(format!("{name} is stored, but {why}")).hint(format!("see: roost show {name}")));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

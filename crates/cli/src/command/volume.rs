@@ -9,8 +9,8 @@ pub use args::VolumeCommand;
 
 pub use show::show_if_exists;
 
-use super::To;
-use crate::{filter, flags::TryArgs, output, ports::PairArg, progress::Line, say, several::Several};
+use super::Route;
+use crate::{filter, flags::DryRunArgs, output, ports::PairArg, progress::ProgressLine, say, several::Batch};
 use api::{
     Error, Name, Result, path,
     view::VolumeView,
@@ -25,7 +25,7 @@ use std::time::Duration;
 use wire::client::Client;
 
 /// Longest wait for a server that copies a volume.
-pub const PATIENCE: Duration = Duration::from_secs(86_400);
+pub const COPY_TIMEOUT: Duration = Duration::from_secs(86_400);
 
 /// Runs a command about volumes.
 pub async fn run(client: &Client, command: VolumeCommand) -> Result<u8> {
@@ -37,10 +37,12 @@ pub async fn run(client: &Client, command: VolumeCommand) -> Result<u8> {
         VolumeCommand::Set(args) => moving::set(client, args).await,
         VolumeCommand::Grow(args) => {
             let settings = VolumeSettings { size: Some(args.size), ..VolumeSettings::default() };
-            Ok(change(client, To::patch(&one(&args.volume, "", None)), &settings, &args.change).await?.unwrap_or_default())
+            Ok(send_change(client, Route::patch(&volume_path(&args.volume, "", None)), &settings, &args.change)
+                .await?
+                .unwrap_or_default())
         }
         VolumeCommand::Move(args) => moving::run(client, args).await,
-        VolumeCommand::Snapshot(args) => snapshots::take(client, args).await,
+        VolumeCommand::Snapshot(args) => snapshots::take_snapshot(client, args).await,
         VolumeCommand::Snapshots(args) => snapshots::list(client, &args).await,
         VolumeCommand::Restore(args) => snapshots::restore(client, args).await,
         VolumeCommand::Clone(args) => snapshots::clone(client, &args.volume, args.new, &args.on).await,
@@ -52,7 +54,7 @@ pub async fn run(client: &Client, command: VolumeCommand) -> Result<u8> {
 }
 
 /// The path of a volume, or of something below it.
-fn one(name: &str, rest: &str, server: Option<&Name>) -> String {
+fn volume_path(name: &str, rest: &str, server: Option<&Name>) -> String {
     format!(
         "{}/{}{rest}{}",
         path::VOLUMES,
@@ -61,29 +63,33 @@ fn one(name: &str, rest: &str, server: Option<&Name>) -> String {
     )
 }
 
-async fn details(client: &Client, name: &str, server: Option<&Name>) -> Result<VolumeDetails> {
-    client.get(&one(name, "", server)).await
+async fn fetch_details(client: &Client, name: &str, server: Option<&Name>) -> Result<VolumeDetails> {
+    client.get(&volume_path(name, "", server)).await
 }
 
 /// Asks for work that may take long, and shows for how long it has run.
-async fn work<T: DeserializeOwned>(client: &Client, To { method, path }: To<'_>, body: &(impl Serialize + Sync)) -> Result<T> {
-    let (line, client) = (Line::new("volume"), client.clone().within(PATIENCE));
+async fn send_long_request<T: DeserializeOwned>(
+    client: &Client,
+    Route { method, path }: Route<'_>,
+    body: &(impl Serialize + Sync),
+) -> Result<T> {
+    let (line, client) = (ProgressLine::new("volume"), client.clone().with_timeout(COPY_TIMEOUT));
     let mut answer = std::pin::pin!(client.send(method, path, body));
     loop {
         line.set(0, 1, "working");
         if let Ok(answer) = tokio::time::timeout(Duration::from_secs(1), &mut answer).await {
-            line.end();
+            line.finish();
             return answer;
         }
     }
 }
 
 /// Makes a change and mentions its side effects. A dry run returns its exit code.
-async fn change(client: &Client, to: To<'_>, body: &(impl Serialize + Sync), trying: &TryArgs) -> Result<Option<u8>> {
-    if trying.dry_run {
-        return super::try_out(client, to, body).await.map(Some);
+async fn send_change(client: &Client, to: Route<'_>, body: &(impl Serialize + Sync), flags: &DryRunArgs) -> Result<Option<u8>> {
+    if flags.dry_run {
+        return super::send_dry_run(client, to, body).await.map(Some);
     }
-    say::warnings(&work(client, to, body).await?);
+    say::warnings(&send_long_request(client, to, body).await?);
     Ok(None)
 }
 
@@ -109,27 +115,28 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         labels: args.label.iter().map(label).collect(),
         settings: args.settings.into(),
     };
-    match change(client, To::post(path::VOLUMES), &new, &args.change).await? {
+    match send_change(client, Route::post(path::VOLUMES), &new, &args.change).await? {
         Some(code) => Ok(code),
         None => output::print(&format!("{}\n", new.name)).map(|()| 0),
     }
 }
 
 async fn delete(client: &Client, args: DeleteArgs) -> Result<u8> {
-    let mut all = Several::default();
+    let mut all = Batch::default();
     for name in &args.names {
         let (volume, snapshot) = snapshots::split(name);
-        let rest = snapshot.map(|name| snapshots::below(name, "")).transpose()?.unwrap_or_default();
-        match change(client, To::delete(&one(volume, &rest, args.on.server.as_ref())), &(), &args.on.change).await {
+        let rest = snapshot.map(|name| snapshots::snapshot_path(name, "")).transpose()?.unwrap_or_default();
+        match send_change(client, Route::delete(&volume_path(volume, &rest, args.on.server.as_ref())), &(), &args.on.change).await
+        {
             Err(error) if args.force && error.kind == api::Kind::NotFound => {}
-            outcome => all.done(outcome.map(Option::unwrap_or_default))?,
+            outcome => all.record_code(outcome.map(Option::unwrap_or_default))?,
         }
     }
-    Ok(all.code())
+    Ok(all.exit_code())
 }
 
-fn is_labelled(view: &VolumeView, asked: &str) -> bool {
-    view.record.as_ref().is_some_and(|record| filter::is_labelled(&record.labels, asked))
+fn is_labelled(view: &VolumeView, label: &str) -> bool {
+    view.record.as_ref().is_some_and(|record| filter::has_label(&record.labels, label))
 }
 
 /// As in docker, named volumes go only with `--all`. The manager checks again that each is unused when it deletes it.
@@ -149,10 +156,10 @@ async fn prune(client: &Client, args: PruneArgs) -> Result<u8> {
         let names = unused.iter().map(|view| view.name.as_str()).collect::<Vec<_>>().join(", ");
         return Err(Error::usage(format!("this deletes {names} with all data and snapshots")).hint("to do it, add --force"));
     }
-    let mut all = Several::default();
+    let mut all = Batch::default();
     for VolumeView { name, server, .. } in &unused {
-        let outcome = change(client, To::delete(&one(name, "", server.as_ref())), &(), &args.change).await;
-        all.done(outcome.and_then(|dry| dry.map_or_else(|| output::print(&format!("{name}\n")).map(|()| 0), Ok)))?;
+        let outcome = send_change(client, Route::delete(&volume_path(name, "", server.as_ref())), &(), &args.change).await;
+        all.record_code(outcome.and_then(|dry| dry.map_or_else(|| output::print(&format!("{name}\n")).map(|()| 0), Ok)))?;
     }
-    Ok(all.code())
+    Ok(all.exit_code())
 }

@@ -3,8 +3,8 @@
 use crate::{
     output,
     ports::PortArg,
-    progress::{self, Awaited, Standing},
-    several::Several,
+    progress::{self, WaitOptions, WaitState},
+    several::Batch,
 };
 use api::{Error, Result, path, report::Phase, view::ContainerView};
 use clap::Args;
@@ -22,28 +22,28 @@ pub struct WaitArgs {
 }
 
 /// Nobody waits longer.
-const LONGEST: Duration = Duration::from_secs(365 * 86_400);
+const MAX_WAIT: Duration = Duration::from_secs(365 * 86_400);
 
 /// `roost wait`.
 pub async fn wait(client: &Client, args: WaitArgs) -> Result<u8> {
-    let mut all = Several::default();
+    let mut all = Batch::default();
     for target in &args.targets {
-        if let Some(code) = all.one(ended(client, target).await)? {
+        if let Some(code) = all.record(wait_for_exit_code(client, target).await)? {
             output::print(&format!("{code}\n"))?;
         }
     }
-    Ok(all.code())
+    Ok(all.exit_code())
 }
 
-async fn ended(client: &Client, target: &str) -> Result<i32> {
+async fn wait_for_exit_code(client: &Client, target: &str) -> Result<i32> {
     client.get::<ContainerView>(&format!("{}/{}", path::CONTAINERS, path::segment(target))).await?;
     let judge = |view: &ContainerView| match (view.phase, view.exit_code) {
-        (Some(Phase::Exited | Phase::BackOff), Some(_)) => Standing::True,
-        (Some(Phase::Failed), _) => progress::running(view),
-        _ => Standing::Under { done: 0, of: 1, word: "runs".to_owned() },
+        (Some(Phase::Exited | Phase::BackOff), Some(_)) => WaitState::Reached,
+        (Some(Phase::Failed), _) => progress::running_state(view),
+        _ => WaitState::Pending { done: 0, total: 1, message: "runs".to_owned() },
     };
     let watch = format!("{}/{}?watch=true", path::CONTAINERS, path::segment(target));
-    let (view, _) = progress::follow(client, Awaited { name: target, path: &watch, timeout: LONGEST }, judge).await?;
+    let (view, _) = progress::wait_until(client, WaitOptions { name: target, path: &watch, timeout: MAX_WAIT }, judge).await?;
     let code = view.and_then(|view| view.exit_code);
     code.ok_or_else(|| Error::not_found(format!("container {target} was removed before its exit code was known")))
 }
@@ -52,7 +52,7 @@ async fn ended(client: &Client, target: &str) -> Result<i32> {
 ///
 /// Example: roost port web 80
 #[derive(Args)]
-pub struct PortsOfArgs {
+pub struct PortCommandArgs {
     /// [server:]name, or job/number
     pub target: String,
     /// Only this port of the container: 80, 53/udp
@@ -60,19 +60,19 @@ pub struct PortsOfArgs {
 }
 
 /// `roost port`.
-pub async fn port(client: &Client, args: PortsOfArgs) -> Result<()> {
+pub async fn port(client: &Client, args: PortCommandArgs) -> Result<()> {
     let view: ContainerView = client.get(&format!("{}/{}", path::CONTAINERS, path::segment(&args.target))).await?;
     let Some(PortArg(wanted)) = args.port else {
         let lines = view.publish.iter().map(|port| {
             let (inside, outside) = (port.container_ports().span(), port.host_ports().span());
-            format!("{inside}/{} -> {}:{outside}\n", port.protocol.word(), port.listens())
+            format!("{inside}/{} -> {}:{outside}\n", port.protocol.as_str(), port.listen_address())
         });
         return output::print(&lines.collect::<String>());
     };
     let found = view.publish.iter().filter_map(|port| port.for_container_port(wanted.container, wanted.protocol));
-    let lines: String = found.map(|port| format!("{}:{}\n", port.listens(), port.host)).collect();
+    let lines: String = found.map(|port| format!("{}:{}\n", port.listen_address(), port.host)).collect();
     if lines.is_empty() {
-        let port = wanted.protocol.port(wanted.container);
+        let port = wanted.protocol.format_port(wanted.container);
         return Err(Error::not_found(format!("no port of the server leads to port {port} of {}", args.target)));
     }
     output::print(&lines)

@@ -1,8 +1,8 @@
 //! Webhooks: URLs that the cluster's events are sent to.
 
-use super::noun::{self, DeleteArgs, ShowArgs, Which};
+use super::noun::{self, DeleteArgs, ResourceRef, ShowArgs};
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Column, Format, ListArgs, column, or_dash},
     say,
 };
@@ -20,7 +20,7 @@ use http::Method;
 use wire::client::Client;
 
 /// Signing secrets begin with this.
-const PREFIX: &str = "whsec_";
+const SECRET_PREFIX: &str = "whsec_";
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -62,7 +62,7 @@ pub enum Command {
     /// Example: roost webhook status
     Status {
         /// How to show it
-        #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+        #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
         output: Format,
     },
     /// Send a test message, and say whether the receiver accepted it
@@ -89,7 +89,7 @@ pub struct Settings {
     #[arg(long, value_name = "FILE")]
     pub secret_file: Option<String>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 impl Settings {
@@ -98,16 +98,21 @@ impl Settings {
     }
 
     fn secret(&self) -> Result<Option<String>> {
-        Ok(self.secret_file.as_deref().map(line).transpose()?.map(|text| text.trim_start_matches(PREFIX).to_owned()))
+        Ok(self
+            .secret_file
+            .as_deref()
+            .map(read_trimmed)
+            .transpose()?
+            .map(|text| text.trim_start_matches(SECRET_PREFIX).to_owned()))
     }
 }
 
-fn line(file: &str) -> Result<String> {
+fn read_trimmed(file: &str) -> Result<String> {
     Ok(crate::input::text(file)?.trim().to_owned())
 }
 
 fn read_url(url: String) -> Result<String> {
-    if url == "-" { line(&url) } else { Ok(url) }
+    if url == "-" { read_trimmed(&url) } else { Ok(url) }
 }
 
 fn spec(view: &RecordView) -> Option<&Webhook> {
@@ -125,7 +130,7 @@ const COLUMNS: &[Column<RecordView>] = &[
     }),
 ];
 
-const STATUS: &[Column<WebhookStatus>] = &[
+const STATUS_COLUMNS: &[Column<WebhookStatus>] = &[
     column("NAME", |row| row.name.to_string()),
     column("STATE", |row| state(row).to_owned()),
     column("DELIVERED", |row| row.deliveries.delivered.to_string()),
@@ -147,10 +152,11 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add { name, url, settings } => add(client, &name, read_url(url)?, &settings).await,
         Command::Set { name, url, settings } => set(client, &name, url.map(read_url).transpose()?, &settings).await,
-        Command::List(args) => noun::listed(client, &path::nouns(Kind::Webhook), COLUMNS, &args).await.map(|()| 0),
+        Command::List(args) => noun::print_list(client, &path::resources(Kind::Webhook), COLUMNS, &args).await.map(|()| 0),
         Command::Show(args) => noun::show(client, Kind::Webhook, &args).await,
         Command::Status { output } => {
-            output::list(client.get(path::WEBHOOK_STATUS).await?, STATUS, &ListArgs { output, ..ListArgs::default() }).map(|()| 0)
+            output::list(client.get(path::WEBHOOK_STATUS).await?, STATUS_COLUMNS, &ListArgs { output, ..ListArgs::default() })
+                .map(|()| 0)
         }
         Command::Test { name } => test(client, &name).await,
         Command::Delete(args) => noun::delete(client, Kind::Webhook, &args).await,
@@ -162,10 +168,10 @@ async fn add(client: &Client, name: &Name, url: String, settings: &Settings) -> 
         settings.secret()?.unwrap_or_else(|| base64::engine::general_purpose::STANDARD.encode(base::env::random_bytes::<32>()));
     let secret = Secret { value: Some(key.clone()), sealed: None };
     let webhook = Webhook { url, secret, events: settings.events(), ..Webhook::default() };
-    let code = noun::add(client, Which { kind: Kind::Webhook, name }, &webhook, &settings.change).await?;
+    let code = noun::add(client, ResourceRef { kind: Kind::Webhook, name }, &webhook, &settings.change).await?;
     if settings.secret_file.is_none() && !settings.change.dry_run {
         say::note("give the receiver this signing secret; it is not shown again");
-        output::print(&format!("{PREFIX}{key}\n"))?;
+        output::print(&format!("{SECRET_PREFIX}{key}\n"))?;
     }
     Ok(code)
 }
@@ -182,11 +188,12 @@ async fn set(client: &Client, name: &Name, url: Option<String>, settings: &Setti
         }
         Ok(())
     };
-    noun::edit(client, Which { kind: Kind::Webhook, name }, edit, &settings.change).await
+    noun::edit(client, ResourceRef { kind: Kind::Webhook, name }, edit, &settings.change).await
 }
 
 async fn test(client: &Client, name: &Name) -> Result<u8> {
-    let tried: WebhookTest = client.send(Method::POST, &format!("{}/test", noun::one(Kind::Webhook, name)), &()).await?;
+    let tried: WebhookTest =
+        client.send(Method::POST, &format!("{}/test", noun::resource_path(Kind::Webhook, name)), &()).await?;
     if let Some(why) = tried.error {
         return Err(Error::failed(format!("webhook {name} did not accept the test message: {why}")));
     }

@@ -2,20 +2,20 @@
 
 use super::{
     instance_state, instances,
-    managed::{self, cell},
-    noun::{self, DeleteArgs, ShowArgs, Which},
+    managed::{self, join_cell},
+    noun::{self, DeleteArgs, ResourceRef, ShowArgs},
     proxy::TrustArgs,
     vip,
 };
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{Column, ListArgs, column, or_dash},
     ports::PortArg,
     say,
 };
 use api::{
     Error, Kind as ErrorKind, Name, Result,
-    noun::{Kind, RecordView, Runs, Spec, Webserver},
+    noun::{Kind, RecordView, ResourceContainer, Spec, Webserver},
     path,
     spec::PublishedPort,
 };
@@ -26,7 +26,7 @@ use wire::client::Client;
 /// The app of the store that it is made from.
 const APP: &str = "nginx";
 /// Its ports, and those of its server that lead to them when nothing is said.
-const PORTS: [u16; 2] = [80, 443];
+const DEFAULT_PORTS: [u16; 2] = [80, 443];
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -78,7 +78,7 @@ pub struct AddArgs {
     #[command(flatten)]
     pub trust: TrustArgs,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Change the servers, floating IP or trusted proxies of a web server, while requests go on
@@ -96,7 +96,7 @@ pub struct SetArgs {
     #[arg(required = true)]
     pub value: Vec<String>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -114,7 +114,7 @@ pub enum Setting {
 pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Add(args) => add(client, args).await,
-        Command::List(args) => noun::listed(client, &path::nouns(Kind::Webserver), COLUMNS, &args).await.map(|()| 0),
+        Command::List(args) => noun::print_list(client, &path::resources(Kind::Webserver), COLUMNS, &args).await.map(|()| 0),
         Command::Show(args) => noun::show(client, Kind::Webserver, &args).await,
         Command::Set(args) => set(client, &args).await,
         Command::Delete(args) => managed::delete(client, Kind::Webserver, &args).await,
@@ -129,17 +129,21 @@ fn spec(view: &RecordView) -> Option<&Webserver> {
 }
 
 /// The instance that the list describes: the first that has a problem, else the first.
-fn notable(view: &RecordView) -> Option<&Runs> {
+fn representative_instance(view: &RecordView) -> Option<&ResourceContainer> {
     view.instances().min_by_key(|runs| (runs.serves, runs.message.is_none()))
 }
 
 fn state(view: &RecordView) -> String {
-    if instance_state::is_degraded(view) { "degraded".to_owned() } else { or_dash(notable(view).map(|runs| runs.state)) }
+    if instance_state::is_degraded(view) {
+        "degraded".to_owned()
+    } else {
+        or_dash(representative_instance(view).map(|runs| runs.state))
+    }
 }
 
 fn message(view: &RecordView) -> Option<String> {
-    let Runs { name, state, serves, message, .. } = notable(view)?;
-    if !instance_state::has_several(view) {
+    let ResourceContainer { name, state, serves, message, .. } = representative_instance(view)?;
+    if !instance_state::has_several_servers(view) {
         return message.clone();
     }
     message.clone().or_else(|| (!serves).then(|| format!("its state is {state}"))).map(|why| format!("{name}: {why}"))
@@ -148,10 +152,10 @@ fn message(view: &RecordView) -> Option<String> {
 const COLUMNS: &[Column<RecordView>] = &[
     column("NAME", |view| view.record.name.to_string()),
     column("ENGINE", |_| "nginx".to_owned()),
-    column("SERVER", |view| cell(view.record.spec.instance_servers())),
-    column("ADDRESS", |view| match view.record.spec.floating() {
+    column("SERVER", |view| join_cell(view.record.spec.instance_servers())),
+    column("ADDRESS", |view| match view.record.spec.floating_ip() {
         Some(vip) => vip.address.to_string(),
-        None => cell(view.instances().flat_map(|runs| runs.address)),
+        None => join_cell(view.instances().flat_map(|runs| runs.address)),
     }),
     column("SITES", |view| or_dash(spec(view).map(|spec| spec.sites.len()))),
     column("PORTS", |view| {
@@ -163,7 +167,7 @@ const COLUMNS: &[Column<RecordView>] = &[
 ];
 
 async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
-    let (which, value) = (Which { kind: Kind::Webserver, name: &args.name }, args.value.join(","));
+    let (which, value) = (ResourceRef { kind: Kind::Webserver, name: &args.name }, args.value.join(","));
     match args.setting {
         Setting::Servers if value == "none" => Err(Error::usage("a web server needs at least one server")),
         Setting::Servers => {
@@ -183,10 +187,10 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
 
 async fn add(client: &Client, args: AddArgs) -> Result<u8> {
     let asked: Vec<PublishedPort> = args.publish.iter().map(|PortArg(port)| *port).collect();
-    let publish = if asked.is_empty() { PORTS.map(managed::same_port).into() } else { asked };
-    let image = managed::image(args.image, APP);
+    let publish = if asked.is_empty() { DEFAULT_PORTS.map(managed::same_port).into() } else { asked };
+    let image = managed::image_or_default(args.image, APP);
     let server = args.servers.first().cloned().ok_or_else(|| Error::usage("a web server needs at least one server"))?;
-    let vip = args.vip.map(|address| vip::new(args.servers.clone(), address, None));
+    let vip = args.vip.map(|address| vip::new_spec(args.servers.clone(), address, None));
     let mut spec = Webserver {
         server,
         servers: args.servers.clone(),
@@ -198,32 +202,32 @@ async fn add(client: &Client, args: AddArgs) -> Result<u8> {
         quiet: args.no_log,
     };
     managed::prepare(client, &mut spec, &args.servers, &args.change).await?;
-    let name = managed::name(client, args.name, Kind::Webserver, APP).await?;
+    let name = managed::choose_name(client, args.name, Kind::Webserver, APP).await?;
     // A floating IP is of no use without the ports.
     let code = if args.publish.is_empty() && args.vip.is_none() {
         add_with_free_ports(client, &name, spec, &args.change).await?
     } else {
-        noun::add(client, Which { kind: Kind::Webserver, name: &name }, &spec, &args.change).await?
+        noun::add(client, ResourceRef { kind: Kind::Webserver, name: &name }, &spec, &args.change).await?
     };
     match args.servers.len() {
         _ if args.change.dry_run => {}
-        1 => noun::up(client, &name).await?,
+        1 => noun::wait_for_container(client, &name).await?,
         _ => {
-            instances::wait_until_serving(client, Which { kind: Kind::Webserver, name: &name }, &args.servers).await?;
-            say::done(&format!("{name} running on {}", cell(&args.servers)));
+            instances::wait_until_ready(client, ResourceRef { kind: Kind::Webserver, name: &name }, &args.servers).await?;
+            say::done(&format!("{name} running on {}", join_cell(&args.servers)));
         }
     }
     Ok(code)
 }
 
 /// Makes it with as many of its ports as nobody has. Where that is not the reason for a "no", it is refused without any too.
-async fn add_with_free_ports(client: &Client, name: &Name, mut spec: Webserver, change: &TryArgs) -> Result<u8> {
+async fn add_with_free_ports(client: &Client, name: &Name, mut spec: Webserver, change: &DryRunArgs) -> Result<u8> {
     let all = std::mem::take(&mut spec.publish);
     let mut why = None;
     // The first alone, the second alone, none.
     for publish in [&all[..], &all[1..], &all[..1], &[]] {
         spec.publish = publish.to_vec();
-        match noun::add(client, Which { kind: Kind::Webserver, name }, &spec, change).await {
+        match noun::add(client, ResourceRef { kind: Kind::Webserver, name }, &spec, change).await {
             Err(error) if error.kind == ErrorKind::Conflict && !publish.is_empty() => why = why.or(Some(error.message)),
             Err(error) => return Err(error),
             Ok(code) => {

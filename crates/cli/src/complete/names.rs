@@ -10,31 +10,31 @@ use std::collections::BTreeSet;
 use wire::client::Client;
 
 /// The API's lists whose names an argument takes. They follow from its field's name, so most new commands need no entry here.
-pub fn lists(command: &[&str], arg: &Arg) -> Option<Vec<String>> {
+pub fn list_paths(command: &[&str], arg: &Arg) -> Option<Vec<String>> {
     let id = arg.get_long().unwrap_or(arg.get_id().as_str());
     let lists: &[&str] = match (command, id) {
-        _ if !arg.is_positional() => return list(id).map(|list| vec![list]),
+        _ if !arg.is_positional() => return list_path(id).map(|list| vec![list]),
         ([.., "add" | "create"], "name") | (["ls" | "ps"] | ["check", "publish"], _) => &[],
         (["show" | "why" | "inspect" | "stats" | "logs"], _) | (["publish" | "unpublish"], "target") => &[CONTAINERS, JOBS],
         (["run" | "create"], "words") => &[IMAGES],
         (["job", "add"], "base") => &[CONTAINERS, IMAGES],
         (["vip", "add"], "first" | "second") => &[SERVERS],
         (["rename" | "clone"], "from") | (_, "target" | "targets" | "container" | "instance") => &[CONTAINERS],
-        ([noun, ..], "name" | "names" | "id") => return list(noun).map(|list| vec![list]),
-        _ => return list(id).map(|list| vec![list]),
+        ([noun, ..], "name" | "names" | "id") => return list_path(noun).map(|list| vec![list]),
+        _ => return list_path(id).map(|list| vec![list]),
     };
     Some(lists.iter().map(|list| (*list).to_owned()).collect())
 }
 
-fn list(noun: &str) -> Option<String> {
-    let list = match noun {
+fn list_path(kind_name: &str) -> Option<String> {
+    let list = match kind_name {
         "server" | "servers" => SERVERS,
         "image" | "images" => IMAGES,
         "job" => JOBS,
         "volume" => VOLUMES,
         "token" => TOKENS,
         "apps" => APPS,
-        _ => return Kind::ALL.iter().find(|kind| kind.word() == noun).map(|kind| path::nouns(*kind)),
+        _ => return Kind::ALL.iter().find(|kind| kind.as_str() == kind_name).map(|kind| path::resources(*kind)),
     };
     Some(list.to_owned())
 }

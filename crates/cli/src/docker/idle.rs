@@ -6,115 +6,117 @@ use api::{Error, Result};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 /// One of them.
-pub struct Idle {
+pub struct UnsupportedFlag {
     /// Without its dashes.
     pub name: &'static str,
     /// It has a value.
-    valued: bool,
+    takes_value: bool,
     /// Goes on after "has no effect: ", or after "is not possible: ".
-    pub why: &'static str,
+    pub reason: &'static str,
     /// It is refused.
-    pub refused: bool,
+    pub rejected: bool,
 }
 
-const fn idle(name: &'static str, valued: bool, why: &'static str) -> Idle {
-    Idle { name, valued, why, refused: false }
+const fn ignored(name: &'static str, takes_value: bool, reason: &'static str) -> UnsupportedFlag {
+    UnsupportedFlag { name, takes_value, reason, rejected: false }
 }
 
-const fn refused(name: &'static str, valued: bool, why: &'static str) -> Idle {
-    Idle { name, valued, why, refused: true }
+const fn rejected(name: &'static str, takes_value: bool, reason: &'static str) -> UnsupportedFlag {
+    UnsupportedFlag { name, takes_value, reason, rejected: true }
 }
 
 /// A command that has some.
-pub trait Idles: Clone + Default + Send + Sync + 'static {
+pub trait FlagSet: Clone + Default + Send + Sync + 'static {
     /// All of them.
-    const ALL: &'static [Idle];
+    const ALL: &'static [UnsupportedFlag];
 }
 
 /// `run`, `create`, and what makes jobs.
 #[derive(Clone, Copy, Default)]
-pub struct OfRun;
+pub struct RunFlagSet;
 
-impl Idles for OfRun {
-    const ALL: &'static [Idle] = &[
-        idle("cgroup-parent", true, "Roost finds containers by their cgroups, and gives them their own"),
-        idle("cpu-rt-period", true, "containers have no real-time share of the processor"),
-        idle("cpu-rt-runtime", true, "containers have no real-time share of the processor"),
-        idle("disable-content-trust", false, "images are known by the digests of their content"),
-        idle("kernel-memory", true, "the kernel counts its own memory with the rest"),
-        idle("link-local-ip", true, "a container has one address, which everybody in the cluster reaches"),
-        idle("mac-address", true, "a container's link address follows from its address"),
-        refused("ip6", true, "a container's IPv6 address follows from its IPv4 address, which --ip sets"),
-        refused("use-api-socket", false, "there is no docker here to speak to: mount /run/roost/api.sock with --volume"),
+impl FlagSet for RunFlagSet {
+    const ALL: &'static [UnsupportedFlag] = &[
+        ignored("cgroup-parent", true, "Roost finds containers by their cgroups, and gives them their own"),
+        ignored("cpu-rt-period", true, "containers have no real-time share of the processor"),
+        ignored("cpu-rt-runtime", true, "containers have no real-time share of the processor"),
+        ignored("disable-content-trust", false, "images are known by the digests of their content"),
+        ignored("kernel-memory", true, "the kernel counts its own memory with the rest"),
+        ignored("link-local-ip", true, "a container has one address, which everybody in the cluster reaches"),
+        ignored("mac-address", true, "a container's link address follows from its address"),
+        rejected("ip6", true, "a container's IPv6 address follows from its IPv4 address, which --ip sets"),
+        rejected("use-api-socket", false, "there is no docker here to speak to: mount /run/roost/api.sock with --volume"),
     ];
 }
 
 /// `rm`.
 #[derive(Clone, Copy, Default)]
-pub struct OfRm;
+pub struct RmFlagSet;
 
-impl Idles for OfRm {
-    const ALL: &'static [Idle] = &[refused("link", false, "a link is a name in the container that has it, and goes with it")];
+impl FlagSet for RmFlagSet {
+    const ALL: &'static [UnsupportedFlag] =
+        &[rejected("link", false, "a link is a name in the container that has it, and goes with it")];
 }
 
 /// `build`.
 #[derive(Clone, Copy, Default)]
-pub struct OfBuild;
+pub struct BuildFlagSet;
 
-impl Idles for OfBuild {
-    const ALL: &'static [Idle] = &[
-        idle("builder", true, "the cluster is the builder"),
-        idle("cache-from", true, "every step that the cluster has done is known to it"),
-        idle("cache-to", true, "every step that the cluster has done is known to it"),
-        idle("cgroup-parent", true, "Roost finds containers by their cgroups, and gives them their own"),
-        idle("compress", false, "the folder is sent as it is read"),
-        idle("provenance", true, "images have no attestations"),
-        idle("sbom", true, "images have no attestations"),
-        idle("squash", false, "each step is a layer, which other images share"),
+impl FlagSet for BuildFlagSet {
+    const ALL: &'static [UnsupportedFlag] = &[
+        ignored("builder", true, "the cluster is the builder"),
+        ignored("cache-from", true, "every step that the cluster has done is known to it"),
+        ignored("cache-to", true, "every step that the cluster has done is known to it"),
+        ignored("cgroup-parent", true, "Roost finds containers by their cgroups, and gives them their own"),
+        ignored("compress", false, "the folder is sent as it is read"),
+        ignored("provenance", true, "images have no attestations"),
+        ignored("sbom", true, "images have no attestations"),
+        ignored("squash", false, "each step is a layer, which other images share"),
     ];
 }
 
 /// `network create`.
 #[derive(Clone, Copy, Default)]
-pub struct OfNetwork;
+pub struct NetworkFlagSet;
 
-impl Idles for OfNetwork {
-    const ALL: &'static [Idle] =
-        &[idle("attachable", false, "every container can join it"), idle("label", true, "networks have no labels")];
+impl FlagSet for NetworkFlagSet {
+    const ALL: &'static [UnsupportedFlag] =
+        &[ignored("attachable", false, "every container can join it"), ignored("label", true, "networks have no labels")];
 }
 
 /// `pull` and `push`.
 #[derive(Clone, Copy, Default)]
-pub struct OfPull;
+pub struct PullFlagSet;
 
-impl Idles for OfPull {
-    const ALL: &'static [Idle] = &[idle("disable-content-trust", false, "images are known by the digests of their content")];
+impl FlagSet for PullFlagSet {
+    const ALL: &'static [UnsupportedFlag] =
+        &[ignored("disable-content-trust", false, "images are known by the digests of their content")];
 }
 
 /// Those that were given.
 #[derive(Clone, Default)]
-pub struct Unneeded<F>(Vec<&'static Idle>, std::marker::PhantomData<F>);
+pub struct IgnoredFlags<F>(Vec<&'static UnsupportedFlag>, std::marker::PhantomData<F>);
 
-impl<F: Idles> Unneeded<F> {
+impl<F: FlagSet> IgnoredFlags<F> {
     /// Says it, a line each; refuses the first that cannot be taken.
-    pub fn say(&self) -> Result<()> {
-        if let Some(flag) = self.0.iter().find(|flag| flag.refused) {
-            return Err(Error::usage(format!("--{} is not possible: {}", flag.name, flag.why)));
+    pub fn report(&self) -> Result<()> {
+        if let Some(flag) = self.0.iter().find(|flag| flag.rejected) {
+            return Err(Error::usage(format!("--{} is not possible: {}", flag.name, flag.reason)));
         }
-        self.0.iter().for_each(|flag| say::note(&format!("--{} has no effect: {}", flag.name, flag.why)));
+        self.0.iter().for_each(|flag| say::note(&format!("--{} has no effect: {}", flag.name, flag.reason)));
         Ok(())
     }
 }
 
 /// The letter that one of them has as well.
-fn short(flag: &Idle) -> Option<char> {
+fn short(flag: &UnsupportedFlag) -> Option<char> {
     (flag.name == "link").then_some('l')
 }
 
-impl<F: Idles> Args for Unneeded<F> {
+impl<F: FlagSet> Args for IgnoredFlags<F> {
     fn augment_args(command: Command) -> Command {
-        let arg = |flag: &Idle| {
-            let action = if flag.valued { ArgAction::Append } else { ArgAction::SetTrue };
+        let arg = |flag: &UnsupportedFlag| {
+            let action = if flag.takes_value { ArgAction::Append } else { ArgAction::SetTrue };
             Arg::new(flag.name).long(flag.name).short(short(flag)).action(action).hide(true)
         };
         command.args(F::ALL.iter().map(arg))
@@ -124,9 +126,9 @@ impl<F: Idles> Args for Unneeded<F> {
     }
 }
 
-impl<F: Idles> FromArgMatches for Unneeded<F> {
+impl<F: FlagSet> FromArgMatches for IgnoredFlags<F> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = |flag: &&Idle| matches.value_source(flag.name) == Some(clap::parser::ValueSource::CommandLine);
+        let given = |flag: &&UnsupportedFlag| matches.value_source(flag.name) == Some(clap::parser::ValueSource::CommandLine);
         Ok(Self(F::ALL.iter().filter(given).collect(), std::marker::PhantomData))
     }
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

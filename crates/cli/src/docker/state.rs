@@ -34,11 +34,11 @@ pub fn status(view: &ContainerView, up: Span) -> String {
     let code = view.exit_code.unwrap_or_default();
     match state(view) {
         "running" => match health(view) {
-            Some("starting") => format!("Up {} (health: starting)", words(up)),
-            Some(health) => format!("Up {} ({health})", words(up)),
-            None => format!("Up {}", words(up)),
+            Some("starting") => format!("Up {} (health: starting)", human_duration(up)),
+            Some(health) => format!("Up {} ({health})", human_duration(up)),
+            None => format!("Up {}", human_duration(up)),
         },
-        "paused" => format!("Up {} (Paused)", words(up)),
+        "paused" => format!("Up {} (Paused)", human_duration(up)),
         "restarting" => format!("Restarting ({code})"),
         "exited" => format!("Exited ({code})"),
         "removing" => "Removal In Progress".to_owned(),
@@ -48,7 +48,7 @@ pub fn status(view: &ContainerView, up: Span) -> String {
 }
 
 /// A time as people say it: `Less than a second`, `5 minutes`, `About an hour`.
-pub fn words(span: Span) -> String {
+pub fn human_duration(span: Span) -> String {
     const UNITS: [(u64, u64, &str); 6] = [
         (60, 1, "seconds"),
         (60 * 60, 60, "minutes"),
@@ -102,8 +102,8 @@ mod tests {
     }
 
     #[test]
-    fn times_as_people_say_them() {
-        let said = |seconds| words(Span::seconds(seconds));
+    fn durations_are_formatted_like_docker() {
+        let said = |seconds| human_duration(Span::seconds(seconds));
         assert_eq!([0, 1, 59, 61].map(said), ["Less than a second", "1 second", "59 seconds", "About a minute"]);
         assert_eq!([3700, 7200, 2 * 86_400, 21 * 86_400].map(said), ["About an hour", "2 hours", "2 days", "3 weeks"]);
         assert_eq!([90 * 86_400, 1000 * 86_400].map(said), ["3 months", "2 years"]);

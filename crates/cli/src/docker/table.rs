@@ -1,23 +1,23 @@
 //! `docs/docker.md`: what becomes of every flag of docker's here. It is made from the command line itself, and this test fails while it is
 //! another than the one in the repository. To write it anew: `ROOST_WRITE_DOCS=1 cargo test -p cli --lib docker::table`.
 
-use super::idle::{Idle, Idles, OfBuild, OfPull, OfRm, OfRun};
+use super::idle::{BuildFlagSet, FlagSet, PullFlagSet, RmFlagSet, RunFlagSet, UnsupportedFlag};
 use clap::{Arg, Command};
 use std::{fmt::Write as _, fs, path::Path};
 
 /// A command of docker's: its name there, the one here, its flags, and those of them that are idle.
-struct Theirs {
+struct DockerCommand {
     name: &'static str,
-    ours: &'static str,
+    roost_command: &'static str,
     flags: &'static str,
-    idles: &'static [Idle],
+    unsupported: &'static [UnsupportedFlag],
 }
 
 /// Flags of docker 29, as its reference lists them; without those that only Windows has.
-const COMMANDS: &[Theirs] = &[
-    Theirs {
+const COMMANDS: &[DockerCommand] = &[
+    DockerCommand {
         name: "run",
-        ours: "run",
+        roost_command: "run",
         flags: "add-host annotation attach blkio-weight blkio-weight-device cap-add cap-drop cgroup-parent cgroupns cidfile cpu-period \
                 cpu-quota cpu-rt-period cpu-rt-runtime cpu-shares cpus cpuset-cpus cpuset-mems detach detach-keys device device-cgroup-rule \
                 device-read-bps device-read-iops device-write-bps device-write-iops dns dns-option dns-search domainname entrypoint env \
@@ -27,11 +27,11 @@ const COMMANDS: &[Theirs] = &[
                 oom-score-adj pid pids-limit platform privileged publish publish-all pull quiet read-only restart rm runtime security-opt \
                 shm-size sig-proxy stop-signal stop-timeout storage-opt sysctl tmpfs tty ulimit use-api-socket user userns uts volume \
                 volume-driver volumes-from workdir",
-        idles: OfRun::ALL,
+        unsupported: RunFlagSet::ALL,
     },
-    Theirs {
+    DockerCommand {
         name: "create",
-        ours: "create",
+        roost_command: "create",
         flags: "add-host annotation attach blkio-weight blkio-weight-device cap-add cap-drop cgroup-parent cgroupns cidfile cpu-period \
                 cpu-quota cpu-rt-period cpu-rt-runtime cpu-shares cpus cpuset-cpus cpuset-mems device device-cgroup-rule device-read-bps \
                 device-read-iops device-write-bps device-write-iops dns dns-option dns-search domainname entrypoint env env-file expose gpus \
@@ -40,66 +40,76 @@ const COMMANDS: &[Theirs] = &[
                 memory-swap memory-swappiness mount name network network-alias no-healthcheck oom-kill-disable oom-score-adj pid pids-limit \
                 platform privileged publish publish-all pull quiet read-only restart rm runtime security-opt shm-size stop-signal \
                 stop-timeout storage-opt sysctl tmpfs tty ulimit use-api-socket user userns uts volume volume-driver volumes-from workdir",
-        idles: OfRun::ALL,
+        unsupported: RunFlagSet::ALL,
     },
-    Theirs {
+    DockerCommand {
         name: "exec",
-        ours: "exec",
+        roost_command: "exec",
         flags: "detach detach-keys env env-file interactive privileged tty user workdir",
-        idles: &[],
+        unsupported: &[],
     },
-    Theirs { name: "ps", ours: "ps", flags: "all filter format last latest no-trunc quiet size", idles: &[] },
-    Theirs { name: "logs", ours: "logs", flags: "details follow since tail timestamps until", idles: &[] },
-    Theirs { name: "cp", ours: "cp", flags: "archive follow-link quiet", idles: &[] },
-    Theirs { name: "rm", ours: "rm", flags: "force link volumes", idles: OfRm::ALL },
-    Theirs { name: "inspect", ours: "inspect", flags: "format size type", idles: &[] },
-    Theirs { name: "stats", ours: "stats", flags: "all format no-stream no-trunc", idles: &[] },
-    Theirs {
+    DockerCommand {
+        name: "ps",
+        roost_command: "ps",
+        flags: "all filter format last latest no-trunc quiet size",
+        unsupported: &[],
+    },
+    DockerCommand { name: "logs", roost_command: "logs", flags: "details follow since tail timestamps until", unsupported: &[] },
+    DockerCommand { name: "cp", roost_command: "cp", flags: "archive follow-link quiet", unsupported: &[] },
+    DockerCommand { name: "rm", roost_command: "rm", flags: "force link volumes", unsupported: RmFlagSet::ALL },
+    DockerCommand { name: "inspect", roost_command: "inspect", flags: "format size type", unsupported: &[] },
+    DockerCommand { name: "stats", roost_command: "stats", flags: "all format no-stream no-trunc", unsupported: &[] },
+    DockerCommand {
         name: "build",
-        ours: "build",
+        roost_command: "build",
         flags: "add-host build-arg cache-from cgroup-parent compress cpu-period cpu-quota cpu-shares cpuset-cpus cpuset-mems file force-rm \
                 iidfile label memory memory-swap network no-cache platform pull quiet rm secret security-opt shm-size squash tag target ulimit",
-        idles: OfBuild::ALL,
+        unsupported: BuildFlagSet::ALL,
     },
-    Theirs { name: "images", ours: "image list", flags: "all digests filter format no-trunc quiet tree", idles: &[] },
-    Theirs { name: "pull", ours: "image pull", flags: "all-tags platform quiet", idles: OfPull::ALL },
-    Theirs { name: "push", ours: "image push", flags: "all-tags platform quiet", idles: OfPull::ALL },
+    DockerCommand {
+        name: "images",
+        roost_command: "image list",
+        flags: "all digests filter format no-trunc quiet tree",
+        unsupported: &[],
+    },
+    DockerCommand { name: "pull", roost_command: "image pull", flags: "all-tags platform quiet", unsupported: PullFlagSet::ALL },
+    DockerCommand { name: "push", roost_command: "image push", flags: "all-tags platform quiet", unsupported: PullFlagSet::ALL },
 ];
 
 /// What becomes of a flag.
-enum Fate<'a> {
-    Does(&'a Arg),
-    Idle(&'a Idle),
+enum Support<'a> {
+    Supported(&'a Arg),
+    Unsupported(&'a UnsupportedFlag),
     Missing,
 }
 
-fn fate<'a>(command: &'a Command, theirs: &Theirs, flag: &str) -> Fate<'a> {
-    let idle = theirs.idles.iter().find(|idle| idle.name == flag);
+fn flag_support<'a>(command: &'a Command, docker: &DockerCommand, flag: &str) -> Support<'a> {
+    let idle = docker.unsupported.iter().find(|idle| idle.name == flag);
     let known = |arg: &&Arg| arg.get_long() == Some(flag) || arg.get_all_aliases().is_some_and(|aliases| aliases.contains(&flag));
     match (idle, command.get_arguments().find(known)) {
-        (Some(idle), Some(_)) => Fate::Idle(idle),
-        (None, Some(arg)) => Fate::Does(arg),
-        (_, None) => Fate::Missing,
+        (Some(idle), Some(_)) => Support::Unsupported(idle),
+        (None, Some(arg)) => Support::Supported(arg),
+        (_, None) => Support::Missing,
     }
 }
 
 /// The document, and how many of its flags do something, of all.
-fn document() -> (String, usize, usize) {
+fn render_page() -> (String, usize, usize) {
     let all = crate::definition();
     let (mut text, mut does, mut count) = (HEAD.to_owned(), 0, 0);
     for theirs in COMMANDS {
-        let command = theirs.ours.split(' ').fold(&all, |command, word| command.find_subcommand(word).unwrap());
+        let command = theirs.roost_command.split(' ').fold(&all, |command, word| command.find_subcommand(word).unwrap());
         writeln!(text, "\n## docker {}\n\n| Flag | Here | |\n|---|---|---|", theirs.name).unwrap();
         for flag in theirs.flags.split_whitespace() {
             count += 1;
-            let (here, what) = match fate(command, theirs, flag) {
-                Fate::Does(arg) => {
+            let (here, what) = match flag_support(command, theirs, flag) {
+                Support::Supported(arg) => {
                     does += 1;
                     ("does", arg.get_help().map(ToString::to_string).unwrap_or_default())
                 }
-                Fate::Idle(idle) if idle.refused => ("refused", idle.why.to_owned()),
-                Fate::Idle(idle) => ("no effect", idle.why.to_owned()),
-                Fate::Missing => ("missing", String::new()),
+                Support::Unsupported(idle) if idle.rejected => ("refused", idle.reason.to_owned()),
+                Support::Unsupported(idle) => ("no effect", idle.reason.to_owned()),
+                Support::Missing => ("missing", String::new()),
             };
             writeln!(text, "| `--{flag}` | {here} | {} |", what.replace('|', "\\|")).unwrap();
         }
@@ -117,8 +127,8 @@ One thing is different without any flag: what ran on a server when that went dow
 ";
 
 #[test]
-fn the_table_is_what_the_command_line_does() {
-    let (text, does, count) = document();
+fn the_page_matches_the_command_line() {
+    let (text, does, count) = render_page();
     let missing: Vec<&str> = text.lines().filter(|line| line.contains("| missing |")).collect();
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/docker.md");
     if std::env::var_os("ROOST_WRITE_DOCS").is_some() {

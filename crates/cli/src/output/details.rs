@@ -10,9 +10,9 @@ use std::fmt::Write as _;
 /// Fields that only wrap other fields. Their content is shown in their place.
 const WRAPPERS: &[&str] = &["spec", "template", "facts"];
 /// Most characters of a list or group that is shown on one line.
-const INLINE_MAX: usize = 70;
+const MAX_INLINE_CHARS: usize = 70;
 /// Longest label that other values are aligned with.
-const LABEL_MAX: usize = 28;
+const MAX_LABEL_CHARS: usize = 28;
 
 /// A value with its units applied.
 #[derive(Clone, PartialEq)]
@@ -27,7 +27,7 @@ pub fn render<T: Serialize>(object: &T, omitted: &[&str]) -> Result<String> {
     let value = Serializer::new().human_readable().serialize(object);
     let value = value.map_err(|error| Error::failed(format!("cannot be written as text: {error}")))?;
     let mut text = String::new();
-    match node(value) {
+    match to_node(value) {
         Some(Node::Fields(mut fields)) => {
             fields.retain(|(label, _)| !omitted.contains(&label.as_str()));
             write_section(&mut text, "", &fields, 0);
@@ -39,11 +39,11 @@ pub fn render<T: Serialize>(object: &T, omitted: &[&str]) -> Result<String> {
 }
 
 /// Converts a value. None if it is absent, empty or false.
-fn node(value: Value<'_>) -> Option<Node> {
+fn to_node(value: Value<'_>) -> Option<Node> {
     match value {
         Value::Unit | Value::Bool(false) | Value::Option(None) => None,
         Value::Option(Some(inner)) if *inner == Value::Bool(false) => Some(Node::Text("no".to_owned())),
-        Value::Option(Some(inner)) => node(*inner),
+        Value::Option(Some(inner)) => to_node(*inner),
         Value::Bool(true) => Some(Node::Text("yes".to_owned())),
         Value::Number(Number::F32(number)) => Some(Node::Text(number.to_string())),
         Value::Number(Number::F64(number)) => Some(Node::Text(number.to_string())),
@@ -52,7 +52,7 @@ fn node(value: Value<'_>) -> Option<Node> {
         Value::String(text) => (!text.is_empty()).then(|| Node::Text(printable(&text))),
         Value::Bytes(bytes) => Some(Node::Text(format!("{} bytes", bytes.len()))),
         Value::Seq(items) | Value::Tuple(items) => list(items),
-        Value::Map(entries) => fields(entries.into_iter().filter_map(|(key, value)| Some((inline(&node(key)?)?, value)))),
+        Value::Map(entries) => fields(entries.into_iter().filter_map(|(key, value)| Some((inline(&to_node(key)?)?, value)))),
         Value::Struct(named) => structure(&named.name, named.data),
         Value::Enum(choice) => {
             let variant = choice.variant.replace('_', " ");
@@ -76,14 +76,14 @@ fn printable(text: &str) -> String {
 }
 
 fn list(items: Vec<Value<'_>>) -> Option<Node> {
-    let items: Vec<Node> = items.into_iter().filter_map(node).collect();
+    let items: Vec<Node> = items.into_iter().filter_map(to_node).collect();
     (!items.is_empty()).then_some(Node::List(items))
 }
 
 fn structure(name: &str, data: Data<'_>) -> Option<Node> {
     match data {
         Data::Unit => None,
-        Data::NewType { value } => quantity(name, &value).map(Node::Text).or_else(|| node(value)),
+        Data::NewType { value } => quantity(name, &value).map(Node::Text).or_else(|| to_node(value)),
         Data::Tuple { values } => list(values),
         Data::Struct { fields: all } => {
             let node = fields(all.into_iter().map(|(key, value)| (key.into_owned(), value)))?;
@@ -150,7 +150,7 @@ fn published_port(node: &Node) -> Option<String> {
 fn fields<'a>(all: impl Iterator<Item = (String, Value<'a>)>) -> Option<Node> {
     let mut out: Vec<(String, Node)> = Vec::new();
     for (key, value) in all {
-        let added = match (key.as_str(), node(value)) {
+        let added = match (key.as_str(), to_node(value)) {
             (_, None) => Vec::new(),
             (key, Some(Node::Fields(inner))) if WRAPPERS.contains(&key) => inner,
             ("containers", Some(Node::List(items))) => match items.as_slice() {
@@ -210,7 +210,7 @@ fn beside_label(node: &Node) -> Option<String> {
     match node {
         Node::Text(_) => inline(node),
         Node::List(items) if items.iter().all(is_text) => {
-            inline(node).filter(|line| items.len() == 1 || line.len() <= INLINE_MAX)
+            inline(node).filter(|line| items.len() == 1 || line.len() <= MAX_INLINE_CHARS)
         }
         Node::List(_) | Node::Fields(_) => None,
     }
@@ -220,7 +220,7 @@ fn beside_label(node: &Node) -> Option<String> {
 fn write_section(out: &mut String, parent: &str, fields: &[(String, Node)], indent: usize) {
     let rows: Vec<_> = fields.iter().map(|(key, value)| (key, label(key, parent), beside_label(value), value)).collect();
     let labels = rows.iter().filter(|(_, _, line, _)| line.is_some()).map(|(_, label, _, _)| label.chars().count());
-    let width = labels.filter(|length| *length <= LABEL_MAX).max().unwrap_or_default();
+    let width = labels.filter(|length| *length <= MAX_LABEL_CHARS).max().unwrap_or_default();
     for (_, label, line, _) in &rows {
         if let Some(line) = line {
             let _ = writeln!(out, "{:indent$}{label:width$}  {line}", "");

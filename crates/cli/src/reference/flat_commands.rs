@@ -44,7 +44,7 @@ fn table<'a>(words: impl Iterator<Item = &'a String>) -> String {
 
 #[test]
 fn the_page_lists_every_flat_form() {
-    let words: BTreeSet<String> = flat::words().into_iter().collect();
+    let words: BTreeSet<String> = flat::command_names().into_iter().collect();
     let section = |word: &str| match word {
         word if flat::FROM_DOCKER.contains(&word) => DOCKER,
         word if SHORTCUT_WORDS.contains(&word) => SHORTCUTS,

@@ -37,7 +37,7 @@ const NO_FILES: &str = "Roost reads no Compose, Kubernetes or Nomad files; for e
 ///
 /// A pattern lists the first words of a command line, without its flags. `a|b` is either word, and `*` is any word. `deployment` also
 /// matches `deployment/web`. A part that begins with `-` is a flag that may stand anywhere in the line.
-const HABITS: &[(&str, &str)] = &[
+const HINTS: &[(&str, &str)] = &[
     // Docker and Swarm.
     ("service create", ADD_JOB),
     ("service scale", SCALE_JOB),
@@ -173,7 +173,7 @@ const HABITS: &[(&str, &str)] = &[
 pub fn hint(words: &[String]) -> Option<&'static str> {
     let own = words.iter().map(String::as_str).take_while(|word| *word != "--");
     let (flags, operands): (Vec<&str>, Vec<&str>) = own.partition(|word| word.starts_with('-'));
-    HABITS.iter().find(|(pattern, _)| matches(pattern, &operands, &flags)).map(|(_, hint)| *hint)
+    HINTS.iter().find(|(pattern, _)| matches(pattern, &operands, &flags)).map(|(_, hint)| *hint)
 }
 
 fn matches(pattern: &str, operands: &[&str], flags: &[&str]) -> bool {

@@ -3,7 +3,7 @@
 use super::table::{Permit, Verb};
 use crate::admit::image;
 use api::{
-    Error, Result, Snapshot,
+    ClusterState, Error, Result,
     access::{ApiGrant, Role},
     spec::{JobSpec, OnChange, PodTemplate, Probe},
     view::{ServiceView, UpgradeRequest},
@@ -64,7 +64,7 @@ impl Actor {
 
     /// Whoever chooses the code of a pod has that pod's powers over its server.
     pub fn may_control(&self, template: &PodTemplate) -> Result<()> {
-        let powers = template.powers();
+        let powers = template.dangerous_flags();
         if powers.is_empty() {
             return Ok(());
         }
@@ -72,16 +72,16 @@ impl Actor {
     }
 
     /// A push chooses the code that every user of the repository gets with its next upgrade.
-    pub fn may_push(&self, snapshot: &Snapshot, name: &str) -> Result<()> {
+    pub fn may_push(&self, state: &ClusterState, name: &str) -> Result<()> {
         self.may_in(Verb::Push, name)?;
-        let jobs = snapshot.jobs.values().map(|job| &job.template);
-        jobs.chain(snapshot.containers.values().map(|container| &container.template))
+        let jobs = state.jobs.values().map(|job| &job.template);
+        jobs.chain(state.containers.values().map(|container| &container.template))
             .filter(|template| template.containers.iter().any(|container| repository(&container.image.name) == name))
             .try_for_each(|template| self.may_control(template))
     }
 
     /// Authorises the source of an upgrade. The route has authorised its target.
-    pub fn may_upgrade(&self, snapshot: &Snapshot, job: &JobSpec, request: &UpgradeRequest) -> Result<()> {
+    pub fn may_upgrade(&self, state: &ClusterState, job: &JobSpec, request: &UpgradeRequest) -> Result<()> {
         if request.limits.is_some() {
             self.may(Verb::Administer).map_err(|error| error.detail("only administrators change the limits of a job"))?;
         }
@@ -92,13 +92,13 @@ impl Actor {
         if request.rollback.is_some() || self.may(Verb::Pull).is_ok() {
             return Ok(());
         }
-        let in_force = plan::effective_revision(job, snapshot.job_plans.get(&job.name).map(AsRef::as_ref));
+        let in_force = plan::effective_revision(job, state.job_plans.get(&job.name).map(AsRef::as_ref));
         let present = plan::template_of(job, in_force).unwrap_or(&job.template).containers.first();
         let name = request.image.as_ref().or(present.map(|container| &container.image.name)).map_or("", String::as_str);
         self.may_in(Verb::Pull, repository(name))?;
         // A digest leads to any image, whatever name stands before it.
-        let digest = image::find(snapshot, name).ok().map(|record| &record.digest);
-        match snapshot.images.values().any(|record| Some(&record.digest) == digest && self.owns(repository(&record.name))) {
+        let digest = image::find(state, name).ok().map(|record| &record.digest);
+        match state.images.values().any(|record| Some(&record.digest) == digest && self.owns(repository(&record.name))) {
             true => Ok(()),
             false => Err(Error::not_found(format!("image {name} has not been pushed to this cluster"))),
         }
@@ -112,7 +112,7 @@ impl Actor {
         for container in &mut Arc::make_mut(template).containers {
             let probes = &mut container.probes;
             let checks = [&mut container.health, &mut probes.startup, &mut probes.readiness, &mut probes.liveness];
-            let checked = checks.into_iter().flatten().flat_map(|check| words_of(&mut check.probe));
+            let checked = checks.into_iter().flatten().flat_map(|check| sensitive_values(&mut check.probe));
             let commands = container.entrypoint.iter_mut().chain(&mut container.command).flatten();
             let told = if let OnChange::Exec(words) = &mut container.on_change { &mut words[..] } else { &mut [] };
             container.env.values_mut().chain(commands).chain(told).chain(checked).for_each(|value| HIDDEN.clone_into(value));
@@ -122,7 +122,7 @@ impl Actor {
     /// The same for a check.
     pub fn redact_probe(&self, probe: &mut Probe) {
         if self.may(Verb::Secrets).is_err() {
-            words_of(probe).into_iter().for_each(|value| HIDDEN.clone_into(value));
+            sensitive_values(probe).into_iter().for_each(|value| HIDDEN.clone_into(value));
         }
     }
 
@@ -136,7 +136,7 @@ impl Actor {
     }
 }
 
-fn words_of(probe: &mut Probe) -> Vec<&mut String> {
+fn sensitive_values(probe: &mut Probe) -> Vec<&mut String> {
     match probe {
         Probe::Command(words) => words.iter_mut().collect(),
         Probe::Http { options, path, .. } => {

@@ -90,20 +90,20 @@ const ROUTES: &[(&str, &str, Verb)] = &[
 /// The verb of a request, and the job that it is about. The path is read as the router reads it: not decoded, not normalised.
 pub fn route<'a>(method: &str, path: &'a str) -> (Verb, Option<&'a str>) {
     let method = if method == "HEAD" { "GET" } else { method };
-    let found = ROUTES.iter().find(|(methods, pattern, _)| fits(methods, method) && covers(pattern, path));
+    let found = ROUTES.iter().find(|(methods, pattern, _)| matches_segment(methods, method) && matches_path(pattern, path));
     found.map_or((Verb::Administer, None), |(_, pattern, verb)| {
         (*verb, pattern.split('/').zip(path.split('/')).find_map(|(part, segment)| (part == "{job}").then_some(segment)))
     })
 }
 
-fn covers(pattern: &str, path: &str) -> bool {
+fn matches_path(pattern: &str, path: &str) -> bool {
     let (fixed, is_open) = pattern.strip_suffix("/**").map_or((pattern, false), |fixed| (fixed, true));
     let mut segments = path.split('/');
-    fixed.split('/').all(|part| segments.next().is_some_and(|segment| fits(part, segment)))
+    fixed.split('/').all(|part| segments.next().is_some_and(|segment| matches_segment(part, segment)))
         && (is_open || segments.next().is_none())
 }
 
-fn fits(part: &str, word: &str) -> bool {
+fn matches_segment(part: &str, word: &str) -> bool {
     matches!(part, "*" | "{job}") || part.split('|').any(|choice| choice == word)
 }
 
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_listed_is_for_administrators() {
+    fn unlisted_routes_are_for_administrators() {
         for path in ["/v1/new", "/v1/jobs/web/new", "/v1/metricsx", "/v1/images:new", "//metrics", "/v1/images/a/export", ""] {
             assert_eq!(route("GET", path), (Verb::Administer, None), "{path}");
         }

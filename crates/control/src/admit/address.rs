@@ -2,7 +2,7 @@
 
 use super::container;
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     noun::{Kind, Network, Spec, network::DEFAULT},
     plan::Owner,
     server::ServerSpec,
@@ -12,57 +12,57 @@ use ipnet::Ipv4Net;
 use std::{net::Ipv4Addr, sync::Arc};
 
 /// The container with this address in a network. If none is named: in the one that has the address, or else in its first.
-pub fn set(snapshot: &Snapshot, spec: &ContainerSpec, address: Ipv4Addr, named: Option<&Name>) -> Result<ContainerSpec> {
+pub fn set(state: &ClusterState, spec: &ContainerSpec, address: Ipv4Addr, network_name: Option<&Name>) -> Result<ContainerSpec> {
     let name = &spec.name;
     if spec.power == Power::Frozen {
         return Err(Error::conflict(format!("container {name} is frozen")).hint(format!("unfreeze it: roost unfreeze {name}")));
     }
     let mut joined = spec.template.attachments.iter().map(|attachment| &attachment.network);
     let first = joined.clone().next().filter(|_| spec.template.network == NetworkMode::Attached);
-    let has = |own: &&Name| network(snapshot, own).and_then(|own| own.subnet).is_some_and(|subnet| subnet.contains(&address));
-    match named.or_else(|| joined.find(has)).or(first) {
-        Some(network) if network.as_str() != DEFAULT => in_further(snapshot, spec, address, network),
-        _ => in_default(snapshot, spec, address),
+    let has = |own: &&Name| network(state, own).and_then(|own| own.subnet).is_some_and(|subnet| subnet.contains(&address));
+    match network_name.or_else(|| joined.find(has)).or(first) {
+        Some(network) if network.as_str() != DEFAULT => set_in_attached_network(state, spec, address, network),
+        _ => set_in_default_network(state, spec, address),
     }
 }
 
-fn in_default(snapshot: &Snapshot, spec: &ContainerSpec, address: Ipv4Addr) -> Result<ContainerSpec> {
+fn set_in_default_network(state: &ClusterState, spec: &ContainerSpec, address: Ipv4Addr) -> Result<ContainerSpec> {
     if spec.template.network != NetworkMode::Cluster {
         return Err(Error::not_found(format!("{} is not in network {DEFAULT}", spec.name)));
     }
-    on_its_server(snapshot, &spec.name, address, |server| Some(server.subnet))?;
+    check_in_server_subnet(state, &spec.name, address, |server| Some(server.subnet))?;
     let fresh = ContainerSpec { address: Some(address), ..spec.clone() };
-    let mut others = snapshot.clone();
+    let mut others = state.clone();
     others.container_plans.remove(&spec.name);
-    container::address(&others, &fresh)?;
-    unclaimed(snapshot, &spec.name, address).map(|()| fresh)
+    container::check_address(&others, &fresh)?;
+    check_unclaimed(state, &spec.name, address).map(|()| fresh)
 }
 
-fn in_further(snapshot: &Snapshot, spec: &ContainerSpec, address: Ipv4Addr, which: &Name) -> Result<ContainerSpec> {
+fn set_in_attached_network(state: &ClusterState, spec: &ContainerSpec, address: Ipv4Addr, which: &Name) -> Result<ContainerSpec> {
     let (name, mut template) = (&spec.name, spec.template.as_ref().clone());
     let Some(attachment) = template.attachments.iter_mut().find(|attachment| attachment.network == *which) else {
         let hint = format!("join it: roost network join {which} {name}");
         return Err(Error::not_found(format!("{name} is not in network {which}")).hint(hint));
     };
     attachment.address = Some(address);
-    on_its_server(snapshot, name, address, |server| network(snapshot, which)?.part(server.number))?;
-    plan::attachable(snapshot, Owner::Container(name), &template)?;
-    unclaimed(snapshot, name, address).map(|()| ContainerSpec { template: Arc::new(template), ..spec.clone() })
+    check_in_server_subnet(state, name, address, |server| network(state, which)?.server_subnet(server.number))?;
+    plan::validate_attachments(state, Owner::Container(name), &template)?;
+    check_unclaimed(state, name, address).map(|()| ContainerSpec { template: Arc::new(template), ..spec.clone() })
 }
 
-fn network<'a>(snapshot: &'a Snapshot, name: &Name) -> Option<&'a Network> {
-    if let Spec::Network(network) = &snapshot.records.get(Kind::Network, name)?.spec { Some(network) } else { None }
+fn network<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Network> {
+    if let Spec::Network(network) = &state.records.get(Kind::Network, name)?.spec { Some(network) } else { None }
 }
 
 /// Refuses an address outside the subnet that the container's server has.
-fn on_its_server(
-    snapshot: &Snapshot,
+fn check_in_server_subnet(
+    state: &ClusterState,
     name: &Name,
     address: Ipv4Addr,
     subnet: impl Fn(&ServerSpec) -> Option<Ipv4Net>,
 ) -> Result<()> {
-    let placement = snapshot.container_plans.get(name).and_then(|plan| plan.placement.as_ref());
-    let Some(server) = placement.and_then(|placement| snapshot.servers.get(&placement.server)) else { return Ok(()) };
+    let placement = state.container_plans.get(name).and_then(|plan| plan.placement.as_ref());
+    let Some(server) = placement.and_then(|placement| state.servers.get(&placement.server)) else { return Ok(()) };
     match subnet(server).filter(|subnet| !subnet.contains(&address)) {
         Some(subnet) => Err(Error::usage(format!(
             "address {address} is outside the subnet of {name} on {}: use one of {subnet}",
@@ -73,11 +73,11 @@ fn on_its_server(
 }
 
 /// Refuses an address that another container has asked for, even if the planner has not assigned it yet.
-fn unclaimed(snapshot: &Snapshot, name: &Name, address: Ipv4Addr) -> Result<()> {
+fn check_unclaimed(state: &ClusterState, name: &Name, address: Ipv4Addr) -> Result<()> {
     let asks = |spec: &ContainerSpec| {
         spec.address == Some(address) || spec.template.attachments.iter().any(|one| one.address == Some(address))
     };
-    match snapshot.containers.values().find(|other| other.name != *name && asks(other)) {
+    match state.containers.values().find(|other| other.name != *name && asks(other)) {
         Some(other) => Err(Error::conflict(format!("address {address} is taken by {}", other.name))),
         None => Ok(()),
     }

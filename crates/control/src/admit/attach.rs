@@ -1,7 +1,7 @@
 //! Joining a network with what is there already, or leaving it. Nothing is started anew for that.
 
 use api::{
-    Error, Result, Snapshot,
+    ClusterState, Error, Result,
     noun::network::DEFAULT,
     plan::Owner,
     spec::{Attachment, ContainerSpec, JobSpec, PodTemplate},
@@ -10,15 +10,15 @@ use std::sync::Arc;
 
 /// What is asked for.
 #[derive(Clone, Debug)]
-pub struct Wish {
+pub struct Request {
     /// The network, with a wished address and further names there.
     pub attachment: Attachment,
     /// Leave it.
     pub leave: bool,
 }
 
-impl Wish {
-    fn applied(&self, template: &PodTemplate) -> PodTemplate {
+impl Request {
+    fn applied_to(&self, template: &PodTemplate) -> PodTemplate {
         let mut fresh = template.clone();
         let network = &self.attachment.network;
         if self.leave {
@@ -30,8 +30,8 @@ impl Wish {
     }
 
     /// The template as wished for, if that can be.
-    fn checked(&self, snapshot: &Snapshot, who: Owner<'_>, template: &PodTemplate) -> Result<Arc<PodTemplate>> {
-        let (network, name) = (&self.attachment.network, who.name());
+    fn admit(&self, state: &ClusterState, owner: Owner<'_>, template: &PodTemplate) -> Result<Arc<PodTemplate>> {
+        let (network, name) = (&self.attachment.network, owner.name());
         if network.as_str() == DEFAULT {
             return Err(Error::usage(format!("{name} is in network {DEFAULT} from its start, or never"))
                 .hint("make it anew, with --network"));
@@ -45,31 +45,31 @@ impl Wish {
             }
             _ => {}
         }
-        let fresh = self.applied(template);
+        let fresh = self.applied_to(template);
         if !self.leave {
-            plan::attachable(snapshot, who, &fresh)?;
+            plan::validate_attachments(state, owner, &fresh)?;
         }
         Ok(Arc::new(fresh))
     }
 }
 
 /// The container in the network, or out of it.
-pub fn container(snapshot: &Snapshot, spec: &ContainerSpec, wish: &Wish) -> Result<ContainerSpec> {
-    let template = wish.checked(snapshot, Owner::Container(&spec.name), &spec.template)?;
+pub fn container(state: &ClusterState, spec: &ContainerSpec, request: &Request) -> Result<ContainerSpec> {
+    let template = request.admit(state, Owner::Container(&spec.name), &spec.template)?;
     Ok(ContainerSpec { template, ..spec.clone() })
 }
 
 /// The job's instances in the network, or out of it. That is no new revision, and holds for all earlier ones.
-pub fn job(snapshot: &Snapshot, spec: &JobSpec, wish: &Wish) -> Result<JobSpec> {
-    let template = wish.checked(snapshot, Owner::Job(&spec.name), &spec.template)?;
+pub fn job(state: &ClusterState, spec: &JobSpec, request: &Request) -> Result<JobSpec> {
+    let template = request.admit(state, Owner::Job(&spec.name), &spec.template)?;
     let mut fresh = JobSpec { template, ..spec.clone() };
     for past in &mut fresh.history {
-        past.template = Arc::new(wish.applied(&past.template));
+        past.template = Arc::new(request.applied_to(&past.template));
     }
     Ok(fresh)
 }
 
 /// A template for something else made like this: of each address there is one.
-pub fn unaddressed(template: &mut PodTemplate) {
+pub fn clear_addresses(template: &mut PodTemplate) {
     template.attachments.iter_mut().for_each(|attachment| attachment.address = None);
 }

@@ -1,19 +1,19 @@
 //! Admission of backends: one that is added to a site or a load balancer must name something that exists.
 
-use api::{Error, Name, Result, Snapshot, noun::Spec};
+use api::{ClusterState, Error, Name, Result, noun::Spec};
 use plan::MissingBackend;
 
 /// Most names in a hint.
 const SUGGESTIONS_MAX: usize = 5;
 
 /// Refuses a new backend that names no job, container or service. `discovered` has the services that were registered from outside.
-pub fn check(snapshot: &Snapshot, discovered: &discovery::State, name: &Name, spec: &Spec) -> Result<()> {
-    let before = snapshot.records.get(spec.kind(), name).map(|before| &before.spec);
+pub fn check(state: &ClusterState, discovered: &discovery::State, name: &Name, spec: &Spec) -> Result<()> {
+    let before = state.records.get(spec.kind(), name).map(|before| &before.spec);
     let services = discovered.groups().map(|(name, _)| name.as_str());
-    plan::missing_backend(snapshot, services, spec, before).map_or(Ok(()), |missing| Err(refusal(&missing)))
+    plan::missing_backend(state, services, spec, before).map_or(Ok(()), |missing| Err(missing_backend_error(&missing)))
 }
 
-fn refusal(missing: &MissingBackend<'_>) -> Error {
+fn missing_backend_error(missing: &MissingBackend<'_>) -> Error {
     let MissingBackend { place, name, is_service, known, is_other_kind } = missing;
     let (kind, list) = if *is_service { ("service", "roost service list") } else { ("job or container", "roost ls") };
     let mut near: Vec<_> = known.iter().filter_map(|other| Some((api::suggest::typing_errors(name, other)?, *other))).collect();

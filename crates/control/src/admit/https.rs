@@ -9,13 +9,13 @@ use api::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use std::{collections::BTreeMap, sync::Arc};
-use wire::site::{self, Contents, ascii_host, ascii_url};
+use wire::site::{self, CertificateFile, ascii_host, ascii_url};
 
 /// Decrypts a stored key.
-type Open<'a> = &'a dyn Fn(&Secret) -> Result<String>;
+type Decrypt<'a> = &'a dyn Fn(&Secret) -> Result<String>;
 
 /// The certificate that a record has for a site. The host name does not matter for a load balancer.
-fn stored<'a>(spec: Option<&'a Spec>, host: &str) -> Option<&'a Tls> {
+fn stored_certificate<'a>(spec: Option<&'a Spec>, host: &str) -> Option<&'a Tls> {
     match spec? {
         Spec::Lb(lb) => lb.tls.as_ref(),
         Spec::Webserver(webserver) => webserver.sites.get(host)?.tls.as_ref(),
@@ -34,12 +34,12 @@ fn certificates<'a>(spec: &'a mut Spec, name: &'a Name) -> Vec<(&'a str, &'a mut
     }
 }
 
-fn about(subject: &str, error: Error) -> Error {
+fn prefix_error(subject: &str, error: Error) -> Error {
     Error { message: format!("{subject}: {}", error.message), ..error }
 }
 
-fn about_balancer(name: &Name, error: Error) -> Error {
-    about(&format!("{name} refuses this configuration"), error)
+fn balancer_error(name: &Name, error: Error) -> Error {
+    prefix_error(&format!("{name} refuses this configuration"), error)
 }
 
 /// Converts host names to ASCII, and new certificates and keys to plain PEM. A key in a certificate's text moves to its own field.
@@ -48,14 +48,14 @@ pub fn normalise(mut spec: Spec, name: &Name, before: Option<&Record>) -> Result
     match &mut spec {
         Spec::Lb(lb) => {
             lb.url = lb.url.as_deref().map(ascii_host);
-            normalise_staged(lb).map_err(|error| about_balancer(name, error))?;
+            normalise_staged(lb).map_err(|error| balancer_error(name, error))?;
         }
         Spec::Webserver(webserver) => normalise_hosts(webserver)?,
         _ => {}
     }
     for (host, tls) in certificates(&mut spec, name) {
-        if tls.key.value.is_some() || stored(before, host).is_none_or(|known| known.certificate != tls.certificate) {
-            let (certificate, key) = separate(&tls.certificate, Some(&tls.key)).map_err(|error| about(host, error))?;
+        if tls.key.value.is_some() || stored_certificate(before, host).is_none_or(|known| known.certificate != tls.certificate) {
+            let (certificate, key) = separate(&tls.certificate, Some(&tls.key)).map_err(|error| prefix_error(host, error))?;
             *tls = Tls { certificate, key: key.unwrap_or_else(|| tls.key.clone()) };
         }
     }
@@ -91,16 +91,16 @@ fn normalise_staged(lb: &mut Lb) -> Result<()> {
 
 /// The certificates as PEM, and the key that came with this request, if one did.
 fn separate(certificate: &str, key: Option<&Secret>) -> Result<(Arc<str>, Option<Secret>)> {
-    let certificate = Contents::read(certificate.as_bytes(), "the certificate field")?;
-    let (certificates, key) = site::separate(&certificate, read_key(key)?.as_ref())?;
+    let certificate = CertificateFile::read(certificate.as_bytes(), "the certificate field")?;
+    let (certificates, key) = site::split_certificates_and_key(&certificate, read_key(key)?.as_ref())?;
     Ok((certificates.into(), key.as_deref().map(secret)))
 }
 
-fn read_key(key: Option<&Secret>) -> Result<Option<Contents>> {
+fn read_key(key: Option<&Secret>) -> Result<Option<CertificateFile>> {
     let Some(value) = key.and_then(|key| key.value.as_ref()) else { return Ok(None) };
     let bytes =
         STANDARD.decode(value).map_err(|_| Error::usage("the value of the key is not in Base64: encode the whole file"))?;
-    Contents::read(&bytes, "the key field").map(Some)
+    CertificateFile::read(&bytes, "the key field").map(Some)
 }
 
 fn secret(key: &str) -> Secret {
@@ -108,20 +108,20 @@ fn secret(key: &str) -> Secret {
 }
 
 /// Puts each new chain in order. Refuses a pair that the engines cannot serve, and an expired certificate in place of a valid one.
-pub fn check(spec: &mut Spec, name: &Name, before: Option<&Spec>, open: Open<'_>) -> Result<()> {
+pub fn check(spec: &mut Spec, name: &Name, before: Option<&Spec>, open: Decrypt<'_>) -> Result<()> {
     if let Spec::Lb(lb) = spec {
-        pair_up(lb, open).map_err(|error| about_balancer(name, error))?;
+        activate_staged_pair(lb, open).map_err(|error| balancer_error(name, error))?;
     }
     for (host, tls) in certificates(spec, name) {
-        let known = stored(before, host);
+        let known = stored_certificate(before, host);
         if known != Some(tls) {
-            tls.certificate = ordered(tls, known, open).map_err(|error| about(host, error))?;
+            tls.certificate = sorted_chain(tls, known, open).map_err(|error| prefix_error(host, error))?;
         }
     }
     Ok(())
 }
 
-fn ordered(tls: &Tls, known: Option<&Tls>, open: Open<'_>) -> Result<Arc<str>> {
+fn sorted_chain(tls: &Tls, known: Option<&Tls>, open: Decrypt<'_>) -> Result<Arc<str>> {
     let key = open(&tls.key)?;
     site::check_certificates(&tls.certificate)?;
     if known.is_some_and(|known| known.key == tls.key) && !site::has_certificate_for(&tls.certificate, &key) {
@@ -134,7 +134,7 @@ fn ordered(tls: &Tls, known: Option<&Tls>, open: Open<'_>) -> Result<Arc<str>> {
 /// Refuses an expired certificate in place of one that is still valid. That is the wrong file, and it would take the site down.
 pub fn check_expiry(spec: &Spec, before: Option<&Spec>, now: Timestamp) -> Result<()> {
     for front in spec.fronts() {
-        let (Some(new), Some(old)) = (front.tls, stored(before, front.host.unwrap_or_default())) else { continue };
+        let (Some(new), Some(old)) = (front.tls, stored_certificate(before, front.host.unwrap_or_default())) else { continue };
         if new.certificate != old.certificate
             && let Some(expired) = site::expiry(&new.certificate).filter(|expires| *expires < now)
             && let Some(valid) = site::expiry(&old.certificate).filter(|expires| *expires > now)
@@ -148,7 +148,7 @@ pub fn check_expiry(spec: &Spec, before: Option<&Spec>, now: Timestamp) -> Resul
 }
 
 /// A balancer's certificate and key may come one after the other. The old pair stays in use until the new one is complete.
-fn pair_up(lb: &mut Lb, open: Open<'_>) -> Result<()> {
+fn activate_staged_pair(lb: &mut Lb, open: Decrypt<'_>) -> Result<()> {
     lb.next_certificate.iter().try_for_each(|text| site::check_certificates(text))?;
     let halves = usize::from(lb.next_certificate.is_some()) + usize::from(lb.next_key.is_some());
     let certificate = lb.next_certificate.as_ref().or(lb.tls.as_ref().map(|tls| &tls.certificate)).cloned();
@@ -163,15 +163,15 @@ fn pair_up(lb: &mut Lb, open: Open<'_>) -> Result<()> {
 }
 
 /// The reasons for which clients may refuse the certificates that a request changes, a line each. Its secrets are encrypted already.
-pub fn warnings(given: &Spec, before: Option<&Spec>, open: Open<'_>, now: Timestamp) -> Vec<String> {
-    if given.fronts().is_empty() {
+pub fn warnings(requested: &Spec, before: Option<&Spec>, open: Decrypt<'_>, now: Timestamp) -> Vec<String> {
+    if requested.fronts().is_empty() {
         return Vec::new();
     }
-    let mut spec = before.map_or_else(|| given.clone(), |before| given.clone().after(before));
+    let mut spec = before.map_or_else(|| requested.clone(), |before| requested.clone().inherit_secrets(before));
     let mut staged = None;
     if let Spec::Lb(lb) = &mut spec {
         let next = lb.next_certificate.clone();
-        staged = pair_up(lb, open).ok().and(next).filter(|_| lb.next_certificate.is_none());
+        staged = activate_staged_pair(lb, open).ok().and(next).filter(|_| lb.next_certificate.is_none());
     }
     let known: BTreeMap<_, _> = before.iter().flat_map(|before| before.fronts()).map(|front| (front.host, front.tls)).collect();
     let changed = spec.fronts().into_iter().filter(|front| front.acme.is_none() && known.get(&front.host) != Some(&front.tls));

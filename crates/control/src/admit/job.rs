@@ -3,24 +3,24 @@
 use super::{attach, container, image, place, references};
 use crate::commits;
 use api::{
-    Error, Name, Result, Snapshot, Span, Target, Timestamp,
+    ClusterState, Error, Name, Result, Span, Target, Timestamp,
     image::{ImageRecord, normalise},
     plan::{Home, JobPlan, Owner},
     server::Liveness,
-    spec::{ContainerSpec, Emptied, GivenFile, JobRevision, JobSpec, Offers, PodTemplate},
+    spec::{ContainerSpec, EmptiedSlot, JobRevision, JobSpec, Offers, PodTemplate, ProjectedFile},
     validate,
     view::{JobRequest, ScaleRequest, UpgradeRequest},
 };
 use std::sync::Arc;
 
 /// Checks a new job and fills in what was left open.
-pub fn create(snapshot: &Snapshot, request: JobRequest, now: Timestamp) -> Result<JobSpec> {
+pub fn create(state: &ClusterState, request: JobRequest, now: Timestamp) -> Result<JobSpec> {
     let count = validate::count(request.count)?;
-    let (mut template, base_name) = base(snapshot, &request)?;
+    let (mut template, base_name) = template_from_base(state, &request)?;
     let name = request.name.map_or(base_name, Ok)?;
-    plan::choose_ports(snapshot, &mut template, &name, plan::Reach::Everywhere);
-    plan::data::carry_volumes(snapshot, None, &mut template);
-    let vip = request.vip.map(|vip| plan::virtual_address(snapshot, vip, &template)).transpose()?;
+    plan::choose_ports(state, &mut template, &name, plan::PortScope::Everywhere);
+    plan::data::carry_volumes(state, None, &mut template);
+    let vip = request.vip.map(|vip| plan::virtual_address(state, vip, &template)).transpose()?;
     let spec = JobSpec {
         name,
         count,
@@ -43,47 +43,51 @@ pub fn create(snapshot: &Snapshot, request: JobRequest, now: Timestamp) -> Resul
             spec.name
         )));
     }
-    free(snapshot, &spec.name, &request.base)?;
-    container::aliases(snapshot, &spec.name, &spec.template)?;
-    references::order(snapshot, &spec.name, &spec.template)?;
-    plan::attachable(snapshot, Owner::Job(&spec.name), &spec.template)?;
+    check_job_name_available(state, &spec.name, &request.base)?;
+    container::check_aliases(state, &spec.name, &spec.template)?;
+    references::check_start_order(state, &spec.name, &spec.template)?;
+    plan::validate_attachments(state, Owner::Job(&spec.name), &spec.template)?;
     for server in &spec.placement.servers {
-        if !snapshot.servers.contains_key(server) {
-            return Err(container::no_server(snapshot, server));
+        if !state.servers.contains_key(server) {
+            return Err(container::no_server(state, server));
         }
     }
-    if let Some(first) = plan::ports_in_use(snapshot, &spec.template.publish, plan::Reach::Everywhere).into_iter().next() {
+    if let Some(first) = plan::ports_in_use(state, &spec.template.publish, plan::PortScope::Everywhere).into_iter().next() {
         return Err(Error::conflict(first));
     }
     if let Some(copy) = spec.template.containers.iter().flat_map(|container| &container.copied_volumes).next() {
         return Err(Error::usage(format!("a job cannot use {} of {}: mount a named volume instead", copy.path, copy.from)));
     }
-    let plan = JobPlan { homes: homes(snapshot, &spec, &request.base)?, ..JobPlan::default() };
-    fits(&Snapshot { job_plans: snapshot.job_plans.update(spec.name.clone(), Arc::new(plan)), ..snapshot.clone() }, &spec, now)?;
+    let plan = JobPlan { homes: homes(state, &spec, &request.base)?, ..JobPlan::default() };
+    check_placeable(
+        &ClusterState { job_plans: state.job_plans.update(spec.name.clone(), Arc::new(plan)), ..state.clone() },
+        &spec,
+        now,
+    )?;
     Ok(spec)
 }
 
 /// The servers to which the slots of a new job go because their data is there. `base` is the container or image that it is made of.
-pub fn homes(snapshot: &Snapshot, spec: &JobSpec, base: &str) -> Result<Vec<Home>> {
-    plan::data::first_homes(snapshot, spec, snapshot.containers.get(base).map(|container| &container.name))
+pub fn homes(state: &ClusterState, spec: &JobSpec, base: &str) -> Result<Vec<Home>> {
+    plan::data::initial_homes(state, spec, state.containers.get(base).map(|container| &container.name))
 }
 
 /// No job has this name, and no container but the job's own base: the two share it, and the name's address is the job's.
-fn free(snapshot: &Snapshot, name: &Name, base: &str) -> Result<()> {
-    let own_base = name.as_str() == base && snapshot.containers.contains_key(name);
-    if own_base && !snapshot.jobs.contains_key(name) && !snapshot.job_plans.contains_key(name) {
+fn check_job_name_available(state: &ClusterState, name: &Name, base: &str) -> Result<()> {
+    let own_base = name.as_str() == base && state.containers.contains_key(name);
+    if own_base && !state.jobs.contains_key(name) && !state.job_plans.contains_key(name) {
         return Ok(());
     }
-    container::free(snapshot, name)
+    container::check_name_available(state, name)
 }
 
 /// The template the job's base stands for: a container's, or one made of an image; with the request's changes.
-fn base(snapshot: &Snapshot, request: &JobRequest) -> Result<(PodTemplate, Result<Name>)> {
-    let lone = snapshot.containers.iter().find(|(name, _)| name.as_str() == request.base).map(|(_, spec)| spec);
+fn template_from_base(state: &ClusterState, request: &JobRequest) -> Result<(PodTemplate, Result<Name>)> {
+    let lone = state.containers.iter().find(|(name, _)| name.as_str() == request.base).map(|(_, spec)| spec);
     let mut template = match (&request.template, lone) {
         (Some(template), None) => template.clone(),
-        (Some(template), Some(_)) => of_lone(template),
-        (None, Some(spec)) => of_lone(&spec.template),
+        (Some(template), Some(_)) => job_template_from_container(template),
+        (None, Some(spec)) => job_template_from_container(&spec.template),
         (None, None) => return Err(Error::usage("a job of an image needs a template")),
     };
     if let Some(spec) = lone {
@@ -93,34 +97,34 @@ fn base(snapshot: &Snapshot, request: &JobRequest) -> Result<(PodTemplate, Resul
     } else if let Some(first) = template.containers.first_mut() {
         first.image = api::spec::ImageRef { name: request.base.clone(), digest: None };
     }
-    if let Some(job) = snapshot.jobs.keys().find(|job| request.name.is_none() && job.as_str() == request.base) {
+    if let Some(job) = state.jobs.keys().find(|job| request.name.is_none() && job.as_str() == request.base) {
         let error = Error::conflict(format!("there is a job {job} already"));
         return Err(error.hint(format!("another number of instances: roost job scale {job} {}", request.count)));
     }
-    image::resolve(snapshot, &mut template).map_err(|error| unknown_base(error, &request.base))?;
-    references::asked(&template)?;
-    references::check(snapshot, &template)?;
+    image::resolve(state, &mut template).map_err(|error| unknown_base(error, &request.base))?;
+    references::check_no_rendered_files(&template)?;
+    references::check(state, &template)?;
     Ok((template, job_name(&request.base)))
 }
 
 /// A lone container's template as a job can have it: whose instances are replaced however often they fail.
-fn of_lone(template: &PodTemplate) -> PodTemplate {
+fn job_template_from_container(template: &PodTemplate) -> PodTemplate {
     let mut template = template.clone();
     template.containers.iter_mut().for_each(|container| container.restarts_max = None);
-    attach::unaddressed(&mut template);
+    attach::clear_addresses(&mut template);
     template
 }
 
 /// The container a job's base means, when an image can be made of it: a pod of one.
-pub fn container(snapshot: &Snapshot, base: &str) -> Option<Target> {
-    let (name, spec) = snapshot.containers.iter().find(|(name, _)| name.as_str() == base)?;
+pub fn base_container(state: &ClusterState, base: &str) -> Option<Target> {
+    let (name, spec) = state.containers.iter().find(|(name, _)| name.as_str() == base)?;
     let one = spec.template.containers.len() == 1;
     one.then(|| Target { server: None, name: name.clone(), slot: None })
 }
 
 /// The cluster as if the base were made of this image, which is the base as it stands.
-pub fn committed(snapshot: &Snapshot, base: &str, image: &ImageRecord) -> Snapshot {
-    let mut seen = snapshot.clone();
+pub fn with_committed_base(state: &ClusterState, base: &str, image: &ImageRecord) -> ClusterState {
+    let mut seen = state.clone();
     seen.images.insert(image.name.clone(), Arc::new(image.clone()));
     let name = seen.containers.keys().find(|name| name.as_str() == base).cloned();
     if let Some(spec) = name.and_then(|name| seen.containers.get_mut(&name)) {
@@ -145,17 +149,17 @@ fn job_name(base: &str) -> Result<Name> {
 }
 
 /// Ports are free and every instance finds a place.
-fn fits(snapshot: &Snapshot, spec: &JobSpec, now: Timestamp) -> Result<()> {
-    if let Some(first) = plan::port_conflicts(snapshot, &spec.template, &spec.name, plan::Reach::Everywhere).into_iter().next() {
+fn check_placeable(state: &ClusterState, spec: &JobSpec, now: Timestamp) -> Result<()> {
+    if let Some(first) = plan::port_conflicts(state, &spec.template, &spec.name, plan::PortScope::Everywhere).into_iter().next() {
         return Err(Error::conflict(first));
     }
-    let mut trial = snapshot.clone();
+    let mut trial = state.clone();
     trial.jobs.insert(spec.name.clone(), Arc::new(spec.clone()));
     place(&trial, &spec.name, now).map(drop)
 }
 
 /// The job with its new count.
-pub fn scale(snapshot: &Snapshot, spec: &JobSpec, request: &ScaleRequest, now: Timestamp) -> Result<JobSpec> {
+pub fn scale(state: &ClusterState, spec: &JobSpec, request: &ScaleRequest, now: Timestamp) -> Result<JobSpec> {
     let wanted = if request.relative { i64::from(spec.count) + request.count } else { request.count };
     let count = validate::count(wanted)?;
     let mut fresh = JobSpec { count, ..spec.clone() };
@@ -167,24 +171,24 @@ pub fn scale(snapshot: &Snapshot, spec: &JobSpec, request: &ScaleRequest, now: T
     }
     validate::check(validate::job(&fresh))?;
     // A job that was added without instances looks for its data now.
-    if !snapshot.job_plans.contains_key(&spec.name) {
-        plan::data::first_homes(snapshot, &fresh, None)?;
+    if !state.job_plans.contains_key(&spec.name) {
+        plan::data::initial_homes(state, &fresh, None)?;
     }
     if count > spec.count || fresh.placement != spec.placement {
-        fits(snapshot, &fresh, now)?;
+        check_placeable(state, &fresh, now)?;
     }
     Ok(fresh)
 }
 
 /// The job with its new template, as the next revision.
-pub fn upgrade(snapshot: &Snapshot, spec: &JobSpec, request: &UpgradeRequest, now: Timestamp) -> Result<JobSpec> {
-    let in_force = plan::effective_revision(spec, snapshot.job_plans.get(&spec.name).map(AsRef::as_ref));
+pub fn upgrade(state: &ClusterState, spec: &JobSpec, request: &UpgradeRequest, now: Timestamp) -> Result<JobSpec> {
+    let in_force = plan::effective_revision(spec, state.job_plans.get(&spec.name).map(AsRef::as_ref));
     let mut template = match request.rollback {
-        Some(revision) => earlier(spec, revision, in_force)?,
-        None => changed(snapshot, spec, in_force, request)?,
+        Some(revision) => earlier_template(spec, revision, in_force)?,
+        None => upgraded_template(state, spec, in_force, request)?,
     };
-    plan::check_platform(snapshot, &template, &spec.placement.servers)?;
-    plan::data::carry_volumes(snapshot, plan::template_of(spec, in_force).map(AsRef::as_ref), &mut template);
+    plan::check_platform(state, &template, &spec.placement.servers)?;
+    plan::data::carry_volumes(state, plan::template_of(spec, in_force).map(AsRef::as_ref), &mut template);
     let mut fresh = spec.clone();
     if let Some(interval) = request.interval {
         fresh.update.interval = interval;
@@ -195,7 +199,7 @@ pub fn upgrade(snapshot: &Snapshot, spec: &JobSpec, request: &UpgradeRequest, no
     // What was in force before has proved itself, and whoever goes back to it is in a hurry.
     fresh.update.monitor = request.monitor.or(request.rollback.map(|_| Span(0)));
     let failed = in_force != spec.revision;
-    fresh.follow = plan::follow::after_upgrade(snapshot, spec, &template, request.rollback.is_some());
+    fresh.follow = plan::follow::after_upgrade(state, spec, &template, request.rollback.is_some());
     let history = JobRevision { revision: spec.revision, template: Arc::clone(&spec.template), until: now, failed };
     fresh.history.push(history);
     while fresh.history.len() > JobSpec::HISTORY_MAX {
@@ -205,7 +209,7 @@ pub fn upgrade(snapshot: &Snapshot, spec: &JobSpec, request: &UpgradeRequest, no
     fresh.revision += 1;
     fresh.template = Arc::new(template);
     validate::check(validate::job(&fresh))?;
-    if let Some(first) = plan::port_conflicts(snapshot, &fresh.template, &fresh.name, plan::Reach::Everywhere).into_iter().next()
+    if let Some(first) = plan::port_conflicts(state, &fresh.template, &fresh.name, plan::PortScope::Everywhere).into_iter().next()
     {
         return Err(Error::conflict(first));
     }
@@ -213,20 +217,20 @@ pub fn upgrade(snapshot: &Snapshot, spec: &JobSpec, request: &UpgradeRequest, no
 }
 
 /// The job with the data of a slot given up, which is possible while its server is away: one that runs has its data.
-pub fn start_empty(snapshot: &Snapshot, spec: &JobSpec, slot: u32, now: Timestamp) -> Result<JobSpec> {
+pub fn start_empty(state: &ClusterState, spec: &JobSpec, slot: u32, now: Timestamp) -> Result<JobSpec> {
     let (name, display) = (&spec.name, format!("{}/{slot}", spec.name));
     if slot == 0 || slot > spec.count {
         return Err(Error::not_found(format!("job {name} has no instance {slot}: it has {}", spec.count)));
     }
-    let homes = snapshot.job_plans.get(name).into_iter().flat_map(|plan| &plan.homes);
+    let homes = state.job_plans.get(name).into_iter().flat_map(|plan| &plan.homes);
     let Some(home) = homes.into_iter().find(|home| home.slot == slot) else {
         return Err(Error::conflict(format!("{display} has no volumes that it could wait for")));
     };
-    if let Some(volume) = plan::volume::local(snapshot, &spec.template).find(|name| snapshot.volumes.contains_key(*name)) {
+    if let Some(volume) = plan::volume::local(state, &spec.template).find(|name| state.volumes.contains_key(*name)) {
         return Err(Error::conflict(format!("volume {volume} exists once in the cluster, so {display} cannot get an empty one"))
             .hint(format!("see: roost volume show {volume}")));
     }
-    if snapshot.liveness(&home.server) == Liveness::Alive {
+    if state.liveness(&home.server) == Liveness::Alive {
         return Err(Error::conflict(format!(
             "the volumes of {display} are on {}, which is up: nothing has to be given up",
             home.server
@@ -235,12 +239,12 @@ pub fn start_empty(snapshot: &Snapshot, spec: &JobSpec, slot: u32, now: Timestam
     }
     let mut fresh = spec.clone();
     fresh.emptied.retain(|emptied| emptied.slot != slot);
-    fresh.emptied.push(Emptied { slot, at: now });
+    fresh.emptied.push(EmptiedSlot { slot, at: now });
     Ok(fresh)
 }
 
 /// The template of an earlier revision; 0 means the last that was in force before the present one.
-fn earlier(spec: &JobSpec, revision: u32, in_force: u32) -> Result<PodTemplate> {
+fn earlier_template(spec: &JobSpec, revision: u32, in_force: u32) -> Result<PodTemplate> {
     let found = if revision == 0 {
         spec.history.iter().rev().find(|old| old.revision != in_force && !old.failed)
     } else {
@@ -262,10 +266,10 @@ fn earlier(spec: &JobSpec, revision: u32, in_force: u32) -> Result<PodTemplate> 
 
 /// The template in force with the request's changes, its images looked up afresh. What an upgrade wanted that was taken back is no
 /// part of it.
-fn changed(snapshot: &Snapshot, spec: &JobSpec, in_force: u32, request: &UpgradeRequest) -> Result<PodTemplate> {
+fn upgraded_template(state: &ClusterState, spec: &JobSpec, in_force: u32, request: &UpgradeRequest) -> Result<PodTemplate> {
     let mut template = plan::template_of(spec, in_force).unwrap_or(&spec.template).as_ref().clone();
     for container in &mut template.containers {
-        if normalise(&container.image.name).is_ok_and(|name| snapshot.images.contains_key(&name)) {
+        if normalise(&container.image.name).is_ok_and(|name| state.images.contains_key(&name)) {
             container.image.digest = None;
         }
     }
@@ -282,15 +286,15 @@ fn changed(snapshot: &Snapshot, spec: &JobSpec, in_force: u32, request: &Upgrade
         }
         change_files(&mut first.files, request, &spec.name)?;
     }
-    image::resolve(snapshot, &mut template)?;
-    references::check(snapshot, &template)?;
+    image::resolve(state, &mut template)?;
+    references::check(state, &template)?;
     Ok(template)
 }
 
-fn change_files(files: &mut Vec<GivenFile>, request: &UpgradeRequest, job: &Name) -> Result<()> {
+fn change_files(files: &mut Vec<ProjectedFile>, request: &UpgradeRequest, job: &Name) -> Result<()> {
     let unknown = request.remove_files.iter().find(|source| files.iter().all(|file| file.from != **source));
-    if let Some((kind, name)) = unknown.and_then(|source| source.noun()) {
-        return Err(Error::not_found(format!("job {job} has no {} {name}", kind.word())));
+    if let Some((kind, name)) = unknown.and_then(|source| source.resource()) {
+        return Err(Error::not_found(format!("job {job} has no {} {name}", kind.as_str())));
     }
     files.retain(|file| !request.remove_files.contains(&file.from) && request.files.iter().all(|new| new.path != file.path));
     files.extend(request.files.iter().cloned());

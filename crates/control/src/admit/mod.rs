@@ -19,4 +19,4 @@ pub mod transfer;
 mod trial;
 pub mod volume;
 
-pub use trial::{place, places};
+pub use trial::{place, predict_servers};

@@ -1,25 +1,25 @@
 //! Which templates can mount a volume.
 
 use api::{
-    Error, Result, Snapshot,
+    ClusterState, Error, Result,
     plan::Owner,
     spec::{ContainerKind, ContainerTemplate, PodTemplate},
     volume::Volume,
 };
 
 /// Refuses a template that cannot mount one of its volumes.
-pub fn mountable(snapshot: &Snapshot, template: &PodTemplate) -> Result<()> {
-    template.volumes().filter_map(|name| snapshot.volumes.get(name)).try_for_each(|volume| suits(volume, template))
+pub fn check_mountable(state: &ClusterState, template: &PodTemplate) -> Result<()> {
+    template.volumes().filter_map(|name| state.volumes.get(name)).try_for_each(|volume| check_volume_mountable(volume, template))
 }
 
 /// The same for one volume.
-pub fn suits(volume: &Volume, template: &PodTemplate) -> Result<()> {
+pub fn check_volume_mountable(volume: &Volume, template: &PodTemplate) -> Result<()> {
     let name = &volume.name;
     let is_shifted = |one: &ContainerTemplate| {
         one.user_namespace || one.kind == ContainerKind::System && !one.system.privileged && !one.rights.privileged
     };
     if !volume.capabilities().idmap && template.containers.iter().any(is_shifted) {
-        let word = volume.storage.driver.word();
+        let word = volume.storage.driver.as_str();
         return Err(Error::usage(format!(
             "volume {name} has the driver {word}, which a container with a user namespace cannot mount"
         )));
@@ -29,11 +29,11 @@ pub fn suits(volume: &Volume, template: &PodTemplate) -> Result<()> {
             "volume {name} cannot have both copies and a container with --pid host, which no lease can stop"
         )));
     }
-    undeleted(volume)
+    check_not_deleting(volume)
 }
 
 /// A fail-over brings only the volume. Unlike an application or a job's instance, a system container is what is in its own files.
-pub fn survives(volume: &Volume, owner: Owner<'_>, template: &PodTemplate) -> Result<()> {
+pub fn check_survives_failover(volume: &Volume, owner: Owner<'_>, template: &PodTemplate) -> Result<()> {
     let is_system = template.containers.iter().any(|one| one.kind == ContainerKind::System);
     match owner {
         Owner::Container(name) if is_system && volume.replication.is_some() => {
@@ -47,7 +47,7 @@ pub fn survives(volume: &Volume, owner: Owner<'_>, template: &PodTemplate) -> Re
 }
 
 /// Refuses a volume whose deletion has begun.
-pub fn undeleted(Volume { name, deleting, .. }: &Volume) -> Result<()> {
+pub fn check_not_deleting(Volume { name, deleting, .. }: &Volume) -> Result<()> {
     let error =
         || Error::conflict(format!("volume {name} is being deleted")).hint(format!("finish that: roost volume delete {name}"));
     if *deleting { Err(error()) } else { Ok(()) }

@@ -1,13 +1,13 @@
 //! What a template names has to be there: what files are made of, and what it comes after.
 
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     noun::{Kind, Record, Spec},
     spec::{OnChange, PodTemplate, Source},
 };
 
 /// Refuses a template with texts of files that only the cluster itself gives, to what it makes of nouns.
-pub fn asked(template: &PodTemplate) -> Result<()> {
+pub fn check_no_rendered_files(template: &PodTemplate) -> Result<()> {
     let mut files = template.containers.iter().flat_map(|container| &container.files);
     match files.find(|file| matches!(file.from, Source::Rendered(_))) {
         Some(file) => {
@@ -19,16 +19,16 @@ pub fn asked(template: &PodTemplate) -> Result<()> {
 }
 
 /// Refuses an order in which none of those concerned would ever begin.
-pub fn order(snapshot: &Snapshot, name: &Name, template: &PodTemplate) -> Result<()> {
-    match plan::circle(snapshot, name, template) {
+pub fn check_start_order(state: &ClusterState, name: &Name, template: &PodTemplate) -> Result<()> {
+    match plan::dependency_cycle(state, name, template) {
         Some(circle) => Err(Error::usage(format!("each of these would come after the next, and none would begin: {circle}"))),
         None => Ok(()),
     }
 }
 
 /// Refuses a new job that avoids a name which no job or container has. Avoidance is mutual, so the later of two can declare it.
-pub fn avoided(snapshot: &Snapshot, job: &api::spec::JobSpec) -> Result<()> {
-    let exists = |name: &Name| *name == job.name || snapshot.containers.contains_key(name) || snapshot.jobs.contains_key(name);
+pub fn check_avoided_exist(state: &ClusterState, job: &api::spec::JobSpec) -> Result<()> {
+    let exists = |name: &Name| *name == job.name || state.containers.contains_key(name) || state.jobs.contains_key(name);
     match job.placement.avoid.iter().find(|name| !exists(name)) {
         Some(name) => Err(Error::not_found(format!("no container or job {name} to avoid")).hint("see: roost ls")),
         None => Ok(()),
@@ -36,16 +36,16 @@ pub fn avoided(snapshot: &Snapshot, job: &api::spec::JobSpec) -> Result<()> {
 }
 
 /// Refuses a template that names what is not there, or a signal that is none.
-pub fn check(snapshot: &Snapshot, template: &PodTemplate) -> Result<()> {
-    let is_there = |name: &Name| snapshot.containers.contains_key(name) || snapshot.jobs.contains_key(name);
+pub fn check(state: &ClusterState, template: &PodTemplate) -> Result<()> {
+    let is_there = |name: &Name| state.containers.contains_key(name) || state.jobs.contains_key(name);
     if let Some(after) = template.after.iter().find(|after| !is_there(&after.name)) {
         let error = Error::not_found(format!("no container or job {} that it could come after", after.name));
         return Err(error.hint("see: roost ls"));
     }
-    if let Some((kind, name)) = plan::missing(snapshot, template) {
-        return Err(absent(snapshot, kind, name));
+    if let Some((kind, name)) = plan::missing_resource(state, template) {
+        return Err(no_resource(state, kind, name));
     }
-    super::mounts::mountable(snapshot, template)?;
+    super::mounts::check_mountable(state, template)?;
     let signals = template.containers.iter().filter_map(|container| match &container.on_change {
         OnChange::Signal(signal) => Some(signal),
         _ => None,
@@ -57,39 +57,39 @@ pub fn check(snapshot: &Snapshot, template: &PodTemplate) -> Result<()> {
 }
 
 /// Refuses a change of a container or job that a record comes to.
-pub fn unowned(snapshot: &Snapshot, name: &str) -> Result<()> {
-    let Some((kind, owner)) = snapshot.owners.get(name) else { return Ok(()) };
-    let error = Error::usage(format!("{name} belongs to {} {owner}, and changes with it", kind.word()));
+pub fn check_not_owned(state: &ClusterState, name: &str) -> Result<()> {
+    let Some((kind, owner)) = state.owners.get(name) else { return Ok(()) };
+    let error = Error::usage(format!("{name} belongs to {} {owner}, and changes with it", kind.as_str()));
     let stop = if *kind == Kind::Db { format!("; to stop it: {}", kind.command("stop", owner)) } else { String::new() };
     Err(error.hint(format!("see: {}{stop}; to remove it: {}", kind.command("show", owner), kind.command("delete", owner))))
 }
 
 /// The error for a noun that is not there, with the ones that are.
-pub fn absent(snapshot: &Snapshot, kind: Kind, name: &Name) -> Error {
-    let word = kind.word();
+pub fn no_resource(state: &ClusterState, kind: Kind, name: &Name) -> Error {
+    let word = kind.as_str();
     let error =
         Error::not_found(format!("no {word} {name}")).hint(format!("make it first: {}", ["roost", word, "--help"].join(" ")));
-    error.suggest(name.as_str(), snapshot.records.of(kind).map(|record| record.name.as_str()))
+    error.suggest(name.as_str(), state.records.of_kind(kind).map(|record| record.name.as_str()))
 }
 
 /// Refuses another name for a container that something finds by its present one.
-pub fn unnamed(snapshot: &Snapshot, name: &Name) -> Result<()> {
+pub fn check_renamable(state: &ClusterState, name: &Name) -> Result<()> {
     let refused = |says: String, hint: String| Err(Error::conflict(format!("{says}, by that name")).hint(hint));
-    if let Some(other) = plan::followers(snapshot, name).first() {
+    if let Some(other) = plan::dependants(state, name).first() {
         return refused(format!("{other} comes after {name}"), format!("see: roost show {other}"));
     }
-    if let Some(front) = plan::front_of(snapshot, name) {
+    if let Some(front) = plan::proxy_for_container(state, name) {
         return refused(
-            format!("{} {} has {name} as a backend", front.spec.kind().word(), front.name),
+            format!("{} {} has {name} as a backend", front.spec.kind().as_str(), front.name),
             format!("see: roost show {}", front.name),
         );
     }
-    if let Some(db) = plan::database_of(snapshot, name) {
+    if let Some(db) = plan::database_allowing(state, name) {
         return refused(format!("db {db} allows {name} to connect"), format!("see: roost show {db}"));
     }
     let subject = api::backup::Subject::Container(name.clone());
     let saves = |record: &&std::sync::Arc<Record>| matches!(&record.spec, Spec::Backup(backup) if backup.subject == subject);
-    match snapshot.records.of(Kind::Backup).find(saves) {
+    match state.records.of_kind(Kind::Backup).find(saves) {
         Some(backup) => {
             refused(format!("backup {} saves {name}", backup.name), format!("see: roost backup show {}", backup.name))
         }

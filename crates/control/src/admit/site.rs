@@ -20,21 +20,21 @@ pub fn check(mut record: Record, before: Option<&Record>, secrets: &Keys) -> Res
     }
     match &record.spec {
         Spec::Webhook(webhook) => drop(wire::webhook::Receiver::open(webhook, secrets)?),
-        Spec::Db(db) => db.users.values().try_for_each(|account| password(&opened(&account.password, secrets)?))?,
+        Spec::Db(db) => db.users.values().try_for_each(|account| check_password(&decrypt_secret(&account.password, secrets)?))?,
         _ => {}
     }
     let before = before.map(|before| &before.spec);
-    https::check(&mut record.spec, &record.name, before, &|key| opened(key, secrets))?;
+    https::check(&mut record.spec, &record.name, before, &|key| decrypt_secret(key, secrets))?;
     https::check_expiry(&record.spec, before, crate::clock::now())?;
     Ok(record)
 }
 
 /// The warnings about the certificates that a request changes.
-pub fn warnings(given: &Spec, before: Option<&Record>, secrets: &Keys) -> Vec<String> {
-    https::warnings(given, before.map(|before| &before.spec), &|key| opened(key, secrets), crate::clock::now())
+pub fn warnings(requested: &Spec, before: Option<&Record>, secrets: &Keys) -> Vec<String> {
+    https::warnings(requested, before.map(|before| &before.spec), &|key| decrypt_secret(key, secrets), crate::clock::now())
 }
 
-fn password(text: &str) -> Result<()> {
+fn check_password(text: &str) -> Result<()> {
     if text.is_empty() || text.len() > PASSWORD_MAX || text.contains(char::is_control) {
         return Err(Error::usage(format!("a password has 1 to {PASSWORD_MAX} printable characters")));
     }
@@ -42,12 +42,12 @@ fn password(text: &str) -> Result<()> {
 }
 
 /// A secret as its owner has it.
-pub fn opened(secret: &Secret, secrets: &Keys) -> Result<String> {
-    plain(secret.sealed.as_deref().unwrap_or_default(), secrets)
+pub fn decrypt_secret(secret: &Secret, secrets: &Keys) -> Result<String> {
+    decrypt_text(secret.sealed.as_deref().unwrap_or_default(), secrets)
 }
 
 /// The same from its encrypted text.
-pub fn plain(sealed: &str, secrets: &Keys) -> Result<String> {
+pub fn decrypt_text(sealed: &str, secrets: &Keys) -> Result<String> {
     let wrong = || Error::usage("a key or password is not text in Base64");
     let value = base64::engine::general_purpose::STANDARD.decode(secrets.open(sealed)?).map_err(|_| wrong())?;
     String::from_utf8(value).map_err(|_| wrong())

@@ -2,22 +2,22 @@
 
 use super::container;
 use crate::{commits, proxy};
-use api::{Error, Name, Result, Snapshot, Target, Timestamp, image::ImageRecord, spec::ContainerSpec};
+use api::{ClusterState, Error, Name, Result, Target, Timestamp, image::ImageRecord, spec::ContainerSpec};
 use std::sync::Arc;
 
 /// Longest name: it is part of an image's tag, and of lists.
-const LONGEST: usize = 64;
+const MAX_NAME_LEN: usize = 64;
 
 /// A name typed for a new snapshot, or the first free one of `snap0`, `snap1`….
-pub fn name(snapshot: &Snapshot, container: &Name, asked: Option<&str>) -> Result<String> {
-    let taken = |name: &str| snapshot.images.contains_key(&commits::snapshot_name(container, name));
+pub fn choose_name(state: &ClusterState, container: &Name, asked: Option<&str>) -> Result<String> {
+    let taken = |name: &str| state.images.contains_key(&commits::snapshot_name(container, name));
     let Some(asked) = asked else {
         let free = (0..).map(|number: u32| format!("snap{number}")).find(|name| !taken(name));
         return free.ok_or_else(|| Error::failed("all names are taken"));
     };
     let fits = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    if asked.is_empty() || asked.len() > LONGEST || !asked.chars().all(fits) || asked.starts_with(['.', '-']) {
-        let rule = format!("use 1 to {LONGEST} of a-z, A-Z, 0-9, '.', '_' and '-', beginning with a letter, digit or '_'");
+    if asked.is_empty() || asked.len() > MAX_NAME_LEN || !asked.chars().all(fits) || asked.starts_with(['.', '-']) {
+        let rule = format!("use 1 to {MAX_NAME_LEN} of a-z, A-Z, 0-9, '.', '_' and '-', beginning with a letter, digit or '_'");
         return Err(Error::usage(format!("{asked:?} is not a snapshot name: {rule}")));
     }
     if taken(asked) {
@@ -28,23 +28,23 @@ pub fn name(snapshot: &Snapshot, container: &Name, asked: Option<&str>) -> Resul
 }
 
 /// The snapshots of a container, oldest first.
-pub fn of<'a>(snapshot: &'a Snapshot, container: &Name) -> Vec<&'a Arc<ImageRecord>> {
+pub fn list<'a>(state: &'a ClusterState, container: &Name) -> Vec<&'a Arc<ImageRecord>> {
     let own = |record: &&Arc<ImageRecord>| {
-        record.is_ours() && record.snapshot().is_some() && record.made_of() == Some(container.as_str())
+        record.is_internal() && record.snapshot().is_some() && record.source_container() == Some(container.as_str())
     };
-    let mut all: Vec<_> = snapshot.images.values().filter(own).collect();
+    let mut all: Vec<_> = state.images.values().filter(own).collect();
     all.sort_by_key(|record| record.created);
     all
 }
 
 /// One of them; else an error with those that are nearest to it.
-pub fn find<'a>(snapshot: &'a Snapshot, container: &Name, name: &str) -> Result<&'a Arc<ImageRecord>> {
-    let all = of(snapshot, container);
+pub fn find<'a>(state: &'a ClusterState, container: &Name, name: &str) -> Result<&'a Arc<ImageRecord>> {
+    let all = list(state, container);
     if let Some(found) = all.iter().find(|record| record.snapshot() == Some(name)) {
         return Ok(found);
     }
-    if all.is_empty() && !snapshot.containers.contains_key(container) {
-        return Err(proxy::no_container(snapshot, &Target { server: None, name: container.clone(), slot: None }));
+    if all.is_empty() && !state.containers.contains_key(container) {
+        return Err(proxy::no_container(state, &Target { server: None, name: container.clone(), slot: None }));
     }
     let error = Error::not_found(format!("{container} has no snapshot {name}"));
     let error = error.hint(format!("it has none; make one: roost snapshot {container}"));
@@ -53,11 +53,11 @@ pub fn find<'a>(snapshot: &'a Snapshot, container: &Name, name: &str) -> Result<
 
 /// The container as it was: made again of the snapshot's image, with its name, address and place. Its present instance goes
 /// first, as if it had been removed: it was placed before this one was made.
-pub fn restored(snapshot: &Snapshot, spec: &ContainerSpec, image: &ImageRecord, now: Timestamp) -> Result<ContainerSpec> {
-    let placement = snapshot.container_plans.get(&spec.name).and_then(|plan| plan.placement.as_ref());
+pub fn restore(state: &ClusterState, spec: &ContainerSpec, image: &ImageRecord, now: Timestamp) -> Result<ContainerSpec> {
+    let placement = state.container_plans.get(&spec.name).and_then(|plan| plan.placement.as_ref());
     if let Some(server) = placement.map(|placement| &placement.server).or(spec.server.as_ref()) {
-        container::present(snapshot, server)?;
-        if snapshot.servers.get(server).is_some_and(|server| server.draining) {
+        container::check_server_alive(state, server)?;
+        if state.servers.get(server).is_some_and(|server| server.draining) {
             return Err(Error::not_placed(format!("server {server} is drained, and would not take {} back", spec.name))
                 .hint(format!("first: roost server undrain {server}")));
         }

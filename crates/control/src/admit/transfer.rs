@@ -2,7 +2,7 @@
 
 use super::{attach, container, place};
 use api::{
-    Bytes, Error, InstanceId, Name, Result, Snapshot, Timestamp,
+    Bytes, ClusterState, Error, InstanceId, Name, Result, Timestamp,
     plan::{ContainerPlan, Owner, Placement},
     spec::{ContainerSpec, Offers, PodTemplate, Power},
     transfer::{Activity, Transfer, TransferProgress, TransferRequest, TransferState, TransferView},
@@ -16,16 +16,16 @@ const COPYING_MAX: usize = 16;
 const BANDWIDTH_MIN: Bytes = Bytes(256 << 10);
 
 /// The instance of a container, if it has one that is not being replaced.
-pub fn instance<'a>(snapshot: &'a Snapshot, name: &Name) -> Option<&'a Placement> {
-    let spec = snapshot.containers.get(name)?;
-    snapshot.container_plans.get(name)?.placement.as_ref().filter(|placement| placement.belongs_to(spec.created))
+pub fn current_placement<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Placement> {
+    let spec = state.containers.get(name)?;
+    state.container_plans.get(name)?.placement.as_ref().filter(|placement| placement.belongs_to(spec.created))
 }
 
 /// The transfer that a request asks for. It is not checked yet.
-pub fn draft(snapshot: &Snapshot, source: &ContainerSpec, request: &TransferRequest, now: Timestamp) -> Result<Transfer> {
+pub fn draft(state: &ClusterState, source: &ContainerSpec, request: &TransferRequest, now: Timestamp) -> Result<Transfer> {
     let container = source.name.clone();
     let unplaced = || Error::not_placed(format!("container {container} is on no server yet"));
-    let placement = instance(snapshot, &container).ok_or_else(unplaced)?.clone();
+    let placement = current_placement(state, &container).ok_or_else(unplaced)?.clone();
     let nowhere = || Error::usage("this machine is no server of the cluster: name the target with --server");
     let to = request.server.clone().ok_or_else(nowhere)?;
     let name = match &request.name {
@@ -38,7 +38,7 @@ pub fn draft(snapshot: &Snapshot, source: &ContainerSpec, request: &TransferRequ
     // Nobody waits for its first output there.
     Arc::make_mut(&mut target.template).containers.iter_mut().for_each(|container| container.foreground = None);
     let view = TransferView {
-        id: InstanceId(snapshot.next_instance.max(1)),
+        id: InstanceId(state.next_instance.max(1)),
         container,
         from: placement.server.clone(),
         name,
@@ -53,9 +53,9 @@ pub fn draft(snapshot: &Snapshot, source: &ContainerSpec, request: &TransferRequ
         error: None,
     };
     let shared: Vec<_> =
-        source.template.volumes().filter(|name| plan::volume::is_shared(snapshot, name)).map(str::to_owned).collect();
+        source.template.volumes().filter(|name| plan::volume::is_shared(state, name)).map(str::to_owned).collect();
     let (request, source, target) =
-        (request.clone(), source.clone(), if request.moves { target } else { copy(target, &shared, now) });
+        (request.clone(), source.clone(), if request.moves { target } else { spec_for_copy(target, &shared, now) });
     Ok(Transfer {
         view,
         request,
@@ -71,11 +71,11 @@ pub fn draft(snapshot: &Snapshot, source: &ContainerSpec, request: &TransferRequ
 }
 
 /// A copy takes no clients from its source. Its volumes get names of their own, because containers are placed by those names.
-fn copy(mut spec: ContainerSpec, shared: &[String], created: Timestamp) -> ContainerSpec {
+fn spec_for_copy(mut spec: ContainerSpec, shared: &[String], created: Timestamp) -> ContainerSpec {
     let template = Arc::make_mut(&mut spec.template);
     template.publish.clear();
     template.naming.aliases.clear();
-    attach::unaddressed(template);
+    attach::clear_addresses(template);
     let mounts = template.containers.iter_mut().flat_map(|container| &mut container.mounts);
     for mount in mounts.filter(|mount| !mount.source.starts_with('/') && !shared.contains(&mount.source)) {
         mount.source = copy_name(&spec.name, &mount.source);
@@ -85,34 +85,34 @@ fn copy(mut spec: ContainerSpec, shared: &[String], created: Timestamp) -> Conta
 
 /// The name of a volume in a copy of its container. The copy of an anonymous volume must not look like one of a job.
 pub fn copy_name(container: &Name, volume: &str) -> String {
-    match api::volume::anonymous::Slot::of_volume(volume) {
+    match api::volume::anonymous::Slot::from_volume_name(volume) {
         Some(_) => format!("{container}-{}", volume.replace('.', "-")),
         None => format!("{container}-{volume}"),
     }
 }
 
 /// Refuses a transfer that cannot succeed, before anything is copied.
-pub fn check(snapshot: &Snapshot, transfer: &Transfer, now: Timestamp) -> Result<()> {
+pub fn check(state: &ClusterState, transfer: &Transfer, now: Timestamp) -> Result<()> {
     let view = &transfer.view;
-    [&view.to, &view.from].into_iter().try_for_each(|server| container::present(snapshot, server))?;
-    [&view.container, &view.name].into_iter().try_for_each(|name| unlocked(snapshot, name.as_str()))?;
-    if snapshot.transfers.values().filter(|other| other.view.state == TransferState::Copying).count() >= COPYING_MAX {
+    [&view.to, &view.from].into_iter().try_for_each(|server| container::check_server_alive(state, server))?;
+    [&view.container, &view.name].into_iter().try_for_each(|name| check_not_transferring(state, name.as_str()))?;
+    if state.transfers.values().filter(|other| other.view.state == TransferState::Copying).count() >= COPYING_MAX {
         return Err(Error::conflict(format!("{COPYING_MAX} transfers are under way: wait until one has ended")));
     }
-    enough(transfer.request.bandwidth)?;
-    unrecorded(snapshot, transfer)?;
+    check_bandwidth(transfer.request.bandwidth)?;
+    check_no_recorded_volumes(state, transfer)?;
     validate::check(validate::pod(&transfer.target.template))?;
-    portable(snapshot, transfer)?;
+    check_portable(state, transfer)?;
     if view.moves {
-        movable(snapshot, transfer)?;
+        check_movable(state, transfer)?;
     }
-    placement(snapshot, transfer, now)?;
-    volumes_free(snapshot, transfer)
+    target_placement(state, transfer, now)?;
+    check_target_volumes_free(state, transfer)
 }
 
 /// Refuses a change of a container that is being transferred, or of the name that it is to get.
-pub fn unlocked(snapshot: &Snapshot, name: &str) -> Result<()> {
-    let Some(Transfer { view, .. }) = snapshot.transfers.values().find(|one| one.locks(name)).map(AsRef::as_ref) else {
+pub fn check_not_transferring(state: &ClusterState, name: &str) -> Result<()> {
+    let Some(Transfer { view, .. }) = state.transfers.values().find(|one| one.locks(name)).map(AsRef::as_ref) else {
         return Ok(());
     };
     let verb = if view.moves { "moved" } else { "copied" };
@@ -121,7 +121,7 @@ pub fn unlocked(snapshot: &Snapshot, name: &str) -> Result<()> {
 }
 
 /// Refuses a bandwidth that is too low.
-pub fn enough(bandwidth: Option<Bytes>) -> Result<()> {
+pub fn check_bandwidth(bandwidth: Option<Bytes>) -> Result<()> {
     if bandwidth.is_some_and(|bandwidth| bandwidth < BANDWIDTH_MIN) {
         return Err(Error::usage(format!("the bandwidth is too low: use at least {BANDWIDTH_MIN}")));
     }
@@ -129,9 +129,9 @@ pub fn enough(bandwidth: Option<Bytes>) -> Result<()> {
 }
 
 /// Only the move of a volume changes the holder in its record.
-fn unrecorded(snapshot: &Snapshot, Transfer { view, target, .. }: &Transfer) -> Result<()> {
+fn check_no_recorded_volumes(state: &ClusterState, Transfer { view, target, .. }: &Transfer) -> Result<()> {
     let TransferView { container, to, moves, .. } = view;
-    match plan::volume::local(snapshot, &target.template).find(|name| snapshot.volumes.contains_key(*name)) {
+    match plan::volume::local(state, &target.template).find(|name| state.volumes.contains_key(*name)) {
         Some(volume) if *moves => Err(Error::conflict(format!("{container} follows its volume {volume}"))
             .hint(format!("use: roost volume move {volume} {to}"))),
         Some(volume) => Err(Error::conflict(format!("volume {volume} exists already: choose another name for the copy"))),
@@ -140,9 +140,9 @@ fn unrecorded(snapshot: &Snapshot, Transfer { view, target, .. }: &Transfer) -> 
 }
 
 /// Refuses a container that depends on its present server.
-pub fn portable(snapshot: &Snapshot, Transfer { view, target, request, .. }: &Transfer) -> Result<()> {
+pub fn check_portable(state: &ClusterState, Transfer { view, target, request, .. }: &Transfer) -> Result<()> {
     let TransferView { container, from, to, .. } = view;
-    let [here, there] = [from, to].map(|server| snapshot.servers.get(server).map_or("", |server| &server.facts.arch));
+    let [here, there] = [from, to].map(|server| state.servers.get(server).map_or("", |server| &server.facts.arch));
     if here != there {
         return Err(Error::conflict(format!("{container} runs on {here}, and server {to} is {there}")));
     }
@@ -158,7 +158,7 @@ pub fn portable(snapshot: &Snapshot, Transfer { view, target, request, .. }: &Tr
     }
 }
 
-fn movable(snapshot: &Snapshot, Transfer { view, source, .. }: &Transfer) -> Result<()> {
+fn check_movable(state: &ClusterState, Transfer { view, source, .. }: &Transfer) -> Result<()> {
     let TransferView { container, name, from, to, .. } = view;
     if from == to {
         return Err(Error::usage(format!("{container} is on {to} already")).hint(format!("use: roost rename {container} {name}")));
@@ -169,26 +169,26 @@ fn movable(snapshot: &Snapshot, Transfer { view, source, .. }: &Transfer) -> Res
     if source.power == Power::Frozen {
         return Err(Error::conflict(format!("{container} is frozen")).hint(format!("first: roost unfreeze {container}")));
     }
-    let app = snapshot.apps.values().find(|app| app.parts.iter().any(|part| part.container == *container));
-    let follower = plan::followers(snapshot, container).first().map(ToString::to_string);
+    let app = state.apps.values().find(|app| app.parts.iter().any(|part| part.container == *container));
+    let follower = plan::dependants(state, container).first().map(ToString::to_string);
     match follower.or(app.map(|app| format!("app {}", app.name))).filter(|_| name != container) {
         Some(other) => Err(Error::conflict(format!("{other} knows {container} by that name: move it without a new name"))),
-        None if name != container => super::references::unnamed(snapshot, container),
+        None if name != container => super::references::check_renamable(state, container),
         None => Ok(()),
     }
 }
 
 /// Nothing on the target is overwritten, and no other transfer is about to create or remove one of these volumes.
-fn volumes_free(snapshot: &Snapshot, transfer: &Transfer) -> Result<()> {
+fn check_target_volumes_free(state: &ClusterState, transfer: &Transfer) -> Result<()> {
     let to = &transfer.view.to;
-    for volume in plan::volume::local(snapshot, &transfer.target.template) {
+    for volume in plan::volume::local(state, &transfer.target.template) {
         let has = |server: &Name, spec: &ContainerSpec| server == to && spec.template.volumes().any(|own| own == volume);
-        if snapshot.transfers.values().any(|other| has(&other.view.to, &other.target) || has(&other.view.from, &other.source)) {
+        if state.transfers.values().any(|other| has(&other.view.to, &other.target) || has(&other.view.from, &other.source)) {
             return Err(
                 Error::conflict(format!("another transfer uses volume {volume} on {to}")).hint("see: roost transfer list")
             );
         }
-        if snapshot.reports.get(to).is_some_and(|report| report.usage.volumes.contains(volume)) {
+        if state.reports.get(to).is_some_and(|report| report.usage.volumes.contains(volume)) {
             return Err(Error::conflict(format!("server {to} has a volume {volume} already"))
                 .hint(format!("if it is not needed: roost volume delete {volume} --server {to}")));
         }
@@ -197,16 +197,16 @@ fn volumes_free(snapshot: &Snapshot, transfer: &Transfer) -> Result<()> {
 }
 
 /// Refuses volumes that any instance on a server mounts.
-fn unshared(snapshot: &Snapshot, server: &Name, template: &PodTemplate) -> Result<()> {
-    for (owner, placement) in snapshot.placements().filter(|(_, placement)| placement.server == *server) {
+fn check_volumes_unused(state: &ClusterState, server: &Name, template: &PodTemplate) -> Result<()> {
+    for (owner, placement) in state.placements().filter(|(_, placement)| placement.server == *server) {
         let theirs = match owner {
-            Owner::Container(name) => snapshot.containers.get(name).map(|spec| &spec.template),
-            Owner::Job(name) => snapshot.jobs.get(name).and_then(|job| plan::template_of(job, placement.revision)),
+            Owner::Container(name) => state.containers.get(name).map(|spec| &spec.template),
+            Owner::Job(name) => state.jobs.get(name).and_then(|job| plan::template_of(job, placement.revision)),
         };
         if let Some(volume) =
-            theirs.and_then(|theirs| plan::volume::local(snapshot, theirs).find(|one| template.volumes().any(|own| own == *one)))
+            theirs.and_then(|theirs| plan::volume::local(state, theirs).find(|one| template.volumes().any(|own| own == *one)))
         {
-            let other = owner.instance(placement);
+            let other = owner.instance_name(placement);
             return Err(Error::conflict(format!("volume {volume} on {server} is also used by {other}: remove that first")));
         }
     }
@@ -214,24 +214,24 @@ fn unshared(snapshot: &Snapshot, server: &Name, template: &PodTemplate) -> Resul
 }
 
 /// The instance on the target, as the planner would place it now.
-pub fn placement(snapshot: &Snapshot, transfer: &Transfer, now: Timestamp) -> Result<Placement> {
-    let (view, mut trial) = (&transfer.view, snapshot.clone());
-    if instance(snapshot, &view.container).is_none_or(|source| source.id != transfer.placement.id) {
+pub fn target_placement(state: &ClusterState, transfer: &Transfer, now: Timestamp) -> Result<Placement> {
+    let (view, mut trial) = (&transfer.view, state.clone());
+    if current_placement(state, &view.container).is_none_or(|source| source.id != transfer.placement.id) {
         return Err(Error::conflict(format!("{} is no longer on {}", view.container, view.from)));
     }
     if !view.moves || view.name != view.container {
-        container::free(snapshot, &view.name)?;
+        container::check_name_available(state, &view.name)?;
     }
     if view.moves {
         trial.containers.remove(&view.container);
         trial.container_plans.remove(&view.container);
-        unshared(&trial, &view.from, &transfer.source.template)?;
+        check_volumes_unused(&trial, &view.from, &transfer.source.template)?;
     }
-    unshared(&trial, &view.to, &transfer.target.template)?;
+    check_volumes_unused(&trial, &view.to, &transfer.target.template)?;
     trial.containers.insert(view.name.clone(), Arc::new(transfer.target.clone()));
-    let planned = |trial: &Snapshot| {
+    let planned = |trial: &ClusterState| {
         let next = plan::apply(trial, &place(trial, &view.name, now)?);
-        instance(&next, &view.name).cloned().ok_or_else(|| Error::not_placed(format!("cannot place {}", view.name)))
+        current_placement(&next, &view.name).cloned().ok_or_else(|| Error::not_placed(format!("cannot place {}", view.name)))
     };
     let mut placement = Placement { id: view.id, reason: format!("transferred from {}", view.from), ..planned(&trial)? };
     if view.moves {
@@ -246,7 +246,7 @@ pub fn placement(snapshot: &Snapshot, transfer: &Transfer, now: Timestamp) -> Re
 pub fn summary(transfer: &Transfer) -> Vec<String> {
     let TransferView { container, from, name, to, moves, .. } = &transfer.view;
     let mut lines = vec![format!("{} {from}:{container} to {to}:{name}", if *moves { "move" } else { "copy" })];
-    let renamed = transfer.received().volumes.into_iter().filter(|(old, new)| old != new);
+    let renamed = transfer.target_files().volumes.into_iter().filter(|(old, new)| old != new);
     lines.extend(renamed.map(|(old, new)| format!("volume {old} is copied as {new}")));
     let shared = transfer.shared.iter().filter(|_| !moves);
     lines

@@ -3,9 +3,9 @@
 pub mod moves;
 pub mod settings;
 
-use super::{container, mounts::undeleted};
+use super::{container, mounts::check_not_deleting};
 use api::{
-    Bytes, Error, Name, Result, Snapshot, Timestamp,
+    Bytes, ClusterState, Error, Name, Result, Timestamp,
     server::Liveness,
     view::VolumeView,
     volume::{SnapshotCost, Storage, Volume, anonymous::Slot, request::NewVolume},
@@ -17,27 +17,27 @@ use std::collections::BTreeSet;
 const SIZE_MIN: Bytes = Bytes(32 << 20);
 
 /// Every volume that has a record, or that a server has reported.
-pub fn views(snapshot: &Snapshot) -> Vec<VolumeView> {
+pub fn views(state: &ClusterState) -> Vec<VolumeView> {
     let names: BTreeSet<&String> =
-        snapshot.reports.values().flat_map(|report| &report.usage.volumes).chain(snapshot.volumes.keys()).collect();
-    names.into_iter().flat_map(|name| named(snapshot, name)).collect()
+        state.reports.values().flat_map(|report| &report.usage.volumes).chain(state.volumes.keys()).collect();
+    names.into_iter().flat_map(|name| views_named(state, name)).collect()
 }
 
 /// The volumes of one name. The one with a record comes first.
-pub fn named(snapshot: &Snapshot, name: &str) -> Vec<VolumeView> {
-    let record = snapshot.volumes.get(name).map(AsRef::as_ref);
+pub fn views_named(state: &ClusterState, name: &str) -> Vec<VolumeView> {
+    let record = state.volumes.get(name).map(AsRef::as_ref);
     let view = |server: Option<&Name>, record: Option<&Volume>| {
         // What may be the missing data of a volume in use is not pruned.
-        let is_meant = record.is_some() || !plan::volume::strays(snapshot, name).is_empty();
+        let is_meant = record.is_some() || !plan::volume::servers_with_stray_data(state, name).is_empty();
         let is_there =
             |servers: BTreeSet<&Name>| is_meant || servers.is_empty() || server.is_some_and(|own| servers.contains(own));
-        let users = mounting(snapshot, name).filter(|(owner, _)| is_there(servers_of(snapshot, *owner)));
+        let users = mounting(state, name).filter(|(owner, _)| is_there(servers_of(state, *owner)));
         let used_by = BTreeSet::from_iter(users.map(|(owner, _)| owner.name().clone())).into_iter().collect();
         VolumeView { name: name.to_owned(), server: server.cloned(), used_by, record: record.cloned() }
     };
     let is_recorded = |server| record.is_some_and(|record| record.holder.is_none() || record.servers().contains(server));
-    let reported = snapshot.reports.values().filter(|report| report.usage.volumes.contains(name)).map(|report| &report.server);
-    let others = reported.filter(|server| snapshot.servers.contains_key(*server) && !is_recorded(*server));
+    let reported = state.reports.values().filter(|report| report.usage.volumes.contains(name)).map(|report| &report.server);
+    let others = reported.filter(|server| state.servers.contains_key(*server) && !is_recorded(*server));
     record
         .map(|record| view(record.holder.as_ref(), Some(record)))
         .into_iter()
@@ -46,15 +46,15 @@ pub fn named(snapshot: &Snapshot, name: &str) -> Vec<VolumeView> {
 }
 
 /// The one volume that is meant.
-pub fn find(snapshot: &Snapshot, name: &str, server: Option<&Name>) -> Result<VolumeView> {
+pub fn find(state: &ClusterState, name: &str, server: Option<&Name>) -> Result<VolumeView> {
     let is_on = |one: &VolumeView, server| {
         one.server.as_ref() == Some(server) || one.record.iter().any(|own| own.servers().contains(server))
     };
-    let mut found = named(snapshot, name).into_iter().filter(|one| server.is_none_or(|server| is_on(one, server)));
+    let mut found = views_named(state, name).into_iter().filter(|one| server.is_none_or(|server| is_on(one, server)));
     let on = server.map(|server| format!(" on {server}")).unwrap_or_default();
-    let one = found
-        .next()
-        .ok_or_else(|| Error::not_found(api::error::sentence(format!("no volume {name}{on}"))).hint("see: roost volume list"))?;
+    let one = found.next().ok_or_else(|| {
+        Error::not_found(api::error::sanitise_message(format!("no volume {name}{on}"))).hint("see: roost volume list")
+    })?;
     match (&one.server, found.next().and_then(|other| other.server)) {
         (Some(first), Some(second)) if one.record.is_none() => {
             Err(Error::usage(format!("{first} and {second} both have a volume {name}"))
@@ -65,99 +65,102 @@ pub fn find(snapshot: &Snapshot, name: &str, server: Option<&Name>) -> Result<Vo
 }
 
 /// Refuses a server that has files of a volume and does not answer.
-pub fn reachable(snapshot: &Snapshot, name: &str, server: &Name) -> Result<()> {
-    match snapshot.liveness(server) {
+pub fn check_reachable(state: &ClusterState, name: &str, server: &Name) -> Result<()> {
+    match state.liveness(server) {
         Liveness::Lost => Err(Error::unreachable(format!("server {server} does not answer, and volume {name} is on it"))),
         _ => Ok(()),
     }
 }
 
 /// Refuses a volume that is being moved or deleted.
-pub fn at_rest(snapshot: &Snapshot, name: &str) -> Result<()> {
-    let record = snapshot.volumes.get(name);
+pub fn check_not_busy(state: &ClusterState, name: &str) -> Result<()> {
+    let record = state.volumes.get(name);
     if let Some(moving) = record.and_then(|volume| volume.moving.as_ref()) {
         return Err(Error::conflict(format!("volume {name} is being moved to {}", moving.to))
             .hint(format!("wait, or: roost volume move {name} --cancel")));
     }
-    if snapshot.transfers.values().any(|one| one.target.template.volumes().any(|own| own == name)) {
+    if state.transfers.values().any(|one| one.target.template.volumes().any(|own| own == name)) {
         return Err(
             Error::conflict(format!("volume {name} is being transferred with its container")).hint("see: roost transfer list")
         );
     }
-    record.map_or(Ok(()), |volume| undeleted(volume))
+    record.map_or(Ok(()), |volume| check_not_deleting(volume))
 }
 
 /// The server that can take a snapshot of a volume now.
-pub fn snapshot_server(snapshot: &Snapshot, view: &VolumeView) -> Result<Name> {
+pub fn snapshot_server(state: &ClusterState, view: &VolumeView) -> Result<Name> {
     let name = &view.name;
-    view.record.iter().try_for_each(has_snapshots)?;
-    at_rest(snapshot, name)?;
+    view.record.iter().try_for_each(check_supports_snapshots)?;
+    check_not_busy(state, name)?;
     let server =
         view.server.clone().ok_or_else(|| Error::conflict(format!("volume {name} has no data until a container mounts it")))?;
-    reachable(snapshot, name, &server).map(|()| server)
+    check_reachable(state, name, &server).map(|()| server)
 }
 
-fn has_snapshots(volume: &Volume) -> Result<()> {
+fn check_supports_snapshots(volume: &Volume) -> Result<()> {
     match volume.capabilities().snapshots {
         SnapshotCost::Unsupported => Err(Error::usage(format!(
             "volume {} has the driver {}, which takes no snapshots",
             volume.name,
-            volume.storage.driver.word()
+            volume.storage.driver.as_str()
         ))),
         _ => Ok(()),
     }
 }
 
 /// The record of a volume. One that a first mount has made gets a record now, if its name means the same data everywhere.
-pub fn recorded(snapshot: &Snapshot, name: &str, now: Timestamp) -> Result<Volume> {
-    at_rest(snapshot, name)?;
-    if let Some(volume) = snapshot.volumes.get(name) {
+pub fn find_or_new_record(state: &ClusterState, name: &str, now: Timestamp) -> Result<Volume> {
+    check_not_busy(state, name)?;
+    if let Some(volume) = state.volumes.get(name) {
         return Ok(volume.as_ref().clone());
     }
-    if let Some(Slot { job, number }) = Slot::of_volume(name) {
+    if let Some(Slot { job, number }) = Slot::from_volume_name(name) {
         return Err(Error::conflict(format!("volume {name} is an anonymous volume of {job}/{number}, and stays on its server"))
             .hint(format!("make a named volume of it: roost volume clone {name} <name>")));
     }
-    let used = mounting(snapshot, name).flat_map(|(owner, _)| servers_of(snapshot, owner)).cloned();
-    let servers: BTreeSet<Name> = named(snapshot, name).into_iter().filter_map(|view| view.server).chain(used).collect();
+    let used = mounting(state, name).flat_map(|(owner, _)| servers_of(state, owner)).cloned();
+    let servers: BTreeSet<Name> = views_named(state, name).into_iter().filter_map(|view| view.server).chain(used).collect();
     if let [first, second, ..] = &Vec::from_iter(servers)[..] {
         return Err(Error::conflict(format!(
             "{first} and {second} both have a volume {name}, and this needs a name that only one has"
         )));
     }
-    Ok(Volume { name: name.to_owned(), created: now, holder: find(snapshot, name, None)?.server, epoch: 1, ..Volume::default() })
+    Ok(Volume { name: name.to_owned(), created: now, holder: find(state, name, None)?.server, epoch: 1, ..Volume::default() })
 }
 
 /// Refuses what cannot name a volume or a snapshot.
-pub fn valid_name(what: &str, name: &str) -> Result<()> {
-    let wrong =
-        || Error::usage(api::error::sentence(format!("{name:?} is not a {what}'s name: use 1 to 200 letters, digits and ._-")));
-    api::validate::is_volume(name).then_some(()).ok_or_else(wrong)
+pub fn check_name(what: &str, name: &str) -> Result<()> {
+    let wrong = || {
+        Error::usage(api::error::sanitise_message(format!(
+            "{name:?} is not a {what}'s name: use 1 to 200 letters, digits and ._-"
+        )))
+    };
+    api::validate::is_volume_name(name).then_some(()).ok_or_else(wrong)
 }
 
 /// The record of a new volume. A plain directory without a server waits for its first container.
-pub fn new(snapshot: &Snapshot, asked: &NewVolume, now: Timestamp) -> Result<Volume> {
-    let NewVolume { name, server, storage, labels, settings } = asked.clone();
-    valid_name("volume", &name)?;
-    valid_storage(&storage)?;
-    at_rest(snapshot, &name)?;
-    if !named(snapshot, &name).is_empty() || mounting(snapshot, &name).next().is_some() {
+pub fn new(state: &ClusterState, request: &NewVolume, now: Timestamp) -> Result<Volume> {
+    let NewVolume { name, server, storage, labels, settings } = request.clone();
+    check_name("volume", &name)?;
+    check_storage(&storage)?;
+    check_not_busy(state, &name)?;
+    if !views_named(state, &name).is_empty() || mounting(state, &name).next().is_some() {
         return Err(Error::conflict(format!("volume {name} exists already")).hint("see: roost volume list"));
     }
-    server.iter().try_for_each(|server| container::present(snapshot, server))?;
+    server.iter().try_for_each(|server| container::check_server_alive(state, server))?;
     let mut volume = Volume { name, created: now, storage, labels, epoch: 1, ..Volume::default() };
     if volume.capabilities().shared && server.is_some() {
         return Err(Error::usage("a shared volume is on no single server: leave out --server"));
     }
     let needs_room = !volume.capabilities().shared
         && (volume.capabilities().quota || settings.copies > Some(1) || !settings.copy_on.is_empty());
-    let best = plan::volume::copy_servers(snapshot, &volume).into_iter().find(|server| !settings.copy_on.contains(server));
+    let best = plan::volume::copy_servers(state, &volume).into_iter().find(|server| !settings.copy_on.contains(server));
     volume.holder = server.or(best.filter(|_| needs_room).cloned());
-    settings::apply(snapshot, volume, &settings)
+    settings::apply(state, volume, &settings)
 }
 
-fn valid_storage(storage: &Storage) -> Result<()> {
-    let (can, word) = (storage.driver.capabilities(), storage.driver.word());
+fn check_storage(storage: &Storage) -> Result<()> {
+    let (can, word) = (storage.driver.capabilities(), storage.driver.as_str());
     let complaints = [
         (storage.size.is_some() && !can.quota, format!("the driver {word} cannot limit a volume's size: use --driver btrfs")),
         (storage.size.is_some_and(|size| size < SIZE_MIN), format!("the size is too small: use at least {SIZE_MIN}")),
@@ -169,11 +172,11 @@ fn valid_storage(storage: &Storage) -> Result<()> {
 }
 
 /// The server that creates, grows or deletes a volume's data. None: it has no data yet.
-pub fn worker(snapshot: &Snapshot, volume: &Volume) -> Result<Option<Name>> {
+pub fn data_server(state: &ClusterState, volume: &Volume) -> Result<Option<Name>> {
     let Some(source) = &volume.storage.source else { return Ok(volume.holder.clone()) };
-    let servers = plan::volume::reach(snapshot, volume).unwrap_or_default();
-    let chosen = servers.into_iter().min_by_key(|server| snapshot.liveness(server) != Liveness::Alive);
+    let servers = plan::volume::accessible_from(state, volume).unwrap_or_default();
+    let chosen = servers.into_iter().min_by_key(|server| state.liveness(server) != Liveness::Alive);
     chosen.map(Some).ok_or_else(|| {
-        Error::not_found(format!("no server reaches a share or pool {source} with the driver {}", volume.storage.driver.word()))
+        Error::not_found(format!("no server reaches a share or pool {source} with the driver {}", volume.storage.driver.as_str()))
     })
 }

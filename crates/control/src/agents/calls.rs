@@ -17,13 +17,13 @@ use tokio::{
 use wire::Upgraded;
 
 /// Time for an agent to call back: enough for it to restart first.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CALLBACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Calls that may wait for one agent.
 const WAITING_MAX: usize = 1024;
 
 /// The calls to all servers.
 #[derive(Default)]
-pub struct Calls(Mutex<HashMap<Name, watch::Sender<Queue>>>);
+pub struct Callbacks(Mutex<HashMap<Name, watch::Sender<Queue>>>);
 
 /// The calls to one server.
 #[derive(Default)]
@@ -36,7 +36,7 @@ struct Queue {
     hung_up: bool,
 }
 
-impl Calls {
+impl Callbacks {
     fn queue(&self, server: &Name) -> watch::Sender<Queue> {
         self.0.lock().ignore_poison().entry(server.clone()).or_default().clone()
     }
@@ -51,14 +51,14 @@ impl Calls {
                 queue.waiting.insert(queue.last_call, sender);
             }
         });
-        timeout(PATIENCE, answered).await.ok().and_then(Result::ok).ok_or_else(|| {
+        timeout(CALLBACK_TIMEOUT, answered).await.ok().and_then(Result::ok).ok_or_else(|| {
             Error::unreachable(format!("server {server} accepts no inbound connection, and its agent did not call back"))
         })
     }
 
     /// The numbers of the calls that wait for a server, and of all later ones.
     pub fn listen(&self, server: &Name) -> impl Stream<Item = u64> + use<> {
-        let mut listener = Listener { queue: self.queue(server), number: 0, told: 0 };
+        let mut listener = Listener { queue: self.queue(server), number: 0, last_sent: 0 };
         listener.queue.send_modify(|queue| {
             queue.listener += 1;
             queue.hung_up = false;
@@ -68,14 +68,14 @@ impl Calls {
     }
 
     /// Takes the caller that waits under this number.
-    pub fn take(&self, server: &Name, call: u64) -> Option<oneshot::Sender<Upgraded>> {
+    pub fn take_pending(&self, server: &Name, call: u64) -> Option<oneshot::Sender<Upgraded>> {
         let mut caller = None;
         self.queue(server).send_modify(|queue| caller = queue.waiting.remove(&call));
         caller
     }
 
     /// Whether the machine of a silent agent lives. A kernel closes the connections of a process that ends; a dead machine closes nothing.
-    pub async fn machine_answers(&self, server: &Name) -> bool {
+    pub async fn is_machine_up(&self, server: &Name) -> bool {
         let hung_up = self.queue(server).borrow().hung_up;
         hung_up || self.dial(server).await.is_ok()
     }
@@ -84,13 +84,14 @@ impl Calls {
 struct Listener {
     queue: watch::Sender<Queue>,
     number: u64,
-    told: u64,
+    last_sent: u64,
 }
 
 impl Listener {
     async fn next(&mut self) -> Option<u64> {
-        let untold =
-            |queue: &Queue| queue.waiting.range(self.told + 1..).find(|(_, caller)| !caller.is_closed()).map(|(call, _)| *call);
+        let untold = |queue: &Queue| {
+            queue.waiting.range(self.last_sent + 1..).find(|(_, caller)| !caller.is_closed()).map(|(call, _)| *call)
+        };
         let (mut changes, mut call) = (self.queue.subscribe(), None);
         let waited = changes.wait_for(|queue| {
             let is_replaced = queue.listener != self.number;
@@ -98,7 +99,7 @@ impl Listener {
             is_replaced || call.is_some()
         });
         waited.await.ok()?;
-        self.told = call?;
+        self.last_sent = call?;
         call
     }
 }
@@ -116,17 +117,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_new_listener_takes_over_the_calls_of_a_stale_one() {
-        let (calls, server) = (Calls::default(), "s2".parse().unwrap());
+        let (calls, server) = (Callbacks::default(), "s2".parse().unwrap());
         let mut stale = calls.listen(&server).boxed();
         let mut dialling = calls.dial(&server).boxed();
         assert!((&mut dialling).now_or_never().is_none());
         assert_eq!(stale.next().await, Some(1));
         let mut fresh = calls.listen(&server).boxed();
         assert_eq!((fresh.next().await, stale.next().await), (Some(1), None));
-        assert!(calls.take(&"s3".parse().unwrap(), 1).is_none(), "another server answered");
-        assert!(calls.take(&server, 1).is_some());
-        assert!(!calls.machine_answers(&server).await, "silence is no answer");
+        assert!(calls.take_pending(&"s3".parse().unwrap(), 1).is_none(), "another server answered");
+        assert!(calls.take_pending(&server, 1).is_some());
+        assert!(!calls.is_machine_up(&server).await, "silence is no answer");
         drop(fresh);
-        assert!(calls.machine_answers(&server).await);
+        assert!(calls.is_machine_up(&server).await);
     }
 }

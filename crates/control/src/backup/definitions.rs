@@ -6,8 +6,8 @@
 use super::recover;
 use crate::stored::encode;
 use api::{
-    Error, Name, Result, Snapshot,
-    backup::{Subject, contents::ClusterState},
+    ClusterState, Error, Name, Result,
+    backup::{Subject, contents::ManagerState},
     key,
     noun::{Kind, Secret, Spec},
     spec::PodTemplate,
@@ -17,8 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use wire::seal::{Keys, SealKey};
 
 /// The configs and secrets that a template mounts.
-pub fn mounted(template: &PodTemplate) -> BTreeSet<(Kind, &Name)> {
-    template.containers.iter().flat_map(|member| &member.files).filter_map(|file| file.from.noun()).collect()
+pub fn mounted_resources(template: &PodTemplate) -> BTreeSet<(Kind, &Name)> {
+    template.containers.iter().flat_map(|member| &member.files).filter_map(|file| file.from.resource()).collect()
 }
 
 #[derive(Default)]
@@ -32,41 +32,41 @@ impl Store {
         Ok(())
     }
 
-    fn put_job(&mut self, snapshot: &Snapshot, name: &Name, template: &PodTemplate) -> Result<()> {
-        self.put(key::of(key::JOBS, name), snapshot.jobs.get(name))?;
-        self.put(key::of(key::JOB_PLANS, name), snapshot.job_plans.get(name))?;
+    fn put_job(&mut self, state: &ClusterState, name: &Name, template: &PodTemplate) -> Result<()> {
+        self.put(key::for_name(key::JOBS, name), state.jobs.get(name))?;
+        self.put(key::for_name(key::JOB_PLANS, name), state.job_plans.get(name))?;
         // A job may share its name with the container that it was made from.
-        self.put(key::of(key::CONTAINERS, name), snapshot.containers.get(name))?;
-        template.volumes().try_for_each(|volume| self.put(format!("{}{volume}", key::VOLUMES), snapshot.volumes.get(volume)))
+        self.put(key::for_name(key::CONTAINERS, name), state.containers.get(name))?;
+        template.volumes().try_for_each(|volume| self.put(format!("{}{volume}", key::VOLUMES), state.volumes.get(volume)))
     }
 }
 
 /// The records that a container or job needs, and a warning for each that cannot be saved. Other subjects have none.
-pub fn export(snapshot: &Snapshot, subject: &Subject, keys: &Keys) -> Result<(Option<ClusterState>, Vec<String>)> {
+pub fn export(cluster: &ClusterState, subject: &Subject, keys: &Keys) -> Result<(Option<ManagerState>, Vec<String>)> {
     let template = match subject {
-        Subject::Container(name) => snapshot.containers.get(name).map(|spec| &spec.template),
-        Subject::Job(name) => plan::backup::job::template(snapshot, name),
+        Subject::Container(name) => cluster.containers.get(name).map(|spec| &spec.template),
+        Subject::Job(name) => plan::backup::job::template(cluster, name),
         _ => None,
     };
     let Some(template) = template else { return Ok((None, Vec::new())) };
     let (mut store, mut warnings, own_key) = (Store::default(), Vec::new(), SealKey::random());
     if let Subject::Job(name) = subject {
-        store.put_job(snapshot, name, template)?;
+        store.put_job(cluster, name, template)?;
     }
-    for (kind, name) in mounted(template) {
-        let resealed = snapshot.records.get(kind, name).and_then(|record| {
-            let mut record = record.alone();
+    for (kind, name) in mounted_resources(template) {
+        let resealed = cluster.records.get(kind, name).and_then(|record| {
+            let mut record = record.without_history();
             for value in record.sealed_values() {
                 *value = own_key.seal(&keys.open(value).ok()?).into();
             }
             Some(record)
         });
         if resealed.is_none() {
-            warnings.push(format!("the {} {name} of {subject} is not saved, because the manager cannot read it", kind.word()));
+            warnings.push(format!("the {} {name} of {subject} is not saved, because the manager cannot read it", kind.as_str()));
         }
-        store.put(key::noun(kind, name), resealed)?;
+        store.put(key::for_resource(kind, name), resealed)?;
     }
-    let state = ClusterState { store: store.0, keys: own_key.to_hex(), authority: String::new(), authority_key: String::new() };
+    let state = ManagerState { store: store.0, keys: own_key.to_hex(), authority: String::new(), authority_key: String::new() };
     Ok(((!state.store.is_empty()).then_some(state), warnings))
 }
 
@@ -74,23 +74,23 @@ pub fn export(snapshot: &Snapshot, subject: &Subject, keys: &Keys) -> Result<(Op
 #[derive(Default)]
 pub struct Definitions {
     /// The saved records, not expanded.
-    pub snapshot: Snapshot,
+    pub state: ClusterState,
     keys: Vec<SealKey>,
 }
 
 impl Definitions {
-    pub fn read(state: &ClusterState) -> Result<Self> {
-        recover::decode(state).map(|(snapshot, keys)| Self { snapshot, keys })
+    pub fn read(state: &ManagerState) -> Result<Self> {
+        recover::decode(state).map(|(cluster, keys)| Self { state: cluster, keys })
     }
 
     /// Fails unless every secret can be decrypted.
     pub fn verify(&self) -> Result<()> {
-        self.snapshot.records.of(Kind::Secret).try_for_each(|record| self.spec(Kind::Secret, &record.name).map(drop))
+        self.state.records.of_kind(Kind::Secret).try_for_each(|record| self.spec(Kind::Secret, &record.name).map(drop))
     }
 
     /// A config or secret in the form of a request, with a secret's value decrypted.
     pub fn spec(&self, kind: Kind, name: &Name) -> Result<Option<Spec>> {
-        let Some(record) = self.snapshot.records.get(kind, name) else { return Ok(None) };
+        let Some(record) = self.state.records.get(kind, name) else { return Ok(None) };
         let Spec::Secret(Secret { sealed: Some(sealed), .. }) = &record.spec else { return Ok(Some(record.spec.clone())) };
         let value = self.keys.iter().find_map(|key| String::from_utf8(key.open(sealed).ok()?).ok());
         let value = value.ok_or_else(|| Error::failed(format!("the saved secret {name} cannot be decrypted")))?;

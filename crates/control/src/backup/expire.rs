@@ -1,11 +1,11 @@
 //! Removes expired restore points, and releases held ones.
 
-use super::{Done, Job, session::Session};
+use super::{BackupContext, Completion, session::Session};
 use crate::clock;
 use api::{
     Error, Result,
-    backup::{Saved, VolumeStats, session::Task},
-    view::Changed,
+    backup::{ResticSnapshot, VolumeStats, session::Task},
+    view::ChangeSummary,
 };
 use plan::backup::{
     omitted,
@@ -15,28 +15,28 @@ use plan::backup::{
 /// The most holds in a backup's status, whose size is limited. Older ones still apply.
 const HOLDS_MAX: usize = 200;
 
-pub async fn run(job: &Job) -> Result<Done> {
-    let mut session = Session::open(job, &job.reader()).await?;
-    let (saved, series, spec) = (described(&mut session).await?, job.series(), job.current()?.spec);
+pub async fn run(job: &BackupContext) -> Result<Completion> {
+    let mut session = Session::open(job, &job.reader_server()).await?;
+    let (saved, series, spec) = (list_with_volume_tags(&mut session).await?, job.series(), job.reload()?.spec);
     let retention = Retention { series: &series, spec: &spec, status: &job.status(), now: clock::now() };
     let Expiry { expired, mut held } = retention.apply(&saved);
     held.drain(..held.len().saturating_sub(HOLDS_MAX));
-    job.record(|status| status.held.clone_from(&held)).await?;
-    let warnings = omitted::limited(held.iter().rev().map(|hold| hold.warning(&job.name)).collect());
+    job.update_status(|status| status.held.clone_from(&held)).await?;
+    let warnings = omitted::truncate(held.iter().rev().map(|hold| hold.warning(&job.name)).collect());
     if expired.is_empty() {
-        return Ok(Done { summary: String::new(), warnings });
+        return Ok(Completion { summary: String::new(), warnings });
     }
-    session.say("removing expired restore points");
+    session.set_activity("removing expired restore points");
     session.task::<()>(Task::Forget(expired)).await?;
-    Ok(Done { summary: "removed expired restore points".to_owned(), warnings })
+    Ok(Completion { summary: "removed expired restore points".to_owned(), warnings })
 }
 
 /// The repository's snapshots. Earlier releases did not tag their volumes, so those tags are filled in from each snapshot's index.
-async fn described(session: &mut Session<'_>) -> Result<Vec<Saved>> {
+async fn list_with_volume_tags(session: &mut Session<'_>) -> Result<Vec<ResticSnapshot>> {
     let (mut all, series) = (session.list().await?, session.job.series());
     for saved in &mut all {
-        if saved.run().is_some_and(|(_, own)| own == series) && VolumeStats::of(saved).is_none() {
-            let volumes: Vec<VolumeStats> = session.promptly(Task::Stats(saved.id.clone())).await?;
+        if saved.run().is_some_and(|(_, own)| own == series) && VolumeStats::from_snapshot(saved).is_none() {
+            let volumes: Vec<VolumeStats> = session.quick_task(Task::Stats(saved.id.clone())).await?;
             saved.tags.extend(VolumeStats::tags(&volumes));
         }
     }
@@ -44,14 +44,14 @@ async fn described(session: &mut Session<'_>) -> Result<Vec<Saved>> {
 }
 
 /// Lets the restore points that are held now expire like any others.
-pub async fn release(job: &Job, dry_run: bool) -> Result<Changed> {
+pub async fn release(job: &BackupContext, dry_run: bool) -> Result<ChangeSummary> {
     // A run in progress may add a hold that the user has not seen.
     if let Some(activity) = job.control.backups.activity(job.name.as_str()) {
         return Err(Error::conflict(format!("backup {} is busy: {activity}", job.name)).hint("try again afterwards"));
     }
     let held = job.status().held;
     let Some(newest) = held.iter().map(|hold| hold.time).max() else {
-        return Ok(Changed {
+        return Ok(ChangeSummary {
             revision: 0,
             unchanged: true,
             summary: vec![format!("backup {} holds no restore point", job.name)],
@@ -62,11 +62,11 @@ pub async fn release(job: &Job, dry_run: bool) -> Result<Changed> {
     });
     let summary = summary.collect();
     if !dry_run {
-        job.record(|status| {
+        job.update_status(|status| {
             status.released = status.released.max(Some(newest));
             status.held.retain(|hold| hold.time > newest);
         })
         .await?;
     }
-    Ok(Changed { revision: 0, unchanged: false, summary })
+    Ok(ChangeSummary { revision: 0, unchanged: false, summary })
 }

@@ -4,8 +4,8 @@ use api::backup::BackupView;
 use std::collections::BTreeSet;
 use wire::metrics::{Page, seconds};
 
-pub fn show(page: &mut Page, BackupView { name, every, next, status, .. }: &BackupView) {
-    let mut own = page.about(&[("name", name.as_str())]);
+pub fn write_metrics(page: &mut Page, BackupView { name, every, next, status, .. }: &BackupView) {
+    let mut own = page.with_labels(&[("name", name.as_str())]);
     let (saved, proven) = (seconds(status.saved.unwrap_or_default()), seconds(status.proven.unwrap_or_default()));
     let took = status.run.as_ref().map_or(0.0, |run| run.took.duration().as_secs_f64());
     own.gauge("roost_backup_failing", "1 when the last run, proof or prune failed", status.failure().is_some());

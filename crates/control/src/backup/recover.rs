@@ -2,12 +2,12 @@
 
 use crate::{
     leader,
-    stored::{encode, failed},
-    world::World,
+    stored::{encode, store_error},
+    world::CachedState,
 };
 use api::{
-    Error, Kind, Result, Snapshot, Span,
-    backup::{PROOF_LABEL, contents::ClusterState},
+    ClusterState, Error, Kind, Result, Span,
+    backup::{PROOF_LABEL, contents::ManagerState},
     image::ImageRecord,
     key,
     noun::{Record, Spec},
@@ -16,60 +16,60 @@ use api::{
 };
 use bytes::Bytes;
 use imbl::OrdMap;
-pub use plan::backup::gather::{Parts, volume_name};
+pub use plan::backup::gather::{ServerContents, volume_name};
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 use store::{Commit, Store};
 use wire::{identity::Authority, seal::SealKey};
 
 /// What refers to things that no backup has: the log of events, pushed indexes, and transfers. Join tokens may have been spent.
-const DROPPED: [&str; 4] = [key::WEBHOOKS, key::REGISTRY_MANIFESTS, key::TRANSFERS, key::TOKENS];
+const DROPPED_PREFIXES: [&str; 4] = [key::WEBHOOKS, key::REGISTRY_MANIFESTS, key::TRANSFERS, key::TOKENS];
 /// Instance ids that are skipped. Surviving servers may have instances that were made after the backup.
 const SKIPPED_IDS: u64 = 1 << 20;
 
 /// Reads the records and the keys of a saved store.
-pub(super) fn decode(state: &ClusterState) -> Result<(Snapshot, Vec<SealKey>)> {
-    let mut world = World::default();
-    let read = state.store.iter().try_for_each(|(key, value)| world.take(key, Some((value.as_bytes(), 0))));
+pub(super) fn decode(state: &ManagerState) -> Result<(ClusterState, Vec<SealKey>)> {
+    let mut cached = CachedState::default();
+    let read = state.store.iter().try_for_each(|(key, value)| cached.apply_change(key, Some((value.as_bytes(), 0))));
     read.map_err(|error| Error::from_chain(Kind::Failed, "the saved state cannot be read", &error))?;
-    Ok((world.snapshot, state.keys.split_whitespace().map(SealKey::from_hex).collect::<Result<_>>()?))
+    Ok((cached.state, state.keys.split_whitespace().map(SealKey::from_hex).collect::<Result<_>>()?))
 }
 
 /// A saved store.
-pub struct Recovered {
+pub struct RecoveredStore {
     entries: BTreeMap<String, Bytes>,
     /// Its nouns, not expanded. Changes of them are written with it.
-    pub snapshot: Snapshot,
+    pub state: ClusterState,
     /// The cluster's CA.
     pub authority: Authority,
 }
 
-impl Recovered {
+impl RecoveredStore {
     /// Fails unless every record can be read, and the CA and the keys of secrets are there.
-    pub fn read(state: &ClusterState) -> Result<Self> {
-        let (snapshot, keys) = decode(state)?;
-        if !snapshot.keyring.keys.iter().all(|id| keys.iter().any(|key| key.id() == *id)) {
+    pub fn read(state: &ManagerState) -> Result<Self> {
+        let (cluster, keys) = decode(state)?;
+        if !cluster.keyring.keys.iter().all(|id| keys.iter().any(|key| key.id() == *id)) {
             return Err(Error::failed("the saved state lacks a key of its secrets"));
         }
-        let kept = state.store.iter().filter(|(key, _)| !DROPPED.iter().any(|prefix| key.starts_with(prefix)));
+        let kept = state.store.iter().filter(|(key, _)| !DROPPED_PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
         let entries = kept.map(|(key, value)| (key.clone(), value.clone().into())).collect();
-        Ok(Self { entries, snapshot, authority: Authority::from_pem(&state.authority, &state.authority_key)? })
+        Ok(Self { entries, state: cluster, authority: Authority::from_pem(&state.authority, &state.authority_key)? })
     }
 
     /// Fits the state to what was saved with it. With `gather`, the manager becomes the only server. Returns notes for a person.
-    pub fn adapt(&mut self, manager: &ServerSpec, parts: &Parts, gather: bool) -> Result<Vec<String>> {
-        let (before, snapshot) = (self.snapshot.clone(), &mut self.snapshot);
-        snapshot.servers.insert(manager.name.clone(), Arc::new(manager.clone()));
+    pub fn adapt(&mut self, manager: &ServerSpec, parts: &ServerContents, gather: bool) -> Result<Vec<String>> {
+        let (before, state) = (self.state.clone(), &mut self.state);
+        state.servers.insert(manager.name.clone(), Arc::new(manager.clone()));
         let saved = before.images.values().filter(|image| parts.values().any(|part| part.images.contains(&image.digest)));
-        snapshot.images =
+        state.images =
             saved.map(|image| (image.name.clone(), ImageRecord { index: None, ..ImageRecord::clone(image) })).collect();
         let lasts = |spec: &ContainerSpec| !spec.remove_on_exit && !spec.template.labels.contains_key(PROOF_LABEL);
-        snapshot.containers = before.containers.into_iter().filter(|(_, spec)| lasts(spec)).collect();
+        state.containers = before.containers.into_iter().filter(|(_, spec)| lasts(spec)).collect();
         let specs = parts.values().flat_map(|part| &part.workloads).filter_map(|workload| workload.spec.clone());
-        snapshot.containers.extend(specs.map(|spec| (spec.name.clone(), spec)));
-        let mut notes = if gather { plan::backup::gather::gather(snapshot, manager, parts)? } else { Vec::new() };
+        state.containers.extend(specs.map(|spec| (spec.name.clone(), spec)));
+        let mut notes = if gather { plan::backup::gather::consolidate(state, manager, parts)? } else { Vec::new() };
         if !gather {
-            plan::volume::pin_saved(snapshot, &manager.name, parts);
+            plan::volume::pin_saved(state, &manager.name, parts);
         }
         notes.extend(self.pause_backups());
         Ok(notes)
@@ -78,13 +78,13 @@ impl Recovered {
     /// A rehearsal must not write to the repositories of the real cluster, nor expire its restore points.
     fn pause_backups(&mut self) -> Vec<String> {
         let mut notes = Vec::new();
-        for mut record in self.snapshot.records.clone().all().map(|record| Record::clone(record)) {
+        for mut record in self.state.records.clone().all().map(|record| Record::clone(record)) {
             if let Spec::Backup(backup) = &mut record.spec
                 && !std::mem::replace(&mut backup.paused, true)
             {
                 let name = &record.name;
                 notes.push(format!("backup {name} is paused, to resume it: roost backup set {name} --resume"));
-                self.snapshot.records.insert(Arc::new(record));
+                self.state.records.insert(Arc::new(record));
             }
         }
         notes
@@ -102,18 +102,18 @@ impl Recovered {
 
     /// Writes it into an empty store. `age` is that of the restore point.
     pub async fn write(mut self, store: &dyn Store, age: Span) -> Result<()> {
-        let snapshot = self.snapshot.clone();
-        self.replace(key::SERVERS, &snapshot.servers)?;
-        self.replace(key::IMAGES, &snapshot.images)?;
-        self.replace(key::CONTAINERS, &snapshot.containers)?;
-        self.replace(key::CONTAINER_PLANS, &snapshot.container_plans)?;
-        self.replace(key::JOBS, &snapshot.jobs)?;
-        self.replace(key::JOB_PLANS, &snapshot.job_plans)?;
-        self.replace(key::VOLUMES, &snapshot.volumes)?;
-        self.entries.retain(|key, _| !key.starts_with(key::NOUNS));
-        self.replace(key::APPS, &snapshot.apps)?;
-        snapshot.records.all().try_for_each(|record| self.put(key::noun(record.spec.kind(), &record.name), record))?;
-        self.put(key::NEXT_INSTANCE.to_owned(), &(snapshot.next_instance + SKIPPED_IDS))?;
+        let state = self.state.clone();
+        self.replace(key::SERVERS, &state.servers)?;
+        self.replace(key::IMAGES, &state.images)?;
+        self.replace(key::CONTAINERS, &state.containers)?;
+        self.replace(key::CONTAINER_PLANS, &state.container_plans)?;
+        self.replace(key::JOBS, &state.jobs)?;
+        self.replace(key::JOB_PLANS, &state.job_plans)?;
+        self.replace(key::VOLUMES, &state.volumes)?;
+        self.entries.retain(|key, _| !key.starts_with(key::RESOURCES));
+        self.replace(key::APPS, &state.apps)?;
+        state.records.all().try_for_each(|record| self.put(key::for_resource(record.spec.kind(), &record.name), record))?;
+        self.put(key::NEXT_INSTANCE.to_owned(), &(state.next_instance + SKIPPED_IDS))?;
         if let Some(record) = self.entries.get_mut(key::LEADER) {
             *record = leader::skip_epochs(record, age)?;
         }
@@ -125,11 +125,11 @@ async fn commit(store: &dyn Store, entries: BTreeMap<String, Bytes>) -> Result<(
     let (mut commit, mut bytes) = (Commit::new(), 0);
     for (key, value) in entries {
         if commit.writes.len() == store::MAX_WRITES || bytes > store::MAX_COMMIT_BYTES / 2 {
-            store.commit(commit).await.map_err(failed)?;
+            store.commit(commit).await.map_err(store_error)?;
             (commit, bytes) = (Commit::new(), 0);
         }
         bytes += key.len() + value.len();
         commit = commit.put(key, value);
     }
-    store.commit(commit).await.map(drop).map_err(failed)
+    store.commit(commit).await.map(drop).map_err(store_error)
 }

@@ -7,7 +7,7 @@ mod records;
 mod source;
 mod workload;
 
-use super::{Done, Job};
+use super::{BackupContext, Completion};
 use api::{
     Error, Name, Result,
     backup::{BackupRestore, Point, Subject},
@@ -36,7 +36,7 @@ enum Scope {
 
 impl Restore {
     /// Reads the repository, and changes nothing.
-    pub async fn prepare(job: &Job, asked: &BackupRestore) -> Result<Self> {
+    pub async fn prepare(job: &BackupContext, asked: &BackupRestore) -> Result<Self> {
         let subject = asked.only.as_ref().unwrap_or(&job.spec.subject);
         check::options(subject, asked)?;
         let target = target(subject, asked.name.clone())?;
@@ -59,7 +59,7 @@ impl Restore {
                 )
             }));
         }
-        Ok(Self { point: source.point, scope, warnings: plan::backup::omitted::limited(warnings) })
+        Ok(Self { point: source.point, scope, warnings: plan::backup::omitted::truncate(warnings) })
     }
 
     /// What it restores, where, and from when.
@@ -77,13 +77,13 @@ impl Restore {
         &self.warnings
     }
 
-    pub(super) async fn run(&self, job: &Job) -> Result<Done> {
-        let Done { summary: remarks, warnings } = match &self.scope {
+    pub(super) async fn run(&self, job: &BackupContext) -> Result<Completion> {
+        let Completion { summary: remarks, warnings } = match &self.scope {
             Scope::Workload(restore) => restore.run(job, &self.point).await?,
             Scope::Record(restore) => restore.run(job).await?,
             Scope::Files(restore) => restore.run(job).await?,
         };
-        Ok(Done {
+        Ok(Completion {
             summary: format!("restored {}{remarks}", self.summary()),
             warnings: [self.warnings.clone(), warnings].concat(),
         })
@@ -91,9 +91,9 @@ impl Restore {
 }
 
 impl Scope {
-    fn record(job: &Job, name: &Name, spec: Spec, asked: &BackupRestore) -> Result<Self> {
+    fn record(job: &BackupContext, name: &Name, spec: Spec, asked: &BackupRestore) -> Result<Self> {
         let restore = RecordRestore { name: asked.name.as_ref().unwrap_or(name).clone(), spec, replace: asked.replace };
-        restore.decide(&job.control, &job.control.world.now()).map(|_| Self::Record(Box::new(restore)))
+        restore.decide(&job.control, &job.control.cache.current()).map(|_| Self::Record(Box::new(restore)))
     }
 }
 

@@ -1,12 +1,12 @@
 //! Makes a restore point.
 
-use super::{Done, Job, definitions, session::Session};
-use crate::{Control, clock, keyring, stored::failed};
+use super::{BackupContext, Completion, definitions, session::Session};
+use crate::{Control, clock, keyring, stored::store_error};
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     backup::{
         Point, Subject,
-        contents::{ClusterState, Contents},
+        contents::{Contents, ManagerState},
         session::{Order, Task},
     },
 };
@@ -18,74 +18,76 @@ use plan::backup::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Servers that write to the repository at the same time.
-const TOGETHER: usize = 4;
+const MAX_PARALLEL_SERVERS: usize = 4;
 
 /// A server or image that cannot be saved fails the run, but everything else is still saved. `has_written` then says so.
-pub async fn run(job: &Job, has_written: &mut bool) -> Result<Done> {
+pub async fn run(job: &BackupContext, has_written: &mut bool) -> Result<Completion> {
     let (subject, time) = (&job.spec.subject, clock::now());
-    let state = if *subject == Subject::Cluster { Some(state(&job.control).await?) } else { None };
-    let snapshot = at_rest(job)?;
-    let servers = survey::servers(&snapshot, subject)?;
+    let state = if *subject == Subject::Cluster { Some(export_store(&job.control).await?) } else { None };
+    let cluster = state_unless_moving(job)?;
+    let servers = survey::servers(&cluster, subject)?;
     let mut parts: BTreeMap<_, _> =
-        servers.iter().map(|server| (server.clone(), survey::part(&snapshot, &job.spec, server))).collect();
-    let (lead, images, mut tags) = (job.lead(&servers), survey::images(&snapshot, subject, &parts), job.series().tags(time));
-    let (records, unreadable) = definitions::export(&snapshot, subject, &job.control.secrets)?;
-    let (state, warnings) = (state.or(records), [unreadable, omitted::warnings(&snapshot, subject, &parts)].concat());
+        servers.iter().map(|server| (server.clone(), survey::part(&cluster, &job.spec, server))).collect();
+    let (lead, images, mut tags) =
+        (job.lead_server(&servers), survey::images(&cluster, subject, &parts), job.series().tags(time));
+    let (records, unreadable) = definitions::export(&cluster, subject, &job.control.secrets)?;
+    let (state, warnings) = (state.or(records), [unreadable, omitted::warnings(&cluster, subject, &parts)].concat());
     let own = parts.remove(&lead).ok_or_else(|| Error::unreachable(format!("no server of {subject} answers")))?;
     let mut session = capture(job, &lead, &own).await?;
-    let (images, mut missing) = export(&mut session, images).await;
+    let (images, mut missing) = export_images(&mut session, images).await;
     // A missing image counts as a missing part.
     let closing = Point::closing_tag(servers.len() + missing.len());
-    missing.extend(others(job, parts.into_iter().collect(), &tags).await);
+    missing.extend(save_other_servers(job, parts.into_iter().collect(), &tags).await);
     tags.push(closing);
     let contents = Contents { images, has_state: state.is_some(), omitted: warnings.clone(), ..own.contents };
     let id: String = session.task(Task::Save { host: lead.to_string(), tags, contents, state }).await?;
     *has_written = true;
-    let point = Point::choose(&Point::all(&session.list().await?), Some(&id))?;
+    let point = Point::choose(&Point::from_snapshots(&session.list().await?), Some(&id))?;
     session.close().await;
     if !point.complete || !missing.is_empty() {
-        return Err(incomplete(&id, missing));
+        return Err(incomplete_error(&id, missing));
     }
-    job.record(|status| (status.saved, status.size, status.server) = (Some(time), Some(point.size), Some(lead.clone()))).await?;
-    Ok(Done { summary: format!("saved {subject} as {id} ({})", point.size), warnings })
+    job.update_status(|status| (status.saved, status.size, status.server) = (Some(time), Some(point.size), Some(lead.clone())))
+        .await?;
+    Ok(Completion { summary: format!("saved {subject} as {id} ({})", point.size), warnings })
 }
 
 /// The cluster, unless the subject is being moved. Its data would be on two servers, and whole on neither.
-fn at_rest(job: &Job) -> Result<Snapshot> {
-    let snapshot = job.snapshot();
+fn state_unless_moving(job: &BackupContext) -> Result<ClusterState> {
+    let state = job.cluster_state();
     match &job.spec.subject {
-        Subject::Cluster if !snapshot.transfers.is_empty() || snapshot.volumes.values().any(|volume| volume.moving.is_some()) => {
+        Subject::Cluster if !state.transfers.is_empty() || state.volumes.values().any(|volume| volume.moving.is_some()) => {
             Err(Error::conflict("a container or volume is being moved: try again afterwards"))
         }
-        Subject::Container(name) => crate::admit::transfer::unlocked(&snapshot, name.as_str()).map(|()| snapshot),
-        Subject::Job(name) if is_moving(&snapshot, name) => {
+        Subject::Container(name) => crate::admit::transfer::check_not_transferring(&state, name.as_str()).map(|()| state),
+        Subject::Job(name) if is_moving(&state, name) => {
             Err(Error::conflict(format!("a volume of job {name} is being moved: try again afterwards")))
         }
-        _ => Ok(snapshot),
+        _ => Ok(state),
     }
 }
 
-fn is_moving(snapshot: &Snapshot, job: &Name) -> bool {
-    let mut volumes = plan::backup::job::template(snapshot, job).into_iter().flat_map(|template| template.volumes());
-    volumes.any(|name| snapshot.volumes.get(name).is_some_and(|volume| volume.moving.is_some()))
+fn is_moving(state: &ClusterState, job: &Name) -> bool {
+    let mut volumes = plan::backup::job::template(state, job).into_iter().flat_map(|template| template.volumes());
+    volumes.any(|name| state.volumes.get(name).is_some_and(|volume| volume.moving.is_some()))
 }
 
-fn incomplete(id: &str, missing: Vec<Error>) -> Error {
+fn incomplete_error(id: &str, missing: Vec<Error>) -> Error {
     let mut lines = missing.into_iter().flat_map(|error| [error.message].into_iter().chain(error.details));
     let why = lines.next().unwrap_or_else(|| "the servers do not all see the same repository".to_owned());
     Error { details: lines.collect(), ..Error::failed(format!("restore point {id} is incomplete: {why}")) }
 }
 
-async fn state(control: &Control) -> Result<ClusterState> {
-    keyring::key(control)?;
+async fn export_store(control: &Control) -> Result<ManagerState> {
+    keyring::current_key(control)?;
     // A rotation may add or delete a key while the store is read.
     let keys = || control.secrets.export(&control.secrets.ids());
-    let (before, (_, entries)) = (keys(), control.store.read("").await.map_err(failed)?);
+    let (before, (_, entries)) = (keys(), control.store.read("").await.map_err(store_error)?);
     let text = |entry: store::Entry| String::from_utf8(entry.value.into()).map(|value| (entry.key, value));
     let store =
         entries.into_iter().map(text).collect::<Result<_, _>>().map_err(|_| Error::failed("a stored value is not JSON"))?;
     let authority = &control.authority;
-    Ok(ClusterState {
+    Ok(ManagerState {
         store,
         keys: before + &keys(),
         authority: authority.certificate_pem().to_owned(),
@@ -93,13 +95,13 @@ async fn state(control: &Control) -> Result<ClusterState> {
     })
 }
 
-async fn capture<'a>(job: &'a Job, server: &Name, part: &Part) -> Result<Session<'a>> {
+async fn capture<'a>(job: &'a BackupContext, server: &Name, part: &Part) -> Result<Session<'a>> {
     let mut session = Session::open(job, server).await?;
     session.list().await?;
     for capture in &part.captures {
         let names: Vec<_> =
             capture.writers.iter().filter(|one| one.files).map(|one| &one.name).chain(&capture.volumes).cloned().collect();
-        session.say(&format!("copying {}", names.join(", ")));
+        session.set_activity(&format!("copying {}", names.join(", ")));
         session.order::<()>(Order::Capture(capture.clone())).await?;
     }
     if job.spec.subject == Subject::Cluster {
@@ -108,10 +110,10 @@ async fn capture<'a>(job: &'a Job, server: &Name, part: &Part) -> Result<Session
     Ok(session)
 }
 
-async fn export(session: &mut Session<'_>, images: BTreeSet<String>) -> (BTreeSet<String>, Vec<Error>) {
+async fn export_images(session: &mut Session<'_>, images: BTreeSet<String>) -> (BTreeSet<String>, Vec<Error>) {
     let (mut exported, mut missing) = (BTreeSet::new(), Vec::new());
     for digest in images {
-        session.say("copying images");
+        session.set_activity("copying images");
         match session.order(Order::Export(digest.clone())).await {
             Ok(()) => exported.extend([digest]),
             Err(error) => missing.push(error),
@@ -120,16 +122,16 @@ async fn export(session: &mut Session<'_>, images: BTreeSet<String>) -> (BTreeSe
     (exported, missing)
 }
 
-async fn others(job: &Job, parts: Vec<(Name, Part)>, tags: &[String]) -> Vec<Error> {
+async fn save_other_servers(job: &BackupContext, parts: Vec<(Name, Part)>, tags: &[String]) -> Vec<Error> {
     let mut missing = Vec::new();
-    for some in parts.chunks(TOGETHER) {
-        let saved = join_all(some.iter().map(|(server, part)| other(job, server, part, tags.to_vec()))).await;
+    for some in parts.chunks(MAX_PARALLEL_SERVERS) {
+        let saved = join_all(some.iter().map(|(server, part)| save_server(job, server, part, tags.to_vec()))).await;
         missing.extend(saved.into_iter().filter_map(Result::err));
     }
     missing
 }
 
-async fn other(job: &Job, server: &Name, part: &Part, tags: Vec<String>) -> Result<()> {
+async fn save_server(job: &BackupContext, server: &Name, part: &Part, tags: Vec<String>) -> Result<()> {
     let mut session = capture(job, server, part).await?;
     session.task::<String>(Task::Save { host: server.to_string(), tags, contents: part.contents.clone(), state: None }).await?;
     session.close().await;

@@ -1,15 +1,15 @@
 //! Starts the work that is due or asked for, and records how it ended.
 
-use super::{Done, Job, board::Entry, expire, instance, prove, restore::Restore, save};
+use super::{BackupContext, Completion, board::Entry, expire, instance, prove, restore::Restore, save};
 use crate::{
     Control, clock,
-    http::write::{Decision, change, heard},
-    world::World,
+    http::write::{Decision, change, wait_for_reports},
+    world::CachedState,
 };
 use api::{
     Error, Result,
-    backup::{KEYS, Outcome, Status},
-    event::Noun,
+    backup::{KEY_PREFIX, Outcome, Status},
+    event::ObjectKind,
     key,
     noun::Kind,
 };
@@ -19,10 +19,10 @@ use std::time::Duration;
 /// The longest pause. Changes of the store end it earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
 /// The pause after an outcome could not be stored. The work is still due, and would be repeated at once.
-const UNRECORDED: Duration = Duration::from_secs(30);
+const STORE_FAILURE_DELAY: Duration = Duration::from_secs(30);
 
 /// A piece of work.
-pub enum Work {
+pub enum Action {
     /// Saves, proves if that is due, and removes expired restore points.
     Run,
     Prove,
@@ -33,62 +33,63 @@ pub enum Work {
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("backups", async move {
-        heard(&own).await;
+        wait_for_reports(&own).await;
         // The last manager may have left the containers of proofs.
         let _ = instance::remove_proofs(&own, |backup| own.backups.activity(backup).is_none()).await;
-        reconcile::run(&own.look, PERIOD, || look(&own)).await
+        reconcile::run(&own.wake_planner, PERIOD, || start_due_backups(&own)).await
     });
 }
 
-async fn look(control: &Control) -> reconcile::Outcome {
-    let (jobs, mut pause) = (Job::all(control), PERIOD);
+async fn start_due_backups(control: &Control) -> reconcile::Outcome {
+    let (jobs, mut pause) = (BackupContext::all(control), PERIOD);
     for job in jobs.iter().filter(|job| !job.spec.paused && control.backups.activity(job.name.as_str()).is_none()) {
         let status = job.status();
         let wait = plan::backup::next_run(&job.spec, &status).since(clock::now()).duration();
         match (wait.is_zero(), plan::backup::is_proof_due(&job.spec, &status)) {
-            (true, _) => drop(job.begin(Work::Run)),
-            (false, true) => drop(job.begin(Work::Prove)),
+            (true, _) => drop(job.start(Action::Run)),
+            (false, true) => drop(job.start(Action::Prove)),
             (false, false) => pause = pause.min(wait),
         }
     }
-    let world = control.world.now();
-    let Some(deleted) = world.backups.keys().find(|name| jobs.iter().all(|job| job.name.as_str() != *name)) else {
-        return reconcile::Outcome::Again(pause);
+    let cached = control.cache.current();
+    let Some(deleted) = cached.backups.keys().find(|name| jobs.iter().all(|job| job.name.as_str() != *name)) else {
+        return reconcile::Outcome::RequeueAfter(pause);
     };
-    let forgotten = change(control, false, |world| Ok(Decision::default().delete(world, format!("{KEYS}{deleted}")))).await;
-    forgotten.map_or(reconcile::Outcome::Failed, |_| reconcile::Outcome::Again(Duration::ZERO))
+    let forgotten =
+        change(control, false, |cached| Ok(Decision::default().delete(cached, format!("{KEY_PREFIX}{deleted}")))).await;
+    forgotten.map_or(reconcile::Outcome::Failed, |_| reconcile::Outcome::RequeueAfter(Duration::ZERO))
 }
 
-impl Job {
+impl BackupContext {
     /// Begins work in the background, unless the backup is busy.
-    pub fn begin(&self, work: Work) -> Result<()> {
-        let (entry, job) = (self.control.backups.begin(&self.name, &self.spec.to)?, self.clone());
-        self.control.scope.vital("backup", async move {
-            if let Err(error) = job.carry_out(&entry, work).await {
-                job.say(format!("cannot store the outcome: {error}"));
-                tokio::time::sleep(UNRECORDED).await;
+    pub fn start(&self, work: Action) -> Result<()> {
+        let (entry, job) = (self.control.backups.start(&self.name, &self.spec.to)?, self.clone());
+        self.control.scope.critical_job("backup", async move {
+            if let Err(error) = job.execute(&entry, work).await {
+                job.set_activity(format!("cannot store the outcome: {error}"));
+                tokio::time::sleep(STORE_FAILURE_DELAY).await;
             }
-            job.control.backups.end(&job.name);
-            job.control.look.wake();
+            job.control.backups.finish(&job.name);
+            job.control.wake_planner.wake();
         });
         Ok(())
     }
 
-    async fn carry_out(&self, entry: &Entry, work: Work) -> Result<()> {
+    async fn execute(&self, entry: &Entry, work: Action) -> Result<()> {
         match work {
-            Work::Run => self.run(entry).await,
-            Work::Prove => self.prove(entry).await,
-            Work::Restore(restore) => {
-                let outcome = self.attempt(entry, "restore", Box::pin(restore.run(self))).await;
-                self.record(|status| status.restore = Some(outcome.clone())).await
+            Action::Run => self.run(entry).await,
+            Action::Prove => self.prove(entry).await,
+            Action::Restore(restore) => {
+                let outcome = self.run_step(entry, "restore", Box::pin(restore.run(self))).await;
+                self.update_status(|status| status.restore = Some(outcome.clone())).await
             }
         }
     }
 
     async fn run(&self, entry: &Entry) -> Result<()> {
         let mut has_written = false;
-        let outcome = self.attempt(entry, "run", Box::pin(save::run(self, &mut has_written))).await;
-        self.record(|status| status.run = Some(outcome.clone())).await?;
+        let outcome = self.run_step(entry, "run", Box::pin(save::run(self, &mut has_written))).await;
+        self.update_status(|status| status.run = Some(outcome.clone())).await?;
         if plan::backup::is_proof_due(&self.spec, &self.status()) {
             self.prove(entry).await?;
         }
@@ -96,58 +97,59 @@ impl Job {
         if !has_written || self.status().proof.is_some_and(|proof| proof.error.is_some()) {
             return Ok(());
         }
-        let outcome = self.attempt(entry, "prune", Box::pin(expire::run(self))).await;
-        self.record(|status| status.expiry = Some(outcome.clone())).await
+        let outcome = self.run_step(entry, "prune", Box::pin(expire::run(self))).await;
+        self.update_status(|status| status.expiry = Some(outcome.clone())).await
     }
 
     async fn prove(&self, entry: &Entry) -> Result<()> {
-        let outcome = self.attempt(entry, "proof", Box::pin(prove::run(self))).await;
+        let outcome = self.run_step(entry, "proof", Box::pin(prove::run(self))).await;
         instance::remove_proofs(&self.control, |backup| backup == self.name.as_str()).await?;
-        self.record(|status| status.proof = Some(outcome.clone())).await
+        self.update_status(|status| status.proof = Some(outcome.clone())).await
     }
 
     /// Does one step in the repository's turn, and sends an event about it. An empty summary says that nothing had to be done.
-    async fn attempt(&self, entry: &Entry, what: &str, work: impl Future<Output = Result<Done>>) -> Outcome {
+    async fn run_step(&self, entry: &Entry, what: &str, work: impl Future<Output = Result<Completion>>) -> Outcome {
         let (at, limit) = (clock::now(), self.spec.timeout);
         let limited = async {
-            let _turn = entry.turn.lock().await;
-            self.say(format!("starting the {what}"));
+            let _turn = entry.repository_lock.lock().await;
+            self.set_activity(format!("starting the {what}"));
             let late = |_| Error::failed(format!("the {what} did not end within {limit}: raise --timeout"));
             tokio::time::timeout(limit.duration(), work).await.map_err(late)?
         };
         let result = tokio::select! {
             biased;
             () = entry.cancel.cancelled() => Err(Error::failed(format!("the {what} was cancelled"))),
-            () = self.replaced() => Err(Error::failed("the backup was deleted or changed")),
+            () = self.wait_until_replaced() => Err(Error::failed("the backup was deleted or changed")),
             result = limited => result,
         };
         let error = result.as_ref().err().cloned();
-        let Done { summary, warnings } = result.unwrap_or_default();
+        let Completion { summary, warnings } = result.unwrap_or_default();
         let summary = Some(summary).filter(|summary| !summary.is_empty());
         let failure =
             error.as_ref().map(|error| [vec![format!("{what} failed: {error}")], error.details.clone()].concat().join("; "));
         // A proof repeats the warnings of its run.
         let warned = warnings.iter().filter(|_| what != "proof").map(|warning| format!("warning: {warning}"));
         for message in failure.or(summary.clone()).into_iter().chain(warned) {
-            self.control.events.note(Noun::Other(Kind::Backup), self.name.as_str(), message);
+            self.control.events.record(ObjectKind::Other(Kind::Backup), self.name.as_str(), message);
         }
         Outcome { at, took: clock::now().since(at), summary, error, warnings }
     }
 
-    async fn replaced(&self) {
-        let is_same =
-            |world: &World| Self::find(&self.control, &world.snapshot, &self.name).is_ok_and(|now| now.identity == self.identity);
-        let _ = self.control.world.listen().wait_for(|world| !is_same(world)).await;
+    async fn wait_until_replaced(&self) {
+        let is_same = |cached: &CachedState| {
+            Self::find(&self.control, &cached.state, &self.name).is_ok_and(|now| now.identity == self.identity)
+        };
+        let _ = self.control.cache.subscribe().wait_for(|cached| !is_same(cached)).await;
     }
 
     /// Changes the stored status.
-    pub(super) async fn record(&self, edit: impl Fn(&mut Status)) -> Result<()> {
-        let changed = change(&self.control, false, |world| {
-            let mut status = self.status_in(world);
+    pub(super) async fn update_status(&self, edit: impl Fn(&mut Status)) -> Result<()> {
+        let changed = change(&self.control, false, |cached| {
+            let mut status = self.status_in(cached);
             edit(&mut status);
             Decision { guards: vec![self.control.leader.guard()], ..Decision::default() }.put(
-                world,
-                key::of(KEYS, &self.name),
+                cached,
+                key::for_name(KEY_PREFIX, &self.name),
                 &status,
             )
         });

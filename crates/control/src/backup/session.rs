@@ -1,11 +1,11 @@
 //! The manager's end of a session with one agent. Dropping it interrupts the work there.
 
-use super::Job;
-use crate::{admit, agents::explain, proxy};
+use super::BackupContext;
+use crate::{admit, agents::with_server_name, proxy};
 use api::{
     Error, Name, Result, Span,
     backup::{
-        Saved,
+        ResticSnapshot,
         session::{Access, Order, PATH, Reply, Task},
     },
 };
@@ -13,25 +13,25 @@ use serde::de::DeserializeOwned;
 use wire::dialogue::{self, Incoming, Outgoing};
 
 /// Longest wait for a repository to open. A hung mount is noticed here, before any container is touched.
-const OPENING: Span = Span::seconds(120);
+const OPEN_TIMEOUT: Span = Span::seconds(120);
 
 pub struct Session<'a> {
-    pub job: &'a Job,
+    pub job: &'a BackupContext,
     pub server: Name,
     replies: Incoming,
     orders: Outgoing,
 }
 
 impl<'a> Session<'a> {
-    pub async fn open(job: &'a Job, server: &Name) -> Result<Self> {
-        Self::with(job, server, &job.current()?.access()?).await
+    pub async fn open(job: &'a BackupContext, server: &Name) -> Result<Self> {
+        Self::open_with_access(job, server, &job.reload()?.access()?).await
     }
 
-    pub async fn with(job: &'a Job, server: &Name, access: &Access) -> Result<Self> {
-        let snapshot = job.snapshot();
-        admit::container::present(&snapshot, server)?;
-        let stream = proxy::agent(&job.control, &snapshot, server)?.upgrade(PATH, access).await;
-        let (replies, orders) = dialogue::over(stream.map_err(|error| explain(server, error))?);
+    pub async fn open_with_access(job: &'a BackupContext, server: &Name, access: &Access) -> Result<Self> {
+        let state = job.cluster_state();
+        admit::container::check_server_alive(&state, server)?;
+        let stream = proxy::agent(&job.control, &state, server)?.upgrade(PATH, access).await;
+        let (replies, orders) = dialogue::split(stream.map_err(|error| with_server_name(server, error))?);
         Ok(Self { job, server: server.clone(), replies, orders })
     }
 
@@ -45,14 +45,14 @@ impl<'a> Session<'a> {
         self.orders.send(order).await?;
         loop {
             match self.replies.receive().await? {
-                Reply::Progress(text) => self.say(&text),
+                Reply::Progress(text) => self.set_activity(&text),
                 Reply::Done(result) => return serde_json::from_value(result?).map_err(|error| Error::failed(error.to_string())),
             }
         }
     }
 
-    pub fn say(&self, activity: &str) {
-        self.job.say(format!("{}: {activity}", self.server));
+    pub fn set_activity(&self, activity: &str) {
+        self.job.set_activity(format!("{}: {activity}", self.server));
     }
 
     pub async fn task<T: DeserializeOwned>(&mut self, task: Task) -> Result<T> {
@@ -60,13 +60,15 @@ impl<'a> Session<'a> {
     }
 
     /// A task that moves no data.
-    pub async fn promptly<T: DeserializeOwned>(&mut self, task: Task) -> Result<T> {
-        let answer = tokio::time::timeout(OPENING.duration(), self.task(task)).await;
-        answer.map_err(|_| Error::failed(format!("on {}: {} did not answer within {OPENING}", self.server, self.job.spec.to)))?
+    pub async fn quick_task<T: DeserializeOwned>(&mut self, task: Task) -> Result<T> {
+        let answer = tokio::time::timeout(OPEN_TIMEOUT.duration(), self.task(task)).await;
+        answer.map_err(|_| {
+            Error::failed(format!("on {}: {} did not answer within {OPEN_TIMEOUT}", self.server, self.job.spec.to))
+        })?
     }
 
-    pub async fn list(&mut self) -> Result<Vec<Saved>> {
-        self.promptly(Task::List).await
+    pub async fn list(&mut self) -> Result<Vec<ResticSnapshot>> {
+        self.quick_task(Task::List).await
     }
 
     /// Waits until the agent has removed the scratch directory, because the next step needs its room.

@@ -10,19 +10,19 @@ use std::{
 use tokio::sync::watch;
 
 /// Batches that are remembered for who is behind.
-const REMEMBERED: usize = 16_384;
+const MAX_RETAINED_BATCHES: usize = 16_384;
 /// Entries in one part of the whole state.
-const PART: usize = 1000;
+const ENTRIES_PER_PART: usize = 1000;
 
 /// The state as it was told last, and how it came to be so.
 #[derive(Default)]
 pub struct Feed {
-    inner: Mutex<Inner>,
-    moved: watch::Sender<u64>,
+    history: Mutex<History>,
+    latest_index: watch::Sender<u64>,
 }
 
 #[derive(Default)]
-struct Inner {
+struct History {
     state: State,
     /// Without gaps. What was before them is forgotten.
     batches: VecDeque<Arc<Batch>>,
@@ -31,46 +31,46 @@ struct Inner {
 }
 
 impl Feed {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().ignore_poison()
+    fn lock(&self) -> MutexGuard<'_, History> {
+        self.history.lock().ignore_poison()
     }
 
     /// The state as this manager found it.
-    pub(super) fn begin(&self, state: State) {
+    pub(super) fn reset(&self, state: State) {
         let index = state.index();
-        *self.lock() = Inner { since: index, state, batches: VecDeque::new() };
-        self.moved.send_replace(index);
+        *self.lock() = History { since: index, state, batches: VecDeque::new() };
+        self.latest_index.send_replace(index);
     }
 
-    pub(super) fn tell(&self, state: State, batches: Vec<Batch>) {
+    pub(super) fn publish(&self, state: State, batches: Vec<Batch>) {
         let index = state.index();
         let mut inner = self.lock();
         inner.state = state;
         inner.batches.extend(batches.into_iter().map(Arc::new));
-        while inner.batches.len() > REMEMBERED {
+        while inner.batches.len() > MAX_RETAINED_BATCHES {
             inner.since = inner.batches.pop_front().map_or(index, |oldest| oldest.index);
         }
         drop(inner);
-        self.moved.send_replace(index);
+        self.latest_index.send_replace(index);
     }
 
     /// To be told when the state changes.
-    pub fn listen(&self) -> watch::Receiver<u64> {
-        self.moved.subscribe()
+    pub fn subscribe(&self) -> watch::Receiver<u64> {
+        self.latest_index.subscribe()
     }
 
     /// The state as it is.
-    pub fn now(&self) -> State {
+    pub fn current(&self) -> State {
         self.lock().state.clone()
     }
 
     /// What somebody lacks who has seen this index of this manager's; anybody else gets the whole state.
-    fn after(&self, seen: u64) -> Vec<Arc<Batch>> {
+    fn batches_after(&self, seen: u64) -> Vec<Arc<Batch>> {
         let inner = self.lock();
         if seen < inner.since || seen > inner.state.index() {
             let state = inner.state.clone();
             drop(inner);
-            return whole(&state);
+            return full_state_batches(&state);
         }
         let from = inner.batches.partition_point(|batch| batch.index <= seen);
         inner.batches.range(from..).cloned().collect()
@@ -79,12 +79,12 @@ impl Feed {
     /// Everything that is new to somebody who has seen this index; for ever. The first batch comes at once, also if it is empty: the manager
     /// is there.
     pub fn follow(self: Arc<Self>, seen: u64) -> impl Stream<Item = Arc<Batch>> + Send {
-        let moved = self.moved.subscribe();
+        let moved = self.latest_index.subscribe();
         let here = Arc::new(Batch { index: seen, ..Batch::default() });
         let batches = stream::unfold((self, moved, seen), |(feed, mut moved, seen)| async move {
             loop {
                 moved.mark_unchanged();
-                let fresh = feed.after(seen);
+                let fresh = feed.batches_after(seen);
                 if let Some(last) = fresh.last().map(|batch| batch.index) {
                     return Some((stream::iter(fresh), (feed, moved, last)));
                 }
@@ -96,10 +96,10 @@ impl Feed {
 }
 
 /// A state in parts, of which the first says that it begins and all but the last that there is more.
-fn whole(state: &State) -> Vec<Arc<Batch>> {
+fn full_state_batches(state: &State) -> Vec<Arc<Batch>> {
     let changes: Vec<_> = state.keys().filter_map(|key| state.entry(&key)).collect();
     let mut parts: Vec<_> =
-        changes.chunks(PART).map(|part| Batch { more: true, changes: part.to_vec(), ..Batch::default() }).collect();
+        changes.chunks(ENTRIES_PER_PART).map(|part| Batch { more: true, changes: part.to_vec(), ..Batch::default() }).collect();
     if parts.is_empty() {
         parts.push(Batch::default());
     }

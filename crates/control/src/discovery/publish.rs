@@ -3,7 +3,7 @@
 use api::{
     Error, Result,
     spec::{HealthCheck, HttpOptions, invalid_tags},
-    view::{OutsideCheck, OutsideOptions, PublishRequest},
+    view::{ExternalCheck, ExternalCheckOptions, PublishRequest},
 };
 use discovery::{Check, Node, Probe, Registration, Request, Service, Tls};
 
@@ -17,7 +17,7 @@ pub fn registration(request: &PublishRequest) -> Result<Registration> {
     let PublishRequest { name, host, port, tags, options, .. } = request;
     let node = Some(Node { name: host.clone(), address: host.clone(), ..Node::default() });
     let Some(kind) = &request.check else {
-        let misplaced = (*options != OutsideOptions::default()).then(|| "only a check has options".to_owned());
+        let misplaced = (*options != ExternalCheckOptions::default()).then(|| "only a check has options".to_owned());
         if let Some(why) = invalid_tags(tags).or(misplaced) {
             return Err(Error::usage(format!("service {name}: {why}")));
         }
@@ -46,32 +46,32 @@ pub fn registration(request: &PublishRequest) -> Result<Registration> {
     Ok(Registration { node, checks: vec![check], ..Registration::default() })
 }
 
-fn invalid_options(kind: &OutsideCheck, options: &OutsideOptions) -> Option<String> {
-    let OutsideOptions { method, headers, data, .. } = options.clone();
+fn invalid_options(kind: &ExternalCheck, options: &ExternalCheckOptions) -> Option<String> {
+    let ExternalCheckOptions { method, headers, data, .. } = options.clone();
     let http = HttpOptions { method, headers, data, ..HttpOptions::default() };
     let has_tls_options = options.skip_verify || options.server_name.is_some() || options.authority.is_some();
     let rules = [
         (
-            http != HttpOptions::default() && !matches!(kind, OutsideCheck::Http(_)),
+            http != HttpOptions::default() && !matches!(kind, ExternalCheck::Http(_)),
             "only http checks have a method, headers and data",
         ),
-        (options.tls && *kind == OutsideCheck::Tcp, "only http and grpc checks use TLS"),
+        (options.tls && *kind == ExternalCheck::Tcp, "only http and grpc checks use TLS"),
         (has_tls_options && !options.tls, "the TLS options need TLS: use an https:// URL or --tls"),
         (options.skip_verify && options.authority.is_some(), "a CA file has no effect when verification is skipped"),
         (options.authority.as_ref().is_some_and(|text| text.len() > AUTHORITY_MAX), "the CA file is larger than 64 KiB"),
         (options.interval.is_some_and(|interval| interval.0 < INTERVAL_MIN), "the shortest interval is 100ms"),
         (options.timeout.is_some_and(|timeout| timeout.0 == 0), "the timeout must be longer than 0"),
     ];
-    rules.into_iter().find(|(broken, _)| *broken).map(|(_, why)| why.to_owned()).or_else(|| http.complaint())
+    rules.into_iter().find(|(broken, _)| *broken).map(|(_, why)| why.to_owned()).or_else(|| http.validate())
 }
 
-fn probe(kind: &OutsideCheck, request: &PublishRequest) -> Result<Probe, String> {
+fn probe(kind: &ExternalCheck, request: &PublishRequest) -> Result<Probe, String> {
     let options = request.options.clone();
     let address = format!("{}:{}", request.host, request.port);
     let (path, grpc) = match kind {
-        OutsideCheck::Tcp => return Ok(Probe::Tcp(address)),
-        OutsideCheck::Http(path) => (path.as_str(), None),
-        OutsideCheck::Grpc(service) => ("", Some(service.clone())),
+        ExternalCheck::Tcp => return Ok(Probe::Tcp(address)),
+        ExternalCheck::Http(path) => (path.as_str(), None),
+        ExternalCheck::Grpc(service) => ("", Some(service.clone())),
     };
     let url = format!("{}://{address}{path}", if options.tls { "https" } else { "http" });
     if url.parse::<http::Uri>().is_err() || !(path.is_empty() || path.starts_with('/')) {

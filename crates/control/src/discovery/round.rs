@@ -3,10 +3,10 @@
 use super::Feed;
 use crate::{
     Control,
-    stored::{encode, failed},
+    stored::{encode, store_error},
 };
 use api::{Result, key};
-use discovery::{Answered, Batch, Change, Command, Entry, Outcome, State};
+use discovery::{Batch, Change, Command, Entry, IndexedAnswer, Outcome, State};
 use std::collections::BTreeSet;
 use store::{Commit, MAX_WRITES, Write};
 
@@ -38,8 +38,8 @@ impl Round {
     }
 
     /// What happens by itself.
-    pub fn due(&mut self) {
-        self.apply(self.state.due(self.now));
+    pub fn apply_deadlines(&mut self) {
+        self.apply(self.state.expire_deadlines(self.now));
     }
 
     /// Makes the cluster's own entries be these.
@@ -52,7 +52,7 @@ impl Round {
         match self.state.decide(command, self.now) {
             Ok(decision) => {
                 self.apply(decision.changes);
-                Outcome::Answered(Answered { index: self.state.index(), answer: decision.answer })
+                Outcome::Answered(IndexedAnswer { index: self.state.index(), answer: decision.answer })
             }
             Err(error) => Outcome::Refused(error),
         }
@@ -60,9 +60,9 @@ impl Round {
 
     /// Writes what has changed, in one commit unless that is larger than the store takes.
     pub async fn write(&self, control: &Control, before: &State) -> Result<()> {
-        for writes in packed(self.writes(before)?) {
+        for writes in split_into_commits(self.writes(before)?) {
             let commit = Commit { guards: vec![control.leader.guard()], writes };
-            control.store.commit(commit).await.map_err(failed)?;
+            control.store.commit(commit).await.map_err(store_error)?;
         }
         Ok(())
     }
@@ -83,14 +83,14 @@ impl Round {
     /// Tells everybody. The state from now on.
     pub fn publish(self, feed: &Feed) -> State {
         if !self.batches.is_empty() {
-            feed.tell(self.state.clone(), self.batches);
+            feed.publish(self.state.clone(), self.batches);
         }
         self.state
     }
 }
 
 /// As few commits as the store's limits allow; none when there is nothing to write.
-fn packed(writes: Vec<Write>) -> Vec<Vec<Write>> {
+fn split_into_commits(writes: Vec<Write>) -> Vec<Vec<Write>> {
     let mut packs: Vec<Vec<Write>> = Vec::new();
     let mut bytes = 0;
     for write in writes {

@@ -11,15 +11,15 @@ use std::{
 };
 
 /// A file of this size becomes the predecessor: both together hold more than is kept in memory.
-const BYTES: u64 = 2 << 20;
+const ROTATE_AT_BYTES: u64 = 2 << 20;
 
 /// The latest events of both files, at most so many. Lines that are no events are left out: a process may have died while it wrote.
-pub fn read(path: &Path, most: usize) -> VecDeque<Event> {
+pub fn read(path: &Path, limit: usize) -> VecDeque<Event> {
     let mut events = VecDeque::new();
-    let files = [older(path), path.to_owned()].into_iter().filter_map(|file| File::open(file).ok());
+    let files = [rotated_path(path), path.to_owned()].into_iter().filter_map(|file| File::open(file).ok());
     for line in files.flat_map(|file| BufReader::new(file).split(b'\n').map_while(Result::ok)) {
         let Ok(event) = serde_json::from_slice::<Event>(&line) else { continue };
-        if events.len() == most {
+        if events.len() == limit {
             events.pop_front();
         }
         events.push_back(event);
@@ -27,7 +27,7 @@ pub fn read(path: &Path, most: usize) -> VecDeque<Event> {
     events
 }
 
-fn older(path: &Path) -> PathBuf {
+fn rotated_path(path: &Path) -> PathBuf {
     path.with_extension("1")
 }
 
@@ -41,7 +41,7 @@ pub struct Writer {
 impl Writer {
     /// Opens nothing yet.
     pub const fn new(path: PathBuf) -> Self {
-        Self { path, file: None, limit: BYTES }
+        Self { path, file: None, limit: ROTATE_AT_BYTES }
     }
 
     /// Adds these events, all or none.
@@ -62,7 +62,7 @@ impl Writer {
             return Err(error);
         }
         if before + text.len() as u64 >= self.limit {
-            return fs::rename(&self.path, older(&self.path));
+            return fs::rename(&self.path, rotated_path(&self.path));
         }
         self.file = Some(file);
         Ok(())
@@ -72,10 +72,10 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::{Timestamp, event::Noun};
+    use api::{Timestamp, event::ObjectKind};
 
     fn event(sequence: u64) -> Event {
-        Event { sequence, at: Timestamp(sequence), noun: Noun::Job, name: "web".to_owned(), message: "scaled".to_owned() }
+        Event { sequence, at: Timestamp(sequence), noun: ObjectKind::Job, name: "web".to_owned(), message: "scaled".to_owned() }
     }
 
     #[test]
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_was_cut_off_spoils_no_other() {
+    fn a_truncated_line_does_not_affect_other_lines() {
         let top = tempfile::tempdir().unwrap();
         let path = top.path().join("events");
         Writer::new(path.clone()).append(&[event(1)]).unwrap();

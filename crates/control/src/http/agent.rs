@@ -3,14 +3,14 @@
 use super::{servers::CERTIFICATE_DAYS, write::Decision};
 use crate::{Control, access, events::Events, session};
 use api::{
-    Error, Name, Snapshot,
-    event::Noun,
+    ClusterState, Error, Name,
+    event::ObjectKind,
     key,
     mesh::Member,
     path,
     report::{Health, InstanceReport, Phase, Report},
     server::{ServerFacts, ServerSpec},
-    view::Changed,
+    view::ChangeSummary,
 };
 use axum::{
     Extension, Json, Router,
@@ -28,7 +28,7 @@ use std::{
 };
 use wire::{
     heartbeat,
-    identity::{Subject, Who},
+    identity::{Principal, Subject},
     server::{ApiError, Body},
 };
 
@@ -43,45 +43,46 @@ pub fn routes() -> Router<Control> {
 }
 
 /// The server that asks.
-fn server(control: &Control, who: &Who) -> api::Result<Arc<ServerSpec>> {
-    access::member(&control.world.now().snapshot, who).cloned()
+fn calling_server(control: &Control, peer: &Principal) -> api::Result<Arc<ServerSpec>> {
+    access::calling_server(&control.cache.current().state, peer).cloned()
 }
 
 /// Who has an image that the asking server needs: as it is now, for it asks when it needs it.
 async fn holders(
     State(control): State<Control>,
-    Extension(who): Extension<Who>,
+    Extension(who): Extension<Principal>,
     Path(digest): Path<String>,
 ) -> Result<Json<Vec<Name>>, ApiError> {
-    let spec = server(&control, &who)?;
-    Ok(Json(plan::holders_for(&control.world.now().snapshot, &digest, &spec)))
+    let spec = calling_server(&control, &who)?;
+    Ok(Json(plan::holders_for(&control.cache.current().state, &digest, &spec)))
 }
 
 /// What the files of secrets are opened with. Agents keep it, so that a server which starts without its manager has all it needs.
-async fn secrets_key(State(control): State<Control>, Extension(who): Extension<Who>) -> Result<Json<String>, ApiError> {
-    server(&control, &who)?;
-    Ok(Json(control.secrets.export(&control.world.now().snapshot.keyring.keys)))
+async fn secrets_key(State(control): State<Control>, Extension(who): Extension<Principal>) -> Result<Json<String>, ApiError> {
+    calling_server(&control, &who)?;
+    Ok(Json(control.secrets.export(&control.cache.current().state.keyring.keys)))
 }
 
 /// Another certificate for the key that the server joined with, and for no other.
 async fn renew(
     State(control): State<Control>,
-    Extension(who): Extension<Who>,
+    Extension(who): Extension<Principal>,
     Body(request): Body<String>,
 ) -> Result<Json<String>, ApiError> {
-    let spec = server(&control, &who)?;
+    let spec = calling_server(&control, &who)?;
     let valid = Duration::from_secs(CERTIFICATE_DAYS * 24 * 3600);
     let certificate = control.authority.sign(&request, &Subject::Server(spec.name.clone()), valid, &[spec.address])?;
     if wire::identity::fingerprint(&certificate)? != spec.key_fingerprint {
         return Err(Error::not_allowed(format!("server {} joined with another key", spec.name)).into());
     }
-    control.events.note(Noun::Server, spec.name.as_str(), "has its certificate renewed");
+    control.events.record(ObjectKind::Server, spec.name.as_str(), "has its certificate renewed");
     Ok(Json(certificate))
 }
 
 /// Where a server is.
 #[derive(Deserialize, JsonSchema)]
-pub struct Whereabouts {
+#[schemars(rename = "Whereabouts")]
+pub struct AddressQuery {
     /// Address at which others reach it now; as before when absent.
     address: Option<IpAddr>,
     /// Source address of this connection on the server itself. The server is behind NAT when the manager sees another.
@@ -89,112 +90,119 @@ pub struct Whereabouts {
 }
 
 /// Where an agent says that its server is, and from where it says so.
-struct Reached {
-    said: Option<IpAddr>,
+struct AgentAddresses {
+    advertised: Option<IpAddr>,
     source: Option<IpAddr>,
     peer: Option<IpAddr>,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Reached {
+impl<S: Send + Sync> FromRequestParts<S> for AgentAddresses {
     type Rejection = QueryRejection;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, QueryRejection> {
-        let Query(Whereabouts { address, source }) = Query::try_from_uri(&parts.uri)?;
+        let Query(AddressQuery { address, source }) = Query::try_from_uri(&parts.uri)?;
         let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>().map(|ConnectInfo(peer)| peer.ip().to_canonical());
-        Ok(Self { said: address, source, peer })
+        Ok(Self { advertised: address, source, peer })
     }
 }
 
 async fn hello(
     State(control): State<Control>,
-    Extension(who): Extension<Who>,
-    reached: Reached,
+    Extension(who): Extension<Principal>,
+    addresses: AgentAddresses,
     Body(facts): Body<ServerFacts>,
-) -> Result<Json<Changed>, ApiError> {
-    let world = control.world.now();
-    let spec = access::member(&world.snapshot, &who)?;
-    let address = address(&control, spec, &reached);
-    let origin =
-        reached.source.zip(reached.peer).map(|(sent, seen)| plan::Origin { sent, seen, has_address: reached.said.is_some() });
-    let mesh = Member { nat: origin.and_then(|origin| plan::nat(&world.snapshot, spec, origin)), ..spec.mesh };
+) -> Result<Json<ChangeSummary>, ApiError> {
+    let cached = control.cache.current();
+    let spec = access::calling_server(&cached.state, &who)?;
+    let address = current_address(&control, spec, &addresses);
+    let origin = addresses.source.zip(addresses.peer).map(|(sent, seen)| plan::Origin {
+        sent,
+        seen,
+        has_address: addresses.advertised.is_some(),
+    });
+    let mesh = Member { nat: origin.and_then(|origin| plan::detect_nat(&cached.state, spec, origin)), ..spec.mesh };
     let fresh = ServerSpec { facts, address, mesh, ..spec.as_ref().clone() };
     if fresh == **spec {
-        return Ok(Json(Changed { revision: 0, unchanged: true, summary: Vec::new() }));
+        return Ok(Json(ChangeSummary { revision: 0, unchanged: true, summary: Vec::new() }));
     }
-    let writes = Decision::default().put(&world, key::of(key::SERVERS, &fresh.name), &fresh)?;
+    let writes = Decision::default().put(&cached, key::for_name(key::SERVERS, &fresh.name), &fresh)?;
     let commit = store::Commit { guards: writes.guards, writes: writes.writes };
     match control.store.commit(commit).await {
         Ok(revision) => {
-            control.world.reaches(revision).await;
-            control.look.wake();
-            Ok(Json(Changed { revision, unchanged: false, summary: Vec::new() }))
+            control.cache.wait_for_revision(revision).await;
+            control.wake_planner.wake();
+            Ok(Json(ChangeSummary { revision, unchanged: false, summary: Vec::new() }))
         }
-        Err(error @ store::StoreError::Refused { .. }) => Err(crate::stored::failed(error).into()),
+        Err(error @ store::StoreError::Refused { .. }) => Err(crate::stored::store_error(error).into()),
         // What it can do is written down another time. Until then it is to be heard and told all the same.
         Err(error) => {
             tracing::warn!(server = %spec.name, %error, "what a server has is not written down");
-            Ok(Json(Changed { revision: 0, unchanged: true, summary: Vec::new() }))
+            Ok(Json(ChangeSummary { revision: 0, unchanged: true, summary: Vec::new() }))
         }
     }
 }
 
 /// The address that the server has now. One that is another's it has to speak from, which proves that the other has moved as well: after a
 /// power cut, say, when all were given addresses anew.
-fn address(control: &Control, spec: &ServerSpec, reached: &Reached) -> IpAddr {
-    let Some(now) = reached.said.filter(|now| *now != spec.address) else { return spec.address };
-    let snapshot = control.world.now().snapshot;
-    let other = snapshot.servers.values().find(|other| other.address == now);
-    if let Some(other) = other.filter(|_| reached.peer != Some(now)) {
-        control.events.note(Noun::Server, spec.name.as_str(), format!("has the address {now}, which is that of {}", other.name));
+fn current_address(control: &Control, spec: &ServerSpec, addresses: &AgentAddresses) -> IpAddr {
+    let Some(now) = addresses.advertised.filter(|now| *now != spec.address) else { return spec.address };
+    let state = control.cache.current().state;
+    let other = state.servers.values().find(|other| other.address == now);
+    if let Some(other) = other.filter(|_| addresses.peer != Some(now)) {
+        control.events.record(
+            ObjectKind::Server,
+            spec.name.as_str(),
+            format!("has the address {now}, which is that of {}", other.name),
+        );
         return spec.address;
     }
-    control.events.note(Noun::Server, spec.name.as_str(), format!("is at {now} now, and was at {}", spec.address));
+    control.events.record(ObjectKind::Server, spec.name.as_str(), format!("is at {now} now, and was at {}", spec.address));
     now
 }
 
 async fn assignment(
     State(control): State<Control>,
-    Extension(who): Extension<Who>,
+    Extension(who): Extension<Principal>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let spec = server(&control, &who)?;
+    let spec = calling_server(&control, &who)?;
     if let Some(text) = headers.get(heartbeat::HEADER).and_then(|value| value.to_str().ok()) {
-        control.beats.key(&spec.name, heartbeat::Key::from_hex(text)?);
+        control.heartbeats.set_key(&spec.name, heartbeat::Key::from_hex(text)?);
     }
-    control.beats.sign(&spec.name);
+    control.heartbeats.record_contact(&spec.name);
     Ok(wire::server::ndjson(session::assignments(control, spec.name.clone())).into_response())
 }
 
 async fn report(
     State(control): State<Control>,
-    Extension(who): Extension<Who>,
+    Extension(who): Extension<Principal>,
     Body(report): Body<Report>,
 ) -> Result<Json<()>, ApiError> {
-    let spec = server(&control, &who)?;
+    let spec = calling_server(&control, &who)?;
     if report.server != spec.name {
         return Err(Error::not_allowed(format!("server {} may not report for {}", spec.name, report.server)).into());
     }
-    control.beats.report(&spec.name);
+    control.heartbeats.record_report(&spec.name);
     let name = spec.name.clone();
-    if let Some(former) = control.world.report(report) {
-        let snapshot = control.world.now().snapshot;
-        tell(&control.events, &snapshot, &name, former.as_deref());
-        control.look.wake();
+    if let Some(former) = control.cache.set_report(report) {
+        let state = control.cache.current().state;
+        record_report_events(&control.events, &state, &name, former.as_deref());
+        control.wake_planner.wake();
     }
     Ok(Json(()))
 }
 
 /// Events for what changed between two reports of a server.
-fn tell(events: &Events, snapshot: &Snapshot, server: &Name, former: Option<&Report>) {
-    let Some(report) = snapshot.reports.get(server) else { return };
-    for (owner, placement) in snapshot.placements().filter(|(_, placement)| placement.server == *server) {
+fn record_report_events(events: &Events, state: &ClusterState, server: &Name, previous: Option<&Report>) {
+    let Some(report) = state.reports.get(server) else { return };
+    for (owner, placement) in state.placements().filter(|(_, placement)| placement.server == *server) {
         let Some(now) = report.instances.get(&placement.id) else { continue };
-        let before = former.and_then(|former| former.instances.get(&placement.id));
+        let before = previous.and_then(|former| former.instances.get(&placement.id));
         if let Some(message) = transition(before, now) {
-            let name = owner.instance(placement);
+            let name = owner.instance_name(placement);
             let message =
                 if now.phase == Phase::Running { format!("{message} on {server} at {}", placement.address) } else { message };
-            events.note(Noun::Container, name, message);
+            events.record(ObjectKind::Container, name, message);
         }
     }
 }

@@ -9,17 +9,17 @@ mod managed;
 pub mod through;
 
 use super::{
-    Answer,
-    write::{Decision, Trying, change, vacated},
+    JsonResult,
+    write::{Decision, DryRun, change, wait_until_name_free},
 };
-use crate::{Control, admit, clock, ports, proxy, world::World};
+use crate::{Control, admit, clock, ports, proxy, world::CachedState};
 use api::{
-    Error, Name, Snapshot, Timestamp,
+    ClusterState, Error, Name, Timestamp,
     app::{AppPart, AppRecord},
     key, path,
     server::Liveness,
     spec::ContainerSpec,
-    view::Changed,
+    view::ChangeSummary,
 };
 use axum::{
     Json, Router,
@@ -38,23 +38,23 @@ pub fn routes() -> Router<Control> {
     let one = format!("{}/{{name}}", path::APPS);
     Router::new()
         .route(path::APPS, routing::get(list))
-        .route(&one, routing::get(show).put(put_record).delete(forget))
+        .route(&one, routing::get(show).put(put_record).delete(delete_app))
         .route(&format!("{}:app", path::IMAGES), post(get::images::get))
-        .route(&format!("{one}/get"), post(get::get).delete(through::give_up))
+        .route(&format!("{one}/get"), post(get::get).delete(through::cancel))
 }
 
 async fn list(State(control): State<Control>) -> Json<Vec<AppRecord>> {
-    Json(control.world.now().snapshot.apps.values().map(|record| record.without_secrets()).collect())
+    Json(control.cache.current().state.apps.values().map(|record| record.without_secrets()).collect())
 }
 
-async fn show(State(control): State<Control>, Path(name): Path<Name>) -> Answer<AppRecord> {
-    Ok(Json(find(&control.world.now().snapshot, &name)?.as_ref().clone()))
+async fn show(State(control): State<Control>, Path(name): Path<Name>) -> JsonResult<AppRecord> {
+    Ok(Json(find(&control.cache.current().state, &name)?.as_ref().clone()))
 }
 
-fn find<'a>(snapshot: &'a Snapshot, name: &Name) -> api::Result<&'a Arc<AppRecord>> {
-    snapshot.apps.get(name).ok_or_else(|| {
+fn find<'a>(state: &'a ClusterState, name: &Name) -> api::Result<&'a Arc<AppRecord>> {
+    state.apps.get(name).ok_or_else(|| {
         let error = Error::not_found(format!("no app {name} was got")).hint("get one: roost get <app>");
-        error.suggest(name.as_str(), snapshot.apps.keys().map(Name::as_str))
+        error.suggest(name.as_str(), state.apps.keys().map(Name::as_str))
     })
 }
 
@@ -62,28 +62,28 @@ fn find<'a>(snapshot: &'a Snapshot, name: &Name) -> api::Result<&'a Arc<AppRecor
 async fn put_record(
     State(control): State<Control>,
     Path(name): Path<Name>,
-    Query(trying): Query<Trying>,
+    Query(query): Query<DryRun>,
     Body(record): Body<AppRecord>,
 ) -> impl IntoResponse {
-    let changed = change(&control, trying.dry_run, |world| {
+    let changed = change(&control, query.dry_run, |cached| {
         if record.name != name {
             return Err(Error::usage(format!("the record is of app {}, not of {name}", record.name)));
         }
-        if world.snapshot.apps.get(&name).is_some_and(|stored| stored.making.is_some()) {
+        if cached.state.apps.get(&name).is_some_and(|stored| stored.making.is_some()) {
             return Err(Error::conflict(format!("app {name} is being installed")).hint("repeat the request when that is done"));
         }
         // Only the manager starts an installation, because a failed one removes containers and volumes.
-        let record = admit(&world.snapshot, &AppRecord { making: None, ..record.clone() })?;
-        Decision::saying(format!("remember app {name}")).put(world, key::of(key::APPS, &name), &record)
+        let record = admit(&cached.state, &AppRecord { making: None, ..record.clone() })?;
+        Decision::with_summary(format!("remember app {name}")).put(cached, key::for_name(key::APPS, &name), &record)
     });
     ([super::deprecated::HEADER], changed.await.map(Json).map_err(ApiError))
 }
 
 /// All that is written for an app.
 #[derive(Clone, Copy)]
-struct Whole<'a> {
+struct AppObjects<'a> {
     record: &'a AppRecord,
-    asked: &'a [ContainerSpec],
+    requested: &'a [ContainerSpec],
     managed: &'a managed::Managed,
 }
 
@@ -91,20 +91,20 @@ struct Whole<'a> {
 async fn commit(
     control: &Control,
     here: Option<&Name>,
-    Whole { record, asked, managed }: Whole<'_>,
+    AppObjects { record, requested, managed }: AppObjects<'_>,
 ) -> api::Result<Vec<ContainerSpec>> {
-    for spec in asked {
-        ports::look(control, &spec.template.publish, spec.server.as_ref()).await;
-        vacated(control, &spec.name).await;
+    for spec in requested {
+        ports::refresh(control, &spec.template.publish, spec.server.as_ref()).await;
+        wait_until_name_free(control, &spec.name).await;
     }
     let made = Mutex::new(Vec::new());
-    let changed = change(control, false, |world| {
-        let record = admit(&world.snapshot, record)?;
-        let containers = containers(&world.snapshot, asked, here, clock::now())?;
-        let decision = Decision::saying(format!("make app {}", record.name));
-        let decision = decision.put(world, key::of(key::APPS, &record.name), &record)?;
-        let parts = containers.iter().map(|spec| managed.part(control, world, spec));
-        let mut all = parts.chain(managed.site.iter().map(|site| site.publish(control, world, here)));
+    let changed = change(control, false, |cached| {
+        let record = admit(&cached.state, record)?;
+        let containers = admit_containers(&cached.state, requested, here, clock::now())?;
+        let decision = Decision::with_summary(format!("make app {}", record.name));
+        let decision = decision.put(cached, key::for_name(key::APPS, &record.name), &record)?;
+        let parts = containers.iter().map(|spec| managed.part(control, cached, spec));
+        let mut all = parts.chain(managed.site.iter().map(|site| site.publish(control, cached, here)));
         let decision = all.try_fold(decision, |decision, next| next.map(|next| decision.and(next)));
         *made.lock().ignore_poison() = containers;
         decision
@@ -114,15 +114,15 @@ async fn commit(
 }
 
 /// The containers as they are to be made, each admitted as if those before it were there.
-fn containers(
-    snapshot: &Snapshot,
-    asked: &[ContainerSpec],
+fn admit_containers(
+    state: &ClusterState,
+    requested: &[ContainerSpec],
     here: Option<&Name>,
     now: Timestamp,
 ) -> api::Result<Vec<ContainerSpec>> {
-    let mut seen = snapshot.clone();
+    let mut seen = state.clone();
     let mut out = Vec::new();
-    for spec in asked {
+    for spec in requested {
         let create = |spec: &ContainerSpec| admit::container::create_near(&seen, spec, here, now);
         let spec = match create(spec) {
             Err(error) if error.kind == api::Kind::NotPlaced && !spec.avoid.is_empty() => {
@@ -135,7 +135,7 @@ fn containers(
     }
     // They are placed one after the other, and the first must not take the only place of another.
     let names: Vec<Name> = out.iter().map(|spec| spec.name.clone()).collect();
-    let mut places = admit::places(&seen, &names, now);
+    let mut places = admit::predict_servers(&seen, &names, now);
     for spec in &mut out {
         spec.server = places.remove(&spec.name).or(spec.server.take());
     }
@@ -143,19 +143,19 @@ fn containers(
 }
 
 /// The record, if it comes after the one there is and fits it.
-fn admit(snapshot: &Snapshot, record: &AppRecord) -> api::Result<AppRecord> {
+fn admit(state: &ClusterState, record: &AppRecord) -> api::Result<AppRecord> {
     let name = &record.name;
-    let before = snapshot.apps.get(name).map_or(0, |before| before.generation);
+    let before = state.apps.get(name).map_or(0, |before| before.generation);
     if record.generation != before + 1 {
         return Err(
             Error::conflict(format!("app {name} is being got by somebody else")).hint("repeat the command when they are done")
         );
     }
     let volumes = volumes_of(record);
-    if let Some(bad) = volumes.clone().find(|volume| !api::validate::is_volume(volume)) {
+    if let Some(bad) = volumes.clone().find(|volume| !api::validate::is_volume_name(volume)) {
         return Err(Error::usage(format!("{bad:?} is not a volume's name: use letters, digits and ._-")));
     }
-    let others = snapshot.apps.values().filter(|other| other.name != *name);
+    let others = state.apps.values().filter(|other| other.name != *name);
     let mut taken = others.flat_map(|other| volumes_of(other).map(move |volume| (other, volume)));
     if let Some((other, volume)) = taken.find(|(_, volume)| volumes.clone().any(|own| own == *volume)) {
         return Err(Error::conflict(format!("volume {volume} belongs to app {}: choose another name", other.name)));
@@ -169,7 +169,8 @@ fn volumes_of(record: &AppRecord) -> impl Iterator<Item = &String> + Clone {
 
 /// What of an app is forgotten.
 #[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
-pub struct Forgetting {
+#[schemars(rename = "Forgetting")]
+pub struct DeleteAppQuery {
     /// Leave its volumes where they are.
     #[serde(default)]
     keep_volumes: bool,
@@ -178,33 +179,36 @@ pub struct Forgetting {
     dry_run: bool,
 }
 
-async fn forget(State(control): State<Control>, Path(name): Path<Name>, Query(query): Query<Forgetting>) -> Answer<Changed> {
-    let world = control.world.now();
-    let record = unused(&world, &name)?;
+async fn delete_app(
+    State(control): State<Control>,
+    Path(name): Path<Name>,
+    Query(query): Query<DeleteAppQuery>,
+) -> JsonResult<ChangeSummary> {
+    let cached = control.cache.current();
+    let record = find_unused_record(&cached, &name)?;
     if !query.dry_run && !query.keep_volumes {
-        remove_volumes(&control, &world.snapshot, &record).await?;
+        remove_volumes(&control, &cached.state, &record).await?;
     }
-    let changed = change(&control, query.dry_run, |world| {
-        let now = unused(world, &name)?;
+    let changed = change(&control, query.dry_run, |cached| {
+        let now = find_unused_record(cached, &name)?;
         if now.generation != record.generation {
             return Err(Error::conflict(format!("app {name} is being got by somebody else")));
         }
-        Ok(Decision::saying(format!("forget app {name}"))
-            .delete(world, key::of(key::APPS, &name))
-            .and(managed::unpublish(&control, world, &now)?))
+        Ok(Decision::with_summary(format!("forget app {name}"))
+            .delete(cached, key::for_name(key::APPS, &name))
+            .and(managed::unpublish(&control, cached, &now)?))
     });
     Ok(Json(changed.await?))
 }
 
 /// The record of an app none of whose containers is there.
-fn unused(world: &World, name: &Name) -> api::Result<Arc<AppRecord>> {
-    let snapshot = &world.snapshot;
-    let record = find(snapshot, name)?;
-    let there = |part: &&AppPart| {
-        snapshot.containers.contains_key(&part.container) || snapshot.container_plans.contains_key(&part.container)
-    };
+fn find_unused_record(cached: &CachedState, name: &Name) -> api::Result<Arc<AppRecord>> {
+    let state = &cached.state;
+    let record = find(state, name)?;
+    let there =
+        |part: &&AppPart| state.containers.contains_key(&part.container) || state.container_plans.contains_key(&part.container);
     match record.parts.iter().find(there) {
-        Some(part) if snapshot.owners.contains_key(&part.container) => {
+        Some(part) if state.owners.contains_key(&part.container) => {
             Err(Error::conflict(format!("app {name} has a db {}", part.container))
                 .hint(format!("remove it first: roost db delete {}", part.container)))
         }
@@ -215,21 +219,21 @@ fn unused(world: &World, name: &Name) -> api::Result<Arc<AppRecord>> {
 }
 
 /// Removes an app's volumes where they are. A server that is gone for good has taken its own with it.
-async fn remove_volumes(control: &Control, snapshot: &Snapshot, record: &AppRecord) -> api::Result<()> {
-    let alive = |server: &Name| snapshot.liveness(server) == Liveness::Alive;
+async fn remove_volumes(control: &Control, state: &ClusterState, record: &AppRecord) -> api::Result<()> {
+    let alive = |server: &Name| state.liveness(server) == Liveness::Alive;
     // Of one that has just been made nobody may have written down yet where it was.
     // A managed database also leaves data on the servers of its replicas and former primaries.
     let homes = |part: &AppPart| {
         let is_anywhere = part.server.is_none() || part.volumes.contains_key(&api::name::database_volume(&part.container));
         let is_home = |server: &&Name| part.server.as_ref() == Some(*server) || is_anywhere && alive(server);
-        snapshot.servers.keys().filter(is_home).cloned().collect::<Vec<_>>()
+        state.servers.keys().filter(is_home).cloned().collect::<Vec<_>>()
     };
     let placed = record.parts.iter().flat_map(|part| homes(part).into_iter().map(move |server| (part, server)));
     for (part, server) in placed {
         let server = &server;
-        let agent = proxy::agent(control, snapshot, server)?;
+        let agent = proxy::agent(control, state, server)?;
         for volume in part.volumes.keys() {
-            if control.world.now().snapshot.volumes.contains_key(volume) {
+            if control.cache.current().state.volumes.contains_key(volume) {
                 Box::pin(super::volumes::delete_volume(control, volume, None, false)).await?;
                 continue;
             }
@@ -272,31 +276,31 @@ mod tests {
     }
 
     #[test]
-    fn a_record_takes_the_place_of_the_one_before_it() {
-        let mut snapshot = Snapshot::default();
+    fn a_record_replaces_only_its_predecessor() {
+        let mut state = ClusterState::default();
         let cache = name("cache");
-        assert!(admit(&snapshot, &record("cache", 1)).is_ok());
-        assert_eq!(admit(&snapshot, &record("cache", 2)).unwrap_err().kind, api::Kind::Conflict);
-        snapshot.apps.insert(cache.clone(), Arc::new(record("cache", 1)));
-        assert_eq!(admit(&snapshot, &record("cache", 1)).unwrap_err().kind, api::Kind::Conflict);
-        assert!(admit(&snapshot, &record("cache", 2)).is_ok());
+        assert!(admit(&state, &record("cache", 1)).is_ok());
+        assert_eq!(admit(&state, &record("cache", 2)).unwrap_err().kind, api::Kind::Conflict);
+        state.apps.insert(cache.clone(), Arc::new(record("cache", 1)));
+        assert_eq!(admit(&state, &record("cache", 1)).unwrap_err().kind, api::Kind::Conflict);
+        assert!(admit(&state, &record("cache", 2)).is_ok());
         let mut thief = record("other", 1);
         thief.parts[0].volumes = [("cache.data".to_owned(), "/x".to_owned())].into();
-        let refused = admit(&snapshot, &thief).unwrap_err();
+        let refused = admit(&state, &thief).unwrap_err();
         assert_eq!(refused.message, "volume cache.data belongs to app cache: choose another name");
         thief.parts[0].volumes = [("../x".to_owned(), "/x".to_owned())].into();
-        assert_eq!(admit(&snapshot, &thief).unwrap_err().kind, api::Kind::Usage);
+        assert_eq!(admit(&state, &thief).unwrap_err().kind, api::Kind::Usage);
     }
 
     #[test]
-    fn what_has_containers_is_not_forgotten() {
-        let mut world = World::default();
+    fn an_app_with_containers_cannot_be_deleted() {
+        let mut cached = CachedState::default();
         let cache = name("cache");
-        assert_eq!(unused(&world, &cache).unwrap_err().kind, api::Kind::NotFound);
-        world.snapshot.apps.insert(cache.clone(), Arc::new(record("cache", 1)));
-        assert!(unused(&world, &cache).is_ok());
-        world.snapshot.container_plans.insert(cache.clone(), Arc::default());
-        let refused = unused(&world, &cache).unwrap_err();
+        assert_eq!(find_unused_record(&cached, &cache).unwrap_err().kind, api::Kind::NotFound);
+        cached.state.apps.insert(cache.clone(), Arc::new(record("cache", 1)));
+        assert!(find_unused_record(&cached, &cache).is_ok());
+        cached.state.container_plans.insert(cache.clone(), Arc::default());
+        let refused = find_unused_record(&cached, &cache).unwrap_err();
         assert_eq!((refused.kind, refused.message.as_str()), (api::Kind::Conflict, "app cache has a container cache"));
     }
 }

@@ -1,18 +1,18 @@
 //! Networks of containers and jobs, joined and left while they run.
 
 use super::{
-    Answer, containers,
+    JsonResult, containers,
     publish::whole_job,
-    write::{Decision, Trying, change},
+    write::{Decision, DryRun, change},
 };
 use crate::{
     Control,
     admit::{
         address,
-        attach::{self, Wish},
+        attach::{self, Request},
     },
 };
-use api::{Name, Target, key, path, spec::Attachment, view::Changed};
+use api::{Name, Target, key, path, spec::Attachment, view::ChangeSummary};
 use axum::{
     Json, Router,
     extract::{Path, Query, State},
@@ -25,7 +25,8 @@ use wire::server::Body;
 
 /// Join a network, or leave it.
 #[derive(Deserialize, JsonSchema)]
-pub struct Attaching {
+#[schemars(rename = "Attaching")]
+pub struct NetworkAttachRequest {
     /// The network, with a wished address and further names there.
     attachment: Attachment,
     /// Leave it.
@@ -35,7 +36,8 @@ pub struct Attaching {
 
 /// Give a container a static address.
 #[derive(Deserialize, JsonSchema)]
-pub struct Addressing {
+#[schemars(rename = "Addressing")]
+pub struct SetAddressRequest {
     /// The address. The interface gets it at once, `/etc/hosts` at the container's next start.
     address: Ipv4Addr,
     /// In this network. Default: the one that has the address.
@@ -52,26 +54,30 @@ pub fn routes() -> Router<Control> {
 async fn handle(
     State(control): State<Control>,
     Path(target): Path<String>,
-    Query(trying): Query<Trying>,
-    Body(Attaching { attachment, leave }): Body<Attaching>,
-) -> Answer<Changed> {
+    Query(query): Query<DryRun>,
+    Body(NetworkAttachRequest { attachment, leave }): Body<NetworkAttachRequest>,
+) -> JsonResult<ChangeSummary> {
     let target: Target = target.parse()?;
-    let wish = Wish { attachment, leave };
+    let request = Request { attachment, leave };
     let verb = if leave { "leave" } else { "join" };
-    let said = format!("{target}: {verb} network {}", wish.attachment.network);
-    let changed = change(&control, trying.dry_run, |world| {
+    let said = format!("{target}: {verb} network {}", request.attachment.network);
+    let changed = change(&control, query.dry_run, |cached| {
         let same = || Ok(Decision::unchanged(format!("{target} needs no change")));
-        if let Some(spec) = whole_job(world, &target) {
-            let fresh = attach::job(&world.snapshot, spec, &wish)?;
+        if let Some(spec) = whole_job(cached, &target) {
+            let fresh = attach::job(&cached.state, spec, &request)?;
             return if fresh == **spec {
                 same()
             } else {
-                Decision::saying(&said).put(world, key::of(key::JOBS, &spec.name), &fresh)
+                Decision::with_summary(&said).put(cached, key::for_name(key::JOBS, &spec.name), &fresh)
             };
         }
-        let spec = containers::lone(world, &target)?;
-        let fresh = attach::container(&world.snapshot, &spec, &wish)?;
-        if fresh == *spec { same() } else { Decision::saying(&said).put(world, key::of(key::CONTAINERS, &spec.name), &fresh) }
+        let spec = containers::find_standalone(cached, &target)?;
+        let fresh = attach::container(&cached.state, &spec, &request)?;
+        if fresh == *spec {
+            same()
+        } else {
+            Decision::with_summary(&said).put(cached, key::for_name(key::CONTAINERS, &spec.name), &fresh)
+        }
     });
     Ok(Json(changed.await?))
 }
@@ -79,17 +85,21 @@ async fn handle(
 async fn set_address(
     State(control): State<Control>,
     Path(target): Path<String>,
-    Query(trying): Query<Trying>,
-    Body(Addressing { address, network }): Body<Addressing>,
-) -> Answer<Changed> {
+    Query(query): Query<DryRun>,
+    Body(SetAddressRequest { address, network }): Body<SetAddressRequest>,
+) -> JsonResult<ChangeSummary> {
     let target: Target = target.parse()?;
-    let changed = change(&control, trying.dry_run, |world| {
-        let spec = containers::lone(world, &target)?;
-        let fresh = address::set(&world.snapshot, &spec, address, network.as_ref())?;
+    let changed = change(&control, query.dry_run, |cached| {
+        let spec = containers::find_standalone(cached, &target)?;
+        let fresh = address::set(&cached.state, &spec, address, network.as_ref())?;
         if fresh == *spec {
             return Ok(Decision::unchanged(format!("{target} needs no change")));
         }
-        Decision::saying(format!("{target}: set address {address}")).put(world, key::of(key::CONTAINERS, &spec.name), &fresh)
+        Decision::with_summary(format!("{target}: set address {address}")).put(
+            cached,
+            key::for_name(key::CONTAINERS, &spec.name),
+            &fresh,
+        )
     });
     Ok(Json(changed.await?))
 }

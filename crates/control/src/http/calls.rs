@@ -1,6 +1,6 @@
 //! Routes for servers that accept no inbound connection: their agents call back, and other agents reach them through the manager.
 
-use crate::{Control, access::member, admit::container::no_server};
+use crate::{Control, access::calling_server, admit::container::no_server};
 use api::{Error, Name, path};
 use axum::{
     Router,
@@ -10,25 +10,30 @@ use axum::{
     routing::{get, post},
 };
 use wire::{
-    identity::Who,
+    identity::Principal,
     server::{ApiError, ndjson, upgrade},
 };
 
 pub fn routes() -> Router<Control> {
     Router::new()
         .route(path::AGENT_CALLS, get(listen))
-        .route(&format!("{}/{{call}}", path::AGENT_CALLS), post(answer))
+        .route(&format!("{}/{{call}}", path::AGENT_CALLS), post(accept_callback))
         .route(&format!("{}/{{name}}", path::AGENT_RELAY), post(relay))
 }
 
-async fn listen(State(control): State<Control>, who: Who) -> Result<Response, ApiError> {
-    let snapshot = control.world.now().snapshot;
-    Ok(ndjson(control.agents.calls.listen(&member(&snapshot, &who)?.name)))
+async fn listen(State(control): State<Control>, who: Principal) -> Result<Response, ApiError> {
+    let state = control.cache.current().state;
+    Ok(ndjson(control.agents.calls.listen(&calling_server(&state, &who)?.name)))
 }
 
-async fn answer(State(control): State<Control>, who: Who, Path(call): Path<u64>, parts: Parts) -> Result<Response, ApiError> {
-    let snapshot = control.world.now().snapshot;
-    let caller = control.agents.calls.take(&member(&snapshot, &who)?.name, call);
+async fn accept_callback(
+    State(control): State<Control>,
+    who: Principal,
+    Path(call): Path<u64>,
+    parts: Parts,
+) -> Result<Response, ApiError> {
+    let state = control.cache.current().state;
+    let caller = control.agents.calls.take_pending(&calling_server(&state, &who)?.name, call);
     let caller = caller.ok_or_else(|| Error::not_found(format!("nobody waits for call {call}")))?;
     let (response, stream) = upgrade(parts);
     control.scope.job(async move {
@@ -39,10 +44,15 @@ async fn answer(State(control): State<Control>, who: Who, Path(call): Path<u64>,
     Ok(response)
 }
 
-async fn relay(State(control): State<Control>, who: Who, Path(name): Path<Name>, parts: Parts) -> Result<Response, ApiError> {
-    let snapshot = control.world.now().snapshot;
-    member(&snapshot, &who)?;
-    let target = snapshot.servers.get(&name).ok_or_else(|| no_server(&snapshot, &name))?;
+async fn relay(
+    State(control): State<Control>,
+    who: Principal,
+    Path(name): Path<Name>,
+    parts: Parts,
+) -> Result<Response, ApiError> {
+    let state = control.cache.current().state;
+    calling_server(&state, &who)?;
+    let target = state.servers.get(&name).ok_or_else(|| no_server(&state, &name))?;
     let onward = control.agents.calls.dial(&target.name).await?;
     let (response, stream) = upgrade(parts);
     control.scope.job(async move {

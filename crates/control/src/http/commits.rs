@@ -3,21 +3,21 @@
 mod clone;
 mod snapshots;
 
-pub use snapshots::{Taking, discard};
+pub use snapshots::{PendingSnapshot, delete_snapshot};
 
 use super::{
-    Answer,
-    containers::lone,
-    images::{self, lines, no_progress},
-    write::{Decision, Trying, change},
+    JsonResult,
+    containers::find_standalone,
+    images::{self, no_progress, stream_image_task},
+    write::{Decision, DryRun, change},
 };
-use crate::{Control, admit, clock::now, commits, world::World};
+use crate::{Control, admit, clock::now, commits, world::CachedState};
 use api::{
-    Error, Name, Result, Snapshot, Target,
+    ClusterState, Error, Name, Result, Target,
     image::{ImageRecord, normalise},
     key, path,
     spec::ContainerSpec,
-    view::{Changed, CommitRequest, SnapshotRequest},
+    view::{ChangeSummary, CommitRequest, SnapshotRequest},
     volume::order::Snapshots,
 };
 use axum::{
@@ -44,8 +44,8 @@ fn image_key(image: &ImageRecord) -> String {
     format!("{}{}", key::IMAGES, image.name)
 }
 
-fn would(line: String) -> Response {
-    Json(Changed { revision: 0, unchanged: false, summary: vec![line] }).into_response()
+fn dry_run_response(line: String) -> Response {
+    Json(ChangeSummary { revision: 0, unchanged: false, summary: vec![line] }).into_response()
 }
 
 async fn commit(
@@ -54,32 +54,32 @@ async fn commit(
     Body(request): Body<CommitRequest>,
 ) -> Result<Response, ApiError> {
     let name = normalise(&request.image)?;
-    let subject = commits::subject(&control.world.now().snapshot, &target.parse()?)?;
+    let subject = commits::resolve_subject(&control.cache.current().state, &target.parse()?)?;
     if request.dry_run {
-        return Ok(would(format!("make image {name} of {}", subject.name)));
+        return Ok(dry_run_response(format!("make image {name} of {}", subject.name)));
     }
-    Ok(lines(&control.clone(), |progress| async move {
-        let _coming = images::coming(&control).await;
-        let mut order = commits::order(&subject, None, request.pause);
+    Ok(stream_image_task(&control.clone(), |progress| async move {
+        let _coming = images::block_pruning(&control).await;
+        let mut order = commits::commit_order(&subject, None, request.pause);
         order.change.history.iter_mut().for_each(|line| line.comment.clone_from(&request.comment));
         let image = commits::commit(&control, &subject, &order, &progress).await?;
-        images::write(&control, ImageRecord { name, ..image }).await
+        images::store_record(&control, ImageRecord { name, ..image }).await
     }))
 }
 
 /// The snapshot with one more image.
-pub fn with(snapshot: &Snapshot, image: &ImageRecord) -> Snapshot {
-    let mut more = snapshot.clone();
+pub fn state_with_image(state: &ClusterState, image: &ImageRecord) -> ClusterState {
+    let mut more = state.clone();
     more.images.insert(image.name.clone(), Arc::new(image.clone()));
     more
 }
 
-async fn list(State(control): State<Control>, Path(target): Path<String>) -> Answer<Vec<ImageRecord>> {
-    let snapshot = control.world.now().snapshot;
+async fn list(State(control): State<Control>, Path(target): Path<String>) -> JsonResult<Vec<ImageRecord>> {
+    let state = control.cache.current().state;
     let target: Target = target.parse()?;
-    let all = admit::snapshot::of(&snapshot, &target.name);
-    if all.is_empty() && !snapshot.containers.contains_key(&target.name) {
-        return Err(crate::proxy::no_container(&snapshot, &target).into());
+    let all = admit::snapshot::list(&state, &target.name);
+    if all.is_empty() && !state.containers.contains_key(&target.name) {
+        return Err(crate::proxy::no_container(&state, &target).into());
     }
     Ok(Json(all.into_iter().map(|record| record.as_ref().clone()).collect()))
 }
@@ -89,69 +89,68 @@ async fn add(
     Path(target): Path<String>,
     Body(request): Body<SnapshotRequest>,
 ) -> Result<Response, ApiError> {
-    let taking = Taking::admit(&control.world.now(), &target.parse()?, &request)?;
+    let pending = PendingSnapshot::admit(&control.cache.current(), &target.parse()?, &request)?;
     if request.dry_run {
-        return Ok(would(format!("make snapshot {} of {}", taking.name, taking.container)));
+        return Ok(dry_run_response(format!("make snapshot {} of {}", pending.name, pending.container)));
     }
-    Ok(lines(&control.clone(), |progress| async move { taking.take(&control, &progress).await }))
+    Ok(stream_image_task(&control.clone(), |progress| async move { pending.create(&control, &progress).await }))
 }
 
 async fn remove(
     State(control): State<Control>,
     Path((target, name)): Path<(String, String)>,
-    Query(trying): Query<Trying>,
-) -> Answer<Changed> {
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
     let target: Target = target.parse()?;
-    let record = admit::snapshot::find(&control.world.now().snapshot, &target.name, &name)?.as_ref().clone();
-    Ok(Json(discard(&control, &record, trying).await?))
+    let record = admit::snapshot::find(&control.cache.current().state, &target.name, &name)?.as_ref().clone();
+    Ok(Json(delete_snapshot(&control, &record, query).await?))
 }
 
 async fn restore(
     State(control): State<Control>,
     Path((target, name)): Path<(String, String)>,
-    Query(trying): Query<Trying>,
-) -> Answer<Changed> {
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
     let target: Target = target.parse()?;
-    let world = control.world.now();
-    let before = lone(&world, &target)?;
-    let volumes = Snapshots::of(&admit::snapshot::find(&world.snapshot, &before.name, &name)?.config.labels);
+    let cached = control.cache.current();
+    let before = find_standalone(&cached, &target)?;
+    let volumes = Snapshots::from_labels(&admit::snapshot::find(&cached.state, &before.name, &name)?.config.labels);
     let saved = volumes.as_ref().map(|order| order.volumes.clone()).unwrap_or_default();
-    let warnings = plan::data::warnings::restore_snapshot(&world.snapshot, &before, &saved)?;
-    let volumes = volumes.filter(|_| !trying.dry_run);
+    let warnings = plan::data::warnings::restore_snapshot(&cached.state, &before, &saved)?;
+    let volumes = volumes.filter(|_| !query.dry_run);
     let power = volumes.as_ref().map(|_| before.power);
-    let decide =
-        move |world: &World| {
-            let spec = lone(world, &target)?;
-            let spec = ContainerSpec { power: power.unwrap_or(spec.power), ..spec.as_ref().clone() };
-            let found = admit::snapshot::find(&world.snapshot, &spec.name, &name)?;
-            // A name of its own for the same content, so that the snapshot can be deleted while the container lives on it.
-            let image = ImageRecord { name: commits::name_of(spec.name.as_str(), &found.digest), ..found.as_ref().clone() };
-            let fresh = admit::snapshot::restored(&world.snapshot, &spec, &image, now())?;
-            Decision::saying(format!("restore container {target} as it was at {name}"))
-                .put(world, image_key(&image), &image)?
-                .put(world, key::of(key::CONTAINERS, &spec.name), &fresh)
-        };
+    let decide = move |cached: &CachedState| {
+        let spec = find_standalone(cached, &target)?;
+        let spec = ContainerSpec { power: power.unwrap_or(spec.power), ..spec.as_ref().clone() };
+        let found = admit::snapshot::find(&cached.state, &spec.name, &name)?;
+        // A name of its own for the same content, so that the snapshot can be deleted while the container lives on it.
+        let image = ImageRecord { name: commits::commit_image_name(spec.name.as_str(), &found.digest), ..found.as_ref().clone() };
+        let fresh = admit::snapshot::restore(&cached.state, &spec, &image, now())?;
+        Decision::with_summary(format!("restore container {target} as it was at {name}"))
+            .put(cached, image_key(&image), &image)?
+            .put(cached, key::for_name(key::CONTAINERS, &spec.name), &fresh)
+    };
     let own = control.clone();
     let work = async move {
         if let Some(volumes) = volumes {
             change(&own, true, &decide).await?;
             snapshots::restore_volumes(&own, &before, &volumes).await?;
         }
-        change(&own, trying.dry_run, &decide).await
+        change(&own, query.dry_run, &decide).await
     };
-    let mut changed = crate::volumes::detached(&control, work).await?;
+    let mut changed = crate::volumes::run_detached(&control, work).await?;
     changed.summary.extend(warnings);
     Ok(Json(changed))
 }
 
 /// The cluster as it would be with the job's base committed: what the job is then made of is the base as it stands.
-pub async fn committed(control: &Control, base: &Target) -> Result<ImageRecord> {
-    let subject = commits::subject(&control.world.now().snapshot, base)?;
-    commits::take(control, &subject, true, &no_progress()).await
+pub async fn commit_base(control: &Control, base: &Target) -> Result<ImageRecord> {
+    let subject = commits::resolve_subject(&control.cache.current().state, base)?;
+    commits::commit_with_generated_name(control, &subject, true, &no_progress()).await
 }
 
 /// Says what else can be done when the container a job was made of cannot be read.
-pub fn explain(error: Error, job: &Name) -> Error {
+pub fn base_commit_error(error: Error, job: &Name) -> Error {
     let hint = format!("or upgrade to an image: roost job upgrade {job} --image <image>");
     Error { message: format!("job {job} was made of a container, and {}", error.message), hint: Some(hint), ..error }
 }

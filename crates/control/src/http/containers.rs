@@ -1,17 +1,17 @@
 //! Lone containers, and instances of jobs in the same list.
 
 use super::{
-    Answer,
-    list::{Listing, answer},
-    watch::{Watching, watch},
-    write::{Decision, Removal, Trying, change, heard, planned, vacated},
+    JsonResult,
+    list::{ListQuery, list_response},
+    watch::{WatchQuery, watch},
+    write::{Decision, DryRun, RemoveQuery, change, wait_for_reports, wait_until_name_free, wait_until_planned},
 };
-use crate::{Control, access::Actor, admit, clock, ports, proxy, view, world::World};
+use crate::{Control, access::Actor, admit, clock, ports, proxy, view, world::CachedState};
 use api::{
-    Error, Name, Snapshot, Span, Target, key, path,
+    ClusterState, Error, Name, Span, Target, key, path,
     report::Phase,
     spec::{ContainerSpec, Power},
-    view::{Changed, ContainerDetail, ContainerRequest, ContainerView, InstanceState, LimitsRequest},
+    view::{ChangeSummary, ContainerDetail, ContainerRequest, ContainerView, InstanceState, LimitsRequest},
 };
 use axum::{
     Extension, Json, Router,
@@ -25,7 +25,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
 use wire::{
-    identity::Who,
+    identity::Principal,
     server::{ApiError, Body},
 };
 
@@ -36,122 +36,129 @@ pub fn routes() -> Router<Control> {
         .route(path::CONTAINERS, get(list).post(create))
         .route(&one, get(show).delete(remove))
         .route(&verb("detail"), get(detail))
-        .route(&verb("start"), post(|s, p, q| power(s, p, q, Power::On)))
+        .route(&verb("start"), post(|s, p, q| set_power(s, p, q, Power::On)))
         .route(&verb("stop"), post(stop))
-        .route(&verb("freeze"), post(|s, p, q| hold(s, p, q, Power::Frozen)))
-        .route(&verb("unfreeze"), post(|s, p, q| hold(s, p, q, Power::On)))
+        .route(&verb("freeze"), post(|s, p, q| set_frozen(s, p, q, Power::Frozen)))
+        .route(&verb("unfreeze"), post(|s, p, q| set_frozen(s, p, q, Power::On)))
         .route(&verb("restart"), post(restart))
         .route(&verb("rename"), post(rename))
         .route(&verb("limits"), post(limits))
 }
 
-async fn list(State(control): State<Control>, Query(query): Query<Listing>) -> Response {
+async fn list(State(control): State<Control>, Query(query): Query<ListQuery>) -> Response {
     if !query.watch {
-        heard(&control).await;
+        wait_for_reports(&control).await;
     }
-    answer(&control, query, |world| view::all(&world.snapshot), |world, seen| view::one(&world.snapshot, seen))
+    list_response(
+        &control,
+        query,
+        |cached| view::container_refs(&cached.state),
+        |cached, seen| view::from_ref(&cached.state, seen),
+    )
 }
 
 async fn show(
     State(control): State<Control>,
     Path(target): Path<String>,
-    Query(query): Query<Watching>,
+    Query(query): Query<WatchQuery>,
 ) -> Result<Response, ApiError> {
     let target: Target = target.parse()?;
     if query.watch {
-        return Ok(watch(&control, move |world| find_view(&world.snapshot, &target).ok()));
+        return Ok(watch(&control, move |cached| find_view(&cached.state, &target).ok()));
     }
-    heard(&control).await;
-    Ok(Json(find_view(&control.world.now().snapshot, &target)?).into_response())
+    wait_for_reports(&control).await;
+    Ok(Json(find_view(&control.cache.current().state, &target)?).into_response())
 }
 
 async fn detail(
     State(control): State<Control>,
     Extension(actor): Extension<Actor>,
     Path(target): Path<String>,
-) -> Answer<ContainerDetail> {
+) -> JsonResult<ContainerDetail> {
     let target: Target = target.parse()?;
-    heard(&control).await;
-    let snapshot = control.world.now().snapshot;
-    let detail = view::detail(&snapshot, find_view(&snapshot, &target)?);
+    wait_for_reports(&control).await;
+    let state = control.cache.current().state;
+    let detail = view::detail(&state, find_view(&state, &target)?);
     let mut detail = detail.ok_or_else(|| Error::not_found(format!("container {target} is being removed")))?;
     actor.redact(&mut detail.template);
     Ok(Json(detail))
 }
 
-fn find_view(snapshot: &Snapshot, target: &Target) -> api::Result<ContainerView> {
-    if let (Some(spec), None) = (snapshot.containers.get(&target.name), target.slot) {
-        let view = view::container(snapshot, spec);
+fn find_view(state: &ClusterState, target: &Target) -> api::Result<ContainerView> {
+    if let (Some(spec), None) = (state.containers.get(&target.name), target.slot) {
+        let view = view::container(state, spec);
         if target.server.is_none() || target.server == view.server {
             return Ok(view);
         }
     }
-    let (_, placement) = proxy::resolve(snapshot, target)?;
+    let (_, placement) = proxy::resolve(state, target)?;
     let id = placement.id;
-    let found = view::containers(snapshot).into_iter().find(|view| view.id == Some(id));
+    let found = view::containers(state).into_iter().find(|view| view.id == Some(id));
     found.ok_or_else(|| Error::not_found(format!("no container {target}")))
 }
 
 async fn create(
     State(control): State<Control>,
-    Extension(who): Extension<Who>,
+    Extension(who): Extension<Principal>,
     Body(request): Body<ContainerRequest>,
-) -> Answer<Changed> {
-    let here = home_of(&control.world.now().snapshot, &who);
-    ports::look(&control, &request.spec.template.publish, request.spec.server.as_ref()).await;
-    vacated(&control, &request.spec.name).await;
+) -> JsonResult<ChangeSummary> {
+    let here = caller_server(&control.cache.current().state, &who);
+    ports::refresh(&control, &request.spec.template.publish, request.spec.server.as_ref()).await;
+    wait_until_name_free(&control, &request.spec.name).await;
     // The servers' reports say where the container's volumes are.
     if request.spec.template.volumes().next().is_some() {
-        heard(&control).await;
+        wait_for_reports(&control).await;
     }
-    let changed = change(&control, request.dry_run, |world| {
-        let spec = admit::container::create_near(&world.snapshot, &request.spec, here.as_ref(), clock::now())?;
-        let mut decision = Decision::saying(format!("make container {}", spec.name));
-        decision.summary.extend(warnings::create_container(&world.snapshot, &spec, here.as_ref()));
-        decision.put(world, key::of(key::CONTAINERS, &spec.name), &spec)
+    let changed = change(&control, request.dry_run, |cached| {
+        let spec = admit::container::create_near(&cached.state, &request.spec, here.as_ref(), clock::now())?;
+        let mut decision = Decision::with_summary(format!("make container {}", spec.name));
+        decision.summary.extend(warnings::create_container(&cached.state, &spec, here.as_ref()));
+        decision.put(cached, key::for_name(key::CONTAINERS, &spec.name), &spec)
     });
     let changed = changed.await?;
     if !request.dry_run {
-        planned(&control, &request.spec.name).await;
+        wait_until_planned(&control, &request.spec.name).await;
     }
     Ok(Json(changed))
 }
 
 /// The server at which somebody sits who asks for something. For a context that is the manager's, as with a remote Docker daemon.
-pub fn home_of(snapshot: &Snapshot, who: &Who) -> Option<Name> {
-    match who {
-        Who::Server { name, .. } => Some(name.clone()),
-        Who::Root | Who::Token(_) => snapshot.servers.values().find(|server| server.manager).map(|server| server.name.clone()),
-        Who::User(_) | Who::Nobody => None,
+pub fn caller_server(state: &ClusterState, peer: &Principal) -> Option<Name> {
+    match peer {
+        Principal::Server { name, .. } => Some(name.clone()),
+        Principal::Root | Principal::Token(_) => {
+            state.servers.values().find(|server| server.manager).map(|server| server.name.clone())
+        }
+        Principal::User(_) | Principal::Anonymous => None,
     }
 }
 
 /// The container a target means, which must be a lone one to be changed by itself.
-pub fn lone(world: &World, target: &Target) -> api::Result<Arc<ContainerSpec>> {
-    let snapshot = &world.snapshot;
-    admit::references::unowned(snapshot, target.name.as_str())?;
-    let Some(spec) = snapshot.containers.get(&target.name).filter(|_| target.slot.is_none()) else {
-        if snapshot.jobs.contains_key(&target.name) {
+pub fn find_standalone(cached: &CachedState, target: &Target) -> api::Result<Arc<ContainerSpec>> {
+    let state = &cached.state;
+    admit::references::check_not_owned(state, target.name.as_str())?;
+    let Some(spec) = state.containers.get(&target.name).filter(|_| target.slot.is_none()) else {
+        if state.jobs.contains_key(&target.name) {
             let name = &target.name;
             let error = Error::usage(format!("{target} belongs to job {name}, which would only replace it"));
             return Err(error.hint(format!("change the job: roost job scale {name} <count>, or roost job delete {name}")));
         }
-        return Err(proxy::no_container(snapshot, target));
+        return Err(proxy::no_container(state, target));
     };
     if let Some(server) = &target.server {
-        let plan = snapshot.container_plans.get(&target.name);
+        let plan = state.container_plans.get(&target.name);
         let at = plan.and_then(|plan| plan.placement.as_ref()).map(|placement| &placement.server).or(spec.server.as_ref());
         if at != Some(server) {
-            admit::container::present(snapshot, server)
+            admit::container::check_server_alive(state, server)
                 .or_else(|error| if error.kind == api::Kind::NotFound { Err(error) } else { Ok(()) })?;
-            return Err(proxy::no_container(snapshot, target));
+            return Err(proxy::no_container(state, target));
         }
     }
     Ok(Arc::clone(spec))
 }
 
 /// What is done to a container, for people.
-struct Verb<'a> {
+struct Action<'a> {
     /// `stop`.
     what: &'a str,
     /// To whom.
@@ -162,25 +169,30 @@ struct Verb<'a> {
 
 async fn update(
     control: &Control,
-    Verb { what, target, dry_run }: Verb<'_>,
+    Action { what, target, dry_run }: Action<'_>,
     edit: impl Fn(&mut ContainerSpec) -> api::Result<()>,
-) -> Answer<Changed> {
+) -> JsonResult<ChangeSummary> {
     let target: Target = target.parse()?;
-    let changed = change(control, dry_run, |world| {
-        let spec = lone(world, &target)?;
+    let changed = change(control, dry_run, |cached| {
+        let spec = find_standalone(cached, &target)?;
         let mut fresh = spec.as_ref().clone();
         edit(&mut fresh)?;
         if fresh == *spec {
             return Ok(Decision::unchanged(format!("container {target} needs no change")));
         }
-        Decision::saying(format!("{what} container {target}")).put(world, key::of(key::CONTAINERS, &spec.name), &fresh)
+        Decision::with_summary(format!("{what} container {target}")).put(
+            cached,
+            key::for_name(key::CONTAINERS, &spec.name),
+            &fresh,
+        )
     });
     Ok(Json(changed.await?))
 }
 
 /// Query of what stops a container.
 #[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
-pub struct Stopping {
+#[schemars(rename = "Stopping")]
+pub struct StopQuery {
     /// Only say what would be done.
     #[serde(default)]
     dry_run: bool,
@@ -189,8 +201,12 @@ pub struct Stopping {
     grace: Option<Span>,
 }
 
-async fn stop(State(control): State<Control>, Path(target): Path<String>, Query(query): Query<Stopping>) -> Answer<Changed> {
-    update(&control, Verb { what: "stop", target: &target, dry_run: query.dry_run }, |spec| {
+async fn stop(
+    State(control): State<Control>,
+    Path(target): Path<String>,
+    Query(query): Query<StopQuery>,
+) -> JsonResult<ChangeSummary> {
+    update(&control, Action { what: "stop", target: &target, dry_run: query.dry_run }, |spec| {
         if spec.power != Power::Off {
             (spec.power, spec.grace) = (Power::Off, query.grace);
         }
@@ -199,19 +215,19 @@ async fn stop(State(control): State<Control>, Path(target): Path<String>, Query(
     .await
 }
 
-async fn power(
+async fn set_power(
     State(control): State<Control>,
     Path(target): Path<String>,
-    Query(trying): Query<Trying>,
+    Query(query): Query<DryRun>,
     power: Power,
-) -> Answer<Changed> {
+) -> JsonResult<ChangeSummary> {
     // A container whose program ended by itself is wanted on already, or frozen; starting it again is a restart.
-    let world = control.world.now();
+    let cached = control.cache.current();
     let parsed: Target = target.parse()?;
-    let ended = find_view(&world.snapshot, &parsed)
+    let ended = find_view(&cached.state, &parsed)
         .is_ok_and(|view| matches!(view.phase, Some(Phase::Exited | Phase::Failed | Phase::BackOff)));
     let what = if power == Power::Frozen { "freeze" } else { "start" };
-    update(&control, Verb { what, target: &target, dry_run: trying.dry_run }, |spec| {
+    update(&control, Action { what, target: &target, dry_run: query.dry_run }, |spec| {
         if power == Power::On && spec.power != Power::Off && ended {
             spec.restarts += 1;
         }
@@ -222,20 +238,29 @@ async fn power(
 }
 
 /// Holding still and letting go on is for what is up: neither starts anything, as in docker.
-async fn hold(State(control): State<Control>, Path(target): Path<String>, query: Query<Trying>, to: Power) -> Answer<Changed> {
+async fn set_frozen(
+    State(control): State<Control>,
+    Path(target): Path<String>,
+    query: Query<DryRun>,
+    to: Power,
+) -> JsonResult<ChangeSummary> {
     let parsed: Target = target.parse()?;
-    let snapshot = control.world.now().snapshot;
+    let state = control.cache.current().state;
     let down =
         |view: &ContainerView| view.state == InstanceState::Stopped || matches!(view.phase, Some(Phase::Exited | Phase::Failed));
-    if find_view(&snapshot, &parsed).is_ok_and(|view| down(&view)) {
+    if find_view(&state, &parsed).is_ok_and(|view| down(&view)) {
         let error = Error::conflict(format!("container {target} does not run"));
         return Err(error.hint(format!("start it: roost start {target}")).into());
     }
-    power(State(control), Path(target), query, to).await
+    set_power(State(control), Path(target), query, to).await
 }
 
-async fn restart(State(control): State<Control>, Path(target): Path<String>, Query(query): Query<Stopping>) -> Answer<Changed> {
-    update(&control, Verb { what: "restart", target: &target, dry_run: query.dry_run }, |spec| {
+async fn restart(
+    State(control): State<Control>,
+    Path(target): Path<String>,
+    Query(query): Query<StopQuery>,
+) -> JsonResult<ChangeSummary> {
+    update(&control, Action { what: "restart", target: &target, dry_run: query.dry_run }, |spec| {
         (spec.power, spec.grace) = (Power::On, query.grace);
         spec.restarts += 1;
         Ok(())
@@ -247,20 +272,20 @@ async fn restart(State(control): State<Control>, Path(target): Path<String>, Que
 async fn limits(
     State(control): State<Control>,
     Path(target): Path<String>,
-    Query(trying): Query<Trying>,
+    Query(query): Query<DryRun>,
     Body(request): Body<LimitsRequest>,
-) -> Answer<Changed> {
+) -> JsonResult<ChangeSummary> {
     let target: Target = target.parse()?;
-    let changed = change(&control, trying.dry_run, |world| {
-        let spec = lone(world, &target)?;
+    let changed = change(&control, query.dry_run, |cached| {
+        let spec = find_standalone(cached, &target)?;
         let now = clock::now();
-        let fresh = admit::container::limits(&world.snapshot, &spec, &request, now)?;
+        let fresh = admit::container::set_limits(&cached.state, &spec, &request, now)?;
         if fresh == *spec {
             return Ok(Decision::unchanged(format!("container {target} has these limits already")));
         }
-        Decision::saying(format!("change the limits of container {target}")).put(
-            world,
-            key::of(key::CONTAINERS, &spec.name),
+        Decision::with_summary(format!("change the limits of container {target}")).put(
+            cached,
+            key::for_name(key::CONTAINERS, &spec.name),
             &fresh,
         )
     });
@@ -269,7 +294,8 @@ async fn limits(
 
 /// Give a container another name.
 #[derive(Deserialize, JsonSchema)]
-pub struct Renaming {
+#[schemars(rename = "Renaming")]
+pub struct RenameContainerRequest {
     /// The new name.
     to: Name,
 }
@@ -277,26 +303,26 @@ pub struct Renaming {
 async fn rename(
     State(control): State<Control>,
     Path(target): Path<String>,
-    Query(trying): Query<Trying>,
-    Body(request): Body<Renaming>,
-) -> Answer<Changed> {
+    Query(query): Query<DryRun>,
+    Body(request): Body<RenameContainerRequest>,
+) -> JsonResult<ChangeSummary> {
     let target: Target = target.parse()?;
-    let changed = change(&control, trying.dry_run, |world| {
-        let spec = lone(world, &target)?;
-        admit::container::free(&world.snapshot, &request.to)?;
-        admit::references::unnamed(&world.snapshot, &spec.name)?;
+    let changed = change(&control, query.dry_run, |cached| {
+        let spec = find_standalone(cached, &target)?;
+        admit::container::check_name_available(&cached.state, &request.to)?;
+        admit::references::check_renamable(&cached.state, &spec.name)?;
         let fresh = ContainerSpec { name: request.to.clone(), ..spec.as_ref().clone() };
-        let mut decision = Decision::saying(format!("rename container {} to {}", spec.name, fresh.name))
-            .delete(world, key::of(key::CONTAINERS, &spec.name))
-            .put(world, key::of(key::CONTAINERS, &fresh.name), &fresh)?;
-        if let Some(schedule) = world.schedules.get(&spec.name) {
-            let [from, to] = [&spec.name, &fresh.name].map(|name| key::of(key::SCHEDULES, name));
-            decision = decision.delete(world, from).put(world, to, schedule.as_ref())?;
+        let mut decision = Decision::with_summary(format!("rename container {} to {}", spec.name, fresh.name))
+            .delete(cached, key::for_name(key::CONTAINERS, &spec.name))
+            .put(cached, key::for_name(key::CONTAINERS, &fresh.name), &fresh)?;
+        if let Some(schedule) = cached.schedules.get(&spec.name) {
+            let [from, to] = [&spec.name, &fresh.name].map(|name| key::for_name(key::SCHEDULES, name));
+            decision = decision.delete(cached, from).put(cached, to, schedule.as_ref())?;
         }
-        match world.snapshot.container_plans.get(&spec.name) {
-            Some(plan) => decision.delete(world, key::of(key::CONTAINER_PLANS, &spec.name)).put(
-                world,
-                key::of(key::CONTAINER_PLANS, &fresh.name),
+        match cached.state.container_plans.get(&spec.name) {
+            Some(plan) => decision.delete(cached, key::for_name(key::CONTAINER_PLANS, &spec.name)).put(
+                cached,
+                key::for_name(key::CONTAINER_PLANS, &fresh.name),
                 plan.as_ref(),
             ),
             None => Ok(decision),
@@ -306,23 +332,27 @@ async fn rename(
 }
 
 /// How long a forced removal waits for the server's word that the signal was sent.
-const KILL: std::time::Duration = std::time::Duration::from_secs(2);
+const KILL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 /// Pause before the signal is sent again.
-const KILL_AGAIN: std::time::Duration = std::time::Duration::from_millis(20);
+const KILL_RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(20);
 
-pub async fn remove(State(control): State<Control>, Path(target): Path<String>, Query(query): Query<Removal>) -> Answer<Changed> {
+pub async fn remove(
+    State(control): State<Control>,
+    Path(target): Path<String>,
+    Query(query): Query<RemoveQuery>,
+) -> JsonResult<ChangeSummary> {
     let target: Target = target.parse()?;
-    let before = find_view(&control.world.now().snapshot, &target).ok();
-    let changed = change(&control, query.dry_run, |world| {
-        let spec = lone(world, &target)?;
-        let running = find_view(&world.snapshot, &target).is_ok_and(|view| view.phase == Some(api::report::Phase::Running));
+    let before = find_view(&control.cache.current().state, &target).ok();
+    let changed = change(&control, query.dry_run, |cached| {
+        let spec = find_standalone(cached, &target)?;
+        let running = find_view(&cached.state, &target).is_ok_and(|view| view.phase == Some(api::report::Phase::Running));
         if running && !query.force {
             return Err(Error::conflict(format!("container {target} is running"))
                 .hint(format!("stop it first, or: roost rm -f {target}")));
         }
-        let mut decision = Decision::saying(format!("remove container {target}"));
-        decision.summary.extend(warnings::remove_container(&world.snapshot, &spec));
-        Ok(decision.delete(world, key::of(key::CONTAINERS, &spec.name)))
+        let mut decision = Decision::with_summary(format!("remove container {target}"));
+        decision.summary.extend(warnings::remove_container(&cached.state, &spec));
+        Ok(decision.delete(cached, key::for_name(key::CONTAINERS, &spec.name)))
     });
     let changed = changed.await?;
     if let Some(view) = before.filter(|_| query.force && !query.dry_run) {
@@ -335,18 +365,18 @@ pub async fn remove(State(control): State<Control>, Path(target): Path<String>, 
 /// request from its agent, with its grace, as soon as that hears of the removal.
 async fn kill(control: &Control, view: &ContainerView) {
     let (Some(id), Some(server)) = (view.id, view.server.as_ref()) else { return };
-    let snapshot = control.world.now().snapshot;
-    let Some(client) = snapshot.servers.get(server).and_then(|server| control.agents.client(server).ok()) else { return };
+    let state = control.cache.current().state;
+    let Some(client) = state.servers.get(server).and_then(|server| control.agents.client(server).ok()) else { return };
     let signal = format!("{}/{id}/signal/{}", path::INSTANCES, super::streams::SIGKILL);
-    let client = client.within(KILL);
+    let client = client.with_timeout(KILL_TIMEOUT);
     let killed = async {
         // One that is just being started cannot hear it yet.
         while let Err(error) = client.send::<(), serde::de::IgnoredAny>(Method::POST, &signal, &()).await {
             if error.kind != api::Kind::Conflict {
                 return tracing::debug!(%server, %id, %error, "kill");
             }
-            tokio::time::sleep(KILL_AGAIN).await;
+            tokio::time::sleep(KILL_RETRY_DELAY).await;
         }
     };
-    let _ = tokio::time::timeout(KILL, killed).await;
+    let _ = tokio::time::timeout(KILL_TIMEOUT, killed).await;
 }

@@ -1,6 +1,6 @@
 //! Service discovery: what is asked of it, and what endpoints follow.
 
-use super::Answer;
+use super::JsonResult;
 use crate::Control;
 use api::path;
 use axum::{
@@ -20,16 +20,17 @@ pub fn routes() -> Router<Control> {
 
 /// Query of who follows.
 #[derive(Deserialize, JsonSchema)]
-pub struct Seen {
+#[schemars(rename = "Seen")]
+pub struct FollowDiscoveryQuery {
     /// The last index that the asking endpoint has seen; 0: none.
     #[serde(default)]
     after: u64,
 }
 
-async fn submit(State(control): State<Control>, Body(commands): Body<Vec<Command>>) -> Answer<Vec<Outcome>> {
+async fn submit(State(control): State<Control>, Body(commands): Body<Vec<Command>>) -> JsonResult<Vec<Outcome>> {
     Ok(Json(control.discovery.submit(commands).await?))
 }
 
-async fn follow(State(control): State<Control>, Query(seen): Query<Seen>) -> Response {
+async fn follow(State(control): State<Control>, Query(seen): Query<FollowDiscoveryQuery>) -> Response {
     wire::server::ndjson(control.discovery.feed().follow(seen.after))
 }

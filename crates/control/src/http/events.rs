@@ -1,8 +1,8 @@
 //! Events and explanations.
 
-use super::Answer;
+use super::JsonResult;
 use crate::{Control, clock};
-use api::{Target, event::Event, path, view::Why};
+use api::{Target, event::Event, path, view::Explanation};
 use axum::{
     Json, Router,
     extract::{Path, Query, State},
@@ -19,7 +19,8 @@ pub fn routes() -> Router<Control> {
 
 /// Query of the events.
 #[derive(Deserialize, JsonSchema)]
-pub struct Following {
+#[schemars(rename = "Following")]
+pub struct EventsQuery {
     /// Send NDJSON, an event a line as they come, instead of one answer.
     #[serde(default)]
     follow: bool,
@@ -28,7 +29,7 @@ pub struct Following {
     after: u64,
 }
 
-async fn events(State(control): State<Control>, Query(query): Query<Following>) -> Response {
+async fn events(State(control): State<Control>, Query(query): Query<EventsQuery>) -> Response {
     if !query.follow {
         return Json(control.events.after(query.after).await).into_response();
     }
@@ -41,13 +42,13 @@ async fn events(State(control): State<Control>, Query(query): Query<Following>) 
     wire::server::ndjson(lines.flatten()).into_response()
 }
 
-async fn why(State(control): State<Control>, Path(target): Path<String>) -> Answer<Why> {
+async fn why(State(control): State<Control>, Path(target): Path<String>) -> JsonResult<Explanation> {
     let target: Target = target.parse()?;
-    let snapshot = control.world.now().snapshot;
-    Ok(Json(super::volumes::explain(
+    let state = control.cache.current().state;
+    Ok(Json(super::volumes::add_volume_problems(
         &control,
-        &snapshot,
+        &state,
         &target,
-        plan::shared::explain(&snapshot, &target, plan::why(&snapshot, &target, clock::now()))?,
+        plan::shared::explain(&state, &target, plan::why(&state, &target, clock::now()))?,
     )))
 }

@@ -1,20 +1,20 @@
 //! Image updates: what is outdated, and which jobs follow their tag.
 
 use super::{
-    Answer, images,
+    JsonResult, images,
     jobs::no_job,
-    write::{Decision, Trying, change},
+    write::{Decision, DryRun, change},
 };
-use crate::{Control, agents::explain, proxy};
+use crate::{Control, agents::with_server_name, proxy};
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     follow::{FollowRequest, Freshness, ImageUse, OutdatedRequest, TagCheck},
     image::ImageRecord,
     key, path,
     registry::outside,
     server::Liveness,
     spec::{Follow, JobSpec, PodTemplate},
-    view::{Changed, Login, PullRequest},
+    view::{ChangeSummary, Login, PullRequest},
 };
 use axum::{
     Json, Router,
@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wire::server::Body;
 
 /// Tags that are checked at a time.
-const AT_ONCE: usize = 8;
+const MAX_PARALLEL_CHECKS: usize = 8;
 
 pub fn routes() -> Router<Control> {
     Router::new()
@@ -38,23 +38,23 @@ pub fn routes() -> Router<Control> {
 async fn set(
     State(control): State<Control>,
     Path(name): Path<Name>,
-    Query(trying): Query<Trying>,
+    Query(query): Query<DryRun>,
     Body(request): Body<FollowRequest>,
-) -> Answer<Changed> {
-    let changed = change(&control, trying.dry_run, |world| {
-        let job = world.snapshot.jobs.get(&name).ok_or_else(|| no_job(&world.snapshot, &name))?;
-        let follow = request.follow.then(|| admitted(&world.snapshot, job, &request)).transpose()?;
-        let tags: Vec<&str> = plan::follow::tags(&world.snapshot, job).map(|image| image.name.as_str()).collect();
+) -> JsonResult<ChangeSummary> {
+    let changed = change(&control, query.dry_run, |cached| {
+        let job = cached.state.jobs.get(&name).ok_or_else(|| no_job(&cached.state, &name))?;
+        let follow = request.follow.then(|| admit_follow(&cached.state, job, &request)).transpose()?;
+        let tags: Vec<&str> = plan::follow::tagged_images(&cached.state, job).map(|image| image.name.as_str()).collect();
         let line = format!("job {name} follows {}", if request.follow { tags.join(", ") } else { "no image".to_owned() });
         if follow == job.follow {
             return Ok(Decision::unchanged(line));
         }
-        Decision::saying(line).put(world, key::of(key::JOBS, &name), &JobSpec { follow, ..job.as_ref().clone() })
+        Decision::with_summary(line).put(cached, key::for_name(key::JOBS, &name), &JobSpec { follow, ..job.as_ref().clone() })
     });
     let mut changed = changed.await?;
-    let snapshot = control.world.now().snapshot;
-    let job = snapshot.jobs.get(&name).filter(|_| request.follow);
-    let tags: Vec<&ImageRecord> = job.into_iter().flat_map(|job| plan::follow::tags(&snapshot, job)).collect();
+    let state = control.cache.current().state;
+    let job = state.jobs.get(&name).filter(|_| request.follow);
+    let tags: Vec<&ImageRecord> = job.into_iter().flat_map(|job| plan::follow::tagged_images(&state, job)).collect();
     for image in tags {
         let error = check(&control, image, None).await.err();
         changed.summary.extend(error.map(|error| format!("for now, only pulls of {} by hand are followed: {error}", image.name)));
@@ -62,75 +62,78 @@ async fn set(
     Ok(Json(changed))
 }
 
-fn admitted(snapshot: &Snapshot, job: &JobSpec, request: &FollowRequest) -> Result<Follow> {
-    if plan::follow::tags(snapshot, job).next().is_none() {
+fn admit_follow(state: &ClusterState, job: &JobSpec, request: &FollowRequest) -> Result<Follow> {
+    if plan::follow::tagged_images(state, job).next().is_none() {
         return Err(Error::usage(format!(
             "job {} has no tag to follow: its image is a digest, or made of a container",
             job.name
         ))
         .hint(format!("first: roost job upgrade {} --image <image>", job.name)));
     }
-    if request.every.is_some_and(|every| every < Follow::EVERY_MIN) {
-        return Err(Error::usage(format!("the interval is too short: use at least {}", Follow::EVERY_MIN)));
+    if request.every.is_some_and(|every| every < Follow::MIN_INTERVAL) {
+        return Err(Error::usage(format!("the interval is too short: use at least {}", Follow::MIN_INTERVAL)));
     }
-    let before = job.follow.clone().unwrap_or(Follow { every: Follow::EVERY, monitor: None, rejected: Vec::new() });
+    let before = job.follow.clone().unwrap_or(Follow { every: Follow::DEFAULT_INTERVAL, monitor: None, rejected: Vec::new() });
     Ok(Follow { every: request.every.unwrap_or(before.every), monitor: request.monitor.or(before.monitor), ..before })
 }
 
 /// The request that pulls an image's tag again, if the image was pulled.
-fn pull_of(control: &Control, image: &ImageRecord) -> Option<PullRequest> {
+fn repull_request(control: &Control, image: &ImageRecord) -> Option<PullRequest> {
     let pulled = image.upstream()?;
-    let server = puller(&control.world.now().snapshot, &control.server, image);
-    Some(PullRequest { server, insecure: pulled.insecure, ..PullRequest::of(&pulled.reference) })
+    let server = pull_server(&control.cache.current().state, &control.server, image);
+    Some(PullRequest { server, insecure: pulled.insecure, ..PullRequest::new(&pulled.reference) })
 }
 
 /// The server that asks the registry, so that the image keeps its architecture: the manager's if it runs the image, else one that
 /// answers.
-fn puller(snapshot: &Snapshot, manager: &Name, image: &ImageRecord) -> Option<Name> {
-    let able = snapshot.servers.values().filter(|server| plan::runs_image(server, image)).map(|server| &server.name);
-    able.min_by_key(|name| (*name != manager, snapshot.liveness(name) != Liveness::Alive)).cloned()
+fn pull_server(state: &ClusterState, manager: &Name, image: &ImageRecord) -> Option<Name> {
+    let able = state.servers.values().filter(|server| plan::runs_image(server, image)).map(|server| &server.name);
+    able.min_by_key(|name| (*name != manager, state.liveness(name) != Liveness::Alive)).cloned()
 }
 
 /// The digest that a pull would bring, if the image was pulled and its tag has changed since.
 async fn check(control: &Control, image: &ImageRecord, login: Option<Login>) -> Result<Option<String>> {
-    let (world, Some(pull)) = (control.world.now(), pull_of(control, image)) else { return Ok(None) };
+    let (cached, Some(pull)) = (control.cache.current(), repull_request(control, image)) else { return Ok(None) };
     let server = pull.server.clone().unwrap_or_else(|| control.server.clone());
-    let asked = TagCheck { pull: images::on_its_way(&world, PullRequest { login, ..pull }), known: image.target().to_owned() };
-    let agent = proxy::agent(control, &world.snapshot, &server)?;
-    agent.send(Method::POST, &format!("{}:check", path::IMAGES), &asked).await.map_err(|error| explain(&server, error))
+    let asked = TagCheck {
+        pull: images::with_registry_settings(&cached, PullRequest { login, ..pull }),
+        known: image.target().to_owned(),
+    };
+    let agent = proxy::agent(control, &cached.state, &server)?;
+    agent.send(Method::POST, &format!("{}:check", path::IMAGES), &asked).await.map_err(|error| with_server_name(&server, error))
 }
 
 /// Pulls an image again if its tag has changed in its registry.
 pub async fn refresh(control: &Control, image: &ImageRecord) -> Result<()> {
-    let Some(pull) = check(control, image, None).await?.and(pull_of(control, image)) else { return Ok(()) };
-    images::pulling(control, pull).await?.end(control, &images::no_progress()).await.map(drop)
+    let Some(pull) = check(control, image, None).await?.and(repull_request(control, image)) else { return Ok(()) };
+    images::start_pull(control, pull).await?.finish(control, &images::no_progress()).await.map(drop)
 }
 
 async fn outdated(State(control): State<Control>, Body(request): Body<OutdatedRequest>) -> Json<Vec<ImageUse>> {
-    let snapshot = control.world.now().snapshot;
-    let mut rows = uses(&snapshot);
+    let state = control.cache.current().state;
+    let mut rows = image_uses(&state);
     let names: BTreeSet<&String> = rows.iter().filter(|row| row.latest.is_some()).map(|row| &row.image).collect();
-    let images: Vec<_> = names.into_iter().filter_map(|name| snapshot.images.get(name)).collect();
+    let images: Vec<_> = names.into_iter().filter_map(|name| state.images.get(name)).collect();
     let mut checked = BTreeMap::new();
-    for some in images.chunks(AT_ONCE) {
-        let login = |image: &ImageRecord| request.logins.get(outside::of_image(&image.name)).cloned();
+    for some in images.chunks(MAX_PARALLEL_CHECKS) {
+        let login = |image: &ImageRecord| request.logins.get(outside::registry_of_image(&image.name)).cloned();
         let asked: Vec<_> = some.iter().map(|image| check(&control, image, login(image))).collect();
         let answers = join_all(asked).await;
         checked.extend(some.iter().map(|image| &image.name).zip(answers));
     }
     for row in &mut rows {
         if let Some(answer) = checked.get(&row.image) {
-            judge(&snapshot, row, answer);
+            set_freshness(&state, row, answer);
         }
     }
     Json(rows)
 }
 
 /// Every image of every job and container, with what its tag leads to in the cluster.
-fn uses(snapshot: &Snapshot) -> Vec<ImageUse> {
+fn image_uses(state: &ClusterState) -> Vec<ImageUse> {
     let rows = |name: &Name, template: &PodTemplate, job: Option<&JobSpec>| -> Vec<ImageUse> {
         let images =
-            template.containers.iter().map(|container| (&container.image, plan::follow::tagged(snapshot, &container.image)));
+            template.containers.iter().map(|container| (&container.image, plan::follow::resolve_tag(state, &container.image)));
         let rows = images.map(|(image, tag)| ImageUse {
             name: name.clone(),
             job: job.is_some(),
@@ -143,16 +146,16 @@ fn uses(snapshot: &Snapshot) -> Vec<ImageUse> {
         });
         rows.collect()
     };
-    let jobs = snapshot.jobs.values().flat_map(|job| rows(&job.name, plan::follow::in_force(snapshot, job), Some(job)));
-    jobs.chain(snapshot.containers.values().flat_map(|spec| rows(&spec.name, &spec.template, None))).collect()
+    let jobs = state.jobs.values().flat_map(|job| rows(&job.name, plan::follow::effective_template(state, job), Some(job)));
+    jobs.chain(state.containers.values().flat_map(|spec| rows(&spec.name, &spec.template, None))).collect()
 }
 
-fn judge(snapshot: &Snapshot, row: &mut ImageUse, answer: &Result<Option<String>>) {
+fn set_freshness(state: &ClusterState, row: &mut ImageUse, answer: &Result<Option<String>>) {
     match answer {
         Ok(newer) => row.latest = newer.clone().or(row.latest.take()),
         Err(error) => row.message = Some(error.message.clone()),
     }
-    let rejected = snapshot.jobs.get(&row.name).filter(|_| row.job).map(|job| plan::follow::rejected(snapshot, job));
+    let rejected = state.jobs.get(&row.name).filter(|_| row.job).map(|job| plan::follow::rejected_digests(state, job));
     row.state = match &row.latest {
         Some(latest) if rejected.unwrap_or_default().contains(latest) => Freshness::Rejected,
         Some(latest) if *latest != row.running => Freshness::Outdated,

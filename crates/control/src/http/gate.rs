@@ -1,6 +1,6 @@
 //! The gate before every route: finds out who calls, and refuses what the caller may not do.
 
-use super::Answer;
+use super::JsonResult;
 use crate::{
     Control,
     access::{self, Actor, Verb},
@@ -15,7 +15,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use wire::{
-    identity::{Identity, Who},
+    identity::{Identity, Principal},
     server::{ApiError, Breaker, Certificate},
 };
 
@@ -43,15 +43,15 @@ pub async fn authorise(State(control): State<Control>, mut request: Request, nex
 /// A token decides alone, also on root's socket. It is taken out of the request, which may go on to an agent.
 fn admit(control: &Control, request: &mut Request) -> Result<(), Refusal> {
     let header = request.headers_mut().remove(header::AUTHORIZATION).filter(|_| request.uri().path() != path::JOIN);
-    let world = control.world.now();
+    let cached = control.cache.current();
     if let Some(header) = header {
-        let bearer = secret(&header).and_then(|secret| control.uses.authenticate(&world, secret, &control.look));
+        let bearer = secret(&header).and_then(|secret| control.token_usage.authenticate(&cached, secret, &control.wake_planner));
         return admit_bearer(bearer.map_err(Refusal::Unknown)?, request).map_err(Refusal::Denied);
     }
-    let who = request.extensions().get::<Who>().unwrap_or(&Who::Nobody);
-    let refusal = if *who == Who::Nobody { Refusal::Unknown } else { Refusal::Denied };
-    access::allowed(&world.snapshot, who, request.uri().path()).map_err(refusal)?;
-    if !access::is_for_joining(request.uri().path()) {
+    let who = request.extensions().get::<Principal>().unwrap_or(&Principal::Anonymous);
+    let refusal = if *who == Principal::Anonymous { Refusal::Unknown } else { Refusal::Denied };
+    access::authorise_without_token(&cached.state, who, request.uri().path()).map_err(refusal)?;
+    if !access::is_join_path(request.uri().path()) {
         request.extensions_mut().insert(Actor::ADMIN);
     }
     Ok(())
@@ -74,7 +74,7 @@ fn admit_bearer(bearer: Bearer, request: &mut Request) -> Result<()> {
     if let Some(breaker) = extensions.get::<Breaker>().filter(|_| !revokes) {
         breaker.arm(&bearer.ended);
     }
-    extensions.insert(Who::Token(id(&bearer.hash)));
+    extensions.insert(Principal::Token(id(&bearer.hash)));
     extensions.insert(actor);
     extensions.insert(bearer);
     Ok(())
@@ -85,24 +85,24 @@ pub async fn whoami(
     State(control): State<Control>,
     Extension(actor): Extension<Actor>,
     caller: Option<Extension<Bearer>>,
-) -> Answer<Whoami> {
-    let cluster = control.world.now().snapshot.cluster.ok_or_else(|| Error::failed("there is no cluster in this store"))?;
+) -> JsonResult<Whoami> {
+    let cluster = control.cache.current().state.cluster.ok_or_else(|| Error::failed("there is no cluster in this store"))?;
     Ok(Json(Whoami {
         cluster: cluster.name.clone(),
         role: actor.role,
-        token: caller.map(|caller| bearer::view(&caller.hash, &caller.record, control.uses.last(&caller.hash))),
+        token: caller.map(|caller| bearer::view(&caller.hash, &caller.record, control.token_usage.last_used(&caller.hash))),
         authority: control.authority.certificate_pem().to_owned(),
     }))
 }
 
 /// The manager's certificate: for its name, its present address, loopback, and the addresses that tokens were made for.
 pub fn certificate(control: &Control, identity: Identity) -> Result<Certificate> {
-    let (world, name) = (control.world.listen(), control.server.clone());
-    Certificate::following(identity, control.authority.as_ref().clone(), move || {
-        let world = world.borrow();
-        let asked = world.api_tokens.values().flat_map(|record| &record.grant.addresses).map(|address| &address.host);
+    let (cached, name) = (control.cache.subscribe(), control.server.clone());
+    Certificate::for_hosts(identity, control.authority.as_ref().clone(), move || {
+        let cached = cached.borrow();
+        let asked = cached.api_tokens.values().flat_map(|record| &record.grant.addresses).map(|address| &address.host);
         let asked: std::collections::BTreeSet<&String> = asked.collect();
-        let address = world.snapshot.servers.get(&name).map(|server| server.address.to_string());
+        let address = cached.state.servers.get(&name).map(|server| server.address.to_string());
         let own = [name.as_str(), "localhost", "127.0.0.1"].map(str::to_owned);
         asked.into_iter().take(HOSTS_MAX).cloned().chain(address).chain(own).collect()
     })

@@ -1,6 +1,6 @@
 //! The manager hands out its own binary, so that a new server runs the same build whichever client installs it.
 
-use super::{Answer, advertised};
+use super::{JsonResult, advertised_address};
 use crate::{Control, tokens};
 use api::{
     Bytes, Error, Timestamp,
@@ -19,10 +19,10 @@ use sha2::{Digest as _, Sha256};
 use std::io::{self, Read as _};
 use tokio::sync::OnceCell;
 use tokio_util::io::ReaderStream;
-use wire::{identity::Who, server::ApiError};
+use wire::{identity::Principal, server::ApiError};
 
 /// The running binary, even after an upgrade has replaced its file.
-const OWN: &str = "/proc/self/exe";
+const OWN_BINARY: &str = "/proc/self/exe";
 /// Bytes read at a time.
 const CHUNK: usize = 256 * 1024;
 
@@ -30,16 +30,16 @@ pub fn routes() -> Router<Control> {
     Router::new().route(INSTALLER, get(installer)).route(BINARY, get(binary))
 }
 
-async fn installer(State(control): State<Control>) -> Answer<Installer> {
+async fn installer(State(control): State<Control>) -> JsonResult<Installer> {
     static MEASURED: OnceCell<Executable> = OnceCell::const_new();
-    let first = || async { Scope::blocking(measure).await.map_err(Error::failed)?.map_err(unreadable) };
+    let first = || async { Scope::blocking(hash_binary).await.map_err(Error::failed)?.map_err(unreadable) };
     let binary = MEASURED.get_or_try_init(first).await?.clone();
-    let snapshot = control.world.now().snapshot;
-    let cluster = snapshot.cluster.as_ref().ok_or_else(|| Error::failed("there is no cluster in this store"))?;
+    let state = control.cache.current().state;
+    let cluster = state.cluster.as_ref().ok_or_else(|| Error::failed("there is no cluster in this store"))?;
     Ok(Json(Installer {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         binary,
-        manager: advertised(&control)?,
+        manager: advertised_address(&control)?,
         authority: control.authority.certificate_pem().to_owned(),
         range: cluster.range,
         network: cluster.network,
@@ -47,8 +47,8 @@ async fn installer(State(control): State<Control>) -> Answer<Installer> {
     }))
 }
 
-fn measure() -> io::Result<Executable> {
-    let (mut file, mut hash, mut buffer) = (std::fs::File::open(OWN)?, Sha256::new(), vec![0; CHUNK]);
+fn hash_binary() -> io::Result<Executable> {
+    let (mut file, mut hash, mut buffer) = (std::fs::File::open(OWN_BINARY)?, Sha256::new(), vec![0; CHUNK]);
     while let count @ 1.. = file.read(&mut buffer)? {
         hash.update(&buffer[..count]);
     }
@@ -58,15 +58,15 @@ fn measure() -> io::Result<Executable> {
 
 async fn binary(
     State(control): State<Control>,
-    Extension(who): Extension<Who>,
+    Extension(who): Extension<Principal>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    if matches!(who, Who::Nobody) {
+    if matches!(who, Principal::Anonymous) {
         let secret = headers.get(SECRET_HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default();
         // The write is not committed: the server still has to join with this token.
-        tokens::spend(&control.world.now(), secret)?;
+        tokens::spend(&control.cache.current(), secret)?;
     }
-    let file = tokio::fs::File::open(OWN).await.map_err(unreadable)?;
+    let file = tokio::fs::File::open(OWN_BINARY).await.map_err(unreadable)?;
     let size = file.metadata().await.map_err(unreadable)?.len().to_string();
     let headers = [(header::CONTENT_TYPE, "application/octet-stream"), (header::CONTENT_LENGTH, size.as_str())];
     Ok((headers, Body::from_stream(ReaderStream::with_capacity(file, CHUNK))).into_response())

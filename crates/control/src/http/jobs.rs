@@ -1,10 +1,10 @@
 //! Jobs.
 
 use super::{
-    Answer, commits, images,
-    list::{Listing, answer},
-    watch::{Watching, watch},
-    write::{Decision, Trying, change, given_up, heard, settled},
+    JsonResult, commits, images,
+    list::{ListQuery, list_response},
+    watch::{WatchQuery, watch},
+    write::{Decision, DryRun, change, state_with_liveness, wait_for_reports, wait_until_home_released},
 };
 use crate::{
     Control,
@@ -12,14 +12,14 @@ use crate::{
     admit,
     clock::now,
     ports, view,
-    world::World,
+    world::CachedState,
 };
 use api::{
     Error, Name,
     image::ImageRecord,
     key, path,
     spec::JobSpec,
-    view::{Changed, JobMade, JobRequest, JobView, ScaleRequest, UpgradeRequest},
+    view::{ChangeSummary, JobCreated, JobRequest, JobView, ScaleRequest, UpgradeRequest},
 };
 use axum::{
     Extension, Json, Router,
@@ -41,34 +41,34 @@ pub fn routes() -> Router<Control> {
         .route(&format!("{one}/start-empty/{{slot}}"), post(start_empty))
 }
 
-async fn list(State(control): State<Control>, Extension(actor): Extension<Actor>, Query(query): Query<Listing>) -> Response {
+async fn list(State(control): State<Control>, Extension(actor): Extension<Actor>, Query(query): Query<ListQuery>) -> Response {
     if !query.watch {
-        heard(&control).await;
+        wait_for_reports(&control).await;
     }
-    let all = |world: &World| world.snapshot.jobs.keys().map(|name| (name.to_string(), name.clone())).collect();
-    answer(&control, query, all, move |world, name| shown(&actor, &world.snapshot, name))
+    let all = |cached: &CachedState| cached.state.jobs.keys().map(|name| (name.to_string(), name.clone())).collect();
+    list_response(&control, query, all, move |cached, name| redacted_view(&actor, &cached.state, name))
 }
 
 async fn show(
     State(control): State<Control>,
     Extension(actor): Extension<Actor>,
     Path(name): Path<Name>,
-    Query(query): Query<Watching>,
+    Query(query): Query<WatchQuery>,
 ) -> Response {
     if query.watch {
-        return watch(&control, move |world| shown(&actor, &world.snapshot, &name));
+        return watch(&control, move |cached| redacted_view(&actor, &cached.state, &name));
     }
-    heard(&control).await;
-    let snapshot = control.world.now().snapshot;
-    match shown(&actor, &snapshot, &name) {
+    wait_for_reports(&control).await;
+    let state = control.cache.current().state;
+    match redacted_view(&actor, &state, &name) {
         Some(job) => Json(job).into_response(),
-        None => ApiError(absent(&actor, &snapshot, &name)).into_response(),
+        None => ApiError(no_job_for_actor(&actor, &state, &name)).into_response(),
     }
 }
 
 /// A job as this caller may see it.
-fn shown(actor: &Actor, snapshot: &api::Snapshot, name: &Name) -> Option<JobView> {
-    let mut job = view::job(snapshot, name)?;
+fn redacted_view(actor: &Actor, state: &api::ClusterState, name: &Name) -> Option<JobView> {
+    let mut job = view::job(state, name)?;
     actor.redact(&mut job.spec.template);
     job.spec.history.iter_mut().for_each(|former| actor.redact(&mut former.template));
     job.spec.offers.checks.values_mut().for_each(|check| actor.redact_probe(&mut check.probe));
@@ -76,68 +76,72 @@ fn shown(actor: &Actor, snapshot: &api::Snapshot, name: &Name) -> Option<JobView
 }
 
 /// Names other jobs only to a caller who may list them.
-fn absent(actor: &Actor, snapshot: &api::Snapshot, name: &Name) -> Error {
-    let error = no_job(snapshot, name);
+fn no_job_for_actor(actor: &Actor, state: &api::ClusterState, name: &Name) -> Error {
+    let error = no_job(state, name);
     if actor.may(Verb::List).is_ok() { error } else { Error { hint: None, ..error } }
 }
 
 /// The error for a job that is not there, with the ones that are.
-pub fn no_job(snapshot: &api::Snapshot, name: &Name) -> Error {
-    Error::not_found(format!("no job {name}")).suggest(name.as_str(), snapshot.jobs.keys().map(Name::as_str))
+pub fn no_job(state: &api::ClusterState, name: &Name) -> Error {
+    Error::not_found(format!("no job {name}")).suggest(name.as_str(), state.jobs.keys().map(Name::as_str))
 }
 
-fn find<'a>(snapshot: &'a api::Snapshot, name: &Name) -> api::Result<&'a Arc<JobSpec>> {
-    snapshot.jobs.get(name).ok_or_else(|| no_job(snapshot, name))
+fn find<'a>(state: &'a api::ClusterState, name: &Name) -> api::Result<&'a Arc<JobSpec>> {
+    state.jobs.get(name).ok_or_else(|| no_job(state, name))
 }
 
-async fn create(State(control): State<Control>, Body(request): Body<JobRequest>) -> Answer<JobMade> {
+async fn create(State(control): State<Control>, Body(request): Body<JobRequest>) -> JsonResult<JobCreated> {
     // The servers' reports say where the job's volumes are.
     if request.template.as_ref().is_none_or(|template| template.volumes().next().is_some()) {
-        heard(&control).await;
+        wait_for_reports(&control).await;
     }
-    let snapshot = settled(&control).await;
+    let state = state_with_liveness(&control).await;
     // What cannot be is refused before anything is read.
-    let spec = admit::job::create(&snapshot, request.clone(), now())?;
-    admit::references::avoided(&snapshot, &spec)?;
-    ports::look(&control, &spec.template.publish, None).await;
+    let spec = admit::job::create(&state, request.clone(), now())?;
+    admit::references::check_avoided_exist(&state, &spec)?;
+    ports::refresh(&control, &spec.template.publish, None).await;
     if !spec.template.publish.is_empty() {
-        admit::job::create(&control.world.now().snapshot, request.clone(), now())?;
+        admit::job::create(&control.cache.current().state, request.clone(), now())?;
     }
-    let _coming = images::coming(&control).await;
-    let base = admit::job::container(&snapshot, &request.base).filter(|_| !request.dry_run);
+    let _coming = images::block_pruning(&control).await;
+    let base = admit::job::base_container(&state, &request.base).filter(|_| !request.dry_run);
     let image = match base {
-        Some(base) => Some(commits::committed(&control, &base).await?),
+        Some(base) => Some(commits::commit_base(&control, &base).await?),
         None => None,
     };
-    let changed = change(&control, request.dry_run, |world| {
-        let seen = image.as_ref().map(|image| admit::job::committed(&world.snapshot, &request.base, image));
-        let spec = admit::job::create(seen.as_ref().unwrap_or(&world.snapshot), request.clone(), now())?;
-        let seen = seen.as_ref().unwrap_or(&world.snapshot);
-        let mut decision = Decision::saying(format!("make job {} of {} instances", spec.name, spec.count));
+    let changed = change(&control, request.dry_run, |cached| {
+        let seen = image.as_ref().map(|image| admit::job::with_committed_base(&cached.state, &request.base, image));
+        let spec = admit::job::create(seen.as_ref().unwrap_or(&cached.state), request.clone(), now())?;
+        let seen = seen.as_ref().unwrap_or(&cached.state);
+        let mut decision = Decision::with_summary(format!("make job {} of {} instances", spec.name, spec.count));
         decision.summary.extend(warnings::create_job(seen, &spec, &admit::job::homes(seen, &spec, &request.base)?));
-        with_image(decision, world, image.as_ref())?.put(world, key::of(key::JOBS, &spec.name), &spec)
+        with_image(decision, cached, image.as_ref())?.put(cached, key::for_name(key::JOBS, &spec.name), &spec)
     });
-    Ok(Json(JobMade { changed: changed.await?, name: spec.name }))
+    Ok(Json(JobCreated { changed: changed.await?, name: spec.name }))
 }
 
 /// The image is named in the same commit as what needs it.
-fn with_image(decision: Decision, world: &World, image: Option<&ImageRecord>) -> api::Result<Decision> {
+fn with_image(decision: Decision, cached: &CachedState, image: Option<&ImageRecord>) -> api::Result<Decision> {
     match image {
-        Some(image) => decision.put(world, format!("{}{}", key::IMAGES, image.name), image),
+        Some(image) => decision.put(cached, format!("{}{}", key::IMAGES, image.name), image),
         None => Ok(decision),
     }
 }
 
-async fn scale(State(control): State<Control>, Path(name): Path<Name>, Body(request): Body<ScaleRequest>) -> Answer<Changed> {
-    let changed = change(&control, request.dry_run, |world| {
-        let spec = find(&world.snapshot, &name)?;
-        let fresh = admit::job::scale(&world.snapshot, spec, &request, now())?;
+async fn scale(
+    State(control): State<Control>,
+    Path(name): Path<Name>,
+    Body(request): Body<ScaleRequest>,
+) -> JsonResult<ChangeSummary> {
+    let changed = change(&control, request.dry_run, |cached| {
+        let spec = find(&cached.state, &name)?;
+        let fresh = admit::job::scale(&cached.state, spec, &request, now())?;
         if fresh == **spec {
             return Ok(Decision::unchanged(format!("job {name} has {} instances", spec.count)));
         }
-        let mut decision = Decision::saying(format!("scale job {name} from {} to {}", spec.count, fresh.count));
-        decision.summary.extend(warnings::scale_job(&world.snapshot, &fresh, spec.count));
-        decision.put(world, key::of(key::JOBS, &name), &fresh)
+        let mut decision = Decision::with_summary(format!("scale job {name} from {} to {}", spec.count, fresh.count));
+        decision.summary.extend(warnings::scale_job(&cached.state, &fresh, spec.count));
+        decision.put(cached, key::for_name(key::JOBS, &name), &fresh)
     });
     Ok(Json(changed.await?))
 }
@@ -147,81 +151,85 @@ async fn upgrade(
     Extension(actor): Extension<Actor>,
     Path(name): Path<Name>,
     Body(request): Body<UpgradeRequest>,
-) -> Answer<Changed> {
-    let snapshot = control.world.now().snapshot;
-    actor.may_upgrade(&snapshot, snapshot.jobs.get(&name).ok_or_else(|| absent(&actor, &snapshot, &name))?, &request)?;
-    let _coming = images::coming(&control).await;
+) -> JsonResult<ChangeSummary> {
+    let state = control.cache.current().state;
+    actor.may_upgrade(&state, state.jobs.get(&name).ok_or_else(|| no_job_for_actor(&actor, &state, &name))?, &request)?;
+    let _coming = images::block_pruning(&control).await;
     // A new image of the base container is a copy of its files.
-    let image = if actor.may(Verb::Exec).is_ok() { afresh(&control, &name, &request).await? } else { None };
+    let image = if actor.may(Verb::Exec).is_ok() { recommit_base(&control, &name, &request).await? } else { None };
     let asked = UpgradeRequest { image: image.as_ref().map(|image| image.name.clone()).or(request.image), ..request };
-    let changed = change(&control, asked.dry_run, |world| {
-        let spec = find(&world.snapshot, &name)?;
-        let seen = image.as_ref().map(|image| commits::with(&world.snapshot, image));
-        let fresh = admit::job::upgrade(seen.as_ref().unwrap_or(&world.snapshot), spec, &asked, now())?;
+    let changed = change(&control, asked.dry_run, |cached| {
+        let spec = find(&cached.state, &name)?;
+        let seen = image.as_ref().map(|image| commits::state_with_image(&cached.state, image));
+        let fresh = admit::job::upgrade(seen.as_ref().unwrap_or(&cached.state), spec, &asked, now())?;
         actor.may_control(&fresh.template)?;
-        let mut decision = Decision::saying(format!("upgrade job {name} to revision {}", fresh.revision));
-        decision.summary.extend(warnings::upgrade_job(seen.as_ref().unwrap_or(&world.snapshot), &fresh));
-        with_image(decision, world, image.as_ref())?.put(world, key::of(key::JOBS, &name), &fresh)
+        let mut decision = Decision::with_summary(format!("upgrade job {name} to revision {}", fresh.revision));
+        decision.summary.extend(warnings::upgrade_job(seen.as_ref().unwrap_or(&cached.state), &fresh));
+        with_image(decision, cached, image.as_ref())?.put(cached, key::for_name(key::JOBS, &name), &fresh)
     });
     Ok(Json(changed.await?))
 }
 
 /// A job that was made of a container is made of it afresh, as it stands now, unless another image or an earlier revision is
 /// asked for.
-async fn afresh(control: &Control, name: &Name, request: &UpgradeRequest) -> api::Result<Option<ImageRecord>> {
+async fn recommit_base(control: &Control, name: &Name, request: &UpgradeRequest) -> api::Result<Option<ImageRecord>> {
     if request.image.is_some() || request.rollback.is_some() || request.dry_run {
         return Ok(None);
     }
-    let snapshot = settled(control).await;
-    let spec = find(&snapshot, name)?;
-    let in_force = plan::effective_revision(spec, snapshot.job_plans.get(name).map(AsRef::as_ref));
+    let state = state_with_liveness(control).await;
+    let spec = find(&state, name)?;
+    let in_force = plan::effective_revision(spec, state.job_plans.get(name).map(AsRef::as_ref));
     let template = plan::template_of(spec, in_force).unwrap_or(&spec.template);
-    let Some(base) = crate::commits::base_of(&snapshot, template) else { return Ok(None) };
+    let Some(base) = crate::commits::base_of(&state, template) else { return Ok(None) };
     let other = !request.env.is_empty() || request.command.is_some() || request.limits.is_some() || request.changes_files();
     // Alone, its name could also mean the job that was made of it.
-    let there = base.slot.is_some() || snapshot.containers.contains_key(&base.name);
+    let there = base.slot.is_some() || state.containers.contains_key(&base.name);
     let subject = match there {
-        true => crate::commits::subject(&snapshot, &base),
+        true => crate::commits::resolve_subject(&state, &base),
         false => Err(Error::not_found(format!("no container {base}"))),
     };
     match subject {
         // Its base is gone, and something else is wanted: the image stays.
         Err(error) if error.kind == api::Kind::NotFound && other => return Ok(None),
-        outcome => outcome.map_err(|error| commits::explain(error, name))?,
+        outcome => outcome.map_err(|error| commits::base_commit_error(error, name))?,
     };
     // What cannot be is refused before anything is read.
-    admit::job::upgrade(&snapshot, spec, request, now())?;
-    commits::committed(control, &base).await.map(Some).map_err(|error| commits::explain(error, name))
+    admit::job::upgrade(&state, spec, request, now())?;
+    commits::commit_base(control, &base).await.map(Some).map_err(|error| commits::base_commit_error(error, name))
 }
 
 async fn start_empty(
     State(control): State<Control>,
     Path((name, slot)): Path<(Name, u32)>,
-    Query(trying): Query<Trying>,
-) -> Answer<Changed> {
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
     let at = now();
-    let changed = change(&control, trying.dry_run, |world| {
-        let fresh = admit::job::start_empty(&world.snapshot, find(&world.snapshot, &name)?, slot, at)?;
+    let changed = change(&control, query.dry_run, |cached| {
+        let fresh = admit::job::start_empty(&cached.state, find(&cached.state, &name)?, slot, at)?;
         let what = format!("let {name}/{slot} begin with empty volumes");
-        Decision::saying(what).put(world, key::of(key::JOBS, &name), &fresh)
+        Decision::with_summary(what).put(cached, key::for_name(key::JOBS, &name), &fresh)
     });
     let changed = changed.await?;
-    if !trying.dry_run {
-        given_up(&control, &name, slot, at).await;
+    if !query.dry_run {
+        wait_until_home_released(&control, &name, slot, at).await;
     }
     Ok(Json(changed))
 }
 
-async fn delete(State(control): State<Control>, Path(name): Path<Name>, Query(trying): Query<Trying>) -> Answer<Changed> {
-    let changed = change(&control, trying.dry_run, |world| {
-        let spec = find(&world.snapshot, &name)?;
-        let mut decision = Decision::saying(format!("delete job {name}")).delete(world, key::of(key::JOBS, &name));
-        decision.summary.extend(warnings::delete_job(&world.snapshot, spec));
-        let Some(record) = plan::data::record_of_deleted(&world.snapshot, spec, now()) else { return Ok(decision) };
-        for expired in plan::data::expired_records(&world.snapshot, &name) {
-            decision = decision.delete(world, key::of(key::DELETED_JOBS, expired));
+async fn delete(
+    State(control): State<Control>,
+    Path(name): Path<Name>,
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
+    let changed = change(&control, query.dry_run, |cached| {
+        let spec = find(&cached.state, &name)?;
+        let mut decision = Decision::with_summary(format!("delete job {name}")).delete(cached, key::for_name(key::JOBS, &name));
+        decision.summary.extend(warnings::delete_job(&cached.state, spec));
+        let Some(record) = plan::data::deleted_job_record(&cached.state, spec, now()) else { return Ok(decision) };
+        for expired in plan::data::expired_records(&cached.state, &name) {
+            decision = decision.delete(cached, key::for_name(key::DELETED_JOBS, expired));
         }
-        decision.put(world, key::of(key::DELETED_JOBS, &name), &record)
+        decision.put(cached, key::for_name(key::DELETED_JOBS, &name), &record)
     });
     Ok(Json(changed.await?))
 }

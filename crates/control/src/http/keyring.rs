@@ -1,8 +1,8 @@
 //! The key ring: its state, requests to rotate it, and the recovery passphrase.
 
 use super::{
-    Answer,
-    write::{Decision, Trying, change},
+    JsonResult,
+    write::{Decision, DryRun, change},
 };
 use crate::{
     Control,
@@ -10,11 +10,11 @@ use crate::{
 };
 use api::{
     Error, Result,
-    event::Noun,
+    event::ObjectKind,
     key,
     keyring::{Keyring, KeyringView, Passphrase, Request},
     path,
-    view::Changed,
+    view::ChangeSummary,
 };
 use axum::{
     Json, Router,
@@ -38,12 +38,12 @@ pub fn routes() -> Router<Control> {
         .route(&at("recover"), post(recover))
 }
 
-async fn show(State(control): State<Control>) -> Answer<KeyringView> {
+async fn show(State(control): State<Control>) -> JsonResult<KeyringView> {
     // A rotation that ends meanwhile deletes a key, and what was read before would seem unreadable.
     let (ring, all) = loop {
-        let ring = control.world.now().snapshot.keyring;
-        let all = keyring::survey(&control, &ring).await?;
-        if control.world.now().snapshot.keyring == ring {
+        let ring = control.cache.current().state.keyring;
+        let all = keyring::scan_encrypted(&control, &ring).await?;
+        if control.cache.current().state.keyring == ring {
             break (ring, all);
         }
     };
@@ -57,13 +57,14 @@ async fn show(State(control): State<Control>) -> Answer<KeyringView> {
         locked,
         records: all.len(),
         pending: all.iter().filter(|(_, moved)| ring.requested.is_some() || moved.value.is_some()).count(),
-        unreadable: unreadable.map(|(entry, _)| entry.key.trim_start_matches(key::NOUNS).to_owned()).collect(),
+        unreadable: unreadable.map(|(entry, _)| entry.key.trim_start_matches(key::RESOURCES).to_owned()).collect(),
     }))
 }
 
 /// Query of a rotation.
 #[derive(Deserialize, JsonSchema)]
-pub struct Rotating {
+#[schemars(rename = "Rotating")]
+pub struct RotateKeyringQuery {
     /// Give up keys that are lost. What they encrypted stays unreadable for ever.
     #[serde(default)]
     force: bool,
@@ -72,74 +73,78 @@ pub struct Rotating {
     dry_run: bool,
 }
 
-async fn rotate(State(control): State<Control>, Query(query): Query<Rotating>) -> Answer<Changed> {
-    let changed = change(&control, query.dry_run, |world| {
-        let ring = &*world.snapshot.keyring;
-        let (request, said) = match keyring::key(&control) {
+async fn rotate(State(control): State<Control>, Query(query): Query<RotateKeyringQuery>) -> JsonResult<ChangeSummary> {
+    let changed = change(&control, query.dry_run, |cached| {
+        let ring = &*cached.state.keyring;
+        let (request, said) = match keyring::current_key(&control) {
             Err(_) if query.force => (Request::Force, "give up the lost key and all that it encrypted, and make a new key"),
             Err(locked) => return Err(locked),
             Ok(_) if ring.is_rotating() => return Ok(Decision::unchanged("a rotation is under way")),
             Ok(_) => (Request::Rotate, "encrypt all secrets with a new key, and delete the old key"),
         };
-        Decision::saying(said).put(world, key::KEYRING.to_owned(), &Keyring { requested: Some(request), ..ring.clone() })
+        Decision::with_summary(said).put(cached, key::KEYRING.to_owned(), &Keyring { requested: Some(request), ..ring.clone() })
     });
     Ok(Json(changed.await?))
 }
 
 async fn passphrase(
     State(control): State<Control>,
-    Query(trying): Query<Trying>,
-    Body(given): Body<Passphrase>,
-) -> Answer<Changed> {
-    if given.passphrase.contains('\0') {
+    Query(query): Query<DryRun>,
+    Body(request): Body<Passphrase>,
+) -> JsonResult<ChangeSummary> {
+    if request.passphrase.contains('\0') {
         return Err(Error::usage("the passphrase contains NUL characters: save its file as UTF-8").into());
     }
-    if recovery::canonical(&given.passphrase).chars().count() < PASSPHRASE_MIN {
+    if recovery::canonical(&request.passphrase).chars().count() < PASSPHRASE_MIN {
         return Err(Error::usage(format!("the passphrase is too short: use {PASSPHRASE_MIN} characters or more")).into());
     }
-    let recipient = derive(move || recovery::recipient(&given.passphrase)).await?;
-    let changed = change(&control, trying.dry_run, |world| {
-        keyring::key(&control)?;
-        let mut ring = Keyring::clone(&world.snapshot.keyring);
+    let recipient = derive(move || recovery::recipient(&request.passphrase)).await?;
+    let changed = change(&control, query.dry_run, |cached| {
+        keyring::current_key(&control)?;
+        let mut ring = Keyring::clone(&cached.state.keyring);
         ring.recovery = Some(recovery::wrap(&recipient, &control.secrets.export(&ring.keys))?);
-        Decision::saying("set the recovery passphrase").put(world, key::KEYRING.to_owned(), &ring)
+        Decision::with_summary("set the recovery passphrase").put(cached, key::KEYRING.to_owned(), &ring)
     });
-    Ok(noted(&control, changed.await?, "has a new recovery passphrase"))
+    Ok(record_event(&control, changed.await?, "has a new recovery passphrase"))
 }
 
-async fn recover(State(control): State<Control>, Query(trying): Query<Trying>, Body(given): Body<Passphrase>) -> Answer<Changed> {
-    let wrapped = control.world.now().snapshot.keyring.recovery.clone().ok_or_else(|| {
+async fn recover(
+    State(control): State<Control>,
+    Query(query): Query<DryRun>,
+    Body(request): Body<Passphrase>,
+) -> JsonResult<ChangeSummary> {
+    let wrapped = control.cache.current().state.keyring.recovery.clone().ok_or_else(|| {
         Error::not_found("this cluster has no recovery passphrase").hint(format!(
             "copy {0}/agent/secrets.key of any server to {0}/secrets.key of the manager, and restart it",
             path::STATE_DIR
         ))
     })?;
-    let recovered = derive(move || recovery::unwrap(&wrapped, &given.passphrase)).await?;
+    let recovered = derive(move || recovery::unwrap(&wrapped, &request.passphrase)).await?;
     let is_locked = keyring::is_locked(&control);
-    if is_locked && !trying.dry_run {
+    if is_locked && !query.dry_run {
         with_keys(&control, move |keys| keys.add(&recovered)).await?;
     }
-    let changed = change(&control, trying.dry_run, |world| {
+    let changed = change(&control, query.dry_run, |cached| {
         if !is_locked {
             return Ok(Decision::unchanged("the passphrase is right, and no key is missing"));
         }
         // Nobody knows where the lost file went. The rotation also makes every agent fetch the keys.
-        let ring = Keyring { requested: Some(Request::Rotate), ..Keyring::clone(&world.snapshot.keyring) };
-        Decision::saying("recover the key of secrets, and rotate it").put(world, key::KEYRING.to_owned(), &ring)
+        let ring = Keyring { requested: Some(Request::Rotate), ..Keyring::clone(&cached.state.keyring) };
+        Decision::with_summary("recover the key of secrets, and rotate it").put(cached, key::KEYRING.to_owned(), &ring)
     });
-    Ok(noted(&control, changed.await?, "recovered with the passphrase"))
+    Ok(record_event(&control, changed.await?, "recovered with the passphrase"))
 }
 
 /// Derives from one passphrase at a time: each takes 64 MiB.
 async fn derive<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    let turn = TURN.lock().await;
+    static DERIVATION_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let turn = DERIVATION_LOCK.lock().await;
     Scope::blocking(move || (work(), turn).0).await.map_err(Error::failed)?
 }
 
-fn noted(control: &Control, changed: Changed, what: &str) -> Json<Changed> {
+fn record_event(control: &Control, changed: ChangeSummary, what: &str) -> Json<ChangeSummary> {
     if changed.revision > 0 {
-        control.events.note(Noun::Cluster, key::KEYRING, what);
+        control.events.record(ObjectKind::Cluster, key::KEYRING, what);
     }
     Json(changed)
 }

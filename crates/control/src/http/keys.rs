@@ -1,16 +1,16 @@
 //! Requests to rotate WireGuard keys.
 
 use super::{
-    Answer,
-    write::{Decision, Trying, change},
+    JsonResult,
+    write::{Decision, DryRun, change},
 };
-use crate::{Control, world::World};
+use crate::{Control, world::CachedState};
 use api::{
     Error, Name, Result, Span, key,
     mesh::{KEY_AGE, KEY_AGE_MIN, RotateRequest},
     path,
     spec::ClusterSpec,
-    view::Changed,
+    view::ChangeSummary,
 };
 use axum::{
     Json, Router,
@@ -25,33 +25,37 @@ pub fn routes() -> Router<Control> {
 
 async fn rotate(
     State(control): State<Control>,
-    Query(trying): Query<Trying>,
+    Query(query): Query<DryRun>,
     Body(request): Body<RotateRequest>,
-) -> Answer<Changed> {
-    let changed = change(&control, trying.dry_run, |world| match request.every {
-        None => begin(world, &request.servers),
-        Some(age) if request.servers.is_empty() => set_age(world, age),
+) -> JsonResult<ChangeSummary> {
+    let changed = change(&control, query.dry_run, |cached| match request.every {
+        None => start_rotation(cached, &request.servers),
+        Some(age) if request.servers.is_empty() => set_age(cached, age),
         Some(_) => Err(Error::usage("the age of keys is the same for all servers: name none")),
     });
     Ok(Json(changed.await?))
 }
 
-fn begin(world: &World, names: &[Name]) -> Result<Decision> {
-    let servers = plan::rotation::request(&world.snapshot, names)?;
+fn start_rotation(cached: &CachedState, names: &[Name]) -> Result<Decision> {
+    let servers = plan::rotation::request(&cached.state, names)?;
     let summary = servers.iter().map(|server| format!("rotate the key of server {}", server.name)).collect();
     let decision = Decision { summary, unchanged: servers.is_empty(), ..Decision::default() };
-    servers.iter().try_fold(decision, |decision, server| decision.put(world, key::of(key::SERVERS, &server.name), server))
+    servers.iter().try_fold(decision, |decision, server| decision.put(cached, key::for_name(key::SERVERS, &server.name), server))
 }
 
-fn set_age(world: &World, age: Span) -> Result<Decision> {
+fn set_age(cached: &CachedState, age: Span) -> Result<Decision> {
     if age < KEY_AGE_MIN {
         return Err(Error::usage(format!("keys cannot be rotated every {age}: use {KEY_AGE_MIN} or more")));
     }
-    let cluster = world.snapshot.cluster.as_deref().ok_or_else(|| Error::failed("the cluster has not been started"))?;
+    let cluster = cached.state.cluster.as_deref().ok_or_else(|| Error::failed("the cluster has not been started"))?;
     let before = cluster.key_age.unwrap_or(KEY_AGE);
     if before == age {
         return Ok(Decision::unchanged(format!("keys are rotated every {age} already")));
     }
     let fresh = ClusterSpec { key_age: Some(age), ..cluster.clone() };
-    Decision::saying(format!("rotate keys every {age} instead of every {before}")).put(world, key::CLUSTER.to_owned(), &fresh)
+    Decision::with_summary(format!("rotate keys every {age} instead of every {before}")).put(
+        cached,
+        key::CLUSTER.to_owned(),
+        &fresh,
+    )
 }

@@ -1,7 +1,7 @@
 //! Lists for many: cut into pages, filtered, sorted and counted here, and watched by what changes in them.
 
 use super::watch::watch;
-use crate::{Control, world::World};
+use crate::{Control, world::CachedState};
 use api::{
     Error, Name, Result,
     view::{ContainerView, InstanceState, JobView},
@@ -18,13 +18,14 @@ use std::{collections::BTreeMap, time::Duration};
 use wire::server::ApiError;
 
 /// How many rows there are in all, whatever the limit, is in this header.
-pub const TOTAL: &str = "x-total-count";
+pub const TOTAL_HEADER: &str = "x-total-count";
 /// Shortest time between two lines of changes: what changes several times meanwhile is told once.
-const PAUSE: Duration = Duration::from_millis(200);
+const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Query of lists.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
-pub struct Listing {
+#[schemars(rename = "Listing")]
+pub struct ListQuery {
     /// Send NDJSON, a line whenever the answer changes, instead of one answer.
     #[serde(default)]
     pub watch: bool,
@@ -104,14 +105,14 @@ impl Row for api::noun::RecordView {
 }
 
 /// Where a name stands in a list: those without a job first, then instances by job and number.
-fn place(name: &str) -> (bool, &str, u32) {
+fn sort_key(name: &str) -> (bool, &str, u32) {
     match name.split_once('/') {
         Some((job, slot)) => (true, job, slot.parse().unwrap_or_default()),
         None => (false, name, 0),
     }
 }
 
-impl Listing {
+impl ListQuery {
     /// Refuses an order that is none, and pages of rows that are not in the order of their names.
     fn check(&self) -> Result<()> {
         match self.sort.as_deref().map(|by| by.trim_start_matches('-')) {
@@ -124,30 +125,30 @@ impl Listing {
         }
     }
 
-    fn keeps<T: Row>(&self, row: &T) -> bool {
+    fn matches_filters<T: Row>(&self, row: &T) -> bool {
         self.q.as_ref().is_none_or(|text| row.name().contains(text.as_str()))
             && self.state.is_none_or(|state| row.state() == Some(state))
             && self.server.as_ref().is_none_or(|server| row.server() == Some(server))
     }
 
-    fn picks(&self) -> bool {
+    fn filters_or_sorts(&self) -> bool {
         self.q.is_some() || self.state.is_some() || self.server.is_some() || self.sort.is_some()
     }
 
     /// The rows asked for, and how many there would be without a limit. `all` is in order, and rows are made only as far as they are needed.
     fn page<K, T: Row>(&self, mut all: Vec<(String, K)>, row: impl Fn(&K) -> Option<T>) -> (Vec<T>, usize) {
         if let Some(after) = &self.after {
-            all.retain(|(name, _)| place(name) > place(after));
+            all.retain(|(name, _)| sort_key(name) > sort_key(after));
         }
         let most = self.limit.unwrap_or(usize::MAX);
         let rows = all.iter().filter_map(|(_, key)| row(key));
-        if !self.picks() {
+        if !self.filters_or_sorts() {
             return (rows.take(most).collect(), all.len());
         }
-        let mut rows: Vec<T> = rows.filter(|row| self.keeps(row)).collect();
+        let mut rows: Vec<T> = rows.filter(|row| self.matches_filters(row)).collect();
         let by = self.sort.as_deref().unwrap_or_default();
         match by.trim_start_matches('-') {
-            "state" => rows.sort_by_key(|row| row.state().map(InstanceState::word)),
+            "state" => rows.sort_by_key(|row| row.state().map(InstanceState::as_str)),
             "server" => rows.sort_by(|one, other| one.server().cmp(&other.server())),
             _ => {}
         }
@@ -161,24 +162,24 @@ impl Listing {
 }
 
 /// The answer to a query, now and as it changes. `all` says what there is, in order, each with its name; `row` makes a row of it.
-pub fn answer<K, T: Row>(
+pub fn list_response<K, T: Row>(
     control: &Control,
-    query: Listing,
-    all: impl Fn(&World) -> Vec<(String, K)> + Send + 'static,
-    row: impl Fn(&World, &K) -> Option<T> + Send + 'static,
+    query: ListQuery,
+    all: impl Fn(&CachedState) -> Vec<(String, K)> + Send + 'static,
+    row: impl Fn(&CachedState, &K) -> Option<T> + Send + 'static,
 ) -> Response {
     if let Err(error) = query.check() {
         return ApiError(error).into_response();
     }
     let (watched, changes) = (query.watch, query.changes);
-    let look = move |world: &World| query.page(all(world), |key| row(world, key));
+    let look = move |cached: &CachedState| query.page(all(cached), |key| row(cached, key));
     match (watched, changes) {
         (false, _) => {
-            let (rows, total) = look(&control.world.now());
-            ([(TOTAL, total.to_string())], Json(rows)).into_response()
+            let (rows, total) = look(&control.cache.current());
+            ([(TOTAL_HEADER, total.to_string())], Json(rows)).into_response()
         }
-        (true, false) => watch(control, move |world| Some(look(world).0)),
-        (true, true) => changed(control, move |world| look(world).0),
+        (true, false) => watch(control, move |cached| Some(look(cached).0)),
+        (true, true) => stream_changes(control, move |cached| look(cached).0),
     }
 }
 
@@ -189,15 +190,15 @@ struct Changes {
     gone: Vec<String>,
 }
 
-fn changed<T: Row>(control: &Control, look: impl Fn(&World) -> Vec<T> + Send + 'static) -> Response {
-    let state = (control.world.listen(), None::<BTreeMap<String, T>>, look);
+fn stream_changes<T: Row>(control: &Control, list_rows: impl Fn(&CachedState) -> Vec<T> + Send + 'static) -> Response {
+    let state = (control.cache.subscribe(), None::<BTreeMap<String, T>>, list_rows);
     wire::server::ndjson(stream::unfold(state, |(mut worlds, mut last, look)| async move {
         if last.is_some() {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(MIN_UPDATE_INTERVAL).await;
         }
         loop {
-            let world = worlds.borrow_and_update().clone();
-            let fresh: BTreeMap<String, T> = look(&world).into_iter().map(|row| (row.key(), row)).collect();
+            let cached = worlds.borrow_and_update().clone();
+            let fresh: BTreeMap<String, T> = look(&cached).into_iter().map(|row| (row.key(), row)).collect();
             let line = difference(last.as_ref().unwrap_or(&BTreeMap::new()), &fresh);
             let first = last.replace(fresh).is_none();
             if first || line != Changes::default() {
@@ -239,13 +240,13 @@ mod tests {
     use InstanceState::{Exited, Running};
 
     #[derive(Clone, Debug, PartialEq, Serialize)]
-    struct Seen {
+    struct TestRow {
         name: &'static str,
         state: InstanceState,
         server: Option<Name>,
     }
 
-    impl Row for Seen {
+    impl Row for TestRow {
         fn name(&self) -> &str {
             self.name
         }
@@ -257,13 +258,18 @@ mod tests {
         }
     }
 
-    fn seen(name: &'static str, state: InstanceState, server: &str) -> Seen {
-        Seen { name, state, server: Name::parse("server", server).ok() }
+    fn test_row(name: &'static str, state: InstanceState, server: &str) -> TestRow {
+        TestRow { name, state, server: Name::parse("server", server).ok() }
     }
 
     fn page(query: &Value) -> (String, usize, usize) {
-        let rows = [seen("a", Running, "s2"), seen("b", Exited, "s1"), seen("c", Running, "s1"), seen("cd", Running, "s2")];
-        let query: Listing = serde_json::from_value(query.clone()).unwrap();
+        let rows = [
+            test_row("a", Running, "s2"),
+            test_row("b", Exited, "s1"),
+            test_row("c", Running, "s1"),
+            test_row("cd", Running, "s2"),
+        ];
+        let query: ListQuery = serde_json::from_value(query.clone()).unwrap();
         let made = std::cell::Cell::new(0);
         let all = rows.iter().map(|row| (row.name.to_owned(), row.clone())).collect();
         let (page, total) = query.page(all, |row| {
@@ -274,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_what_was_asked_for_and_no_more_is_made() {
+    fn a_page_matches_the_query_and_builds_only_needed_rows() {
         let expect = |query: Value, names: &str, total: usize, made: usize| {
             assert_eq!(page(&query), (names.to_owned(), total, made), "{query}");
         };
@@ -290,20 +296,20 @@ mod tests {
     }
 
     #[test]
-    fn pages_go_on_behind_a_name_in_the_order_of_lists() {
+    fn pages_continue_after_a_name_in_list_order() {
         let names = ["a", "z", "a/9", "a/10", "b/1"];
-        assert!(names.is_sorted_by_key(|name| place(name)));
-        let check = |query: Value| serde_json::from_value::<Listing>(query).unwrap().check().map_err(|error| error.message);
+        assert!(names.is_sorted_by_key(|name| sort_key(name)));
+        let check = |query: Value| serde_json::from_value::<ListQuery>(query).unwrap().check().map_err(|error| error.message);
         assert_eq!(check(serde_json::json!({"sort": "-state", "limit": 3})), Ok(()));
         assert!(check(serde_json::json!({"sort": "age"})).unwrap_err().contains("use name, state or server"));
         assert!(check(serde_json::json!({"sort": "name", "after": "a"})).is_err());
     }
 
     #[test]
-    fn changes_are_the_fields_that_are_others() {
-        let by_key = |rows: &[Seen]| rows.iter().map(|row| (row.key(), row.clone())).collect::<BTreeMap<_, _>>();
-        let before = by_key(&[seen("a", Running, "s1"), seen("b", Running, "s1"), seen("c", Running, "s1")]);
-        let now = by_key(&[seen("a", Exited, "s1"), seen("b", Running, "s1"), seen("d", Running, "")]);
+    fn changes_contain_only_modified_fields() {
+        let by_key = |rows: &[TestRow]| rows.iter().map(|row| (row.key(), row.clone())).collect::<BTreeMap<_, _>>();
+        let before = by_key(&[test_row("a", Running, "s1"), test_row("b", Running, "s1"), test_row("c", Running, "s1")]);
+        let now = by_key(&[test_row("a", Exited, "s1"), test_row("b", Running, "s1"), test_row("d", Running, "")]);
         let line = serde_json::to_value(difference(&before, &now)).unwrap();
         let new = serde_json::json!({"name": "d", "state": "running", "server": null});
         assert_eq!(line, serde_json::json!({"changed": {"a": {"state": "exited"}, "d": new}, "gone": ["c"]}));

@@ -1,13 +1,13 @@
 //! What managed services have beyond their records: chains, certificates, and passwords that are shown once.
 
 use super::{
-    Answer,
-    write::{change, heard},
+    JsonResult,
+    write::{change, wait_for_reports},
 };
 use crate::records;
 use crate::{
     Control,
-    admit::{references::absent, site::opened},
+    admit::{references::no_resource, site::decrypt_secret},
     managed,
 };
 use api::{
@@ -15,7 +15,7 @@ use api::{
     chain::{Chain, ChainQuery},
     noun::{
         Kind, Record, Spec,
-        https::{CertificateView, Front},
+        https::{CertificateView, Frontend},
     },
     path,
 };
@@ -31,23 +31,23 @@ pub fn routes() -> Router<Control> {
     Router::new()
         .route(&format!("{}/{{name}}", path::CHAINS), get(chain))
         .route(path::CERTIFICATES, get(certificates))
-        .route(&format!("{}/{{name}}/passwords", path::nouns(Kind::Db)), post(passwords))
+        .route(&format!("{}/{{name}}/passwords", path::resources(Kind::Db)), post(passwords))
 }
 
-async fn chain(State(control): State<Control>, Path(name): Path<Name>, Query(query): Query<ChainQuery>) -> Answer<Chain> {
+async fn chain(State(control): State<Control>, Path(name): Path<Name>, Query(query): Query<ChainQuery>) -> JsonResult<Chain> {
     let absent = || Error::not_found(format!("no load balancer, web server, database or floating IP {name}"));
-    let record = control.world.now().snapshot.records.managed(&name).cloned().ok_or_else(absent)?;
-    heard(&control).await;
-    Ok(Json(managed::chain(&control, &control.world.now().snapshot, &record, query.host.as_deref()).await))
+    let record = control.cache.current().state.records.managed(&name).cloned().ok_or_else(absent)?;
+    wait_for_reports(&control).await;
+    Ok(Json(managed::chain(&control, &control.cache.current().state, &record, query.host.as_deref()).await))
 }
 
 /// The certificates of sites and load balancers.
 pub async fn certificates(State(control): State<Control>) -> Json<Vec<CertificateView>> {
-    let snapshot = control.world.now().snapshot;
-    let ordered = plan::ordered(&snapshot);
-    let view = |record: &Record, front: Front<'_>| {
+    let state = control.cache.current().state;
+    let ordered = plan::acme_hosts(&state);
+    let view = |record: &Record, front: Frontend<'_>| {
         let host = front.host.unwrap_or("*");
-        let issued = front.acme.and(snapshot.issued.get(host)).map(AsRef::as_ref);
+        let issued = front.acme.and(state.issued.get(host)).map(AsRef::as_ref);
         let renews = ordered.get(host).and_then(|acme| plan::order_due(acme, issued));
         CertificateView {
             host: host.to_owned(),
@@ -57,19 +57,20 @@ pub async fn certificates(State(control): State<Control>) -> Json<Vec<Certificat
             error: renews.and(issued).and_then(|issued| issued.error.clone()),
         }
     };
-    let fronts = snapshot.records.all().flat_map(|record| record.spec.fronts().into_iter().map(move |front| (record, front)));
+    let fronts = state.records.all().flat_map(|record| record.spec.fronts().into_iter().map(move |front| (record, front)));
     Json(
         fronts
             .filter(|(_, front)| front.tls.is_some() || front.acme.is_some())
             .map(|(record, front)| view(record, front))
-            .chain(crate::database::certificates(&snapshot))
+            .chain(crate::database::certificates(&state))
             .collect(),
     )
 }
 
 /// Whose password is meant.
 #[derive(serde::Deserialize, schemars::JsonSchema)]
-pub struct Whose {
+#[schemars(rename = "Whose")]
+pub struct PasswordsQuery {
     /// Default: every user's.
     user: Option<String>,
 }
@@ -78,14 +79,14 @@ pub struct Whose {
 async fn passwords(
     State(control): State<Control>,
     Path(name): Path<Name>,
-    Query(whose): Query<Whose>,
-) -> Answer<BTreeMap<String, String>> {
+    Query(query): Query<PasswordsQuery>,
+) -> JsonResult<BTreeMap<String, String>> {
     let shown = Mutex::default();
-    let changed = change(&control, false, |world| {
-        let found = world.snapshot.records.get(Kind::Db, &name);
-        let mut record = Record::clone(found.ok_or_else(|| absent(&world.snapshot, Kind::Db, &name))?);
-        *shown.lock().ignore_poison() = take_unseen(&control, &mut record, whose.user.as_ref())?;
-        records::revise(&control, world, &name, record.spec)
+    let changed = change(&control, false, |cached| {
+        let found = cached.state.records.get(Kind::Db, &name);
+        let mut record = Record::clone(found.ok_or_else(|| no_resource(&cached.state, Kind::Db, &name))?);
+        *shown.lock().ignore_poison() = take_unseen(&control, &mut record, query.user.as_ref())?;
+        records::upsert(&control, cached, &name, record.spec)
     });
     changed.await?;
     Ok(Json(shown.into_inner().ignore_poison()))
@@ -98,7 +99,7 @@ fn take_unseen(control: &Control, record: &mut Record, only: Option<&String>) ->
             db.users.iter_mut().filter(|(user, account)| account.unseen && only.is_none_or(|only| only == *user))
         {
             account.unseen = false;
-            all.insert(user.clone(), opened(&account.password, &control.secrets)?);
+            all.insert(user.clone(), decrypt_secret(&account.password, &control.secrets)?);
         }
     }
     if all.is_empty() {

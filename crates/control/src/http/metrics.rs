@@ -1,6 +1,6 @@
 //! What Prometheus asks. The manager passes on the metrics of agents, so one address and one credential do for the whole cluster.
 
-use super::{Answer, advertised, managed, write::heard};
+use super::{JsonResult, advertised_address, managed, write::wait_for_reports};
 use crate::{Control, agents, metrics, proxy};
 use api::{Error, Name, path, server::Liveness};
 use axum::{
@@ -19,35 +19,35 @@ use wire::{
 };
 
 /// An agent has this long: a little less than the default timeout of a scrape.
-const PATIENCE: Duration = Duration::from_secs(9);
+const AGENT_TIMEOUT: Duration = Duration::from_secs(9);
 
 pub fn routes() -> Router<Control> {
     Router::new()
         .route(path::METRICS, get(cluster))
-        .route(&below("cluster"), get(cluster))
-        .route(&below("targets"), get(targets))
-        .route(&below("servers/{name}"), get(server))
+        .route(&metrics_path("cluster"), get(cluster))
+        .route(&metrics_path("targets"), get(targets))
+        .route(&metrics_path("servers/{name}"), get(server))
 }
 
-fn below(rest: &str) -> String {
+fn metrics_path(rest: &str) -> String {
     format!("{}/{rest}", path::SCRAPE)
 }
 
 async fn cluster(State(control): State<Control>) -> Page {
     // A manager that has just started would say that nothing runs.
-    heard(&control).await;
+    wait_for_reports(&control).await;
     let Json(certificates) = managed::certificates(State(control.clone())).await;
     metrics::collect(&control, &certificates)
 }
 
 async fn server(State(control): State<Control>, Path(name): Path<Name>) -> Result<impl IntoResponse, ApiError> {
-    let snapshot = control.world.now().snapshot;
-    let agent = proxy::agent(&control, &snapshot, &name)?.within(PATIENCE);
-    if snapshot.liveness(&name) == Liveness::Lost {
+    let state = control.cache.current().state;
+    let agent = proxy::agent(&control, &state, &name)?.with_timeout(AGENT_TIMEOUT);
+    if state.liveness(&name) == Liveness::Lost {
         return Err(Error::unreachable(format!("server {name} is lost")).into());
     }
     let answer = agent.relay(Method::GET, path::SCRAPE, bytes::Bytes::new()).await;
-    match answer.map_err(|error| agents::explain(&name, error))? {
+    match answer.map_err(|error| agents::with_server_name(&name, error))? {
         (status, text) if status.is_success() => Ok((CONTENT_TYPE, text)),
         (status, _) => Err(Error::unreachable(format!("server {name} has no metrics: its agent answered {status}")).into()),
     }
@@ -63,15 +63,15 @@ pub struct TargetGroup {
 }
 
 /// A lost server stays a target, so that its `up` is 0 and not absent.
-async fn targets(State(control): State<Control>, uri: Uri, headers: HeaderMap) -> Answer<Vec<TargetGroup>> {
+async fn targets(State(control): State<Control>, uri: Uri, headers: HeaderMap) -> JsonResult<Vec<TargetGroup>> {
     // The address that Prometheus came by works for it, also through a forwarded port.
     let asked = uri.authority().map(|own| own.as_str()).or_else(|| headers.get(HOST)?.to_str().ok());
-    let address = asked.map_or_else(|| advertised(&control).map(|own| own.to_string()), |asked| Ok(asked.to_owned()))?;
-    let snapshot = control.world.now().snapshot;
-    let cluster = snapshot.cluster.as_ref().map_or("", |cluster| cluster.name.as_str());
+    let address = asked.map_or_else(|| advertised_address(&control).map(|own| own.to_string()), |asked| Ok(asked.to_owned()))?;
+    let state = control.cache.current().state;
+    let cluster = state.cluster.as_ref().map_or("", |cluster| cluster.name.as_str());
     let group = |component: &str, instance: &Name, rest: &str| {
         let labels = [
-            ("__metrics_path__", &*below(rest)),
+            ("__metrics_path__", &*metrics_path(rest)),
             ("cluster", cluster),
             ("component", component),
             ("instance", instance.as_str()),
@@ -79,6 +79,6 @@ async fn targets(State(control): State<Control>, uri: Uri, headers: HeaderMap) -
         .map(|(name, value)| (name.to_owned(), value.to_owned()));
         TargetGroup { targets: vec![address.clone()], labels: labels.into() }
     };
-    let agents = snapshot.servers.keys().map(|name| group("agent", name, &format!("servers/{name}")));
+    let agents = state.servers.keys().map(|name| group("agent", name, &format!("servers/{name}")));
     Ok(Json([group("manager", &control.server, "cluster")].into_iter().chain(agents).collect()))
 }

@@ -38,7 +38,7 @@ mod webhooks;
 pub mod write;
 
 pub use gate::certificate;
-pub use images::forget;
+pub use images::remove_unused_content;
 
 #[cfg(test)]
 pub use openapi::tests::sample;
@@ -46,7 +46,7 @@ pub use openapi::tests::sample;
 use crate::Control;
 use api::{
     Error, path,
-    view::{Settled, Version},
+    view::{PropagationStatus, Version},
 };
 use axum::{
     Json, Router,
@@ -63,7 +63,7 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 use tokio::net::TcpListener;
 use wire::server::{ApiError, Certificate};
 
-type Answer<T> = Result<Json<T>, ApiError>;
+type JsonResult<T> = Result<Json<T>, ApiError>;
 
 /// Serves root's socket and the mTLS port for as long as the scope lives.
 pub fn serve(control: &Control, listener: TcpListener, certificate: Certificate, socket: PathBuf) {
@@ -83,7 +83,7 @@ fn router(control: Control) -> Router {
         .route(path::VERSION, get(version))
         .route(path::WHOAMI, get(gate::whoami))
         .route("/v1/openapi.json", get(openapi::document))
-        .route(path::SETTLED, get(settled))
+        .route(path::APPLIED, get(wait_for_propagation))
         .merge(servers::routes())
         .merge(install::routes())
         .merge(containers::routes())
@@ -114,8 +114,8 @@ fn router(control: Control) -> Router {
         .merge(discovery::routes())
         .merge(agent::routes())
         .merge(calls::routes())
-        .fallback(unknown)
-        .layer(middleware::from_fn(worded))
+        .fallback(unknown_route)
+        .layer(middleware::from_fn(rejections_to_json))
         .layer(middleware::from_fn_with_state(control.clone(), gate::authorise))
         .layer(middleware::from_fn_with_state(Arc::clone(&control.meters), measure))
         .with_state(control)
@@ -123,16 +123,16 @@ fn router(control: Control) -> Router {
 
 /// Counts a request under the name of its operation, so that no caller can add series.
 async fn measure(State(meters): State<Arc<crate::metrics::Meters>>, request: Request, next: Next) -> Response {
-    let operation = openapi::id_of(request.method().as_str(), request.uri().path()).unwrap_or("unknown");
+    let operation = openapi::operation_id(request.method().as_str(), request.uri().path()).unwrap_or("unknown");
     let begun = base::env::instant();
     let response = next.run(request).await;
-    meters.answered(operation, response.status(), begun.elapsed());
+    meters.record_request(operation, response.status(), begun.elapsed());
     response
 }
 
-async fn version(State(control): State<Control>) -> Answer<Version> {
-    let world = control.world.now();
-    let cluster = world.snapshot.cluster.as_ref().ok_or_else(|| ApiError(Error::failed("there is no cluster in this store")))?;
+async fn version(State(control): State<Control>) -> JsonResult<Version> {
+    let cached = control.cache.current();
+    let cluster = cached.state.cluster.as_ref().ok_or_else(|| ApiError(Error::failed("there is no cluster in this store")))?;
     Ok(Json(Version {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         format: api::FORMAT_VERSION,
@@ -141,34 +141,34 @@ async fn version(State(control): State<Control>) -> Answer<Version> {
     }))
 }
 
-async fn settled(State(control): State<Control>) -> Json<Settled> {
-    Json(Settled { behind: crate::settled::settled(&control).await })
+async fn wait_for_propagation(State(control): State<Control>) -> Json<PropagationStatus> {
+    Json(PropagationStatus { behind: crate::settled::wait_until_applied(&control).await })
 }
 
 /// The answer of another registry. Its failure is a 502, so that nobody takes it for a fault of the manager.
-fn upstream<T: serde::Serialize>(answer: api::Result<T>) -> Result<Response, ApiError> {
+fn upstream_response<T: serde::Serialize>(answer: api::Result<T>) -> Result<Response, ApiError> {
     match answer {
         Err(error) if error.kind == api::Kind::Failed => Ok((StatusCode::BAD_GATEWAY, Json(error)).into_response()),
         other => Ok(Json(other?).into_response()),
     }
 }
 
-async fn unknown(request: Request) -> ApiError {
+async fn unknown_route(request: Request) -> ApiError {
     ApiError(Error::not_found(format!("there is no {} {} in this API", request.method(), request.uri().path())))
 }
 
 /// Longest refusal of axum's that is read.
-const REFUSAL_MAX: usize = 4096;
+const REJECTION_MAX_BYTES: usize = 4096;
 
 /// Refusals in axum's words (a query or a name that does not fit, a method that a path has not) become errors like all others.
-async fn worded(request: Request, next: Next) -> Response {
+async fn rejections_to_json(request: Request, next: Next) -> Response {
     let asked = format!("{} {}", request.method(), request.uri().path());
     let (parts, body) = next.run(request).await.into_parts();
     let json = parts.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
     if json || !parts.status.is_client_error() {
         return Response::from_parts(parts, body);
     }
-    let text = axum::body::to_bytes(body, REFUSAL_MAX).await.unwrap_or_default();
+    let text = axum::body::to_bytes(body, REJECTION_MAX_BYTES).await.unwrap_or_default();
     let error = match parts.status {
         StatusCode::METHOD_NOT_ALLOWED => Error::usage(format!("{asked} cannot be done: the path has other methods")),
         _ => Error::usage(format!("the request does not fit: {}", String::from_utf8_lossy(&text))),
@@ -178,9 +178,9 @@ async fn worded(request: Request, next: Next) -> Response {
 }
 
 /// The address agents and joining servers find this manager at.
-pub fn advertised(control: &Control) -> api::Result<SocketAddr> {
-    let world = control.world.now();
-    let me = world.snapshot.servers.get(&control.server);
+pub fn advertised_address(control: &Control) -> api::Result<SocketAddr> {
+    let cached = control.cache.current();
+    let me = cached.state.servers.get(&control.server);
     me.map(|server| SocketAddr::new(server.address, control.port))
         .ok_or_else(|| Error::failed("this manager is not a server of its own cluster"))
 }

@@ -7,25 +7,25 @@ mod schemas;
 pub(super) mod tests;
 
 use super::{
-    agent::Whereabouts,
-    apps::Forgetting,
-    attach::{Addressing, Attaching},
-    containers::{Renaming, Stopping},
-    discovery::Seen,
-    events::Following,
-    images::{Import, build::Building, leave::Export, prune::Pruning, tag::Tagging},
-    keyring::Rotating,
+    agent::AddressQuery,
+    apps::DeleteAppQuery,
+    attach::{NetworkAttachRequest, SetAddressRequest},
+    containers::{RenameContainerRequest, StopQuery},
+    discovery::FollowDiscoveryQuery,
+    events::EventsQuery,
+    images::{ImportQuery, build::BuildQuery, leave::ExportQuery, prune::PruneQuery, tag::TagImageRequest},
+    keyring::RotateKeyringQuery,
     metrics::TargetGroup,
     nouns,
-    publish::Publishing,
+    publish::PublishPortRequest,
     registry::RegistryChange,
-    servers::{Settings, SettingsQuery},
-    services::Withdrawing,
-    stats::Looking,
-    streams::Kill,
-    versions::RollingBack,
+    servers::{ServerSettingsRequest, SettingsQuery},
+    services::WithdrawQuery,
+    stats::StatsQuery,
+    streams::KillQuery,
+    versions::RollbackQuery,
     volumes,
-    write::{Removal, Trying},
+    write::{DryRun, RemoveQuery},
 };
 use crate::tokens::Grant;
 use api::{
@@ -43,24 +43,24 @@ use api::{
         webhook::{WebhookStatus, WebhookTest},
     },
     path,
-    reach::{Ends, WayView},
+    reach::{PathCheckQuery, PathCheckView},
     registry::RegistryView,
     report::Report,
     server::ServerFacts,
-    spec::Offering,
+    spec::OfferChange,
     stream::{ArchiveQuery, AttachRequest, ContainerQuery, ExecRequest, FileChange, LogLine, LogQuery},
     transfer::{TransferAccepted, TransferRequest, TransferView},
     view::{
-        BootstrapRequest, Changed, CloneRequest, CommitRequest, ContainerDetail, ContainerRequest, ContainerView, JobMade,
-        JobRequest, JobView, JoinAnswer, JoinRequest, LimitsRequest, LoginRequest, Pruned, PublishRequest, PullRequest,
-        PushRequest, ScaleRequest, ServerView, ServiceView, Settled, SizeView, SnapshotRequest, StatsView, Token, UpgradeRequest,
-        Version, Why,
+        BootstrapRequest, ChangeSummary, CloneRequest, CommitRequest, ContainerDetail, ContainerRequest, ContainerView,
+        Explanation, JobCreated, JobRequest, JobView, JoinRequest, JoinResponse, LimitsRequest, LoginRequest, PropagationStatus,
+        Pruned, PublishRequest, PullRequest, PushRequest, ScaleRequest, ServerView, ServiceView, SizeView, SnapshotRequest,
+        StatsView, Token, UpgradeRequest, Version,
     },
     volume::request::ContainerSchedule,
 };
 use axum::Json;
 use discovery::{Batch, Command, Outcome};
-use operation::{Operation, Place, delete, get, patch, post, put};
+use operation::{Operation, PathParameter, delete, get, patch, post, put};
 use serde_json::{Map, Value, json};
 
 /// Every operation: method, path, its name in generated clients, what it does; what it takes and answers.
@@ -69,63 +69,69 @@ const OPERATIONS: &[Operation] = &[
     get("/v1/whoami", "whoami", "Show the caller's role and the CA certificate").answers::<api::view::Whoami>(),
     get("/v1/openapi.json", "describe", "This description").answers::<Map<String, Value>>(),
     get("/metrics", "metrics", "Prometheus metrics").answers_text(),
-    post("/v1/join", "join", "Join the cluster with a token").takes::<JoinRequest>().answers::<JoinAnswer>(),
+    post("/v1/join", "join", "Join the cluster with a token").takes::<JoinRequest>().answers::<JoinResponse>(),
     get("/v1/join/binary", "download_binary", "The manager's binary; needs credentials, or the header Roost-Join-Secret")
         .answers_bytes(),
     get("/v1/installer", "show_installer", "What a new server has to match").answers::<api::install::Installer>(),
     get("/v1/tokens", "list_tokens", "List tokens").answers::<Vec<Token>>(),
     post("/v1/tokens", "create_token", "Make a token").takes::<Grant>().answers::<Token>(),
-    delete("/v1/tokens/{id}", "revoke_token", "Revoke a token").query::<Trying>().answers::<Changed>(),
+    delete("/v1/tokens/{id}", "revoke_token", "Revoke a token").query::<DryRun>().answers::<ChangeSummary>(),
     get("/v1/servers", "list_servers", "List servers").watched::<Vec<ServerView>>(),
     get("/v1/servers/{name}", "show_server", "Show a server").answers::<ServerView>(),
     patch("/v1/servers/{name}", "set_server", "Set labels or subnet of a server")
         .query::<SettingsQuery>()
-        .takes::<Settings>()
-        .answers::<Changed>(),
-    delete("/v1/servers/{name}", "remove_server", "Remove a server").query::<Removal>().answers::<Changed>(),
-    post("/v1/servers/{name}/drain", "drain_server", "Move its instances away").query::<Trying>().answers::<Changed>(),
-    post("/v1/servers/{name}/undrain", "undrain_server", "Let it take instances again").query::<Trying>().answers::<Changed>(),
+        .takes::<ServerSettingsRequest>()
+        .answers::<ChangeSummary>(),
+    delete("/v1/servers/{name}", "remove_server", "Remove a server").query::<RemoveQuery>().answers::<ChangeSummary>(),
+    post("/v1/servers/{name}/drain", "drain_server", "Move its instances away").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/servers/{name}/undrain", "undrain_server", "Let it take instances again")
+        .query::<DryRun>()
+        .answers::<ChangeSummary>(),
     get("/v1/containers", "list_containers", "List containers and instances").listed::<ContainerView>(),
-    post("/v1/containers", "create_container", "Make a container").takes::<ContainerRequest>().answers::<Changed>(),
+    post("/v1/containers", "create_container", "Make a container").takes::<ContainerRequest>().answers::<ChangeSummary>(),
     get("/v1/containers/{target}", "show_container", "Show a container").watched::<ContainerView>(),
     get("/v1/containers/{target}/detail", "inspect_container", "Show a container with all it was made of")
         .answers::<ContainerDetail>(),
-    delete("/v1/containers/{target}", "remove_container", "Remove a container").query::<Removal>().answers::<Changed>(),
-    post("/v1/containers/{target}/start", "start_container", "Start it").query::<Trying>().answers::<Changed>(),
-    post("/v1/containers/{target}/stop", "stop_container", "Stop it").query::<Stopping>().answers::<Changed>(),
-    post("/v1/containers/{target}/restart", "restart_container", "Restart it").query::<Stopping>().answers::<Changed>(),
-    post("/v1/containers/{target}/freeze", "freeze_container", "Hold its processes still").query::<Trying>().answers::<Changed>(),
-    post("/v1/containers/{target}/unfreeze", "unfreeze_container", "Let them go on").query::<Trying>().answers::<Changed>(),
+    delete("/v1/containers/{target}", "remove_container", "Remove a container").query::<RemoveQuery>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/start", "start_container", "Start it").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/stop", "stop_container", "Stop it").query::<StopQuery>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/restart", "restart_container", "Restart it").query::<StopQuery>().answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/freeze", "freeze_container", "Hold its processes still")
+        .query::<DryRun>()
+        .answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/unfreeze", "unfreeze_container", "Let them go on").query::<DryRun>().answers::<ChangeSummary>(),
     post("/v1/containers/{target}/rename", "rename_container", "Give it another name")
-        .query::<Trying>()
-        .takes::<Renaming>()
-        .answers::<Changed>(),
+        .query::<DryRun>()
+        .takes::<RenameContainerRequest>()
+        .answers::<ChangeSummary>(),
     post("/v1/containers/{target}/publish", "publish_port", "Lead a port to it or to a job, or no longer")
-        .query::<Trying>()
-        .takes::<Publishing>()
-        .answers::<Changed>(),
+        .query::<DryRun>()
+        .takes::<PublishPortRequest>()
+        .answers::<ChangeSummary>(),
     post("/v1/containers/{target}/offers", "offer", "Offer a service of it or of a job, check it, or no longer")
-        .query::<Trying>()
-        .takes::<Offering>()
-        .answers::<Changed>(),
+        .query::<DryRun>()
+        .takes::<OfferChange>()
+        .answers::<ChangeSummary>(),
     get("/v1/services", "list_services", "List services and checks").answers::<Vec<ServiceView>>(),
     post("/v1/services", "publish_service", "Make a service or a check outside of containers known")
         .takes::<PublishRequest>()
-        .answers::<Changed>(),
-    delete("/v1/services/{name}", "withdraw_service", "Withdraw what was published").query::<Withdrawing>().answers::<Changed>(),
+        .answers::<ChangeSummary>(),
+    delete("/v1/services/{name}", "withdraw_service", "Withdraw what was published")
+        .query::<WithdrawQuery>()
+        .answers::<ChangeSummary>(),
     post("/v1/containers/{target}/networks", "join_network", "Join a network with it or a job while it runs, or leave one")
-        .query::<Trying>()
-        .takes::<Attaching>()
-        .answers::<Changed>(),
+        .query::<DryRun>()
+        .takes::<NetworkAttachRequest>()
+        .answers::<ChangeSummary>(),
     post("/v1/containers/{target}/address", "set_address", "Give it a static address")
-        .query::<Trying>()
-        .takes::<Addressing>()
-        .answers::<Changed>(),
+        .query::<DryRun>()
+        .takes::<SetAddressRequest>()
+        .answers::<ChangeSummary>(),
     post("/v1/containers/{target}/limits", "limit_container", "Change what it may use, without a restart")
-        .query::<Trying>()
+        .query::<DryRun>()
         .takes::<LimitsRequest>()
-        .answers::<Changed>(),
-    post("/v1/containers/{target}/kill", "kill_container", "Send a signal").query::<Kill>().answers::<()>(),
+        .answers::<ChangeSummary>(),
+    post("/v1/containers/{target}/kill", "kill_container", "Send a signal").query::<KillQuery>().answers::<()>(),
     post("/v1/containers/{target}/exec", "exec", "Run a command").takes::<ExecRequest>().upgrades(),
     post("/v1/containers/{target}/attach", "attach", "Connect to its program").may_take::<AttachRequest>().upgrades(),
     get("/v1/containers/{target}/logs", "logs", "Lines of output").query::<LogQuery>().lines::<LogLine>(),
@@ -137,67 +143,69 @@ const OPERATIONS: &[Operation] = &[
         .answers::<Vec<FileChange>>(),
     post("/v1/containers/{target}/commit", "commit_container", "Make an image of it as it stands")
         .takes::<CommitRequest>()
-        .answers::<Changed>()
+        .answers::<ChangeSummary>()
         .lines::<ImageProgress>(),
     post("/v1/containers/{target}/clone", "clone_container", "Make a container of it as it stands")
         .takes::<CloneRequest>()
-        .answers::<Changed>()
+        .answers::<ChangeSummary>()
         .lines::<ImageProgress>(),
     get("/v1/containers/{target}/schedule", "show_schedule", "Show its snapshot schedule").answers::<ContainerSchedule>(),
     put("/v1/containers/{target}/schedule", "set_schedule", "Set its snapshot schedule")
-        .query::<Trying>()
+        .query::<DryRun>()
         .takes::<ContainerSchedule>()
-        .answers::<Changed>(),
+        .answers::<ChangeSummary>(),
     get("/v1/containers/{target}/snapshots", "list_snapshots", "List its snapshots").answers::<Vec<ImageRecord>>(),
     post("/v1/containers/{target}/snapshots", "take_snapshot", "Keep its files as they are")
         .takes::<SnapshotRequest>()
-        .answers::<Changed>()
+        .answers::<ChangeSummary>()
         .lines::<ImageProgress>(),
     delete("/v1/containers/{target}/snapshots/{name}", "delete_snapshot", "Delete a snapshot")
-        .query::<Trying>()
-        .answers::<Changed>(),
+        .query::<DryRun>()
+        .answers::<ChangeSummary>(),
     post("/v1/containers/{target}/snapshots/{name}/restore", "restore_snapshot", "Put it back as it was")
-        .query::<Trying>()
-        .answers::<Changed>(),
+        .query::<DryRun>()
+        .answers::<ChangeSummary>(),
     post("/v1/containers/{target}/transfer", "transfer_container", "Begin to move or copy it to a server")
         .takes::<TransferRequest>()
         .answers::<TransferAccepted>(),
     get("/v1/transfers", "list_transfers", "List moves and copies of containers").watched::<Vec<TransferView>>(),
     get("/v1/transfers/{id}", "show_transfer", "Show a move or copy").watched::<TransferView>(),
-    delete("/v1/transfers/{id}", "cancel_transfer", "Cancel a move or copy").query::<Trying>().answers::<Changed>(),
+    delete("/v1/transfers/{id}", "cancel_transfer", "Cancel a move or copy").query::<DryRun>().answers::<ChangeSummary>(),
     get("/v1/stats", "stats", "Use of resources of every instance, now and lately")
-        .query::<Looking>()
+        .query::<StatsQuery>()
         .answers::<Vec<StatsView>>(),
     get("/v1/jobs", "list_jobs", "List jobs").listed::<JobView>(),
-    post("/v1/jobs", "create_job", "Make a job").takes::<JobRequest>().answers::<JobMade>(),
+    post("/v1/jobs", "create_job", "Make a job").takes::<JobRequest>().answers::<JobCreated>(),
     get("/v1/jobs/{name}", "show_job", "Show a job").watched::<JobView>(),
-    delete("/v1/jobs/{name}", "delete_job", "Delete a job").query::<Trying>().answers::<Changed>(),
-    post("/v1/jobs/{name}/scale", "scale_job", "Scale a job").takes::<ScaleRequest>().answers::<Changed>(),
-    post("/v1/jobs/{name}/upgrade", "upgrade_job", "Upgrade or roll back a job").takes::<UpgradeRequest>().answers::<Changed>(),
+    delete("/v1/jobs/{name}", "delete_job", "Delete a job").query::<DryRun>().answers::<ChangeSummary>(),
+    post("/v1/jobs/{name}/scale", "scale_job", "Scale a job").takes::<ScaleRequest>().answers::<ChangeSummary>(),
+    post("/v1/jobs/{name}/upgrade", "upgrade_job", "Upgrade or roll back a job")
+        .takes::<UpgradeRequest>()
+        .answers::<ChangeSummary>(),
     post("/v1/jobs/{name}/start-empty/{slot}", "start_empty", "Let an instance begin with empty volumes elsewhere")
-        .query::<Trying>()
-        .answers::<Changed>(),
+        .query::<DryRun>()
+        .answers::<ChangeSummary>(),
     post("/v1/jobs/{name}/follow", "follow_image", "Let a job follow its image's tag, or no longer")
-        .query::<Trying>()
+        .query::<DryRun>()
         .takes::<FollowRequest>()
-        .answers::<Changed>(),
+        .answers::<ChangeSummary>(),
     post("/v1/images:outdated", "outdated_images", "Compare the images in use with their tags")
         .takes::<OutdatedRequest>()
         .answers::<Vec<ImageUse>>(),
     get("/v1/images", "list_images", "List images").answers::<Vec<ImageRecord>>(),
     get("/v1/images/{name}", "show_image", "Show an image").answers::<ImageRecord>(),
-    delete("/v1/images/{name}", "delete_image", "Delete an image").query::<Trying>().answers::<Changed>(),
+    delete("/v1/images/{name}", "delete_image", "Delete an image").query::<DryRun>().answers::<ChangeSummary>(),
     post("/v1/images/{name}/tag", "tag_image", "Give an image another name")
-        .query::<Trying>()
-        .takes::<Tagging>()
-        .answers::<Changed>(),
-    post("/v1/images:import", "import_image", "Take in an archive").query::<Import>().takes_tar().lines::<ImageProgress>(),
+        .query::<DryRun>()
+        .takes::<TagImageRequest>()
+        .answers::<ChangeSummary>(),
+    post("/v1/images:import", "import_image", "Take in an archive").query::<ImportQuery>().takes_tar().lines::<ImageProgress>(),
     post("/v1/images:load", "load_images", "Take in every image of an archive")
-        .query::<Import>()
+        .query::<ImportQuery>()
         .takes_tar()
         .lines::<ImageProgress>(),
     post("/v1/images:build", "build_image", "Build an image: build.json, then the context below context/")
-        .query::<Building>()
+        .query::<BuildQuery>()
         .takes_tar()
         .lines::<ImageProgress>(),
     post("/v1/images:pull", "pull_image", "Pull from a registry").takes::<PullRequest>().lines::<ImageProgress>(),
@@ -206,9 +214,9 @@ const OPERATIONS: &[Operation] = &[
         .takes::<BootstrapRequest>()
         .lines::<ImageProgress>(),
     post("/v1/images:push", "push_image", "Push to a registry").takes::<PushRequest>().lines::<ImageProgress>(),
-    post("/v1/images:prune", "prune_images", "Remove content that nothing needs").query::<Pruning>().answers::<Pruned>(),
+    post("/v1/images:prune", "prune_images", "Remove content that nothing needs").query::<PruneQuery>().answers::<Pruned>(),
     get("/v1/images/{name}/history", "image_history", "By which steps an image was made").answers::<Vec<HistoryEntry>>(),
-    get("/v1/images/{name}/export", "export_image", "An image as an archive").query::<Export>().answers_tar(),
+    get("/v1/images/{name}/export", "export_image", "An image as an archive").query::<ExportQuery>().answers_tar(),
     get("/v1/apps", "list_apps", "List apps of the store that were got, without their secrets").answers::<Vec<AppRecord>>(),
     get("/v1/apps/{name}", "show_app", "Show an app that was got, with its secrets").answers::<AppRecord>(),
     post("/v1/images:app", "get_app_image", "Have the image of an app of the store: pulled, or made of packages")
@@ -220,16 +228,18 @@ const OPERATIONS: &[Operation] = &[
     delete("/v1/apps/{name}/get", "give_up_app", "Give up an app that is being got; answers when nothing of it is left")
         .answers::<()>(),
     put("/v1/apps/{name}", "put_app", "Store an app's record; use get_app instead")
-        .query::<Trying>()
+        .query::<DryRun>()
         .takes::<AppRecord>()
-        .answers::<Changed>()
+        .answers::<ChangeSummary>()
         .deprecated(),
-    delete("/v1/apps/{name}", "delete_app", "Forget an app, and remove its volumes").query::<Forgetting>().answers::<Changed>(),
+    delete("/v1/apps/{name}", "delete_app", "Forget an app, and remove its volumes")
+        .query::<DeleteAppQuery>()
+        .answers::<ChangeSummary>(),
     get("/v1/registry", "show_registry", "Where the registry is, and what is set").answers::<RegistryView>(),
     patch("/v1/registry", "set_registry", "Set what everybody may do at the registry, and how others are reached")
-        .query::<Trying>()
+        .query::<DryRun>()
         .takes::<RegistryChange>()
-        .answers::<Changed>(),
+        .answers::<ChangeSummary>(),
     post("/v1/registry/login", "try_login", "Ask a registry elsewhere whether it takes a login")
         .takes::<LoginRequest>()
         .answers::<()>(),
@@ -237,39 +247,43 @@ const OPERATIONS: &[Operation] = &[
         .takes::<Vec<Command>>()
         .answers::<Vec<Outcome>>(),
     get("/v1/discovery", "follow_discovery", "All that service discovery knows, then each change of it")
-        .query::<Seen>()
+        .query::<FollowDiscoveryQuery>()
         .lines::<Batch>(),
-    get("/v1/events", "events", "What happened").query::<Following>().answers::<Vec<Event>>().lines::<Event>(),
-    get("/v1/why/{target}", "why", "Why something is as it is").answers::<Why>(),
+    get("/v1/events", "events", "What happened").query::<EventsQuery>().answers::<Vec<Event>>().lines::<Event>(),
+    get("/v1/why/{target}", "why", "Why something is as it is").answers::<Explanation>(),
     get("/v1/networks:check", "check_network", "Find the broken hop between servers or containers")
-        .query::<Ends>()
-        .answers::<Vec<WayView>>(),
+        .query::<PathCheckQuery>()
+        .answers::<Vec<PathCheckView>>(),
     post("/v1/networks:rotate", "rotate_keys", "Rotate WireGuard keys, or set at which age")
-        .query::<Trying>()
+        .query::<DryRun>()
         .takes::<RotateRequest>()
-        .answers::<Changed>(),
+        .answers::<ChangeSummary>(),
     get("/v1/keyring", "show_keyring", "State of the keys that secrets are encrypted with").answers::<KeyringView>(),
-    post("/v1/keyring/rotate", "rotate_keyring", "Encrypt all secrets with a new key").query::<Rotating>().answers::<Changed>(),
+    post("/v1/keyring/rotate", "rotate_keyring", "Encrypt all secrets with a new key")
+        .query::<RotateKeyringQuery>()
+        .answers::<ChangeSummary>(),
     post("/v1/keyring/passphrase", "set_passphrase", "Set the recovery passphrase")
-        .query::<Trying>()
+        .query::<DryRun>()
         .takes::<Passphrase>()
-        .answers::<Changed>(),
+        .answers::<ChangeSummary>(),
     post("/v1/keyring/recover", "recover_keyring", "Recover lost keys with the passphrase")
-        .query::<Trying>()
+        .query::<DryRun>()
         .takes::<Passphrase>()
-        .answers::<Changed>(),
+        .answers::<ChangeSummary>(),
     get("/v1/configs/{name}/versions", "config_versions", "List the kept versions of a config")
         .answers::<Vec<api::noun::Record>>(),
-    post("/v1/configs/{name}/rollback", "rollback_config", "Restore an earlier text").query::<RollingBack>().answers::<Changed>(),
+    post("/v1/configs/{name}/rollback", "rollback_config", "Restore an earlier text")
+        .query::<RollbackQuery>()
+        .answers::<ChangeSummary>(),
     get("/v1/secrets/{name}/versions", "secret_versions", "List the kept versions of a secret")
         .answers::<Vec<api::noun::Record>>(),
     post("/v1/secrets/{name}/rollback", "rollback_secret", "Restore an earlier value")
-        .query::<RollingBack>()
-        .answers::<Changed>(),
+        .query::<RollbackQuery>()
+        .answers::<ChangeSummary>(),
     post("/v1/pools/{name}/promote", "promote_pool", "Make a metalogger the master")
-        .query::<Trying>()
+        .query::<DryRun>()
         .takes::<api::noun::pool::Promotion>()
-        .answers::<Changed>(),
+        .answers::<ChangeSummary>(),
     get("/v1/webhooks:status", "webhook_status", "How deliveries to each webhook go").answers::<Vec<WebhookStatus>>(),
     post("/v1/webhooks/{name}/test", "test_webhook", "Send a test message").answers::<WebhookTest>(),
     get("/v1/metrics/targets", "metrics_targets", "Targets for the HTTP service discovery of Prometheus")
@@ -282,13 +296,13 @@ const OPERATIONS: &[Operation] = &[
     get("/v1/certificates", "list_certificates", "List the certificates of sites and load balancers")
         .answers::<Vec<CertificateView>>(),
     post("/v1/dbs/{name}/passwords", "take_passwords", "Show generated passwords, each once")
-        .query::<super::managed::Whose>()
+        .query::<super::managed::PasswordsQuery>()
         .answers::<std::collections::BTreeMap<String, String>>(),
-    get("/v1/settled", "settled", "Wait until names and routes of now are everywhere").answers::<Settled>(),
+    get("/v1/settled", "settled", "Wait until names and routes of now are everywhere").answers::<PropagationStatus>(),
     post("/v1/agent/hello", "agent_hello", "An agent says what its server has, and where it is")
-        .query::<Whereabouts>()
+        .query::<AddressQuery>()
         .takes::<ServerFacts>()
-        .answers::<Changed>(),
+        .answers::<ChangeSummary>(),
     get("/v1/agent/assignment", "agent_assignment", "What the asking server must be, whole, whenever it changes")
         .lines::<Assignment>(),
     get("/v1/agent/calls", "agent_calls", "Calls to a server that accepts no inbound connection").lines::<u64>(),
@@ -303,25 +317,34 @@ const OPERATIONS: &[Operation] = &[
 ];
 
 /// What the braces stand for in paths that begin so.
-const PLACES: &[Place] = &[
-    Place::new::<String>("/v1/tokens/{id}", "The token's id, or its first characters."),
-    Place::new::<Name>("/v1/servers/{name}", "The server."),
-    Place::new::<Target>("/v1/containers/{target}", "The container or instance. Its `/` and `:` are written `%2F` and `%3A`."),
-    Place::new::<String>("/v1/containers/{target}/snapshots/{name}", "The snapshot."),
-    Place::new::<Name>("/v1/chains/{name}", "The load balancer, web server, database or floating IP."),
-    Place::new::<Name>("/v1/metrics/servers/{name}", "The server."),
-    Place::new::<Name>("/v1/jobs/{name}", "The job."),
-    Place::new::<api::InstanceId>("/v1/transfers/{id}", "The transfer."),
-    Place::new::<String>("/v1/volumes/{volume}", "The volume."),
-    Place::new::<String>("/v1/volumes/{volume}/snapshots/{name}", "The snapshot."),
-    Place::new::<Name>("/v1/services/{name}", "The service or check."),
-    Place::new::<String>("/v1/images/{name}", "The image, with its tag or without. `/` and `:` are written `%2F` and `%3A`."),
-    Place::new::<String>("/v1/agent/holders/{digest}", "The image's manifest. Its `:` is written `%3A`."),
-    Place::new::<u64>("/v1/agent/calls/{call}", "The call's number."),
-    Place::new::<Name>("/v1/agent/relay/{name}", "The server."),
-    Place::new::<Name>("/v1/apps/{name}", "The app, by the name that it has or is to have."),
-    Place::new::<Target>("/v1/why/{target}", "The container, instance or job. Its `/` and `:` are written `%2F` and `%3A`."),
-    Place::new::<u32>("/v1/jobs/{name}/start-empty/{slot}", "Number of the instance, from 1"),
+const PATH_PARAMETERS: &[PathParameter] = &[
+    PathParameter::new::<String>("/v1/tokens/{id}", "The token's id, or its first characters."),
+    PathParameter::new::<Name>("/v1/servers/{name}", "The server."),
+    PathParameter::new::<Target>(
+        "/v1/containers/{target}",
+        "The container or instance. Its `/` and `:` are written `%2F` and `%3A`.",
+    ),
+    PathParameter::new::<String>("/v1/containers/{target}/snapshots/{name}", "The snapshot."),
+    PathParameter::new::<Name>("/v1/chains/{name}", "The load balancer, web server, database or floating IP."),
+    PathParameter::new::<Name>("/v1/metrics/servers/{name}", "The server."),
+    PathParameter::new::<Name>("/v1/jobs/{name}", "The job."),
+    PathParameter::new::<api::InstanceId>("/v1/transfers/{id}", "The transfer."),
+    PathParameter::new::<String>("/v1/volumes/{volume}", "The volume."),
+    PathParameter::new::<String>("/v1/volumes/{volume}/snapshots/{name}", "The snapshot."),
+    PathParameter::new::<Name>("/v1/services/{name}", "The service or check."),
+    PathParameter::new::<String>(
+        "/v1/images/{name}",
+        "The image, with its tag or without. `/` and `:` are written `%2F` and `%3A`.",
+    ),
+    PathParameter::new::<String>("/v1/agent/holders/{digest}", "The image's manifest. Its `:` is written `%3A`."),
+    PathParameter::new::<u64>("/v1/agent/calls/{call}", "The call's number."),
+    PathParameter::new::<Name>("/v1/agent/relay/{name}", "The server."),
+    PathParameter::new::<Name>("/v1/apps/{name}", "The app, by the name that it has or is to have."),
+    PathParameter::new::<Target>(
+        "/v1/why/{target}",
+        "The container, instance or job. Its `/` and `:` are written `%2F` and `%3A`.",
+    ),
+    PathParameter::new::<u32>("/v1/jobs/{name}/start-empty/{slot}", "Number of the instance, from 1"),
 ];
 
 /// The old paths that [`super::deprecated`] rewrites before routing.
@@ -331,17 +354,17 @@ const OLD_PATHS: &[Operation] = &[
         .lines::<ImageProgress>()
         .deprecated(),
     post("/v1/images/build", "build_image_deprecated", "Use POST /v1/images:build")
-        .query::<Building>()
+        .query::<BuildQuery>()
         .takes_tar()
         .lines::<ImageProgress>()
         .deprecated(),
     post("/v1/images/import", "import_image_deprecated", "Use POST /v1/images:import")
-        .query::<Import>()
+        .query::<ImportQuery>()
         .takes_tar()
         .lines::<ImageProgress>()
         .deprecated(),
     post("/v1/images/prune", "prune_images_deprecated", "Use POST /v1/images:prune")
-        .query::<Pruning>()
+        .query::<PruneQuery>()
         .answers::<Pruned>()
         .deprecated(),
     post("/v1/images/pull", "pull_image_deprecated", "Use POST /v1/images:pull")
@@ -360,7 +383,7 @@ fn operations() -> impl Iterator<Item = &'static Operation> {
 }
 
 /// The name of the operation that a request asks for.
-pub fn id_of(method: &str, path: &str) -> Option<&'static str> {
+pub fn operation_id(method: &str, path: &str) -> Option<&'static str> {
     let fits = |pattern: &str| {
         let mut parts = path.split('/');
         pattern.split('/').all(|own| parts.next().is_some_and(|part| own == part || own.starts_with('{')))
@@ -371,8 +394,8 @@ pub fn id_of(method: &str, path: &str) -> Option<&'static str> {
     near.find(|one| fits(one.path)).map(|one| one.id)
 }
 
-fn places() -> impl Iterator<Item = &'static Place> {
-    PLACES.iter().chain(nouns::PLACES)
+fn path_parameters() -> impl Iterator<Item = &'static PathParameter> {
+    PATH_PARAMETERS.iter().chain(nouns::PATH_PARAMETERS)
 }
 
 /// `GET /v1/openapi.json`.
@@ -385,7 +408,7 @@ fn describe() -> Value {
     let error = generator.subschema_for::<api::Error>();
     let mut paths = Map::new();
     for operation in operations().chain(OLD_PATHS) {
-        let places = places().filter(|place| place.is_in(operation.path));
+        let places = path_parameters().filter(|place| place.is_in(operation.path));
         let places = places.map(|place| place.describe(&mut generator)).collect();
         let entry = paths.entry(operation.path.to_owned()).or_insert_with(|| json!({}));
         entry[operation.method] = operation.describe(&mut generator, places, &error);

@@ -1,17 +1,17 @@
 //! Ports of containers and jobs, changed while they run.
 
 use super::{
-    Answer, containers,
-    write::{Decision, Trying, change},
+    JsonResult, containers,
+    write::{Decision, DryRun, change},
 };
 use crate::records;
 use crate::{
     Control,
-    admit::publish::{self, Wish},
+    admit::publish::{self, Request},
     ports,
-    world::World,
+    world::CachedState,
 };
-use api::{Error, Target, key, noun::Record, path, spec::JobSpec, view::Changed};
+use api::{Error, Target, key, noun::Record, path, spec::JobSpec, view::ChangeSummary};
 use axum::{
     Json, Router,
     extract::{Path, Query, State},
@@ -24,7 +24,8 @@ use wire::server::Body;
 
 /// Publish a port of a container or job, or publish it no longer.
 #[derive(Deserialize, JsonSchema)]
-pub struct Publishing {
+#[schemars(rename = "Publishing")]
+pub struct PublishPortRequest {
     /// The port.
     port: api::spec::PublishedPort,
     /// Publish it no longer.
@@ -39,38 +40,42 @@ pub fn routes() -> Router<Control> {
 async fn handle(
     State(control): State<Control>,
     Path(target): Path<String>,
-    Query(trying): Query<Trying>,
-    Body(Publishing { port, remove }): Body<Publishing>,
-) -> Answer<Changed> {
+    Query(query): Query<DryRun>,
+    Body(PublishPortRequest { port, remove }): Body<PublishPortRequest>,
+) -> JsonResult<ChangeSummary> {
     if port.count == 0 {
         return Err(Error::usage("a port range has a count of at least 1").into());
     }
     if !remove {
-        ports::look(&control, &[port], None).await;
+        ports::refresh(&control, &[port], None).await;
     }
     let target: Target = target.parse()?;
-    let wish = Wish { port, remove };
-    let changed = change(&control, trying.dry_run, |world| {
-        match (world.snapshot.records.managed(&target.name), whole_job(world, &target)) {
+    let request = Request { port, remove };
+    let changed = change(&control, query.dry_run, |cached| {
+        match (cached.state.records.managed(&target.name), whole_job(cached, &target)) {
             (Some(record), _) => {
-                let fresh = managed(world, record, &target, wish)?;
-                let decision = decision(wish, &format!("{} {target}", record.spec.kind().word()), fresh == **record);
+                let fresh = apply_to_managed(cached, record, &target, request)?;
+                let decision = decision(request, &format!("{} {target}", record.spec.kind().as_str()), fresh == **record);
                 if decision.unchanged {
                     Ok(decision)
                 } else {
-                    Ok(decision.and(records::revise(&control, world, &fresh.name, fresh.spec)?))
+                    Ok(decision.and(records::upsert(&control, cached, &fresh.name, fresh.spec)?))
                 }
             }
             (None, Some(spec)) => {
-                let fresh = publish::job(&world.snapshot, spec, wish)?;
-                let decision = decision(wish, &format!("job {target}"), fresh == **spec);
-                if fresh == **spec { Ok(decision) } else { decision.put(world, key::of(key::JOBS, &spec.name), &fresh) }
+                let fresh = publish::job(&cached.state, spec, request)?;
+                let decision = decision(request, &format!("job {target}"), fresh == **spec);
+                if fresh == **spec { Ok(decision) } else { decision.put(cached, key::for_name(key::JOBS, &spec.name), &fresh) }
             }
             (None, None) => {
-                let spec = containers::lone(world, &target)?;
-                let fresh = publish::container(&world.snapshot, &spec, wish)?;
-                let decision = decision(wish, &format!("container {target}"), fresh == *spec);
-                if fresh == *spec { Ok(decision) } else { decision.put(world, key::of(key::CONTAINERS, &spec.name), &fresh) }
+                let spec = containers::find_standalone(cached, &target)?;
+                let fresh = publish::container(&cached.state, &spec, request)?;
+                let decision = decision(request, &format!("container {target}"), fresh == *spec);
+                if fresh == *spec {
+                    Ok(decision)
+                } else {
+                    decision.put(cached, key::for_name(key::CONTAINERS, &spec.name), &fresh)
+                }
             }
         }
     });
@@ -78,32 +83,32 @@ async fn handle(
 }
 
 /// A managed service with the port, or without it.
-fn managed(world: &World, record: &Record, target: &Target, wish: Wish) -> api::Result<Record> {
+fn apply_to_managed(cached: &CachedState, record: &Record, target: &Target, request: Request) -> api::Result<Record> {
     if target.server.is_some() || target.slot.is_some() {
-        crate::proxy::resolve(&world.snapshot, target)?;
+        crate::proxy::resolve(&cached.state, target)?;
     }
     let mut fresh = record.clone();
     let ports = fresh
         .spec
         .ports()
         .ok_or_else(|| Error::usage(format!("{target} has no ports of its own: all ports of its holder answer at it")))?;
-    wish.apply(ports);
-    if wish.remove && fresh == *record {
-        return Err(Error::not_found(format!("{} does not lead to {target}", wish.port.host_ports().describe())));
+    request.apply(ports);
+    if request.remove && fresh == *record {
+        return Err(Error::not_found(format!("{} does not lead to {target}", request.port.host_ports().describe())));
     }
     Ok(fresh)
 }
 
 /// The job that is meant, unless it is one of its instances, or a container with the same name.
-pub fn whole_job<'a>(world: &'a World, target: &Target) -> Option<&'a Arc<JobSpec>> {
-    let whole = target.slot.is_none() && target.server.is_none() && !world.snapshot.containers.contains_key(&target.name);
-    world.snapshot.jobs.get(&target.name).filter(|_| whole)
+pub fn whole_job<'a>(cached: &'a CachedState, target: &Target) -> Option<&'a Arc<JobSpec>> {
+    let whole = target.slot.is_none() && target.server.is_none() && !cached.state.containers.contains_key(&target.name);
+    cached.state.jobs.get(&target.name).filter(|_| whole)
 }
 
-fn decision(wish: Wish, whose: &str, same: bool) -> Decision {
-    match (same, wish.remove) {
-        (true, _) => Decision::unchanged(format!("{whose} needs no change")),
-        (false, true) => Decision::saying(format!("unpublish a port of {whose}")),
-        (false, false) => Decision::saying(format!("publish a port of {whose}")),
+fn decision(request: Request, owner: &str, is_unchanged: bool) -> Decision {
+    match (is_unchanged, request.remove) {
+        (true, _) => Decision::unchanged(format!("{owner} needs no change")),
+        (false, true) => Decision::with_summary(format!("unpublish a port of {owner}")),
+        (false, false) => Decision::with_summary(format!("publish a port of {owner}")),
     }
 }

@@ -1,24 +1,24 @@
 //! Servers: joined, shown, drained, changed, removed; and the tokens they join with.
 
 use super::{
-    Answer, advertised,
-    watch::{Watching, watch},
-    write::{Decision, Removal, Trying, change},
+    JsonResult, advertised_address,
+    watch::{WatchQuery, watch},
+    write::{Decision, DryRun, RemoveQuery, change},
 };
 use crate::{
     Control,
     admit::container::no_server,
     tokens::{self, Grant},
     view,
-    world::World,
+    world::CachedState,
 };
 use api::{
-    Error, Name, Snapshot, Timestamp,
-    event::Noun,
+    ClusterState, Error, Name, Timestamp,
+    event::ObjectKind,
     key, path,
     plan::ContainerPlan,
     server::{Liveness, ServerSpec},
-    view::{Changed, JoinAnswer, JoinRequest, ServerView, Token},
+    view::{ChangeSummary, JoinRequest, JoinResponse, ServerView, Token},
 };
 use axum::{
     Extension, Json, Router,
@@ -34,7 +34,7 @@ use std::{
     time::Duration,
 };
 use wire::{
-    identity::{Subject, Who},
+    identity::{Principal, Subject},
     server::Body,
 };
 
@@ -45,7 +45,7 @@ pub fn routes() -> Router<Control> {
     let one = format!("{}/{{name}}", path::SERVERS);
     Router::new()
         .route(path::JOIN, post(join))
-        .route(path::TOKENS, get(list_tokens).post(make_token))
+        .route(path::TOKENS, get(list_tokens).post(create_token))
         .route(&format!("{}/{{id}}", path::TOKENS), delete(revoke_token))
         .route(path::SERVERS, get(list))
         .route(&one, get(show).patch(set).delete(remove))
@@ -53,43 +53,44 @@ pub fn routes() -> Router<Control> {
         .route(&format!("{one}/undrain"), post(|s, p, q| drain(s, p, q, false)))
 }
 
-async fn list(State(control): State<Control>, Query(query): Query<Watching>) -> Response {
-    let all = |world: &crate::world::World| -> Vec<ServerView> {
-        world.snapshot.servers.values().map(|spec| view::server(&world.snapshot, spec)).collect()
+async fn list(State(control): State<Control>, Query(query): Query<WatchQuery>) -> Response {
+    let all = |cached: &crate::world::CachedState| -> Vec<ServerView> {
+        cached.state.servers.values().map(|spec| view::server(&cached.state, spec)).collect()
     };
     if query.watch {
-        return watch(&control, move |world| Some(all(world)));
+        return watch(&control, move |cached| Some(all(cached)));
     }
-    Json(all(&control.world.now())).into_response()
+    Json(all(&control.cache.current())).into_response()
 }
 
-async fn show(State(control): State<Control>, Path(name): Path<Name>) -> Answer<ServerView> {
-    let snapshot = control.world.now().snapshot;
-    let spec = snapshot.servers.get(&name).ok_or_else(|| no_server(&snapshot, &name))?;
-    Ok(Json(view::server(&snapshot, spec)))
+async fn show(State(control): State<Control>, Path(name): Path<Name>) -> JsonResult<ServerView> {
+    let state = control.cache.current().state;
+    let spec = state.servers.get(&name).ok_or_else(|| no_server(&state, &name))?;
+    Ok(Json(view::server(&state, spec)))
 }
 
 async fn drain(
     State(control): State<Control>,
     Path(name): Path<Name>,
-    Query(trying): Query<Trying>,
+    Query(query): Query<DryRun>,
     draining: bool,
-) -> Answer<Changed> {
-    let changed = change(&control, trying.dry_run, |world| {
-        let spec = world.snapshot.servers.get(&name).ok_or_else(|| no_server(&world.snapshot, &name))?;
+) -> JsonResult<ChangeSummary> {
+    let changed = change(&control, query.dry_run, |cached| {
+        let spec = cached.state.servers.get(&name).ok_or_else(|| no_server(&cached.state, &name))?;
         if spec.draining == draining {
             return Ok(Decision::unchanged(format!("server {name} needs no change")));
         }
         let fresh = ServerSpec { draining, ..spec.as_ref().clone() };
         let verb = if draining { "drain" } else { "undrain" };
-        Decision::saying(format!("{verb} server {name}")).put(world, key::of(key::SERVERS, &name), &fresh)
+        Decision::with_summary(format!("{verb} server {name}")).put(cached, key::for_name(key::SERVERS, &name), &fresh)
     });
     Ok(Json(changed.await?))
 }
 
 /// What of a server can be changed. What is absent stays.
 #[derive(Deserialize, JsonSchema)]
-pub struct Settings {
+#[schemars(rename = "Settings")]
+pub struct ServerSettingsRequest {
     /// Labels to set; one that is null is taken away.
     #[serde(default)]
     labels: BTreeMap<String, Option<String>>,
@@ -113,11 +114,11 @@ async fn set(
     State(control): State<Control>,
     Path(name): Path<Name>,
     Query(query): Query<SettingsQuery>,
-    Body(settings): Body<Settings>,
-) -> Answer<Changed> {
-    let changed = change(&control, query.dry_run, |world| {
-        let snapshot = &world.snapshot;
-        let spec = snapshot.servers.get(&name).ok_or_else(|| no_server(snapshot, &name))?;
+    Body(settings): Body<ServerSettingsRequest>,
+) -> JsonResult<ChangeSummary> {
+    let changed = change(&control, query.dry_run, |cached| {
+        let state = &cached.state;
+        let spec = state.servers.get(&name).ok_or_else(|| no_server(state, &name))?;
         let mut fresh = spec.as_ref().clone();
         for (label, value) in &settings.labels {
             if query.strict && value.is_none() && !spec.labels.contains_key(label) {
@@ -130,8 +131,8 @@ async fn set(
             };
         }
         if let Some(subnet) = settings.subnet {
-            free_subnet(snapshot, &name, subnet)?;
-            if subnet != fresh.subnet && snapshot.placements().any(|(_, placement)| placement.server == name) {
+            check_subnet(state, &name, subnet)?;
+            if subnet != fresh.subnet && state.placements().any(|(_, placement)| placement.server == name) {
                 return Err(Error::conflict(format!("server {name} has containers with addresses of {}", fresh.subnet))
                     .hint("move or remove them first"));
             }
@@ -140,14 +141,14 @@ async fn set(
         if fresh == **spec {
             return Ok(Decision::unchanged(format!("server {name} needs no change")));
         }
-        Decision::saying(format!("change server {name}")).put(world, key::of(key::SERVERS, &name), &fresh)
+        Decision::with_summary(format!("change server {name}")).put(cached, key::for_name(key::SERVERS, &name), &fresh)
     });
     Ok(Json(changed.await?))
 }
 
 /// A subnet lies in the cluster's range, has room, and overlaps no other server's.
-fn free_subnet(snapshot: &api::Snapshot, name: &Name, subnet: ipnet::Ipv4Net) -> api::Result<()> {
-    let range = snapshot.cluster.as_ref().map(|cluster| cluster.range);
+fn check_subnet(state: &api::ClusterState, name: &Name, subnet: ipnet::Ipv4Net) -> api::Result<()> {
+    let range = state.cluster.as_ref().map(|cluster| cluster.range);
     if subnet.prefix_len() > 29 || subnet.trunc() != subnet {
         return Err(Error::usage(format!(
             "{subnet} is not a subnet for containers: use a network address and a prefix of 8 to 29"
@@ -159,41 +160,45 @@ fn free_subnet(snapshot: &api::Snapshot, name: &Name, subnet: ipnet::Ipv4Net) ->
     let overlap = |other: &&std::sync::Arc<ServerSpec>| {
         other.name != *name && (other.subnet.contains(&subnet) || subnet.contains(&other.subnet))
     };
-    match snapshot.servers.values().find(overlap) {
+    match state.servers.values().find(overlap) {
         Some(other) => Err(Error::conflict(format!("subnet {subnet} overlaps {} of server {}", other.subnet, other.name))),
         None => Ok(()),
     }
 }
 
-async fn remove(State(control): State<Control>, Path(name): Path<Name>, Query(query): Query<Removal>) -> Answer<Changed> {
-    let changed = change(&control, query.dry_run, |world| {
-        let snapshot = &world.snapshot;
-        let spec = snapshot.servers.get(&name).ok_or_else(|| no_server(snapshot, &name))?;
+async fn remove(
+    State(control): State<Control>,
+    Path(name): Path<Name>,
+    Query(query): Query<RemoveQuery>,
+) -> JsonResult<ChangeSummary> {
+    let changed = change(&control, query.dry_run, |cached| {
+        let state = &cached.state;
+        let spec = state.servers.get(&name).ok_or_else(|| no_server(state, &name))?;
         if spec.manager {
             return Err(Error::conflict(format!("server {name} is the cluster's manager and cannot leave it")));
         }
-        if !query.force && snapshot.liveness(&name) != Liveness::Lost {
-            is_empty(snapshot, spec)?;
+        if !query.force && state.liveness(&name) != Liveness::Lost {
+            check_no_containers(state, spec)?;
         }
         let lone = |plan: &ContainerPlan| plan.placement.as_ref().is_some_and(|placement| placement.server == name);
-        if let Some((first, _)) = snapshot.container_plans.iter().find(|(_, plan)| lone(plan)).filter(|_| !query.force) {
+        if let Some((first, _)) = state.container_plans.iter().find(|(_, plan)| lone(plan)).filter(|_| !query.force) {
             return Err(Error::conflict(format!("{first} is on server {name}, which does not answer, and its files go with it"))
                 .hint("start the server again, or repeat with --force"));
         }
-        let data = plan::shared::data_on(snapshot, &name).or_else(|| plan::data::slot_on(snapshot, &name));
+        let data = plan::shared::data_on(state, &name).or_else(|| plan::data::slot_with_data_on(state, &name));
         if let Some(data) = data.filter(|_| !query.force) {
             return Err(Error::conflict(format!("server {name} has the data of {data}"))
                 .hint("move that data to another server first, or repeat with --force"));
         }
-        Ok(Decision::saying(format!("remove server {name}")).delete(world, key::of(key::SERVERS, &name)))
+        Ok(Decision::with_summary(format!("remove server {name}")).delete(cached, key::for_name(key::SERVERS, &name)))
     });
     Ok(Json(changed.await?))
 }
 
 /// Refuses a server that has containers.
-fn is_empty(snapshot: &Snapshot, server: &ServerSpec) -> api::Result<()> {
+fn check_no_containers(state: &ClusterState, server: &ServerSpec) -> api::Result<()> {
     let name = &server.name;
-    let held: Vec<_> = snapshot.placements().filter(|(_, placement)| placement.server == *name).collect();
+    let held: Vec<_> = state.placements().filter(|(_, placement)| placement.server == *name).collect();
     let Some((first, _)) = held.first() else { return Ok(()) };
     let count = if held.len() == 1 { "1 container".to_owned() } else { format!("{} containers", held.len()) };
     let step = match server.draining {
@@ -203,25 +208,33 @@ fn is_empty(snapshot: &Snapshot, server: &ServerSpec) -> api::Result<()> {
     Err(Error::conflict(format!("server {name} still has {count}")).hint(format!("{step}, or repeat with --force")))
 }
 
-async fn list_tokens(State(control): State<Control>) -> Answer<Vec<Token>> {
-    Ok(Json(tokens::list(&control.world.now(), &control.uses)))
+async fn list_tokens(State(control): State<Control>) -> JsonResult<Vec<Token>> {
+    Ok(Json(tokens::list(&control.cache.current(), &control.token_usage)))
 }
 
-async fn make_token(State(control): State<Control>, who: Who, Body(grant): Body<Grant>) -> Answer<Token> {
-    let (token, write) = tokens::grant(&grant, advertised(&control)?, control.authority.fingerprint())?;
+async fn create_token(State(control): State<Control>, who: Principal, Body(grant): Body<Grant>) -> JsonResult<Token> {
+    let (token, write) = tokens::grant(&grant, advertised_address(&control)?, control.authority.fingerprint())?;
     // A token is used as soon as it is printed: it has to be in the world by then, as every change.
-    let decision = |_: &World| Ok(Decision { writes: vec![write.clone()], ..Decision::default() });
+    let decision = |_: &CachedState| Ok(Decision { writes: vec![write.clone()], ..Decision::default() });
     change(&control, false, decision).await?;
     if let Some(asked) = &grant.api {
-        control.events.note(Noun::Cluster, "tokens", format!("{who} made token {} with the role {}", token.id, asked.role));
+        control.events.record(
+            ObjectKind::Cluster,
+            "tokens",
+            format!("{who} made token {} with the role {}", token.id, asked.role),
+        );
     }
     Ok(Json(token))
 }
 
-async fn revoke_token(State(control): State<Control>, Path(id): Path<String>, Query(trying): Query<Trying>) -> Answer<Changed> {
-    let changed = change(&control, trying.dry_run, |world| {
-        let key = tokens::find(world, &id)?;
-        Ok(Decision::saying(format!("revoke token {id}")).delete(world, key))
+async fn revoke_token(
+    State(control): State<Control>,
+    Path(id): Path<String>,
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
+    let changed = change(&control, query.dry_run, |cached| {
+        let key = tokens::find(cached, &id)?;
+        Ok(Decision::with_summary(format!("revoke token {id}")).delete(cached, key))
     });
     Ok(Json(changed.await?))
 }
@@ -230,61 +243,65 @@ async fn join(
     State(control): State<Control>,
     peer: Option<Extension<ConnectInfo<SocketAddr>>>,
     Body(request): Body<JoinRequest>,
-) -> Answer<JoinAnswer> {
-    tokens::spend(&control.world.now(), &request.secret)?;
+) -> JsonResult<JoinResponse> {
+    tokens::spend(&control.cache.current(), &request.secret)?;
     let peer = peer.map(|Extension(ConnectInfo(peer))| peer.ip().to_canonical());
     let address = request.address.or(peer).ok_or_else(|| Error::usage("a server joins over the network, or says its address"))?;
     let subject = Subject::Server(request.name.clone());
     let valid = Duration::from_secs(CERTIFICATE_DAYS * 24 * 3600);
     let certificate = control.authority.sign(&request.csr, &subject, valid, &[address])?;
     let key_fingerprint = wire::identity::fingerprint(&certificate)?;
-    let changed = change(&control, false, |world| {
-        let (token, spend) = tokens::spend(world, &request.secret)?;
-        let server = record(world, &request, address, &key_fingerprint)?;
-        let mut decision = Decision::saying(format!("server {} joined", server.name))
-            .put(world, key::of(key::SERVERS, &server.name), &server)?
-            .put(world, key::NEXT_SERVER.to_owned(), &(server.number + 1))?;
-        decision.guards.push(world.unchanged(&token));
+    let changed = change(&control, false, |cached| {
+        let (token, spend) = tokens::spend(cached, &request.secret)?;
+        let server = admit_server(cached, &request, address, &key_fingerprint)?;
+        let mut decision = Decision::with_summary(format!("server {} joined", server.name))
+            .put(cached, key::for_name(key::SERVERS, &server.name), &server)?
+            .put(cached, key::NEXT_SERVER.to_owned(), &(server.number + 1))?;
+        decision.guards.push(cached.guard_unchanged(&token));
         decision.writes.push(spend);
         Ok(decision)
     });
     changed.await?;
-    let snapshot = control.world.now().snapshot;
-    let server = snapshot.servers.get(&request.name).ok_or_else(|| Error::conflict("the server was removed at once"))?;
-    control.events.note(Noun::Server, request.name.as_str(), format!("joined from {address}, containers get {}", server.subnet));
+    let state = control.cache.current().state;
+    let server = state.servers.get(&request.name).ok_or_else(|| Error::conflict("the server was removed at once"))?;
+    control.events.record(
+        ObjectKind::Server,
+        request.name.as_str(),
+        format!("joined from {address}, containers get {}", server.subnet),
+    );
     let authority = control.authority.certificate_pem().to_owned();
-    Ok(Json(JoinAnswer { server: server.as_ref().clone(), certificate, authority }))
+    Ok(Json(JoinResponse { server: server.as_ref().clone(), certificate, authority }))
 }
 
-fn record(world: &World, request: &JoinRequest, address: IpAddr, key_fingerprint: &str) -> api::Result<ServerSpec> {
-    let snapshot = &world.snapshot;
-    if snapshot.servers.contains_key(&request.name) {
+fn admit_server(cached: &CachedState, request: &JoinRequest, address: IpAddr, key_fingerprint: &str) -> api::Result<ServerSpec> {
+    let state = &cached.state;
+    if state.servers.contains_key(&request.name) {
         let name = &request.name;
         return Err(Error::conflict(format!("there is a server {name} already"))
             .hint(format!("join under another name: --name, or roost server delete {name}")));
     }
-    if snapshot.containers.contains_key(&request.name) || snapshot.jobs.contains_key(&request.name) {
+    if state.containers.contains_key(&request.name) || state.jobs.contains_key(&request.name) {
         return Err(Error::conflict(format!("there is a container or job {} already", request.name))
             .hint("join under another name: --name"));
     }
-    if let Some(other) = snapshot.servers.values().find(|server| server.address == address) {
+    if let Some(other) = state.servers.values().find(|server| server.address == address) {
         return Err(Error::conflict(format!("server {} has the address {address} already", other.name))
             .hint("servers behind one NAT router join with their own addresses: --advertise"));
     }
-    if let Some(cluster) = snapshot.cluster.as_ref().filter(|cluster| ipnet::IpNet::V4(cluster.range).contains(&address)) {
+    if let Some(cluster) = state.cluster.as_ref().filter(|cluster| ipnet::IpNet::V4(cluster.range).contains(&address)) {
         return Err(Error::usage(format!("the address {address} is in {}, the range for containers", cluster.range))
             .hint("join with another address of the machine: --advertise"));
     }
     let subnet = match request.subnet {
         Some(subnet) => {
-            free_subnet(snapshot, &request.name, subnet)?;
+            check_subnet(state, &request.name, subnet)?;
             subnet
         }
-        None => plan::next_subnet(snapshot)?,
+        None => plan::next_subnet(state)?,
     };
     Ok(ServerSpec {
         name: request.name.clone(),
-        number: world.next_server,
+        number: cached.next_server,
         address,
         subnet,
         manager: false,
@@ -304,12 +321,15 @@ mod tests {
 
     /// Whoever reads a token off a terminal, or a script, uses it at once.
     #[tokio::test]
-    async fn a_token_is_good_as_soon_as_it_is_told() {
+    async fn a_token_is_valid_as_soon_as_it_is_returned() {
         let control = sample::control().await;
         for registry in [None, Some(Access::Pull)] {
             let grant = Grant { valid: Some(Span::seconds(60)), registry, ..Grant::default() };
-            let Json(token) = make_token(State(control.clone()), Who::Root, Body(grant)).await.unwrap();
-            assert!(tokens::list(&control.world.now(), &control.uses).iter().any(|known| known.id == token.id), "{registry:?}");
+            let Json(token) = create_token(State(control.clone()), Principal::Root, Body(grant)).await.unwrap();
+            assert!(
+                tokens::list(&control.cache.current(), &control.token_usage).iter().any(|known| known.id == token.id),
+                "{registry:?}"
+            );
         }
     }
 }

@@ -1,23 +1,23 @@
 //! Services that containers and jobs offer, and checks of them, changed while they run.
 
 use super::{
-    Answer, containers,
+    JsonResult, containers,
     publish::whole_job,
-    write::{Decision, Trying, change},
+    write::{Decision, DryRun, change},
 };
 use crate::{Control, access::Actor};
 use api::{
     Error, Name, Target, key, path,
     report::CheckState,
-    spec::{ContainerSpec, JobSpec, Offering},
-    view::{Changed, PublishRequest, ServiceKind, ServiceView},
+    spec::{ContainerSpec, JobSpec, OfferChange},
+    view::{ChangeSummary, PublishRequest, ServiceKind, ServiceView},
 };
 use axum::{
     Extension, Json, Router,
     extract::{Path, Query, State},
     routing::{delete, get, post},
 };
-use discovery::{Command, Origin, Probe, Request, Status, Withdrawal};
+use discovery::{Command, Deregistration, Origin, Probe, Request, Status};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -31,15 +31,15 @@ pub fn routes() -> Router<Control> {
 }
 
 async fn list(State(control): State<Control>, Extension(actor): Extension<Actor>) -> Json<Vec<ServiceView>> {
-    let mut all = plan::services(&control.world.now().snapshot);
-    all.extend(registered(&control.discovery.feed().now()));
+    let mut all = plan::services(&control.cache.current().state);
+    all.extend(registered_views(&control.discovery.feed().current()));
     all.sort_by(|a, b| (a.kind, &a.name, &a.container).cmp(&(b.kind, &b.name, &b.container)));
     all.iter_mut().for_each(|row| actor.redact_service(row));
     Json(all)
 }
 
 /// What was registered, by people or by programs that know a Consul.
-fn registered(state: &discovery::State) -> Vec<ServiceView> {
+fn registered_views(state: &discovery::State) -> Vec<ServiceView> {
     let line = |kind, name: &str, status| ServiceView {
         kind,
         name: name.to_owned(),
@@ -48,7 +48,7 @@ fn registered(state: &discovery::State) -> Vec<ServiceView> {
         address: None,
         tags: Vec::new(),
         probe: None,
-        state: Some(seen(status)),
+        state: Some(check_state(status)),
         output: None,
     };
     let instances = state.groups().flat_map(|(_, group)| group.instances());
@@ -72,7 +72,7 @@ fn registered(state: &discovery::State) -> Vec<ServiceView> {
     services.chain(checks).collect()
 }
 
-const fn seen(status: Status) -> CheckState {
+const fn check_state(status: Status) -> CheckState {
     match status {
         Status::Passing => CheckState::Passing,
         Status::Warning => CheckState::Warning,
@@ -80,7 +80,7 @@ const fn seen(status: Status) -> CheckState {
     }
 }
 
-async fn publish(State(control): State<Control>, Body(request): Body<PublishRequest>) -> Answer<Changed> {
+async fn publish(State(control): State<Control>, Body(request): Body<PublishRequest>) -> JsonResult<ChangeSummary> {
     let registration = crate::discovery::publish::registration(&request)?;
     let (name, at) = (&request.name, format!("{}:{}", request.host, request.port));
     let what = if request.check.is_some() { "check" } else { "service" };
@@ -89,25 +89,30 @@ async fn publish(State(control): State<Control>, Body(request): Body<PublishRequ
 
 /// Which of the two is withdrawn.
 #[derive(Deserialize, JsonSchema)]
-pub struct Withdrawing {
+#[schemars(rename = "Withdrawing")]
+pub struct WithdrawQuery {
     /// A service or a check.
     kind: ServiceKind,
 }
 
-async fn withdraw(State(control): State<Control>, Path(name): Path<Name>, Query(query): Query<Withdrawing>) -> Answer<Changed> {
-    let state = control.discovery.feed().now();
+async fn withdraw(
+    State(control): State<Control>,
+    Path(name): Path<Name>,
+    Query(query): Query<WithdrawQuery>,
+) -> JsonResult<ChangeSummary> {
+    let state = control.discovery.feed().current();
     let name = name.as_str();
-    let (what, found): (_, Vec<Withdrawal>) = match query.kind {
+    let (what, found): (_, Vec<Deregistration>) = match query.kind {
         ServiceKind::Service => {
             let all = state.services.iter().map(|(_, row)| &row.value);
             let own = all.filter(|service| service.origin == Origin::Registered && service.name == name);
-            let gone = own.map(|own| Withdrawal { node: own.node.clone(), service: Some(own.id.clone()), check: None });
+            let gone = own.map(|own| Deregistration { node: own.node.clone(), service: Some(own.id.clone()), check: None });
             ("service", gone.collect())
         }
         ServiceKind::Check => {
             let all = state.checks.iter().map(|(_, row)| &row.value);
             let own = all.filter(|check| check.origin == Origin::Registered && check.name == name);
-            let gone = own.map(|own| Withdrawal { node: own.node.clone(), service: None, check: Some(own.id.clone()) });
+            let gone = own.map(|own| Deregistration { node: own.node.clone(), service: None, check: Some(own.id.clone()) });
             ("check", gone.collect())
         }
     };
@@ -117,50 +122,58 @@ async fn withdraw(State(control): State<Control>, Path(name): Path<Name>, Query(
     submit(&control, found.into_iter().map(Command::Deregister).collect(), format!("withdraw {what} {name}")).await
 }
 
-async fn submit(control: &Control, commands: Vec<Command>, said: String) -> Answer<Changed> {
+async fn submit(control: &Control, commands: Vec<Command>, summary: String) -> JsonResult<ChangeSummary> {
     let outcomes = control.discovery.submit(commands).await?;
     outcomes.into_iter().map(Result::from).collect::<Result<Vec<_>, Error>>()?;
-    Ok(Json(Changed { revision: 0, unchanged: false, summary: vec![said] }))
+    Ok(Json(ChangeSummary { revision: 0, unchanged: false, summary: vec![summary] }))
 }
 
 async fn offer(
     State(control): State<Control>,
     Path(target): Path<String>,
-    Query(trying): Query<Trying>,
-    Body(offering): Body<Offering>,
-) -> Answer<Changed> {
+    Query(query): Query<DryRun>,
+    Body(offering): Body<OfferChange>,
+) -> JsonResult<ChangeSummary> {
     let target: Target = target.parse()?;
-    let changed = change(&control, trying.dry_run, |world| {
-        if let Some(spec) = whole_job(world, &target) {
+    let changed = change(&control, query.dry_run, |cached| {
+        if let Some(spec) = whole_job(cached, &target) {
             require_services(&offering, &spec.offers, &target, "roost job delete")?;
-            let fresh = JobSpec { offers: spec.offers.changed(&offering, &format!("job {target}"))?, ..JobSpec::clone(spec) };
-            return said(&offering, &target, fresh == **spec).put(world, key::of(key::JOBS, &spec.name), &Arc::new(fresh));
+            let fresh = JobSpec { offers: spec.offers.with_change(&offering, &format!("job {target}"))?, ..JobSpec::clone(spec) };
+            return offering_decision(&offering, &target, fresh == **spec).put(
+                cached,
+                key::for_name(key::JOBS, &spec.name),
+                &Arc::new(fresh),
+            );
         }
-        let spec = containers::lone(world, &target)?;
+        let spec = containers::find_standalone(cached, &target)?;
         require_services(&offering, &spec.offers, &target, "roost rm")?;
-        let offers = spec.offers.changed(&offering, &format!("container {target}"))?;
+        let offers = spec.offers.with_change(&offering, &format!("container {target}"))?;
         let fresh = ContainerSpec { offers, ..ContainerSpec::clone(&spec) };
-        said(&offering, &target, fresh == *spec).put(world, key::of(key::CONTAINERS, &spec.name), &Arc::new(fresh))
+        offering_decision(&offering, &target, fresh == *spec).put(
+            cached,
+            key::for_name(key::CONTAINERS, &spec.name),
+            &Arc::new(fresh),
+        )
     });
     Ok(Json(changed.await?))
 }
 
 /// Refuses to withdraw all services when there are none. `docker service rm` looks the same, and deletes the workload.
-fn require_services(offering: &Offering, offers: &api::spec::Offers, target: &Target, delete: &str) -> api::Result<()> {
-    if matches!(offering, Offering::WithdrawService(None)) && offers.services.is_empty() {
+fn require_services(offering: &OfferChange, offers: &api::spec::Offers, target: &Target, delete: &str) -> api::Result<()> {
+    if matches!(offering, OfferChange::WithdrawService(None)) && offers.services.is_empty() {
         let error = Error::not_found(format!("{target} offers no service, so nothing was removed"));
         return Err(error.hint(format!("to delete {target} itself: {delete} {target}")));
     }
     Ok(())
 }
 
-fn said(offering: &Offering, target: &Target, same: bool) -> Decision {
+fn offering_decision(offering: &OfferChange, target: &Target, is_unchanged: bool) -> Decision {
     let what = match offering {
-        Offering::Service { name, .. } => format!("offer service {name} of {target}"),
-        Offering::WithdrawService(Some(name)) => format!("withdraw service {name} of {target}"),
-        Offering::WithdrawService(None) => format!("withdraw all services of {target}"),
-        Offering::Check { name, .. } => format!("check {target} by {name}"),
-        Offering::WithdrawCheck(name) => format!("remove check {name} of {target}"),
+        OfferChange::Service { name, .. } => format!("offer service {name} of {target}"),
+        OfferChange::WithdrawService(Some(name)) => format!("withdraw service {name} of {target}"),
+        OfferChange::WithdrawService(None) => format!("withdraw all services of {target}"),
+        OfferChange::Check { name, .. } => format!("check {target} by {name}"),
+        OfferChange::WithdrawCheck(name) => format!("remove check {name} of {target}"),
     };
-    if same { Decision::unchanged(format!("{target} needs no change")) } else { Decision::saying(what) }
+    if is_unchanged { Decision::unchanged(format!("{target} needs no change")) } else { Decision::with_summary(what) }
 }

@@ -1,23 +1,23 @@
 //! Changes of shares and pools. The servers are asked before anything is stored, so a missing package or a wrong path leaves nothing behind.
 
 use super::{
-    Answer,
-    write::{Decision, Trying, change, heard, settled},
+    JsonResult,
+    write::{Decision, DryRun, change, state_with_liveness, wait_for_reports},
 };
 use crate::{
     Control,
-    admit::{container::present, references::absent},
+    admit::{container::check_server_alive, references::no_resource},
     agents, clock,
-    volumes::key_of,
-    world::World,
+    volumes::volume_key,
+    world::CachedState,
 };
 use api::{
-    Error, Name, Result, Snapshot, Timestamp,
-    event::Noun,
+    ClusterState, Error, Name, Result, Timestamp,
+    event::ObjectKind,
     key,
     noun::{Kind, Record, Spec, pool::Promotion, share::Export},
-    shared::{CHECK, Check, Source},
-    view::Changed,
+    shared::{CHECK_PATH, Check, Source},
+    view::ChangeSummary,
     volume::{Driver, Storage, Volume},
 };
 use axum::{
@@ -34,52 +34,57 @@ pub fn routes() -> Router<Control> {
 }
 
 /// Stores the record that `next` makes of the present one.
-pub async fn put(control: &Control, dry_run: bool, next: impl Fn(&Snapshot) -> Result<Record> + Sync) -> Result<Changed> {
+pub async fn put(
+    control: &Control,
+    dry_run: bool,
+    next: impl Fn(&ClusterState) -> Result<Record> + Sync,
+) -> Result<ChangeSummary> {
     // Ports are chosen and directories are claimed before the commit, so two changes must not overlap.
-    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    let _turn = TURN.lock().await;
-    heard(control).await;
-    let snapshot = settled(control).await;
-    let mut record = plan::shared::settle(&snapshot, next(&snapshot)?)?;
-    let found = ask_servers(control, &snapshot, &record, false).await?;
+    static CHANGE_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let _turn = CHANGE_LOCK.lock().await;
+    wait_for_reports(control).await;
+    let state = state_with_liveness(control).await;
+    let mut record = plan::shared::admit(&state, next(&state)?)?;
+    let found = check_servers(control, &state, &record, false).await?;
     if !dry_run {
-        ask_servers(control, &snapshot, &record, true).await?;
+        check_servers(control, &state, &record, true).await?;
     }
     if let (Spec::Share(share), Some(export), 1) = (&mut record.spec, found.into_iter().next(), record.generation) {
         share.export = export;
     }
-    change(control, dry_run, |world| {
-        let (name, now) = (&record.name, &world.snapshot);
-        if plan::shared::find(now, name) != plan::shared::find(&snapshot, name) {
+    change(control, dry_run, |cached| {
+        let (name, now) = (&record.name, &cached.state);
+        if plan::shared::find(now, name) != plan::shared::find(&state, name) {
             return Err(Error::conflict(format!("{name} was changed meanwhile")).hint("look at it, and repeat the command"));
         }
-        plan::shared::settle(now, next(now)?)?;
-        stored(world, &record)
+        plan::shared::admit(now, next(now)?)?;
+        store_decision(cached, &record)
     })
     .await
 }
 
-fn stored(world: &World, record: &Record) -> Result<Decision> {
-    let (kind, name, before) = (record.spec.kind(), &record.name, plan::shared::find(&world.snapshot, &record.name));
+fn store_decision(cached: &CachedState, record: &Record) -> Result<Decision> {
+    let (kind, name, before) = (record.spec.kind(), &record.name, plan::shared::find(&cached.state, &record.name));
     if before.is_some_and(|before| before.spec == record.spec) {
-        return Ok(Decision::unchanged(format!("{} {name} needs no change", kind.word())));
+        return Ok(Decision::unchanged(format!("{} {name} needs no change", kind.as_str())));
     }
     let verb = if before.is_some() { "change" } else { "make" };
-    let decision = Decision::saying(format!("{verb} {} {name}", kind.word())).put(world, key::noun(kind, name), record)?;
+    let decision =
+        Decision::with_summary(format!("{verb} {} {name}", kind.as_str())).put(cached, key::for_resource(kind, name), record)?;
     if kind != Kind::Share || before.is_some() {
         return Ok(decision);
     }
     let storage = Storage { driver: Driver::Nfs, source: Some(name.clone()), ..Storage::default() };
     let whole = Volume { name: name.to_string(), created: record.created, storage, epoch: 1, ..Volume::default() };
-    decision.put(world, key_of(name.as_str()), &whole)
+    decision.put(cached, volume_key(name.as_str()), &whole)
 }
 
 /// Asks about each new directory, then about each new client.
-async fn ask_servers(control: &Control, snapshot: &Snapshot, record: &Record, claim: bool) -> Result<Vec<Export>> {
-    let Some(source) = Source::of(&record.spec) else { return Ok(Vec::new()) };
-    let before = plan::shared::find(snapshot, &record.name).and_then(|before| Source::of(&before.spec));
-    let (known, mut asked) = (before.as_ref().map(Source::places).unwrap_or_default(), Vec::new());
-    for place in source.places() {
+async fn check_servers(control: &Control, state: &ClusterState, record: &Record, claim: bool) -> Result<Vec<Export>> {
+    let Some(source) = Source::from_spec(&record.spec) else { return Ok(Vec::new()) };
+    let before = plan::shared::find(state, &record.name).and_then(|before| Source::from_spec(&before.spec));
+    let (known, mut asked) = (before.as_ref().map(Source::directories).unwrap_or_default(), Vec::new());
+    for place in source.directories() {
         let check = Check::Directory {
             driver: source.driver(),
             source: record.name.clone(),
@@ -88,60 +93,62 @@ async fn ask_servers(control: &Control, snapshot: &Snapshot, record: &Record, cl
             claim,
         };
         if !known.contains(&place) {
-            asked.push(ask(control, snapshot, place.server, Some(check)));
+            asked.push(check_server(control, state, place.server, Some(check)));
         }
     }
     if let Source::Share(share) = &source {
         for (server, access) in &share.clients {
             if !matches!(&before, Some(Source::Share(old)) if old.clients.get(server) == Some(access)) {
-                asked.push(ask(control, snapshot, server, share.is_mounted_on(server).then_some(Check::Client)));
+                asked.push(check_server(control, state, server, share.is_mounted_on(server).then_some(Check::Client)));
             }
         }
     }
     try_join_all(asked).await
 }
 
-async fn ask(control: &Control, snapshot: &Snapshot, server: &Name, check: Option<Check>) -> Result<Export> {
-    present(snapshot, server)?;
-    let spec = &snapshot.servers[server];
-    plan::shared::is_direct(spec)?;
+async fn check_server(control: &Control, state: &ClusterState, server: &Name, check: Option<Check>) -> Result<Export> {
+    check_server_alive(state, server)?;
+    let spec = &state.servers[server];
+    plan::shared::check_directly_reachable(spec)?;
     let Some(check) = check else { return Ok(Export::default()) };
-    let answer = control.agents.client(spec)?.send(Method::POST, CHECK, &check).await;
-    answer.map_err(|error| agents::explain(server, Error { message: format!("server {server}: {}", error.message), ..error }))
+    let answer = control.agents.client(spec)?.send(Method::POST, CHECK_PATH, &check).await;
+    answer.map_err(|error| {
+        agents::with_server_name(server, Error { message: format!("server {server}: {}", error.message), ..error })
+    })
 }
 
 /// Deletes the records of the volumes that go with a share or pool. Their data stays on its disks.
-pub fn forget_volumes(world: &World, kind: Kind, name: &Name, force: bool) -> Result<Decision> {
-    let mut all = plan::shared::volumes(&world.snapshot, name).filter(|_| Kind::SHARED.contains(&kind));
+pub fn delete_volume_records(cached: &CachedState, kind: Kind, name: &Name, force: bool) -> Result<Decision> {
+    let mut all = plan::shared::volumes(&cached.state, name).filter(|_| Kind::SHARED.contains(&kind));
     all.try_fold(Decision::default(), |decision, volume| {
         if !force && !volume.storage.is_whole_share(&volume.name) {
-            return Err(Error::conflict(format!("{} {name} has the volume {}", kind.word(), volume.name))
+            return Err(Error::conflict(format!("{} {name} has the volume {}", kind.as_str(), volume.name))
                 .hint("delete its volumes first, or add --force to forget them"));
         }
-        Ok(decision.delete(world, key_of(&volume.name)))
+        Ok(decision.delete(cached, volume_key(&volume.name)))
     })
 }
 
 async fn promote(
     State(control): State<Control>,
     Path(name): Path<Name>,
-    Query(query): Query<Trying>,
+    Query(query): Query<DryRun>,
     Body(asked): Body<Promotion>,
-) -> Answer<Changed> {
-    heard(&control).await;
-    let changed = change(&control, query.dry_run, |world| {
-        let Some(before @ Record { spec: Spec::Pool(pool), .. }) = plan::shared::find(&world.snapshot, &name) else {
-            return Err(absent(&world.snapshot, Kind::Pool, &name));
+) -> JsonResult<ChangeSummary> {
+    wait_for_reports(&control).await;
+    let changed = change(&control, query.dry_run, |cached| {
+        let Some(before @ Record { spec: Spec::Pool(pool), .. }) = plan::shared::find(&cached.state, &name) else {
+            return Err(no_resource(&cached.state, Kind::Pool, &name));
         };
-        let pool = plan::shared::promote(&world.snapshot, &name, pool, &asked)?;
+        let pool = plan::shared::promote(&cached.state, &name, pool, &asked)?;
         let line = format!("make {} the master of pool {name}", pool.master_part().map(ToString::to_string).unwrap_or_default());
         let changed = clock::now().max(Timestamp(before.changed.0 + 1));
-        let record = Record { spec: pool.into(), generation: before.generation + 1, changed, ..before.alone() };
-        Decision::saying(line).put(world, key::noun(Kind::Pool, &name), &record)
+        let record = Record { spec: pool.into(), generation: before.generation + 1, changed, ..before.without_history() };
+        Decision::with_summary(line).put(cached, key::for_resource(Kind::Pool, &name), &record)
     })
     .await?;
     if changed.revision > 0 {
-        control.events.note(Noun::Other(Kind::Pool), name.as_str(), "has a new master");
+        control.events.record(ObjectKind::Other(Kind::Pool), name.as_str(), "has a new master");
     }
     Ok(Json(changed))
 }

@@ -2,7 +2,7 @@
 
 use crate::{Control, proxy, view};
 use api::{
-    InstanceId, Name, Snapshot, Timestamp, path,
+    ClusterState, InstanceId, Name, Timestamp, path,
     plan::{Owner, Placement, Wanted},
     report::InstanceUse,
     server::Liveness,
@@ -23,7 +23,8 @@ pub fn routes() -> Router<Control> {
 
 /// Query of the use of resources.
 #[derive(Deserialize, JsonSchema)]
-pub struct Looking {
+#[schemars(rename = "Looking")]
+pub struct StatsQuery {
     /// Also how it was since then. Agents remember two hours.
     #[serde(default)]
     since: Option<Timestamp>,
@@ -33,39 +34,49 @@ pub struct Looking {
 }
 
 /// What agents say, by server.
-type Answers = BTreeMap<Name, BTreeMap<InstanceId, InstanceUse>>;
+type UsageByServer = BTreeMap<Name, BTreeMap<InstanceId, InstanceUse>>;
 
-async fn stats(State(control): State<Control>, Query(looking): Query<Looking>) -> Json<Vec<StatsView>> {
-    let snapshot = control.world.now().snapshot;
-    let names: Option<BTreeSet<&str>> = looking.names.as_deref().map(|names| names.split(',').collect());
+async fn stats(State(control): State<Control>, Query(query): Query<StatsQuery>) -> Json<Vec<StatsView>> {
+    let state = control.cache.current().state;
+    let names: Option<BTreeSet<&str>> = query.names.as_deref().map(|names| names.split(',').collect());
     let asked = |(owner, placement): &(Owner<'_>, &Placement)| {
-        names.as_ref().is_none_or(|names| names.contains(owner.instance(placement).as_str()))
+        names.as_ref().is_none_or(|names| names.contains(owner.instance_name(placement).as_str()))
     };
-    let placements: Vec<_> = snapshot.placements().filter(asked).collect();
+    let placements: Vec<_> = state.placements().filter(asked).collect();
     let servers = placements.iter().map(|(_, placement)| &placement.server).collect();
-    let answers = ask(&control, &snapshot, servers, looking.since).await;
-    Json(rows(&snapshot, &placements, answers, Timestamp(base::env::now_millis())))
+    let answers = fetch_usage(&control, &state, servers, query.since).await;
+    Json(rows(&state, &placements, answers, Timestamp(base::env::now_millis())))
 }
 
-async fn ask(control: &Control, snapshot: &Snapshot, servers: BTreeSet<&Name>, since: Option<Timestamp>) -> Answers {
+async fn fetch_usage(
+    control: &Control,
+    state: &ClusterState,
+    servers: BTreeSet<&Name>,
+    since: Option<Timestamp>,
+) -> UsageByServer {
     let path = since.map_or_else(|| path::STATS.to_owned(), |since| format!("{}?since={}", path::STATS, since.0));
-    let alive = servers.into_iter().filter(|name| snapshot.liveness(name) == Liveness::Alive);
+    let alive = servers.into_iter().filter(|name| state.liveness(name) == Liveness::Alive);
     let asked = alive.map(|server| async {
-        let agent = proxy::agent(control, snapshot, server).ok()?;
+        let agent = proxy::agent(control, state, server).ok()?;
         Some((server.clone(), agent.get(&path).await.ok()?))
     });
     futures_util::future::join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// While an upgrade is under way, a slot has several instances of one name: the newest that is to run is meant.
-fn rows(snapshot: &Snapshot, placements: &[(Owner<'_>, &Placement)], mut answers: Answers, at: Timestamp) -> Vec<StatsView> {
+fn rows(
+    state: &ClusterState,
+    placements: &[(Owner<'_>, &Placement)],
+    mut answers: UsageByServer,
+    at: Timestamp,
+) -> Vec<StatsView> {
     let mut rows: BTreeMap<(Owner<'_>, u32), (bool, StatsView)> = BTreeMap::new();
     for (owner, placement) in placements {
         let Some(used) = answers.get_mut(&placement.server).and_then(|all| all.remove(&placement.id)) else { continue };
         let (slot, runs) = ((*owner, placement.slot), placement.wanted == Wanted::Run);
         if runs || rows.get(&slot).is_none_or(|(other, _)| !other) {
-            let memory_limit = view::template(snapshot, *owner, placement).map(|template| template.memory()).filter(|m| m.0 > 0);
-            let (name, server) = (owner.instance(placement), placement.server.clone());
+            let memory_limit = view::template(state, *owner, placement).map(|template| template.memory()).filter(|m| m.0 > 0);
+            let (name, server) = (owner.instance_name(placement), placement.server.clone());
             let InstanceUse { now: stats, samples } = used;
             rows.insert(slot, (runs, StatsView { name, server, stats, memory_limit, at, samples }));
         }

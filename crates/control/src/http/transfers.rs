@@ -3,17 +3,17 @@
 pub mod steps;
 
 use super::{
-    Answer,
-    containers::{home_of, lone},
-    watch::Watching,
-    write::{Decision, Trying, change, heard},
+    JsonResult,
+    containers::{caller_server, find_standalone},
+    watch::WatchQuery,
+    write::{Decision, DryRun, change, wait_for_reports},
 };
-use crate::{Control, admit, clock, ports, world::World};
+use crate::{Control, admit, clock, ports, world::CachedState};
 use api::{
     Error, InstanceId, Kind, Result, Target, path,
     server::Liveness,
     transfer::{Transfer, TransferAccepted, TransferProgress, TransferRequest, TransferState, TransferView},
-    view::Changed,
+    view::ChangeSummary,
 };
 use axum::{
     Extension, Json, Router,
@@ -29,18 +29,18 @@ use std::{
     time::Duration,
 };
 use wire::{
-    identity::Who,
+    identity::Principal,
     server::{ApiError, Body},
 };
 
 /// Time between two lines of a watch.
-const PAUSE: Duration = Duration::from_millis(100);
+const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The transfers that this manager works on. Their progress changes too often to be stored.
 #[derive(Default)]
-pub struct Running(Mutex<BTreeMap<InstanceId, TransferProgress>>);
+pub struct RunningTransfers(Mutex<BTreeMap<InstanceId, TransferProgress>>);
 
-impl Running {
+impl RunningTransfers {
     pub fn lock(&self) -> MutexGuard<'_, BTreeMap<InstanceId, TransferProgress>> {
         self.0.lock().ignore_poison()
     }
@@ -48,25 +48,25 @@ impl Running {
 
 pub fn routes() -> Router<Control> {
     Router::new()
-        .route(&format!("{}/{{target}}/transfer", path::CONTAINERS), post(begin))
+        .route(&format!("{}/{{target}}/transfer", path::CONTAINERS), post(start))
         .route(path::TRANSFERS, get(list))
         .route(&format!("{}/{{id}}", path::TRANSFERS), get(show).delete(cancel))
 }
 
-async fn begin(
+async fn start(
     State(control): State<Control>,
-    Extension(who): Extension<Who>,
+    Extension(who): Extension<Principal>,
     Path(target): Path<String>,
     Body(mut request): Body<TransferRequest>,
-) -> Answer<TransferAccepted> {
+) -> JsonResult<TransferAccepted> {
     let target: Target = target.parse()?;
-    heard(&control).await;
-    let world = control.world.now();
-    request.server = request.server.or_else(|| home_of(&world.snapshot, &who));
-    ports::look(&control, &lone(&world, &target)?.template.publish, request.server.as_ref()).await;
+    wait_for_reports(&control).await;
+    let cached = control.cache.current();
+    request.server = request.server.or_else(|| caller_server(&cached.state, &who));
+    ports::refresh(&control, &find_standalone(&cached, &target)?.template.publish, request.server.as_ref()).await;
     let id = Mutex::new(None);
-    let changed = change(&control, request.dry_run, |world| {
-        let (chosen, decision) = admitted(world, &target, &request)?;
+    let changed = change(&control, request.dry_run, |cached| {
+        let (chosen, decision) = admit_transfer(cached, &target, &request)?;
         *id.lock().ignore_poison() = chosen;
         Ok(decision)
     });
@@ -75,45 +75,44 @@ async fn begin(
 }
 
 /// A repeated request gets the transfer that is under way.
-fn admitted(world: &World, target: &Target, request: &TransferRequest) -> Result<(Option<InstanceId>, Decision)> {
-    let (snapshot, now) = (&world.snapshot, clock::now());
-    let transfer = admit::transfer::draft(snapshot, &*lone(world, target)?, request, now)?;
+fn admit_transfer(cached: &CachedState, target: &Target, request: &TransferRequest) -> Result<(Option<InstanceId>, Decision)> {
+    let (state, now) = (&cached.state, clock::now());
+    let transfer = admit::transfer::draft(state, &*find_standalone(cached, target)?, request, now)?;
     let TransferView { id, container, from, name, to, moves, .. } = &transfer.view;
     let is_same = |other: &&Arc<Transfer>| {
         let view = &other.view;
         other.locks(container.as_str()) && (&view.container, &view.name, &view.to, &view.moves) == (container, name, to, moves)
     };
-    if let Some(same) = snapshot.transfers.values().find(is_same) {
+    if let Some(same) = state.transfers.values().find(is_same) {
         return Ok((Some(same.view.id), Decision::unchanged(format!("{container} is on its way to {to}"))));
     }
-    admit::transfer::unlocked(snapshot, container.as_str())?;
+    admit::transfer::check_not_transferring(state, container.as_str())?;
     if *moves && from == to && name == container {
         return Ok((None, Decision::unchanged(format!("{container} is on {to} already"))));
     }
-    admit::transfer::check(snapshot, &transfer, now)?;
-    Ok((Some(*id), Decision { summary: admit::transfer::summary(&transfer), ..steps::begin(world, &transfer)? }))
+    admit::transfer::check(state, &transfer, now)?;
+    Ok((Some(*id), Decision { summary: admit::transfer::summary(&transfer), ..steps::start(cached, &transfer)? }))
 }
 
-fn view(control: &Control, world: &World, id: &str) -> Result<TransferView> {
-    let Some(Transfer { view, .. }) = world.snapshot.transfers.get(id).map(AsRef::as_ref) else {
-        let ended = world.ended_transfers.get(id).map(|view| view.as_ref().clone());
+fn view(control: &Control, cached: &CachedState, id: &str) -> Result<TransferView> {
+    let Some(Transfer { view, .. }) = cached.state.transfers.get(id).map(AsRef::as_ref) else {
+        let ended = cached.ended_transfers.get(id).map(|view| view.as_ref().clone());
         return ended.ok_or_else(|| Error::not_found(format!("no transfer {id}")).hint("see: roost transfer list"));
     };
-    let waiting_for =
-        [&view.to, &view.from].into_iter().find(|server| world.snapshot.liveness(server) == Liveness::Lost).cloned();
+    let waiting_for = [&view.to, &view.from].into_iter().find(|server| cached.state.liveness(server) == Liveness::Lost).cloned();
     let progress = control.transfers.lock().get(&view.id).copied().unwrap_or(view.progress);
     Ok(TransferView { progress, waiting_for, ..view.clone() })
 }
 
 fn views(control: &Control) -> Vec<TransferView> {
-    let world = control.world.now();
-    let ids = world.ended_transfers.keys().chain(world.snapshot.transfers.keys());
-    let mut all: Vec<_> = ids.filter_map(|id| view(control, &world, id).ok()).collect();
+    let cached = control.cache.current();
+    let ids = cached.ended_transfers.keys().chain(cached.state.transfers.keys());
+    let mut all: Vec<_> = ids.filter_map(|id| view(control, &cached, id).ok()).collect();
     all.sort_by_key(|view| view.id);
     all
 }
 
-async fn list(State(control): State<Control>, Query(query): Query<Watching>) -> Response {
+async fn list(State(control): State<Control>, Query(query): Query<WatchQuery>) -> Response {
     if query.watch {
         return super::watch::watch(&control.clone(), move |_| Some(views(&control)));
     }
@@ -123,31 +122,35 @@ async fn list(State(control): State<Control>, Query(query): Query<Watching>) -> 
 async fn show(
     State(control): State<Control>,
     Path(id): Path<String>,
-    Query(query): Query<Watching>,
+    Query(query): Query<WatchQuery>,
 ) -> Result<Response, ApiError> {
-    let first = view(&control, &control.world.now(), &id)?;
+    let first = view(&control, &control.cache.current(), &id)?;
     if !query.watch {
         return Ok(Json(first).into_response());
     }
     Ok(wire::server::ndjson(stream::unfold(Some((control, id)), |open| async move {
         let (control, id) = open?;
-        tokio::time::sleep(PAUSE).await;
-        let view = view(&control, &control.world.now(), &id).ok()?;
+        tokio::time::sleep(WATCH_INTERVAL).await;
+        let view = view(&control, &control.cache.current(), &id).ok()?;
         let is_open = !matches!(view.state, TransferState::Done | TransferState::Failed);
         Some((view, is_open.then_some((control, id))))
     })))
 }
 
-async fn cancel(State(control): State<Control>, Path(id): Path<String>, Query(trying): Query<Trying>) -> Answer<Changed> {
-    let changed = change(&control, trying.dry_run, |world| {
-        let TransferView { container, name, to, error, .. } = view(&control, world, &id)?;
+async fn cancel(
+    State(control): State<Control>,
+    Path(id): Path<String>,
+    Query(query): Query<DryRun>,
+) -> JsonResult<ChangeSummary> {
+    let changed = change(&control, query.dry_run, |cached| {
+        let TransferView { container, name, to, error, .. } = view(&control, cached, &id)?;
         if error.is_some() {
             return Ok(Decision::unchanged(format!("the transfer of {container} has failed already")));
         }
-        let open = world.snapshot.transfers.get(&id).filter(|one| one.up.is_none() && one.locks(container.as_str()));
+        let open = cached.state.transfers.get(&id).filter(|one| one.up.is_none() && one.locks(container.as_str()));
         let transfer = open.ok_or_else(|| Error::conflict(format!("it is too late to cancel: {name} is on {to}")))?;
-        let undo = steps::abort(world, transfer.as_ref().clone(), Error::new(Kind::Conflict, "the transfer was cancelled"))?;
-        Ok(Decision::saying(format!("cancel the transfer of {container} to {to}")).and(undo))
+        let undo = steps::abort(cached, transfer.as_ref().clone(), Error::new(Kind::Conflict, "the transfer was cancelled"))?;
+        Ok(Decision::with_summary(format!("cancel the transfer of {container} to {to}")).and(undo))
     });
     Ok(Json(changed.await?))
 }

@@ -1,19 +1,19 @@
 //! Earlier versions of configs and secrets: listed, and restored as a new version.
 
 use super::{
-    Answer,
+    JsonResult,
     nouns::find,
     write::{Decision, change},
 };
-use crate::records::succeed;
+use crate::records::next_version;
 use crate::{Control, admit};
 use api::{
     Error, Name, Result,
-    event::Noun,
+    event::ObjectKind,
     key,
     noun::{Kind, Record},
     path,
-    view::Changed,
+    view::ChangeSummary,
 };
 use axum::{
     Json, Router,
@@ -25,7 +25,7 @@ use serde::Deserialize;
 
 pub fn routes() -> Router<Control> {
     Kind::VERSIONED.into_iter().fold(Router::new(), |router, kind| {
-        let at = |verb: &str| format!("{}/{{name}}/{verb}", path::nouns(kind));
+        let at = |verb: &str| format!("{}/{{name}}/{verb}", path::resources(kind));
         router
             .route(&at("versions"), get(move |control, name| versions(kind, control, name)))
             .route(&at("rollback"), post(move |control, name, query| rollback(kind, control, name, query)))
@@ -34,7 +34,8 @@ pub fn routes() -> Router<Control> {
 
 /// Query of a rollback.
 #[derive(Deserialize, JsonSchema)]
-pub struct RollingBack {
+#[schemars(rename = "RollingBack")]
+pub struct RollbackQuery {
     /// The version to restore. Default: the one before the current one.
     #[serde(default)]
     version: Option<u64>,
@@ -43,40 +44,41 @@ pub struct RollingBack {
     dry_run: bool,
 }
 
-async fn versions(kind: Kind, State(control): State<Control>, Path(name): Path<Name>) -> Answer<Vec<Record>> {
-    let record = find(&control.world.now().snapshot, kind, &name)?;
-    Ok(Json(record.history.iter().chain([&*record]).map(Record::shown).collect()))
+async fn versions(kind: Kind, State(control): State<Control>, Path(name): Path<Name>) -> JsonResult<Vec<Record>> {
+    let record = find(&control.cache.current().state, kind, &name)?;
+    Ok(Json(record.history.iter().chain([&*record]).map(Record::redacted).collect()))
 }
 
 async fn rollback(
     kind: Kind,
     State(control): State<Control>,
     Path(name): Path<Name>,
-    Query(query): Query<RollingBack>,
-) -> Answer<Changed> {
-    let changed = change(&control, query.dry_run, |world| {
-        let now = find(&world.snapshot, kind, &name)?;
+    Query(query): Query<RollbackQuery>,
+) -> JsonResult<ChangeSummary> {
+    let changed = change(&control, query.dry_run, |cached| {
+        let now = find(&cached.state, kind, &name)?;
         if query.version == Some(now.generation) {
-            return Ok(Decision::unchanged(format!("{} {name} is at version {} already", kind.word(), now.generation)));
+            return Ok(Decision::unchanged(format!("{} {name} is at version {} already", kind.as_str(), now.generation)));
         }
-        let mut earlier = earlier(&now, query.version)?.clone();
+        let mut earlier = find_earlier_version(&now, query.version)?.clone();
         earlier.sealed_values().iter().try_for_each(|value| control.secrets.open(value).map(drop))?;
-        let next = succeed(Some(&now), &name, earlier.spec, None)?;
-        admit::noun::has_room(&world.snapshot, &next)?;
-        let said = format!("restore version {} of {} {name} as version {}", earlier.generation, kind.word(), next.generation);
-        Decision::saying(said).put(world, key::noun(kind, &name), &next)
+        let next = next_version(Some(&now), &name, earlier.spec, None)?;
+        admit::noun::check_total_size(&cached.state, &next)?;
+        let said = format!("restore version {} of {} {name} as version {}", earlier.generation, kind.as_str(), next.generation);
+        Decision::with_summary(said).put(cached, key::for_resource(kind, &name), &next)
     });
     let changed = changed.await?;
     if changed.revision > 0 {
-        control.events.note(Noun::Other(kind), name.as_str(), "rolled back");
+        control.events.record(ObjectKind::Other(kind), name.as_str(), "rolled back");
     }
     Ok(Json(changed))
 }
 
-fn earlier(record: &Record, version: Option<u64>) -> Result<&Record> {
+fn find_earlier_version(record: &Record, version: Option<u64>) -> Result<&Record> {
     record.history.iter().rfind(|old| version.is_none_or(|version| old.generation == version)).ok_or_else(|| {
         let (kind, name) = (record.spec.kind(), &record.name);
         let which = version.map_or_else(|| "earlier version".to_owned(), |version| format!("version {version}"));
-        Error::not_found(format!("{} {name} has no {which}", kind.word())).hint(format!("see: {}", kind.command("history", name)))
+        Error::not_found(format!("{} {name} has no {which}", kind.as_str()))
+            .hint(format!("see: {}", kind.command("history", name)))
     })
 }

@@ -6,9 +6,9 @@ mod snapshots;
 pub use changes::{create as create_volume, delete as delete_volume};
 
 use super::{
-    Answer,
+    JsonResult,
     openapi::operation::{self as op, Operation},
-    write::{Trying, heard, settled},
+    write::{DryRun, state_with_liveness, wait_for_reports},
 };
 use crate::{
     Control, access,
@@ -16,8 +16,8 @@ use crate::{
     volumes::{self, failover},
 };
 use api::{
-    Name, Snapshot, Target, path,
-    view::{Changed, VolumeView, Why},
+    ClusterState, Name, Target, path,
+    view::{ChangeSummary, Explanation, VolumeView},
     volume::{
         VolumeSnapshot,
         order::Epochs,
@@ -33,45 +33,45 @@ use axum::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
-use wire::{identity::Who, server::Body};
+use wire::{identity::Principal, server::Body};
 
 /// Rows of the API's description.
 pub const OPERATIONS: &[Operation] = &[
     op::get("/v1/volumes", "list_volumes", "List named volumes, and who uses them").answers::<Vec<VolumeView>>(),
-    op::post("/v1/volumes", "create_volume", "Create a volume").query::<Trying>().takes::<NewVolume>().answers::<Changed>(),
+    op::post("/v1/volumes", "create_volume", "Create a volume").query::<DryRun>().takes::<NewVolume>().answers::<ChangeSummary>(),
     op::get("/v1/volumes/{volume}", "show_volume", "Show a volume with its snapshots and copies")
-        .query::<On>()
+        .query::<VolumeQuery>()
         .answers::<VolumeDetails>(),
     op::patch("/v1/volumes/{volume}", "set_volume", "Change its size, copies or schedule")
-        .query::<Trying>()
+        .query::<DryRun>()
         .takes::<VolumeSettings>()
-        .answers::<Changed>(),
+        .answers::<ChangeSummary>(),
     op::delete("/v1/volumes/{volume}", "delete_volume", "Delete a volume that nobody uses")
-        .query::<TryingOn>()
-        .answers::<Changed>(),
+        .query::<VolumeChangeQuery>()
+        .answers::<ChangeSummary>(),
     op::post("/v1/volumes/{volume}/move", "move_volume", "Begin to move it")
-        .query::<Trying>()
+        .query::<DryRun>()
         .takes::<MoveVolume>()
-        .answers::<Changed>(),
-    op::delete("/v1/volumes/{volume}/move", "cancel_volume_move", "Cancel its move").query::<Trying>().answers::<Changed>(),
+        .answers::<ChangeSummary>(),
+    op::delete("/v1/volumes/{volume}/move", "cancel_volume_move", "Cancel its move").query::<DryRun>().answers::<ChangeSummary>(),
     op::post("/v1/volumes/{volume}/failover", "fail_volume_over", "Fail over to an old copy")
-        .query::<Trying>()
+        .query::<DryRun>()
         .takes::<FailOver>()
-        .answers::<Changed>(),
+        .answers::<ChangeSummary>(),
     op::post("/v1/volumes/{volume}/clone", "clone_volume", "Clone it or a snapshot")
-        .query::<TryingOn>()
+        .query::<VolumeChangeQuery>()
         .takes::<CloneVolume>()
-        .answers::<Changed>(),
+        .answers::<ChangeSummary>(),
     op::post("/v1/volumes/{volume}/snapshots", "take_volume_snapshot", "Take a snapshot")
-        .query::<TryingOn>()
+        .query::<VolumeChangeQuery>()
         .takes::<NewVolumeSnapshot>()
         .answers::<VolumeSnapshot>(),
     op::delete("/v1/volumes/{volume}/snapshots/{name}", "delete_volume_snapshot", "Delete a snapshot")
-        .query::<TryingOn>()
-        .answers::<Changed>(),
+        .query::<VolumeChangeQuery>()
+        .answers::<ChangeSummary>(),
     op::post("/v1/volumes/{volume}/snapshots/{name}/restore", "restore_volume", "Restore a snapshot in place")
-        .query::<TryingOn>()
-        .answers::<Changed>(),
+        .query::<VolumeChangeQuery>()
+        .answers::<ChangeSummary>(),
     op::post("/v1/agent/leases", "agent_leases", "Renew the leases of the asking server's volumes")
         .takes::<Epochs>()
         .answers::<Epochs>(),
@@ -82,10 +82,10 @@ pub fn routes() -> Router<Control> {
     Router::new()
         .route(path::VOLUMES, get(list).post(changes::add))
         .route(&one(""), get(show).patch(changes::set).delete(changes::remove))
-        .route(&one("/move"), post(changes::begin_move).delete(changes::cancel_move))
+        .route(&one("/move"), post(changes::start_move).delete(changes::cancel_move))
         .route(&one("/failover"), post(changes::fail_over))
         .route(&one("/clone"), post(snapshots::clone))
-        .route(&one("/snapshots"), post(snapshots::take))
+        .route(&one("/snapshots"), post(snapshots::create))
         .route(&one("/snapshots/{name}"), delete(snapshots::remove))
         .route(&one("/snapshots/{name}/restore"), post(snapshots::restore))
         .route(path::AGENT_LEASES, post(renew))
@@ -93,7 +93,8 @@ pub fn routes() -> Router<Control> {
 
 /// Query that chooses among volumes of one name.
 #[derive(Deserialize, JsonSchema)]
-pub struct On {
+#[schemars(rename = "On")]
+pub struct VolumeQuery {
     /// On which server, when several have a volume of this name.
     #[serde(default)]
     server: Option<Name>,
@@ -101,7 +102,8 @@ pub struct On {
 
 /// The same for a change.
 #[derive(Deserialize, JsonSchema)]
-pub struct TryingOn {
+#[schemars(rename = "TryingOn")]
+pub struct VolumeChangeQuery {
     /// On which server, when several have a volume or a snapshot of this name.
     #[serde(default)]
     server: Option<Name>,
@@ -111,44 +113,48 @@ pub struct TryingOn {
 }
 
 /// The cluster once its servers have reported their volumes.
-async fn known(control: &Control) -> Snapshot {
-    heard(control).await;
-    settled(control).await
+async fn state_with_reports(control: &Control) -> ClusterState {
+    wait_for_reports(control).await;
+    state_with_liveness(control).await
 }
 
-fn saying(line: String) -> Changed {
-    Changed { revision: 0, unchanged: false, summary: vec![line] }
+fn summary_only(line: String) -> ChangeSummary {
+    ChangeSummary { revision: 0, unchanged: false, summary: vec![line] }
 }
 
 async fn list(State(control): State<Control>) -> Json<Vec<VolumeView>> {
-    Json(admit::views(&known(&control).await))
+    Json(admit::views(&state_with_reports(&control).await))
 }
 
-async fn show(State(control): State<Control>, Path(name): Path<String>, Query(on): Query<On>) -> Answer<VolumeDetails> {
-    let snapshot = known(&control).await;
-    Ok(Json(details(&control, &snapshot, admit::find(&snapshot, &name, on.server.as_ref())?).await))
+async fn show(
+    State(control): State<Control>,
+    Path(name): Path<String>,
+    Query(query): Query<VolumeQuery>,
+) -> JsonResult<VolumeDetails> {
+    let state = state_with_reports(&control).await;
+    Ok(Json(details(&control, &state, admit::find(&state, &name, query.server.as_ref())?).await))
 }
 
 /// The servers of the cluster that may have files of a volume. The holder comes last.
-fn servers(snapshot: &Snapshot, view: &VolumeView) -> Vec<Name> {
+fn servers(state: &ClusterState, view: &VolumeView) -> Vec<Name> {
     let others = view.record.iter().flat_map(|record| record.servers()).filter(|server| Some(*server) != view.server.as_ref());
-    others.chain(&view.server).filter(|server| snapshot.servers.contains_key(*server)).cloned().collect()
+    others.chain(&view.server).filter(|server| state.servers.contains_key(*server)).cloned().collect()
 }
 
-async fn details(control: &Control, snapshot: &Snapshot, view: VolumeView) -> VolumeDetails {
+async fn details(control: &Control, state: &ClusterState, view: VolumeView) -> VolumeDetails {
     let (name, record) = (view.name.clone(), view.record.clone().unwrap_or_default());
-    let troubles = control.volumes.troubles(&name).into_iter().flat_map(|error| [error.message].into_iter().chain(error.hint));
+    let troubles = control.volumes.errors(&name).into_iter().flat_map(|error| [error.message].into_iter().chain(error.hint));
     let mut details = VolumeDetails {
         capabilities: record.capabilities(),
         path: None,
         free: None,
         ready: view.server.is_none(),
         snapshots: Vec::new(),
-        progress: record.moving.as_ref().and_then(|_| control.volumes.with(&name, |notes| notes.progress)),
-        problems: troubles.chain(failover::weaknesses(snapshot, &record)).collect(),
+        progress: record.moving.as_ref().and_then(|_| control.volumes.with_entry(&name, |notes| notes.progress)),
+        problems: troubles.chain(failover::failover_problems(state, &record)).collect(),
         view,
     };
-    for server in servers(snapshot, &details.view) {
+    for server in servers(state, &details.view) {
         let is_holder = details.view.server.as_ref() == Some(&server);
         let seen = volumes::inspect(control, &server, &name).await;
         let Ok(seen) = seen.map_err(|error| details.problems.extend(is_holder.then_some(error.message))) else { continue };
@@ -165,16 +171,20 @@ async fn details(control: &Control, snapshot: &Snapshot, view: VolumeView) -> Vo
     details
 }
 
-async fn renew(State(control): State<Control>, Extension(who): Extension<Who>, Body(asked): Body<Epochs>) -> Answer<Epochs> {
-    let server = access::member(&control.world.now().snapshot, &who)?.name.clone();
+async fn renew(
+    State(control): State<Control>,
+    Extension(who): Extension<Principal>,
+    Body(asked): Body<Epochs>,
+) -> JsonResult<Epochs> {
+    let server = access::calling_server(&control.cache.current().state, &who)?.name.clone();
     Ok(Json(failover::renew(&control, &server, asked).await?))
 }
 
 /// Adds what goes wrong with the volumes of a container or job.
-pub fn explain(control: &Control, snapshot: &Snapshot, target: &Target, mut why: Why) -> Why {
-    let job = snapshot.jobs.get(&target.name).map(|job| &job.template);
-    let template = job.or(snapshot.containers.get(&target.name).map(|spec| &spec.template));
-    let troubles = |name| control.volumes.troubles(name).into_iter().chain(admit::moves::astray(snapshot, name));
+pub fn add_volume_problems(control: &Control, state: &ClusterState, target: &Target, mut why: Explanation) -> Explanation {
+    let job = state.jobs.get(&target.name).map(|job| &job.template);
+    let template = job.or(state.containers.get(&target.name).map(|spec| &spec.template));
+    let troubles = |name| control.volumes.errors(name).into_iter().chain(admit::moves::misplaced_data_error(state, name));
     for trouble in template.into_iter().flat_map(|template| template.volumes()).flat_map(troubles) {
         why.facts.push(trouble.message);
         why.fix = trouble.hint.or(why.fix);

@@ -1,6 +1,6 @@
 //! What webhooks have beyond their records: the state of their deliveries, and test messages.
 
-use super::{Answer, nouns::find};
+use super::{JsonResult, nouns::find};
 use crate::{Control, webhooks};
 use api::{
     Name,
@@ -19,14 +19,14 @@ use axum::{
 pub fn routes() -> Router<Control> {
     Router::new()
         .route(path::WEBHOOK_STATUS, get(status))
-        .route(&format!("{}/{{name}}/test", path::nouns(Kind::Webhook)), post(test))
+        .route(&format!("{}/{{name}}/test", path::resources(Kind::Webhook)), post(test))
 }
 
 async fn status(State(control): State<Control>) -> Json<Vec<WebhookStatus>> {
-    Json(control.webhooks.status(&control.world.now().snapshot))
+    Json(control.webhooks.status(&control.cache.current().state))
 }
 
-async fn test(State(control): State<Control>, Path(name): Path<Name>) -> Answer<WebhookTest> {
-    find(&control.world.now().snapshot, Kind::Webhook, &name)?;
-    Ok(Json(WebhookTest { error: webhooks::test(&control, &name).await.err().map(|failure| failure.reason) }))
+async fn test(State(control): State<Control>, Path(name): Path<Name>) -> JsonResult<WebhookTest> {
+    find(&control.cache.current().state, Kind::Webhook, &name)?;
+    Ok(Json(WebhookTest { error: webhooks::send_test(&control, &name).await.err().map(|failure| failure.reason) }))
 }

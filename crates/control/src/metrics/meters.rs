@@ -14,11 +14,11 @@ pub struct Meters {
     started: api::Timestamp,
     store_file: PathBuf,
     requests: Family<(Label, Code), Counter>,
-    answering: Family<Label, Histogram>,
+    request_duration: Family<Label, Histogram>,
     commits: Family<Label, Counter>,
-    committing: Histogram,
+    commit_duration: Histogram,
     plans: Counter,
-    planning: Histogram,
+    plan_duration: Histogram,
 }
 
 fn durations() -> Histogram {
@@ -37,39 +37,47 @@ impl Meters {
             started: api::Timestamp(base::env::now_millis()),
             store_file,
             requests: Family::default(),
-            answering: Family::new_with_constructor(durations),
+            request_duration: Family::new_with_constructor(durations),
             commits,
-            committing: durations(),
+            commit_duration: durations(),
             plans: Counter::default(),
-            planning: durations(),
+            plan_duration: durations(),
         }
     }
 
     /// The head of an answer of the API is ready.
-    pub fn answered(&self, operation: &'static str, status: StatusCode, took: Duration) {
+    pub fn record_request(&self, operation: &'static str, status: StatusCode, took: Duration) {
         let label = [("operation", operation)];
         self.requests.get_or_create(&(label, [("code", status.as_u16())])).inc();
-        self.answering.get_or_create(&label).observe(took.as_secs_f64());
+        self.request_duration.get_or_create(&label).observe(took.as_secs_f64());
     }
 
     /// The planner has run.
-    pub fn planned(&self, took: Duration) {
+    pub fn record_plan(&self, took: Duration) {
         self.plans.inc();
-        self.planning.observe(took.as_secs_f64());
+        self.plan_duration.observe(took.as_secs_f64());
     }
 
     /// The same store, with its commits counted.
-    pub fn around(self: &Arc<Self>, store: Arc<dyn Store>) -> Arc<dyn Store> {
+    pub fn instrument(self: &Arc<Self>, store: Arc<dyn Store>) -> Arc<dyn Store> {
         Arc::new(Metered { store, meters: Arc::clone(self) })
     }
 
-    pub(super) fn show(&self, page: &mut Page) {
-        page.kept("roost_api_requests_total", "Requests to the manager's API", self.requests.clone());
-        page.kept("roost_api_request_duration_seconds", "Time until the head of the answer", self.answering.clone());
-        page.kept("roost_store_commits_total", "Commits by result: ok, conflict or error", self.commits.clone());
-        page.kept("roost_store_commit_duration_seconds", "Time until a commit is on the disk", self.committing.clone());
-        page.kept("roost_plan_duration_seconds", "Time of one run of the planner", self.planning.clone());
-        let mut own = page.about(&[]);
+    pub(super) fn write_metrics(&self, page: &mut Page) {
+        page.add_persistent("roost_api_requests_total", "Requests to the manager's API", self.requests.clone());
+        page.add_persistent(
+            "roost_api_request_duration_seconds",
+            "Time until the head of the answer",
+            self.request_duration.clone(),
+        );
+        page.add_persistent("roost_store_commits_total", "Commits by result: ok, conflict or error", self.commits.clone());
+        page.add_persistent(
+            "roost_store_commit_duration_seconds",
+            "Time until a commit is on the disk",
+            self.commit_duration.clone(),
+        );
+        page.add_persistent("roost_plan_duration_seconds", "Time of one run of the planner", self.plan_duration.clone());
+        let mut own = page.with_labels(&[]);
         own.counter("roost_plans_total", "Runs of the planner", self.plans.get() as f64);
         own.gauge("roost_manager_start_time_seconds", "When the manager started", seconds(self.started));
         if let Ok(file) = self.store_file.metadata() {
@@ -106,7 +114,7 @@ impl Store for Metered {
                 Err(_) => "error",
             };
             self.meters.commits.get_or_create(&[("result", result)]).inc();
-            self.meters.committing.observe(begun.elapsed().as_secs_f64());
+            self.meters.commit_duration.observe(begun.elapsed().as_secs_f64());
             done
         })
     }

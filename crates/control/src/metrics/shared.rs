@@ -1,20 +1,21 @@
 //! Metrics of shares and pools.
 
-use api::{Snapshot, noun::health::StorageState};
+use api::{ClusterState, noun::health::StorageState};
 use wire::metrics::Page;
 
-pub fn show(page: &mut Page, snapshot: &Snapshot) {
-    for (record, source) in plan::shared::sources(snapshot) {
-        let Some(health) = plan::shared::health(snapshot, record) else { continue };
-        let (name, driver) = (("name", record.name.as_str()), ("driver", source.driver().word()));
+pub fn write_metrics(page: &mut Page, cluster: &ClusterState) {
+    for (record, source) in plan::shared::sources(cluster) {
+        let Some(health) = plan::shared::health(cluster, record) else { continue };
+        let (name, driver) = (("name", record.name.as_str()), ("driver", source.driver().as_str()));
         for state in StorageState::ALL {
-            page.about(&[name, driver, ("state", state.word())]).gauge(
+            page.with_labels(&[name, driver, ("state", state.as_str())]).gauge(
                 "roost_storage_state",
                 "1 for the state of the share or pool",
                 state == health.state,
             );
         }
-        let (mut own, down) = (page.about(&[name, driver]), health.parts.iter().filter(|part| part.fault.is_some()).count());
+        let (mut own, down) =
+            (page.with_labels(&[name, driver]), health.parts.iter().filter(|part| part.fault.is_some()).count());
         own.gauge("roost_storage_parts_down", "Directories of the share or pool that are down", down as f64);
         own.gauge("roost_storage_heal_pending", "Files or chunks that lack a copy", health.pending as f64);
         own.gauge("roost_storage_damaged", "Files in split brain, or chunks without any copy", health.damaged as f64);

@@ -7,10 +7,10 @@ use crate::{
         apps::through,
         write::{Decision, change},
     },
-    world::World,
+    world::CachedState,
 };
 use api::{
-    Name, Snapshot,
+    ClusterState, Name,
     app::{AppPart, AppRecord},
     key,
 };
@@ -19,53 +19,52 @@ use std::time::Duration;
 
 /// Looked at this often, and whenever the world has changed; but at most every [`PAUSE`].
 const PERIOD: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_millis(200);
+const MIN_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Starts the reconcilers.
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("apps that are made", async move {
-        let mut worlds = own.world.listen();
+        let mut worlds = own.cache.subscribe();
         loop {
             worlds.borrow_and_update();
-            through::take_up(&own);
+            through::supervise_all(&own);
             worlds.changed().await.map_err(|_| "the world has ended".to_owned())?;
         }
     });
     let control = control.clone();
     control.scope.clone().component("places of apps", async move {
-        let mut worlds = control.world.listen();
+        let mut worlds = control.cache.subscribe();
         loop {
-            let due = is_due(&worlds.borrow_and_update().snapshot);
-            if due && look(&control).await == Outcome::Failed {
+            let due = is_due(&worlds.borrow_and_update().state);
+            if due && record_servers(&control).await == Outcome::Failed {
                 tracing::warn!("places of apps are not written down yet");
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(MIN_INTERVAL).await;
             let _ = tokio::time::timeout(PERIOD, worlds.changed()).await;
         }
     });
 }
 
-fn is_due(snapshot: &Snapshot) -> bool {
-    snapshot.apps.values().flat_map(|record| &record.parts).any(|part| new_home(snapshot, part).is_some())
+fn is_due(state: &ClusterState) -> bool {
+    state.apps.values().flat_map(|record| &record.parts).any(|part| new_home(state, part).is_some())
 }
 
 /// The server of a part's container, if the record names no server or a different one. A move or a promotion takes the data along.
 /// A container of the same name that mounts none of the part's volumes does not change a known server.
-fn new_home<'a>(snapshot: &'a Snapshot, part: &AppPart) -> Option<&'a Name> {
-    let spec = snapshot.containers.get(&part.container)?;
-    let placement =
-        snapshot.container_plans.get(&part.container)?.placement.as_ref().filter(|one| one.belongs_to(spec.created))?;
+fn new_home<'a>(state: &'a ClusterState, part: &AppPart) -> Option<&'a Name> {
+    let spec = state.containers.get(&part.container)?;
+    let placement = state.container_plans.get(&part.container)?.placement.as_ref().filter(|one| one.belongs_to(spec.created))?;
     let has_data = || spec.template.volumes().any(|volume| part.volumes.contains_key(volume));
     part.server.as_ref().is_none_or(|known| *known != placement.server && has_data()).then_some(&placement.server)
 }
 
-async fn look(control: &Control) -> Outcome {
-    let names: Vec<Name> = control.world.now().snapshot.apps.keys().cloned().collect();
-    let mut outcome = Outcome::Settled;
+async fn record_servers(control: &Control) -> Outcome {
+    let names: Vec<Name> = control.cache.current().state.apps.keys().cloned().collect();
+    let mut outcome = Outcome::Done;
     for name in names {
-        let noted = |world: &World| match noted(&world.snapshot, &name) {
-            Some(record) => Decision::default().put(world, key::of(key::APPS, &name), &record),
+        let noted = |cached: &CachedState| match with_current_servers(&cached.state, &name) {
+            Some(record) => Decision::default().put(cached, key::for_name(key::APPS, &name), &record),
             None => Ok(Decision::unchanged("")),
         };
         if change(control, false, noted).await.is_err() {
@@ -76,11 +75,11 @@ async fn look(control: &Control) -> Outcome {
 }
 
 /// The record with the servers of containers that have a new place. None: there is no news.
-fn noted(snapshot: &Snapshot, name: &Name) -> Option<AppRecord> {
-    let mut record = snapshot.apps.get(name)?.as_ref().clone();
+fn with_current_servers(state: &ClusterState, name: &Name) -> Option<AppRecord> {
+    let mut record = state.apps.get(name)?.as_ref().clone();
     let mut news = false;
     for part in &mut record.parts {
-        if let Some(server) = new_home(snapshot, part) {
+        if let Some(server) = new_home(state, part) {
             (part.server, news) = (Some(server.clone()), true);
         }
     }

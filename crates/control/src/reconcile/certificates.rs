@@ -4,16 +4,16 @@ mod schedule;
 
 use crate::{
     Control,
-    admit::site::opened,
+    admit::site::decrypt_secret,
     clock,
-    http::write::{Decision, change, heard},
+    http::write::{Decision, change, wait_for_reports},
     keyring,
-    settled::settled,
-    world::{World, decode},
+    settled::wait_until_applied,
+    world::{CachedState, decode},
 };
 use api::{
-    Error, Kind, Result, Snapshot, Timestamp,
-    event::Noun,
+    ClusterState, Error, Kind, Result, Timestamp,
+    event::ObjectKind,
     key,
     noun::{
         Acme, Secret, Tls,
@@ -27,34 +27,34 @@ use std::time::Duration;
 use wire::acme::{Account, Failure, RenewalInfo};
 
 /// Pause when the store takes nothing: the next order would be lost as well.
-const UNSTORED: Duration = Duration::from_secs(600);
+const STORE_FAILURE_DELAY: Duration = Duration::from_secs(600);
 
 /// Starts the reconciler.
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("certificates", async move {
-        heard(&own).await;
+        wait_for_reports(&own).await;
         let mut checks = Checks::default();
         loop {
-            if let Err(error) = reconcile(&own, &own.world.now().snapshot, &mut checks).await {
+            if let Err(error) = reconcile(&own, &own.cache.current().state, &mut checks).await {
                 tracing::warn!(%error, "the outcome of an order is not stored");
-                tokio::time::sleep(UNSTORED).await;
+                tokio::time::sleep(STORE_FAILURE_DELAY).await;
             }
         }
     });
 }
 
 /// Makes the order that is most due, or else the most due request for renewal information, or waits until one may be due.
-async fn reconcile(control: &Control, snapshot: &Snapshot, checks: &mut Checks) -> Result<()> {
-    let (ordered, now) = (plan::ordered(snapshot), clock::now());
+async fn reconcile(control: &Control, state: &ClusterState, checks: &mut Checks) -> Result<()> {
+    let (ordered, now) = (plan::acme_hosts(state), clock::now());
     // An unused certificate is kept until it expires: a CA issues only a few for one name in a week.
     let unused: Vec<_> =
-        snapshot.issued.iter().filter(|(host, one)| !ordered.contains_key(host.as_str()) && one.expires < Some(now)).collect();
+        state.issued.iter().filter(|(host, one)| !ordered.contains_key(host.as_str()) && one.expires < Some(now)).collect();
     for (host, _) in unused {
-        change(control, false, |world| Ok(Decision::default().delete(world, format!("{}{host}", key::ISSUED)))).await?;
+        change(control, false, |cached| Ok(Decision::default().delete(cached, format!("{}{host}", key::ISSUED)))).await?;
     }
     checks.retain(|host| ordered.contains_key(host));
-    let all: Vec<_> = ordered.iter().map(|(&host, &acme)| (host, acme, snapshot.issued.get(host).map(|one| &**one))).collect();
+    let all: Vec<_> = ordered.iter().map(|(&host, &acme)| (host, acme, state.issued.get(host).map(|one| &**one))).collect();
     let orders = all.iter().map(|&(host, acme, issued)| (plan::order_due(acme, issued).unwrap_or_default(), host, acme));
     let order = orders.min_by_key(|(due, ..)| *due);
     if let Some((_, host, acme)) = order.filter(|(due, ..)| *due <= now) {
@@ -71,8 +71,8 @@ async fn reconcile(control: &Control, snapshot: &Snapshot, checks: &mut Checks) 
     }
     let next: Option<Timestamp> = order.map(|(due, ..)| due).into_iter().chain(request.map(|(due, ..)| due)).min();
     let pause = next.map_or(LONGEST_PAUSE, |due| due.since(now));
-    let is_other = |world: &World| !world.snapshot.records.is_same(&snapshot.records);
-    let _ = tokio::time::timeout(pause.duration(), control.world.listen().wait_for(is_other)).await;
+    let is_other = |cached: &CachedState| !cached.state.records.is_same(&state.records);
+    let _ = tokio::time::timeout(pause.duration(), control.cache.subscribe().wait_for(is_other)).await;
     Ok(())
 }
 
@@ -91,7 +91,11 @@ async fn follow_renewal_info(
     let due = schedule::due_in(window, issued, clock::now(), u64::from_le_bytes(base::env::random_bytes()));
     edit(control, host, |issued| (issued.window, issued.due) = (Some(window), due)).await?;
     let reason = explanation.map(|url| format!(": see {url}")).unwrap_or_default();
-    control.events.note(Noun::Cluster, host, format!("the CA suggests renewal from {} to {}{reason}", window.start, window.end));
+    control.events.record(
+        ObjectKind::Cluster,
+        host,
+        format!("the CA suggests renewal from {} to {}{reason}", window.start, window.end),
+    );
     Ok(())
 }
 
@@ -104,7 +108,7 @@ async fn renew(control: &Control, host: &str, acme: &Acme) -> Result<()> {
         Ok(_) => "certificate issued".to_owned(),
         Err(failure) => format!("no certificate: {}", failure.error.message),
     };
-    control.events.note(Noun::Cluster, host, said);
+    control.events.record(ObjectKind::Cluster, host, said);
     edit(control, host, |issued| {
         (issued.url, issued.attempt, issued.key_id) = (acme.url.clone(), acme.attempt, acme.key_id().map(str::to_owned));
         match &outcome {
@@ -115,46 +119,49 @@ async fn renew(control: &Control, host: &str, acme: &Acme) -> Result<()> {
     .await
 }
 
-async fn order(control: &Control, host: &str, acme: &Acme, anew: bool) -> Result<Tls, Failure> {
-    let account = account(control, acme, anew).await?;
+async fn order(control: &Control, host: &str, acme: &Acme, new_account: bool) -> Result<Tls, Failure> {
+    let account = account(control, acme, new_account).await?;
     edit(control, host, |issued| issued.thumbprint = Some(account.thumbprint().to_owned())).await?;
-    answering(control, host).await;
-    let snapshot = control.world.now().snapshot;
-    let dns = snapshot.servers.get(&control.server).filter(|_| acme.dns).map(|own| own.address);
-    let replaced = snapshot.issued.get(host).filter(|issued| issued.url == acme.url).and_then(|issued| issued.tls.as_ref());
+    wait_for_responders(control, host).await;
+    let state = control.cache.current().state;
+    let dns = state.servers.get(&control.server).filter(|_| acme.dns).map(|own| own.address);
+    let replaced = state.issued.get(host).filter(|issued| issued.url == acme.url).and_then(|issued| issued.tls.as_ref());
     let (certificate, key) = account.order(host, dns, replaced.map(|tls| &*tls.certificate)).await?;
     wire::site::check_pair(&certificate, &key)?;
-    let sealed = keyring::key(control)?.seal(base64::engine::general_purpose::STANDARD.encode(key).as_bytes());
+    let sealed = keyring::current_key(control)?.seal(base64::engine::general_purpose::STANDARD.encode(key).as_bytes());
     Ok(Tls { certificate: certificate.into(), key: Secret { value: None, sealed: Some(sealed.into()) } })
 }
 
 /// Longest wait for the containers that answer a challenge: a new one may have to fetch its image.
-const STARTING: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// A floating IP has its first holder this long after its balancers serve.
-const ELECTION: Duration = Duration::from_secs(5);
+const ELECTION_DELAY: Duration = Duration::from_secs(5);
 
 /// Waits until those who serve a host name can answer its challenge.
-async fn answering(control: &Control, host: &str) {
-    let snapshot = control.world.now().snapshot;
+async fn wait_for_responders(control: &Control, host: &str) {
+    let state = control.cache.current().state;
     let records: Vec<_> =
-        snapshot.records.all().filter(|record| record.spec.fronts().iter().any(|front| front.host == Some(host))).collect();
-    let serve = |world: &World| {
-        records.iter().flat_map(|record| crate::view::runs(&world.snapshot, record)).all(|runs| runs.serves_or_is_lost())
+        state.records.all().filter(|record| record.spec.fronts().iter().any(|front| front.host == Some(host))).collect();
+    let serve = |cached: &CachedState| {
+        records
+            .iter()
+            .flat_map(|record| crate::view::record_containers(&cached.state, record))
+            .all(|runs| runs.is_ready_or_lost())
     };
-    let _ = tokio::time::timeout(STARTING, control.world.listen().wait_for(serve)).await;
-    if records.iter().any(|record| record.spec.floating().is_some()) {
-        tokio::time::sleep(ELECTION).await;
+    let _ = tokio::time::timeout(START_TIMEOUT, control.cache.subscribe().wait_for(serve)).await;
+    if records.iter().any(|record| record.spec.floating_ip().is_some()) {
+        tokio::time::sleep(ELECTION_DELAY).await;
     }
-    settled(control).await;
+    wait_until_applied(control).await;
 }
 
 /// The cluster's account for this CA, e-mail address and external account; a new one if there is none, or `anew`.
 ///
 /// Only a registration uses the HMAC key, so a key that the CA accepts once serves any number of sites.
-async fn account(control: &Control, acme: &Acme, anew: bool) -> Result<Account, Failure> {
+async fn account(control: &Control, acme: &Acme, new_account: bool) -> Result<Account, Failure> {
     let binding = acme.key_id().map(|id| format!(" {id}")).unwrap_or_default();
     let key = format!("{}{}", key::ACME_ACCOUNTS, hex::encode(Sha256::digest(format!("{} {}{binding}", acme.url, acme.email))));
-    if let Some(entry) = control.store.get(&key).await.map_err(crate::stored::failed)?.filter(|_| !anew) {
+    if let Some(entry) = control.store.get(&key).await.map_err(crate::stored::store_error)?.filter(|_| !new_account) {
         let sealed: String = decode(&key, &entry.value).map_err(|error| Error::failed(error.to_string()))?;
         // An account whose key was given up is replaced.
         if let Ok(credentials) = control.secrets.open(&sealed) {
@@ -162,20 +169,23 @@ async fn account(control: &Control, acme: &Acme, anew: bool) -> Result<Account, 
         }
     }
     // The CA is not asked for what cannot be stored.
-    keyring::key(control)?;
-    let hmac_key =
-        acme.eab.as_ref().map(|eab| ExternalAccount::decode_key(&opened(&eab.hmac_key, &control.secrets)?)).transpose()?;
+    keyring::current_key(control)?;
+    let hmac_key = acme
+        .eab
+        .as_ref()
+        .map(|eab| ExternalAccount::decode_key(&decrypt_secret(&eab.hmac_key, &control.secrets)?))
+        .transpose()?;
     let (account, credentials) = Account::register(acme, hmac_key.as_deref()).await?;
-    let sealed = keyring::key(control)?.seal(&credentials);
-    change(control, false, |world| Decision::default().put(world, key.clone(), &sealed)).await?;
+    let sealed = keyring::current_key(control)?.seal(&credentials);
+    change(control, false, |cached| Decision::default().put(cached, key.clone(), &sealed)).await?;
     Ok(account)
 }
 
 async fn edit(control: &Control, host: &str, edit: impl Fn(&mut Issued)) -> Result<()> {
-    let changed = change(control, false, |world| {
-        let mut issued = world.snapshot.issued.get(host).map(|known| Issued::clone(known)).unwrap_or_default();
+    let changed = change(control, false, |cached| {
+        let mut issued = cached.state.issued.get(host).map(|known| Issued::clone(known)).unwrap_or_default();
         edit(&mut issued);
-        Decision::default().put(world, format!("{}{host}", key::ISSUED), &issued)
+        Decision::default().put(cached, format!("{}{host}", key::ISSUED), &issued)
     });
     changed.await.map(drop)
 }

@@ -2,9 +2,9 @@
 
 use crate::{
     Control, admit,
-    http::{forget, write},
+    http::{remove_unused_content, write},
 };
-use api::{Snapshot, image::COMMITS, key};
+use api::{ClusterState, image::COMMIT_IMAGE_PREFIX, key};
 use base::sync::IgnorePoison as _;
 use base::{reconcile::Outcome, supervise::Signal};
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
@@ -12,22 +12,24 @@ use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 /// Looked at so often.
 const PERIOD: Duration = Duration::from_secs(15);
 /// So long nobody must have needed one: instances that are being removed still use its files.
-const UNUSED: Duration = Duration::from_secs(60);
+const UNUSED_GRACE: Duration = Duration::from_secs(60);
 
 /// Since when each image has been needed by nobody, as far as this process has seen.
-type Idle = Mutex<BTreeMap<String, tokio::time::Instant>>;
+type UnusedSince = Mutex<BTreeMap<String, tokio::time::Instant>>;
 
 /// Starts the reconciler.
 pub fn start(control: &Control) {
     let (control_task, signal) = (control.clone(), Signal::new());
-    let idle = Idle::default();
-    control.scope.component("commits", async move { base::reconcile::run(&signal, PERIOD, || look(&control_task, &idle)).await });
+    let idle = UnusedSince::default();
+    control
+        .scope
+        .component("commits", async move { base::reconcile::run(&signal, PERIOD, || delete_unused(&control_task, &idle)).await });
 }
 
-async fn look(control: &Control, idle: &Idle) -> Outcome {
-    let snapshot = control.world.now().snapshot;
-    let due = due(&unneeded(&snapshot), &mut idle.lock().ignore_poison(), base::env::timer());
-    let mut outcome = Outcome::Settled;
+async fn delete_unused(control: &Control, unused_since: &UnusedSince) -> Outcome {
+    let state = control.cache.current().state;
+    let due = expired_images(&unused_images(&state), &mut unused_since.lock().ignore_poison(), base::env::timer());
+    let mut outcome = Outcome::Done;
     for name in due {
         if let Err(error) = remove(control, &name).await {
             tracing::warn!(%name, %error, "image that nobody needs not removed");
@@ -38,31 +40,35 @@ async fn look(control: &Control, idle: &Idle) -> Outcome {
 }
 
 /// Names of images of ours that neither a container nor a job needs, in any revision it may go back to.
-fn unneeded(snapshot: &Snapshot) -> Vec<String> {
-    let ours = snapshot.images.values().filter(|record| record.is_ours() && record.name.starts_with(COMMITS));
-    ours.filter(|record| admit::image::needed_by(snapshot, &record.digest).is_none()).map(|record| record.name.clone()).collect()
+fn unused_images(state: &ClusterState) -> Vec<String> {
+    let ours = state.images.values().filter(|record| record.is_internal() && record.name.starts_with(COMMIT_IMAGE_PREFIX));
+    ours.filter(|record| admit::image::needed_by(state, &record.digest).is_none()).map(|record| record.name.clone()).collect()
 }
 
 /// Those that have been so for long enough.
-fn due(unneeded: &[String], idle: &mut BTreeMap<String, tokio::time::Instant>, now: tokio::time::Instant) -> Vec<String> {
-    idle.retain(|name, _| unneeded.contains(name));
-    let since = unneeded.iter().map(|name| (name, *idle.entry(name.clone()).or_insert(now)));
-    since.filter(|(_, since)| now.saturating_duration_since(*since) >= UNUSED).map(|(name, _)| name.clone()).collect()
+fn expired_images(
+    unneeded: &[String],
+    unused_since: &mut BTreeMap<String, tokio::time::Instant>,
+    now: tokio::time::Instant,
+) -> Vec<String> {
+    unused_since.retain(|name, _| unneeded.contains(name));
+    let since = unneeded.iter().map(|name| (name, *unused_since.entry(name.clone()).or_insert(now)));
+    since.filter(|(_, since)| now.saturating_duration_since(*since) >= UNUSED_GRACE).map(|(name, _)| name.clone()).collect()
 }
 
 async fn remove(control: &Control, name: &str) -> api::Result<()> {
     let key = format!("{}{name}", key::IMAGES);
-    let digest = control.world.now().snapshot.images.get(name).map(|record| record.digest.clone());
-    write::change(control, false, |world| {
-        if unneeded(&world.snapshot).iter().any(|other| other == name) {
-            Ok(write::Decision::saying(format!("delete image {name}")).delete(world, key.clone()))
+    let digest = control.cache.current().state.images.get(name).map(|record| record.digest.clone());
+    write::change(control, false, |cached| {
+        if unused_images(&cached.state).iter().any(|other| other == name) {
+            Ok(write::Decision::with_summary(format!("delete image {name}")).delete(cached, key.clone()))
         } else {
             Ok(write::Decision::unchanged(format!("image {name} is needed")))
         }
     })
     .await?;
     if let Some(digest) = digest {
-        forget(control, &digest).await;
+        remove_unused_content(control, &digest).await;
     }
     Ok(())
 }
@@ -72,13 +78,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_image_goes_only_after_a_while_without_use() {
+    async fn an_image_is_deleted_only_after_the_grace_period() {
         let now = base::env::timer();
         let (mut idle, image) = (BTreeMap::new(), vec!["commit/c1:aa".to_owned()]);
-        assert_eq!(due(&image, &mut idle, now), [""; 0]);
-        assert_eq!(due(&image, &mut idle, now + UNUSED / 2), [""; 0]);
-        assert_eq!(due(&[], &mut idle, now + UNUSED), [""; 0], "needed again");
-        assert_eq!(due(&image, &mut idle, now + UNUSED * 2), [""; 0]);
-        assert_eq!(due(&image, &mut idle, now + UNUSED * 3), image);
+        assert_eq!(expired_images(&image, &mut idle, now), [""; 0]);
+        assert_eq!(expired_images(&image, &mut idle, now + UNUSED_GRACE / 2), [""; 0]);
+        assert_eq!(expired_images(&[], &mut idle, now + UNUSED_GRACE), [""; 0], "needed again");
+        assert_eq!(expired_images(&image, &mut idle, now + UNUSED_GRACE * 2), [""; 0]);
+        assert_eq!(expired_images(&image, &mut idle, now + UNUSED_GRACE * 3), image);
     }
 }

@@ -1,7 +1,7 @@
 //! Images are on several servers, so that losing one loses no image: one copy at a time, in the background.
 
-use crate::{Control, http::forget, proxy, world::World};
-use api::{Name, Result, Snapshot, event::Noun, image::ImageProgress, path};
+use crate::{Control, http::remove_unused_content, proxy, world::CachedState};
+use api::{ClusterState, Name, Result, event::ObjectKind, image::ImageProgress, path};
 use axum::http::Method;
 use base::reconcile::Outcome;
 use base::sync::IgnorePoison as _;
@@ -16,36 +16,36 @@ use tokio::time::{Instant, timeout};
 /// Looked at so often, whatever happens.
 const PERIOD: Duration = Duration::from_secs(10);
 /// What happens wakes no sooner than this after the last look, for much does.
-const REST: Duration = Duration::from_millis(200);
+const MIN_INTERVAL: Duration = Duration::from_millis(200);
 /// A copy that did not work is not tried again for so long.
-const AGAIN: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The server that fetches has to say something so often.
-const SILENCE: Duration = Duration::from_secs(60);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Its report is waited for so long: as long as it does not say that it has the image, it would be asked again.
-const REPORT: Duration = Duration::from_secs(10);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Copies that did not work, by digest and server, and when.
-type Failed = Mutex<BTreeMap<(String, Name), Instant>>;
+type FailedCopies = Mutex<BTreeMap<(String, Name), Instant>>;
 
 /// Starts the reconciler.
 pub fn start(control: &Control) {
-    let (control_task, signal) = (control.clone(), control.look.clone());
-    let failed = Failed::default();
+    let (control_task, signal) = (control.clone(), control.wake_planner.clone());
+    let failed = FailedCopies::default();
     control.scope.component("copies", async move {
         base::reconcile::run(&signal, PERIOD, || async {
-            tokio::time::sleep(REST).await;
-            look(&control_task, &failed).await
+            tokio::time::sleep(MIN_INTERVAL).await;
+            copy_missing(&control_task, &failed).await
         })
         .await
     });
 }
 
-async fn look(control: &Control, failed: &Failed) -> Outcome {
+async fn copy_missing(control: &Control, failed: &FailedCopies) -> Outcome {
     loop {
-        let snapshot = control.world.now().snapshot;
-        let Some(copy) = plan::next_copy(&snapshot, &resting(failed, base::env::timer())) else { return Outcome::Settled };
-        match make(control, &snapshot, &copy).await {
-            Ok(()) => control.events.note(Noun::Image, &copy.image, format!("copied to {}", copy.server)),
+        let state = control.cache.current().state;
+        let Some(copy) = plan::next_copy(&state, &backing_off(failed, base::env::timer())) else { return Outcome::Done };
+        match copy_image(control, &state, &copy).await {
+            Ok(()) => control.events.record(ObjectKind::Image, &copy.image, format!("copied to {}", copy.server)),
             Err(error) => {
                 tracing::warn!(image = copy.image, server = %copy.server, %error, "image not copied");
                 let mut failed = failed.lock().ignore_poison();
@@ -56,21 +56,21 @@ async fn look(control: &Control, failed: &Failed) -> Outcome {
 }
 
 /// Those that are not to be tried yet; forgets the others.
-fn resting(failed: &Failed, now: Instant) -> BTreeSet<(String, Name)> {
+fn backing_off(failed: &FailedCopies, now: Instant) -> BTreeSet<(String, Name)> {
     let mut failed = failed.lock().ignore_poison();
-    failed.retain(|_, since| now.saturating_duration_since(*since) < AGAIN);
+    failed.retain(|_, since| now.saturating_duration_since(*since) < RETRY_DELAY);
     failed.keys().cloned().collect()
 }
 
 /// Has a server fetch an image, and waits until it reports it.
-pub async fn make(control: &Control, snapshot: &Snapshot, copy: &ImageCopy) -> Result<()> {
+pub async fn copy_image(control: &Control, state: &ClusterState, copy: &ImageCopy) -> Result<()> {
     let silent = |_| api::Error::unreachable(format!("server {} says nothing any more", copy.server));
-    let agent = proxy::agent(control, snapshot, &copy.server)?;
+    let agent = proxy::agent(control, state, &copy.server)?;
     let path = format!("{}/{}/fetch", path::IMAGES, path::segment(&copy.digest));
-    let mut lines = timeout(SILENCE, agent.lines(Method::POST, &path, None, &[])).await.map_err(silent)??;
-    while let Some(line) = timeout(SILENCE, lines.next()).await.map_err(silent)? {
+    let mut lines = timeout(PROGRESS_TIMEOUT, agent.lines(Method::POST, &path, None, &[])).await.map_err(silent)??;
+    while let Some(line) = timeout(PROGRESS_TIMEOUT, lines.next()).await.map_err(silent)? {
         match line? {
-            ImageProgress::Done { .. } => return reported(control, copy).await,
+            ImageProgress::Done { .. } => return wait_until_reported(control, copy).await,
             ImageProgress::Failed { error } => return Err(error),
             _ => {}
         }
@@ -79,13 +79,13 @@ pub async fn make(control: &Control, snapshot: &Snapshot, copy: &ImageCopy) -> R
 }
 
 /// Waits until the server says that it has it.
-async fn reported(control: &Control, copy: &ImageCopy) -> Result<()> {
-    let here = |world: &World| world.snapshot.reports.get(&copy.server).is_some_and(|r| r.images.contains(&copy.digest));
-    let mut listen = control.world.listen();
+async fn wait_until_reported(control: &Control, copy: &ImageCopy) -> Result<()> {
+    let here = |cached: &CachedState| cached.state.reports.get(&copy.server).is_some_and(|r| r.images.contains(&copy.digest));
+    let mut listen = control.cache.subscribe();
     let late = |_| api::Error::unreachable(format!("server {} does not report {}", copy.server, copy.digest));
-    let _ = timeout(REPORT, listen.wait_for(here)).await.map_err(late)?;
+    let _ = timeout(REPORT_TIMEOUT, listen.wait_for(here)).await.map_err(late)?;
     // Whoever deleted the image meanwhile did not know of this copy.
-    forget(control, &copy.digest).await;
+    remove_unused_content(control, &copy.digest).await;
     Ok(())
 }
 
@@ -94,12 +94,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_failed_rests_for_a_while() {
+    async fn a_failed_copy_is_not_retried_before_the_delay() {
         let now = base::env::timer();
         let key = ("sha256:aa".to_owned(), Name::parse("server", "s2").unwrap());
-        let failed = Failed::new(BTreeMap::from([(key.clone(), now)]));
-        assert_eq!(resting(&failed, now + AGAIN / 2), BTreeSet::from([key]));
-        assert_eq!(resting(&failed, now + AGAIN), BTreeSet::new());
+        let failed = FailedCopies::new(BTreeMap::from([(key.clone(), now)]));
+        assert_eq!(backing_off(&failed, now + RETRY_DELAY / 2), BTreeSet::from([key]));
+        assert_eq!(backing_off(&failed, now + RETRY_DELAY), BTreeSet::new());
         assert!(failed.into_inner().unwrap().is_empty());
     }
 }

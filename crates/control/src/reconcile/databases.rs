@@ -3,12 +3,12 @@
 use crate::records;
 use crate::{
     Control, clock, database,
-    http::write::{Decision, change, heard},
+    http::write::{Decision, change, wait_for_reports},
     managed,
 };
 use api::{
     Name, Result,
-    event::Noun,
+    event::ObjectKind,
     key,
     noun::{Kind, Record},
 };
@@ -20,31 +20,31 @@ use tokio::time::timeout;
 /// The longest pause. Certificates are renewed months before they expire.
 const PERIOD: Duration = Duration::from_secs(600);
 /// The pause between two queries of a running upgrade.
-const POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The longest wait for the state of an upgrade's helper container.
 const STATE_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub fn start(control: &Control) {
     let own = control.clone();
-    control.scope.component("database upgrades", async move { run(&own.look, PERIOD, || advance_all(&own)).await });
+    control.scope.component("database upgrades", async move { run(&own.wake_planner, PERIOD, || advance_all(&own)).await });
     let own = control.clone();
-    control.scope.component("database certificates", async move { run(&own.look, PERIOD, || renew_all(&own)).await });
+    control.scope.component("database certificates", async move { run(&own.wake_planner, PERIOD, || renew_all(&own)).await });
 }
 
 async fn advance_all(control: &Control) -> Outcome {
-    let snapshot = control.world.now().snapshot;
-    let is_upgrading = |record: &Record| database::of(record).is_some_and(|db| db.upgrades.active().is_some());
-    let records: Vec<_> = snapshot.records.of(Kind::Db).filter(|record| is_upgrading(record)).cloned().collect();
+    let state = control.cache.current().state;
+    let is_upgrading = |record: &Record| database::db_spec(record).is_some_and(|db| db.upgrades.active().is_some());
+    let records: Vec<_> = state.records.of_kind(Kind::Db).filter(|record| is_upgrading(record)).cloned().collect();
     if records.is_empty() {
-        return Outcome::Settled;
+        return Outcome::Done;
     }
     // Every change in the cluster wakes this reconciler, and each query starts a process in a container.
-    tokio::time::sleep(POLL).await;
-    heard(control).await;
+    tokio::time::sleep(POLL_INTERVAL).await;
+    wait_for_reports(control).await;
     for error in join_all(records.iter().map(|record| advance(control, record))).await.into_iter().filter_map(Result::err) {
         tracing::warn!(%error, "the next step of a database upgrade is not stored");
     }
-    Outcome::Again(Duration::ZERO)
+    Outcome::RequeueAfter(Duration::ZERO)
 }
 
 async fn helper_state(control: &Control, name: &Name) -> Option<String> {
@@ -56,44 +56,45 @@ async fn helper_state(control: &Control, name: &Name) -> Option<String> {
 async fn advance(control: &Control, seen: &Record) -> Result<()> {
     let name = &seen.name;
     let state = helper_state(control, name).await;
-    let changed = change(control, false, |world| {
+    let changed = change(control, false, |cached| {
         // The helper's state belongs to the version of the record that it was read for.
-        let current = world.snapshot.records.get(Kind::Db, name).filter(|now| now.changed == seen.changed);
-        let next = current.and_then(|record| plan::advance_upgrade(&world.snapshot, record, state.as_deref(), clock::now()));
+        let current = cached.state.records.get(Kind::Db, name).filter(|now| now.changed == seen.changed);
+        let next = current.and_then(|record| plan::advance_upgrade(&cached.state, record, state.as_deref(), clock::now()));
         let Some(next) = next else { return Ok(Decision::unchanged("")) };
         let phase = |db: &api::noun::Db| db.upgrades.latest.as_ref().map(|upgrade| upgrade.phase);
-        let entered = phase(&next).filter(|new| database::of(seen).and_then(phase) != Some(*new));
-        let summary = entered.map(|phase| format!("upgrade: {}", phase.word())).into_iter().collect();
-        let record = records::succeed(current.map(AsRef::as_ref), name, next.into(), None)?;
+        let entered = phase(&next).filter(|new| database::db_spec(seen).and_then(phase) != Some(*new));
+        let summary = entered.map(|phase| format!("upgrade: {}", phase.as_str())).into_iter().collect();
+        let record = records::next_version(current.map(AsRef::as_ref), name, next.into(), None)?;
         Decision { guards: vec![control.leader.guard()], summary, ..Decision::default() }.put(
-            world,
-            key::noun(Kind::Db, name),
+            cached,
+            key::for_resource(Kind::Db, name),
             &record,
         )
     });
     let changed = changed.await?;
     for line in changed.summary.iter().filter(|_| !changed.unchanged) {
-        control.events.note(Noun::Other(Kind::Db), name.as_str(), line);
+        control.events.record(ObjectKind::Other(Kind::Db), name.as_str(), line);
     }
     Ok(())
 }
 
 async fn renew_all(control: &Control) -> Outcome {
-    let is_due =
-        |record: &Record| database::of(record).and_then(|db| database::renewal(&db.tls)).is_some_and(|at| at <= clock::now());
-    let snapshot = control.world.now().snapshot;
+    let is_due = |record: &Record| {
+        database::db_spec(record).and_then(|db| database::renewal_time(&db.tls)).is_some_and(|at| at <= clock::now())
+    };
+    let state = control.cache.current().state;
     let due: Vec<Name> =
-        snapshot.records.of(Kind::Db).filter(|record| is_due(record)).map(|record| record.name.clone()).collect();
-    let mut outcome = Outcome::Settled;
+        state.records.of_kind(Kind::Db).filter(|record| is_due(record)).map(|record| record.name.clone()).collect();
+    let mut outcome = Outcome::Done;
     for name in &due {
         // Admission replaces a certificate that is due.
-        let renewed = change(control, false, |world| match world.snapshot.records.get(Kind::Db, name) {
-            Some(record) if is_due(record) => records::revise(control, world, name, record.spec.clone()),
+        let renewed = change(control, false, |cached| match cached.state.records.get(Kind::Db, name) {
+            Some(record) if is_due(record) => records::upsert(control, cached, name, record.spec.clone()),
             _ => Ok(Decision::unchanged("")),
         });
         match renewed.await {
             Ok(changed) if changed.unchanged => {}
-            Ok(_) => control.events.note(Noun::Other(Kind::Db), name.as_str(), "certificate renewed"),
+            Ok(_) => control.events.record(ObjectKind::Other(Kind::Db), name.as_str(), "certificate renewed"),
             Err(error) => {
                 tracing::warn!(%error, %name, "the certificate of a database is not renewed");
                 outcome = Outcome::Failed;

@@ -7,9 +7,9 @@ use crate::{
         follow,
         write::{Decision, change},
     },
-    world::World,
+    world::CachedState,
 };
-use api::{Name, Result, Snapshot, event::Noun, image::ImageRecord, key, view::UpgradeRequest};
+use api::{ClusterState, Name, Result, event::ObjectKind, image::ImageRecord, key, view::UpgradeRequest};
 use base::reconcile::{Outcome, run};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::{sync::Mutex, time::Instant};
@@ -21,22 +21,26 @@ const PERIOD: Duration = Duration::from_secs(86_400);
 pub fn start(control: &Control) {
     let (own, errors) = (control.clone(), Mutex::default());
     control.scope.component("upgrades of followers", async move {
-        run(&own.look, PERIOD, || async { upgrade(&own, &mut *errors.lock().await).await }).await
+        run(&own.wake_planner, PERIOD, || async { upgrade(&own, &mut *errors.lock().await).await }).await
     });
     let (own, polls) = (control.clone(), Mutex::default());
     control.scope.component("followed tags", async move {
-        run(&own.look, PERIOD, || async { poll(&own, &mut *polls.lock().await).await }).await
+        run(&own.wake_planner, PERIOD, || async { poll(&own, &mut *polls.lock().await).await }).await
     });
 }
 
 /// `errors` holds the last error of each job, so that it becomes one event.
 async fn upgrade(control: &Control, errors: &mut BTreeMap<Name, String>) -> Outcome {
-    let (snapshot, before) = (control.world.now().snapshot, std::mem::take(errors));
-    let due: Vec<Name> =
-        snapshot.jobs.values().filter(|job| plan::follow::due(&snapshot, job).is_some()).map(|job| job.name.clone()).collect();
+    let (state, before) = (control.cache.current().state, std::mem::take(errors));
+    let due: Vec<Name> = state
+        .jobs
+        .values()
+        .filter(|job| plan::follow::pending_upgrade(&state, job).is_some())
+        .map(|job| job.name.clone())
+        .collect();
     for name in due {
-        let note = |message: String| control.events.note(Noun::Job, name.as_str(), message);
-        match change(control, false, |world| decide(control, world, &name)).await {
+        let note = |message: String| control.events.record(ObjectKind::Job, name.as_str(), message);
+        match change(control, false, |cached| decide(control, cached, &name)).await {
             Ok(changed) => changed.summary.into_iter().for_each(note),
             Err(error) => {
                 if before.get(&name) != Some(&error.message) {
@@ -46,18 +50,18 @@ async fn upgrade(control: &Control, errors: &mut BTreeMap<Name, String>) -> Outc
             }
         }
     }
-    if errors.is_empty() { Outcome::Settled } else { Outcome::Failed }
+    if errors.is_empty() { Outcome::Done } else { Outcome::Failed }
 }
 
-fn decide(control: &Control, world: &World, name: &Name) -> Result<Decision> {
-    let snapshot = &world.snapshot;
-    let Some((job, image)) = snapshot.jobs.get(name).and_then(|job| Some((job, plan::follow::due(snapshot, job)?))) else {
+fn decide(control: &Control, cached: &CachedState, name: &Name) -> Result<Decision> {
+    let state = &cached.state;
+    let Some((job, image)) = state.jobs.get(name).and_then(|job| Some((job, plan::follow::pending_upgrade(state, job)?))) else {
         return Ok(Decision { unchanged: true, ..Decision::default() });
     };
     let request = UpgradeRequest { monitor: job.follow.as_ref().and_then(|follow| follow.monitor), ..UpgradeRequest::default() };
-    let fresh = admit::job::upgrade(snapshot, job, &request, clock::now())?;
-    let decision = Decision::saying(format!("follows {} to {} as revision {}", image.name, image.digest, fresh.revision));
-    Decision { guards: vec![control.leader.guard()], ..decision }.put(world, key::of(key::JOBS, name), &fresh)
+    let fresh = admit::job::upgrade(state, job, &request, clock::now())?;
+    let decision = Decision::with_summary(format!("follows {} to {} as revision {}", image.name, image.digest, fresh.revision));
+    Decision { guards: vec![control.leader.guard()], ..decision }.put(cached, key::for_name(key::JOBS, name), &fresh)
 }
 
 /// The last time that a registry was asked about a tag.
@@ -67,11 +71,11 @@ struct Poll {
 }
 
 /// The pulled images that jobs follow, each with the shortest of their intervals.
-fn followed(snapshot: &Snapshot) -> BTreeMap<String, (&ImageRecord, Duration)> {
+fn followed_images(state: &ClusterState) -> BTreeMap<String, (&ImageRecord, Duration)> {
     let mut all = BTreeMap::new();
-    for job in snapshot.jobs.values() {
+    for job in state.jobs.values() {
         let Some(follow) = &job.follow else { continue };
-        for image in plan::follow::tags(snapshot, job).filter(|image| image.upstream().is_some()) {
+        for image in plan::follow::tagged_images(state, job).filter(|image| image.upstream().is_some()) {
             let (_, every) = all.entry(image.name.clone()).or_insert((image, Duration::MAX));
             *every = follow.every.duration().min(*every);
         }
@@ -80,24 +84,24 @@ fn followed(snapshot: &Snapshot) -> BTreeMap<String, (&ImageRecord, Duration)> {
 }
 
 async fn poll(control: &Control, polls: &mut BTreeMap<String, Poll>) -> Outcome {
-    let snapshot = control.world.now().snapshot;
+    let state = control.cache.current().state;
     // After a start, the agent that asks the registries has to be heard first.
-    if admit::container::present(&snapshot, &control.server).is_err() {
+    if admit::container::check_server_alive(&state, &control.server).is_err() {
         return Outcome::Failed;
     }
-    let followed = followed(&snapshot);
+    let followed = followed_images(&state);
     polls.retain(|name, _| followed.contains_key(name));
     let left =
         |name: &String, every: Duration| polls.get(name).map_or(Duration::ZERO, |poll| every.saturating_sub(poll.at.elapsed()));
     let next = followed.iter().map(|(name, (image, every))| (left(name, *every), *image));
     let next = next.min_by_key(|(left, image)| (*left, polls.get(&image.name).map(|poll| poll.at)));
-    let Some((left, image)) = next else { return Outcome::Settled };
+    let Some((left, image)) = next else { return Outcome::Done };
     if left.is_zero() {
         let error = follow::refresh(control, image).await.err().map(|error| error.message);
         let before = polls.insert(image.name.clone(), Poll { at: base::env::timer(), error: error.clone() });
         if let Some(error) = error.filter(|error| before.is_none_or(|before| before.error.as_ref() != Some(error))) {
-            control.events.note(Noun::Image, &image.name, format!("cannot be followed: {error}"));
+            control.events.record(ObjectKind::Image, &image.name, format!("cannot be followed: {error}"));
         }
     }
-    Outcome::Again(left)
+    Outcome::RequeueAfter(left)
 }

@@ -6,11 +6,11 @@ use crate::{
     Control, clock,
     http::write::{Decision, change},
     keyring::{self, with_keys},
-    stored::failed,
+    stored::store_error,
 };
 use api::{
     Result,
-    event::Noun,
+    event::ObjectKind,
     key,
     keyring::{Keyring, Request},
 };
@@ -27,45 +27,51 @@ const BATCH: usize = store::MAX_COMMIT_BYTES / store::MAX_VALUE - 1;
 /// Starts the reconciler.
 pub fn start(control: &Control) {
     if keyring::is_locked(control) {
-        control.events.note(Noun::Cluster, key::KEYRING, "the manager lacks the key of secrets, see: roost secret key recover");
+        control.events.record(
+            ObjectKind::Cluster,
+            key::KEYRING,
+            "the manager lacks the key of secrets, see: roost secret key recover",
+        );
     }
     let own = control.clone();
-    control.scope.component("key ring", async move { base::reconcile::run(&own.look, PERIOD, || look(&own)).await });
+    control
+        .scope
+        .component("key ring", async move { base::reconcile::run(&own.wake_planner, PERIOD, || advance_rotation(&own)).await });
 }
 
 enum Step {
     /// Writes a new key to the file, then names it in the store.
-    Make,
+    Create,
     /// Moves every value to the current key, then removes the other keys from the store.
     Reseal,
     /// Deletes the keys from the file that the store does not name.
     Delete,
 }
 
-fn next(ring: &Keyring, keys: &Keys) -> Option<Step> {
+fn next_step(ring: &Keyring, keys: &Keys) -> Option<Step> {
     if ring.keys.is_empty() || !keys.has(&ring.keys) && ring.requested != Some(Request::Force) {
         return None;
     }
     if ring.requested.is_some() {
-        return Some(Step::Make);
+        return Some(Step::Create);
     }
     if ring.keys.len() > 1 { Some(Step::Reseal) } else { (!keys.is_exactly(&ring.keys)).then_some(Step::Delete) }
 }
 
-async fn look(control: &Control) -> Outcome {
-    let ring = control.world.now().snapshot.keyring;
-    let done = match next(&ring, &control.secrets) {
-        None => return Outcome::Settled,
-        Some(Step::Make) => make(control).await,
+async fn advance_rotation(control: &Control) -> Outcome {
+    let ring = control.cache.current().state.keyring;
+    let done = match next_step(&ring, &control.secrets) {
+        None => return Outcome::Done,
+        Some(Step::Create) => create_key(control).await,
         Some(Step::Reseal) => reseal(control, &ring).await,
         Some(Step::Delete) => with_keys(control, move |keys| keys.retain(&ring.keys)).await,
     };
     let done = done.inspect_err(|error| tracing::warn!(%error, "the rotation of the key of secrets cannot take its next step"));
-    done.map_or(Outcome::Failed, |()| Outcome::Again(Duration::ZERO))
+    done.map_or(Outcome::Failed, |()| Outcome::RequeueAfter(Duration::ZERO))
 }
 
 /// A key that reaches the file and never the store has encrypted nothing there, and is deleted with the old one.
-async fn make(control: &Control) -> Result<()> {
+async fn create_key(control: &Control) -> Result<()> {
     let key = SealKey::random();
     let id = key.id();
     with_keys(control, move |keys| {
@@ -84,29 +90,29 @@ async fn make(control: &Control) -> Result<()> {
 }
 
 async fn reseal(control: &Control, ring: &Keyring) -> Result<()> {
-    let all = keyring::survey(control, ring).await?;
+    let all = keyring::scan_encrypted(control, ring).await?;
     let pending: Vec<_> = all.into_iter().filter_map(|(entry, moved)| Some((entry, moved.value?))).collect();
     for batch in pending.chunks(BATCH) {
         let mut commit = Commit { guards: vec![control.leader.guard()], writes: Vec::new() };
         for (entry, value) in batch {
             commit = commit.if_unchanged(&entry.key, entry.revision).put(&entry.key, value.clone());
         }
-        control.store.commit(commit).await.map_err(failed)?;
+        control.store.commit(commit).await.map_err(store_error)?;
     }
     let old = &ring.keys[..ring.keys.len().saturating_sub(1)];
     edit(control, |ring| ring.keys.retain(|id| !old.contains(id))).await?;
-    control.events.note(Noun::Cluster, key::KEYRING, "secrets are encrypted with a new key");
+    control.events.record(ObjectKind::Cluster, key::KEYRING, "secrets are encrypted with a new key");
     Ok(())
 }
 
 /// Changes the stored ring. The same commit wraps its keys for the passphrase, so every state of the store can be recovered.
 async fn edit(control: &Control, edit: impl Fn(&mut Keyring)) -> Result<()> {
-    let changed = change(control, false, |world| {
-        let mut ring = Keyring::clone(&world.snapshot.keyring);
+    let changed = change(control, false, |cached| {
+        let mut ring = Keyring::clone(&cached.state.keyring);
         edit(&mut ring);
         let keys = control.secrets.export(&ring.keys);
         ring.recovery = ring.recovery.map(|before| recovery::wrap(&before, &keys)).transpose()?;
-        Decision { guards: vec![control.leader.guard()], ..Decision::default() }.put(world, key::KEYRING.to_owned(), &ring)
+        Decision { guards: vec![control.leader.guard()], ..Decision::default() }.put(cached, key::KEYRING.to_owned(), &ring)
     });
     changed.await.map(drop)
 }

@@ -3,9 +3,9 @@
 use crate::{
     Control, clock,
     http::write::{Decision, change},
-    world::World,
+    world::CachedState,
 };
-use api::{event::Noun, key};
+use api::{event::ObjectKind, key};
 use base::reconcile::Outcome;
 use plan::rotation;
 use std::time::Duration;
@@ -16,28 +16,30 @@ const PERIOD: Duration = Duration::from_secs(86_400);
 /// Starts the reconciler.
 pub fn start(control: &Control) {
     let own = control.clone();
-    control.scope.component("keys", async move { base::reconcile::run(&own.look, PERIOD, || look(&own)).await });
+    control
+        .scope
+        .component("keys", async move { base::reconcile::run(&own.wake_planner, PERIOD, || advance_rotations(&own)).await });
 }
 
-async fn look(control: &Control) -> Outcome {
-    let (before, now) = (control.world.now().snapshot, clock::now());
+async fn advance_rotations(control: &Control) -> Outcome {
+    let (before, now) = (control.cache.current().state, clock::now());
     if rotation::steps(&before, now).is_empty() {
-        return rotation::due(&before, now).map_or(Outcome::Settled, |due| Outcome::Again(due.duration()));
+        return rotation::next_due(&before, now).map_or(Outcome::Done, |due| Outcome::RequeueAfter(due.duration()));
     }
-    if let Err(error) = change(control, false, |world| decide(control, world)).await {
+    if let Err(error) = change(control, false, |cached| decide(control, cached)).await {
         tracing::warn!(%error, "a key rotation cannot take its next step");
         return Outcome::Failed;
     }
-    for (name, server) in &control.world.now().snapshot.servers {
+    for (name, server) in &control.cache.current().state.servers {
         if before.servers.get(name).is_some_and(|former| former.mesh.rotated != server.mesh.rotated) {
-            control.events.note(Noun::Server, name.as_str(), "has a new WireGuard key");
+            control.events.record(ObjectKind::Server, name.as_str(), "has a new WireGuard key");
         }
     }
-    Outcome::Again(Duration::ZERO)
+    Outcome::RequeueAfter(Duration::ZERO)
 }
 
-fn decide(control: &Control, world: &World) -> api::Result<Decision> {
-    let steps = rotation::steps(&world.snapshot, clock::now());
+fn decide(control: &Control, cached: &CachedState) -> api::Result<Decision> {
+    let steps = rotation::steps(&cached.state, clock::now());
     let decision = Decision { guards: vec![control.leader.guard()], unchanged: steps.is_empty(), ..Decision::default() };
-    steps.iter().try_fold(decision, |decision, server| decision.put(world, key::of(key::SERVERS, &server.name), server))
+    steps.iter().try_fold(decision, |decision, server| decision.put(cached, key::for_name(key::SERVERS, &server.name), server))
 }

@@ -1,6 +1,6 @@
 //! Makes the plan follow specs and reports: snapshot → [`plan::propose`] → one commit under the guard.
 
-use crate::{Control, clock, world::World};
+use crate::{Control, clock, world::CachedState};
 use api::key;
 use base::reconcile::Outcome;
 use plan::Proposal;
@@ -19,32 +19,32 @@ const PERIOD: Duration = Duration::from_secs(2);
 pub fn start(control: &Control) {
     let own = control.clone();
     control.scope.component("planner", async move {
-        let settled = AtomicU64::new(u64::MAX);
-        base::reconcile::run(&own.look, PERIOD, || look(&own, &settled)).await
+        let planned_sequence = AtomicU64::new(u64::MAX);
+        base::reconcile::run(&own.wake_planner, PERIOD, || plan_if_changed(&own, &planned_sequence)).await
     });
 }
 
 /// Plans, unless the world is still the one whose sequence is `settled`: its plan left nothing to wait for.
-async fn look(control: &Control, settled: &AtomicU64) -> Outcome {
-    let world = control.world.now();
-    if settled.load(Ordering::Relaxed) == world.sequence {
-        return Outcome::Settled;
+async fn plan_if_changed(control: &Control, planned_sequence: &AtomicU64) -> Outcome {
+    let cached = control.cache.current();
+    if planned_sequence.load(Ordering::Relaxed) == cached.sequence {
+        return Outcome::Done;
     }
-    let outcome = replan(control, &world).await;
-    if outcome == Outcome::Settled {
-        settled.store(world.sequence, Ordering::Relaxed);
+    let outcome = replan(control, &cached).await;
+    if outcome == Outcome::Done {
+        planned_sequence.store(cached.sequence, Ordering::Relaxed);
     }
     outcome
 }
 
-async fn replan(control: &Control, world: &World) -> Outcome {
+async fn replan(control: &Control, cached: &CachedState) -> Outcome {
     let begun = base::env::instant();
     let now = clock::now();
-    let mut proposal = plan::propose(&world.snapshot, now, base::env::seed());
-    control.meters.planned(begun.elapsed());
-    let again = proposal.look_again.map_or(Outcome::Settled, |span| Outcome::Again(span.duration()));
+    let mut proposal = plan::propose(&cached.state, now, base::env::seed());
+    control.meters.record_plan(begun.elapsed());
+    let again = proposal.requeue_after.map_or(Outcome::Done, |span| Outcome::RequeueAfter(span.duration()));
     let notes = std::mem::take(&mut proposal.notes);
-    let pieces = match pieces(world, &proposal) {
+    let pieces = match plan_updates(cached, &proposal) {
         Ok(pieces) => pieces,
         Err(error) => {
             tracing::error!(%error, "plan cannot be written");
@@ -52,7 +52,7 @@ async fn replan(control: &Control, world: &World) -> Outcome {
         }
     };
     let (mut written, mut outcome) = (HashSet::new(), again);
-    for commit in commits(pieces) {
+    for commit in split_into_commits(pieces) {
         match write(control, commit).await {
             Ok(names) => written.extend(names),
             Err(Outcome::Failed) => return Outcome::Failed,
@@ -60,30 +60,30 @@ async fn replan(control: &Control, world: &World) -> Outcome {
         }
     }
     for note in notes.into_iter().filter(|note| written.contains(&note.name)) {
-        control.events.note(note.noun, note.name, note.message);
+        control.events.record(note.kind, note.name, note.message);
     }
     outcome
 }
 
 /// Commits these pieces; gives the names of those that were written. One that no longer fits what it was thought up from is left out, and
 /// holds up none of the others.
-async fn write(control: &Control, mut pieces: Vec<Piece>) -> Result<Vec<String>, Outcome> {
+async fn write(control: &Control, mut pieces: Vec<PlanUpdate>) -> Result<Vec<String>, Outcome> {
     let whole = pieces.len();
     loop {
-        let guards = std::iter::once(control.leader.guard()).chain(pieces.iter().flat_map(|piece| piece.guards.clone()));
-        let writes = pieces.iter().flat_map(|piece| piece.writes.clone());
+        let guards = std::iter::once(control.leader.guard()).chain(pieces.iter().flat_map(|update| update.guards.clone()));
+        let writes = pieces.iter().flat_map(|update| update.writes.clone());
         let commit = Commit { guards: guards.collect(), writes: writes.collect() };
         if commit.writes.is_empty() {
-            return if whole == 0 { Ok(Vec::new()) } else { Err(Outcome::Again(Duration::ZERO)) };
+            return if whole == 0 { Ok(Vec::new()) } else { Err(Outcome::RequeueAfter(Duration::ZERO)) };
         }
         let refused = match control.store.commit(commit).await {
             Ok(revision) => {
-                control.world.reaches(revision).await;
+                control.cache.wait_for_revision(revision).await;
                 if pieces.len() < whole {
                     // What was left out is thought over again.
-                    control.look.wake();
+                    control.wake_planner.wake();
                 }
-                return Ok(pieces.into_iter().map(|piece| piece.name).collect());
+                return Ok(pieces.into_iter().map(|update| update.name).collect());
             }
             Err(StoreError::Refused { key, .. }) => key,
             Err(error) => {
@@ -97,67 +97,76 @@ async fn write(control: &Control, mut pieces: Vec<Piece>) -> Result<Vec<String>,
             return Err(Outcome::Failed);
         }
         let before = pieces.len();
-        pieces.retain(|piece| piece.guards.iter().all(|guard| guard.key() != refused));
+        pieces.retain(|update| update.guards.iter().all(|guard| guard.key() != refused));
         if pieces.len() == before || refused == key::NEXT_INSTANCE {
-            return Err(Outcome::Again(Duration::ZERO));
+            return Err(Outcome::RequeueAfter(Duration::ZERO));
         }
     }
 }
 
 /// The plan of one thing, with all it was thought up from.
-struct Piece {
+struct PlanUpdate {
     name: String,
     guards: Vec<Guard>,
     writes: Vec<Write>,
 }
 
 /// Writes and bytes of one commit, which the store takes with room to spare.
-const WRITES: usize = store::MAX_WRITES / 4;
-const BYTES: usize = store::MAX_COMMIT_BYTES / 4;
+const MAX_COMMIT_WRITES: usize = store::MAX_WRITES / 4;
+const MAX_COMMIT_BYTES: usize = store::MAX_COMMIT_BYTES / 4;
 
 /// As many commits as it takes, in order: the first one has the number of the next instance.
-fn commits(pieces: Vec<Piece>) -> Vec<Vec<Piece>> {
+fn split_into_commits(pieces: Vec<PlanUpdate>) -> Vec<Vec<PlanUpdate>> {
     let (mut all, mut size) = (vec![Vec::new()], (0, 0));
-    for piece in pieces {
+    for update in pieces {
         let bytes: usize =
-            piece.writes.iter().map(|write| if let Write::Put { value, .. } = write { value.len() } else { 0 }).sum();
-        let (writes, total) = (size.0 + piece.writes.len(), size.1 + bytes);
-        size = if writes > WRITES || total > BYTES {
+            update.writes.iter().map(|write| if let Write::Put { value, .. } = write { value.len() } else { 0 }).sum();
+        let (writes, total) = (size.0 + update.writes.len(), size.1 + bytes);
+        size = if writes > MAX_COMMIT_WRITES || total > MAX_COMMIT_BYTES {
             all.push(Vec::new());
-            (piece.writes.len(), bytes)
+            (update.writes.len(), bytes)
         } else {
             (writes, total)
         };
         if let Some(last) = all.last_mut() {
-            last.push(piece);
+            last.push(update);
         }
     }
     all
 }
 
 /// The proposal in pieces, each guarded by everything it was thought up from and writes to.
-fn pieces(world: &World, proposal: &Proposal) -> Result<Vec<Piece>, serde_json::Error> {
+fn plan_updates(cached: &CachedState, proposal: &Proposal) -> Result<Vec<PlanUpdate>, serde_json::Error> {
     let mut all = Vec::new();
-    if proposal.next_instance != world.snapshot.next_instance {
-        all.push(piece(world, "", Keys { asked: None, plan: key::NEXT_INSTANCE.to_owned() }, Some(&proposal.next_instance))?);
+    if proposal.next_instance != cached.state.next_instance {
+        all.push(plan_update(
+            cached,
+            "",
+            Keys { spec: None, plan: key::NEXT_INSTANCE.to_owned() },
+            Some(&proposal.next_instance),
+        )?);
     }
     for (name, plan) in &proposal.jobs {
-        let asked = key::of(key::JOBS, name);
-        let keys = Keys { asked: Some(asked), plan: key::of(key::JOB_PLANS, name) };
-        all.push(piece(world, name.as_str(), keys, plan.as_ref())?);
+        let asked = key::for_name(key::JOBS, name);
+        let keys = Keys { spec: Some(asked), plan: key::for_name(key::JOB_PLANS, name) };
+        all.push(plan_update(cached, name.as_str(), keys, plan.as_ref())?);
     }
     for (name, plan) in &proposal.containers {
-        let asked = key::of(key::CONTAINERS, name);
-        let keys = Keys { asked: Some(asked.clone()), plan: key::of(key::CONTAINER_PLANS, name) };
-        let mut piece = piece(world, name.as_str(), keys, plan.as_ref())?;
+        let asked = key::for_name(key::CONTAINERS, name);
+        let keys = Keys { spec: Some(asked.clone()), plan: key::for_name(key::CONTAINER_PLANS, name) };
+        let mut update = plan_update(cached, name.as_str(), keys, plan.as_ref())?;
         if proposal.remove_containers.contains(name) {
-            piece.writes.push(Write::Delete { key: asked });
+            update.writes.push(Write::Delete { key: asked });
         }
-        all.push(piece);
+        all.push(update);
     }
     for name in proposal.remove_containers.iter().filter(|name| proposal.containers.iter().all(|(other, _)| other != *name)) {
-        let key = key::of(key::CONTAINERS, name);
-        all.push(Piece { name: name.to_string(), guards: vec![world.unchanged(&key)], writes: vec![Write::Delete { key }] });
+        let key = key::for_name(key::CONTAINERS, name);
+        all.push(PlanUpdate {
+            name: name.to_string(),
+            guards: vec![cached.guard_unchanged(&key)],
+            writes: vec![Write::Delete { key }],
+        });
     }
     Ok(all)
 }
@@ -165,17 +174,22 @@ fn pieces(world: &World, proposal: &Proposal) -> Result<Vec<Piece>, serde_json::
 /// Where the store has something.
 struct Keys {
     /// What was asked for, if anything was.
-    asked: Option<String>,
+    spec: Option<String>,
     /// What is planned for it.
     plan: String,
 }
 
-fn piece<T: Serialize>(world: &World, name: &str, keys: Keys, value: Option<&T>) -> Result<Piece, serde_json::Error> {
-    let Keys { asked, plan: key } = keys;
-    let guards = asked.iter().chain([&key]).map(|key| world.unchanged(key)).collect();
+fn plan_update<T: Serialize>(
+    cached: &CachedState,
+    name: &str,
+    keys: Keys,
+    value: Option<&T>,
+) -> Result<PlanUpdate, serde_json::Error> {
+    let Keys { spec, plan: key } = keys;
+    let guards = spec.iter().chain([&key]).map(|key| cached.guard_unchanged(key)).collect();
     let write = match value {
         Some(value) => Write::Put { key, value: serde_json::to_vec(value)?.into() },
         None => Write::Delete { key },
     };
-    Ok(Piece { name: name.to_owned(), guards, writes: vec![write] })
+    Ok(PlanUpdate { name: name.to_owned(), guards, writes: vec![write] })
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 /// Registrations may come by the thousand a second. Balancers follow them this often.
-const PAUSE: Duration = Duration::from_millis(50);
+const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Starts the reconciler.
 pub fn start(control: &Control) {
@@ -21,18 +21,18 @@ pub fn start(control: &Control) {
 
 async fn run(control: &Control) -> Result<(), String> {
     let feed = control.discovery.feed();
-    let (mut worlds, mut states) = (control.world.listen(), feed.listen());
+    let (mut worlds, mut states) = (control.cache.subscribe(), feed.subscribe());
     let (mut records, mut names) = (Records::default(), BTreeSet::new());
     loop {
-        let snapshot = worlds.borrow_and_update().snapshot.clone();
-        if !records.is_same(&snapshot.records) {
-            (records, names) = (snapshot.records.clone(), plan::followed_services(&snapshot));
+        let state = worlds.borrow_and_update().state.clone();
+        if !records.is_same(&state.records) {
+            (records, names) = (state.records.clone(), plan::backend_services(&state));
         }
         states.mark_unchanged();
-        let found = instances(&feed.now(), &names);
-        if found != snapshot.registered {
-            control.world.change(|world| world.snapshot.registered = found);
-            tokio::time::sleep(PAUSE).await;
+        let found = instances(&feed.current(), &names);
+        if found != state.registered {
+            control.cache.update(|cached| cached.state.registered = found);
+            tokio::time::sleep(MIN_INTERVAL).await;
         }
         let changed = tokio::select! {
             changed = worlds.changed() => changed,
@@ -45,7 +45,7 @@ async fn run(control: &Control) -> Result<(), String> {
 /// Anybody may register. A loopback address would lead a balancer's clients to its own administration port.
 fn instances(state: &State, names: &BTreeSet<Name>) -> OrdMap<Name, Vec<SocketAddrV4>> {
     let of = |name: &Name| {
-        let registered = state.group(name.as_str())?.serving().iter().filter(|one| one.service.origin != Origin::Cluster);
+        let registered = state.group(name.as_str())?.healthy().iter().filter(|one| one.service.origin != Origin::Cluster);
         let addresses = registered.filter_map(|one| match one.ip? {
             IpAddr::V4(ip) if !ip.is_loopback() && !ip.is_unspecified() => Some(SocketAddrV4::new(ip, one.service.port)),
             _ => None,

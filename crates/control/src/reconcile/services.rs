@@ -1,9 +1,9 @@
 //! What containers and jobs offer becomes entries of service discovery, whenever it changes.
 
-use crate::{Control, http::write::heard};
-use api::{Snapshot, report::CheckState};
+use crate::{Control, http::write::wait_for_reports};
+use api::{ClusterState, report::CheckState};
 use discovery::{Check, Entry, Node, Origin, Service, Status};
-use plan::{Offering, Open};
+use plan::{Offering, RunningOffer};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 
@@ -15,10 +15,10 @@ pub fn start(control: &Control) {
 
 async fn run(control: &Control) -> Result<(), String> {
     // Before servers have said what they run, everything would look withdrawn.
-    heard(control).await;
-    let (mut listen, mut known) = (control.world.listen(), Vec::new());
+    wait_for_reports(control).await;
+    let (mut listen, mut known) = (control.cache.subscribe(), Vec::new());
     loop {
-        let entries = entries(&listen.borrow_and_update().snapshot);
+        let entries = entries(&listen.borrow_and_update().state);
         if entries != known {
             control.discovery.derive(entries.clone()).await.map_err(|error| error.message)?;
             known = entries;
@@ -28,8 +28,8 @@ async fn run(control: &Control) -> Result<(), String> {
 }
 
 /// Servers are nodes, and what runs on them and is offered is a service there.
-fn entries(snapshot: &Snapshot) -> Vec<Entry> {
-    let servers = snapshot.servers.values().map(|server| {
+fn entries(state: &ClusterState) -> Vec<Entry> {
+    let servers = state.servers.values().map(|server| {
         Entry::Node(Node {
             name: server.name.to_string(),
             id: node_id(server.name.as_str()),
@@ -38,8 +38,8 @@ fn entries(snapshot: &Snapshot) -> Vec<Entry> {
             ..Node::default()
         })
     });
-    let offerings = plan::offerings(snapshot);
-    let mut running: Vec<_> = offerings.iter().filter_map(|own| Some((own, own.open.as_ref()?))).collect();
+    let offerings = plan::offerings(state);
+    let mut running: Vec<_> = offerings.iter().filter_map(|own| Some((own, own.running.as_ref()?))).collect();
     running.sort_by_key(|(_, open)| (open.report.started, open.instance));
     let mut taken = BTreeSet::new();
     let offered = running.into_iter().flat_map(|(own, open)| {
@@ -58,7 +58,7 @@ fn node_id(server: &str) -> String {
 }
 
 /// The services and checks of one instance. Check ids contain the instance's id, so a replacement has new checks.
-fn services(own: &Offering<'_>, open: &Open<'_>, label: &str) -> Vec<Entry> {
+fn services(own: &Offering<'_>, open: &RunningOffer<'_>, label: &str) -> Vec<Entry> {
     let node = own.server.map(ToString::to_string).unwrap_or_default();
     let mut out = Vec::new();
     for (name, offer) in &own.offers.services {
@@ -92,7 +92,7 @@ fn services(own: &Offering<'_>, open: &Open<'_>, label: &str) -> Vec<Entry> {
             check(
                 format!("{prefix}:{name}"),
                 name.as_str(),
-                plan::found(open.report, name),
+                plan::check_state(open.report, name),
                 found.and_then(|found| found.output.as_ref()),
             )
         }));

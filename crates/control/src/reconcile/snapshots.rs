@@ -4,17 +4,17 @@ use crate::{
     Control, admit, clock,
     http::{
         commits,
-        write::{Decision, Trying, change},
+        write::{Decision, DryRun, change},
     },
-    world::World,
+    world::CachedState,
 };
 use api::{
     Name, Result, Span, Timestamp,
-    event::Noun,
+    event::ObjectKind,
     image::{EXPIRE_LABEL, ImageRecord},
     key,
     view::SnapshotRequest,
-    volume::request::dated,
+    volume::request::timestamped_name,
 };
 use base::reconcile::Outcome;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -23,12 +23,12 @@ use tokio::sync::Mutex;
 /// The longest pause. Every change of the cluster wakes it earlier.
 const PERIOD: Duration = Duration::from_secs(86_400);
 /// Pause before a chore that failed is tried again.
-const RETRY: Span = Span::seconds(300);
+const RETRY_DELAY: Span = Span::seconds(300);
 /// Scheduled snapshots have this before their date.
 const PREFIX: &str = "auto";
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Chore {
+enum Action {
     /// The name of a snapshot's image.
     Expire(String),
     Take(Name),
@@ -39,76 +39,80 @@ enum Chore {
 /// Starts the reconciler.
 pub fn start(control: &Control) {
     let (own, postponed) = (control.clone(), Mutex::default());
-    control.scope.component("snapshots", async move { base::reconcile::run(&own.look, PERIOD, || look(&own, &postponed)).await });
+    control.scope.component("snapshots", async move {
+        base::reconcile::run(&own.wake_planner, PERIOD, || run_due_action(&own, &postponed)).await
+    });
 }
 
-async fn look(control: &Control, postponed: &Mutex<BTreeMap<Chore, Timestamp>>) -> Outcome {
-    let (world, now, mut postponed) = (control.world.now(), clock::now(), postponed.lock().await);
+async fn run_due_action(control: &Control, postponed: &Mutex<BTreeMap<Action, Timestamp>>) -> Outcome {
+    let (cached, now, mut postponed) = (control.cache.current(), clock::now(), postponed.lock().await);
     postponed.retain(|_, until| *until > now);
-    let next =
-        agenda(&world).into_iter().map(|(due, chore)| (postponed.get(&chore).map_or(due, |until| due.max(*until)), chore)).min();
-    let Some((due, chore)) = next else { return Outcome::Settled };
+    let next = pending_actions(&cached)
+        .into_iter()
+        .map(|(due, chore)| (postponed.get(&chore).map_or(due, |until| due.max(*until)), chore))
+        .min();
+    let Some((due, chore)) = next else { return Outcome::Done };
     if due <= now {
-        let pause = perform(control, &world, &chore).await.unwrap_or_else(|error| {
+        let pause = perform(control, &cached, &chore).await.unwrap_or_else(|error| {
             let (noun, name) = match &chore {
-                Chore::Expire(image) => (Noun::Image, image.as_str()),
-                Chore::Take(name) | Chore::Unschedule(name) => (Noun::Container, name.as_str()),
+                Action::Expire(image) => (ObjectKind::Image, image.as_str()),
+                Action::Take(name) | Action::Unschedule(name) => (ObjectKind::Container, name.as_str()),
             };
-            control.events.note(noun, name, format!("a snapshot was not taken or deleted in time: {error}"));
-            RETRY
+            control.events.record(noun, name, format!("a snapshot was not taken or deleted in time: {error}"));
+            RETRY_DELAY
         });
         postponed.insert(chore, now.after(pause));
     }
-    Outcome::Again(due.since(now).duration())
+    Outcome::RequeueAfter(due.since(now).duration())
 }
 
 /// A schedule's newest snapshot stays until there is a newer one.
-fn agenda(world: &World) -> Vec<(Timestamp, Chore)> {
-    let (snapshot, mut all, mut spared) = (&world.snapshot, Vec::new(), Vec::new());
-    for (name, plan) in &world.schedules {
-        let Some(schedule) = plan.schedule.filter(|_| snapshot.containers.contains_key(name)) else {
-            all.push((Timestamp(0), Chore::Unschedule(name.clone())));
+fn pending_actions(cached: &CachedState) -> Vec<(Timestamp, Action)> {
+    let (state, mut all, mut spared) = (&cached.state, Vec::new(), Vec::new());
+    for (name, plan) in &cached.schedules {
+        let Some(schedule) = plan.schedule.filter(|_| state.containers.contains_key(name)) else {
+            all.push((Timestamp(0), Action::Unschedule(name.clone())));
             continue;
         };
-        let newest = admit::snapshot::of(snapshot, name)
+        let newest = admit::snapshot::list(state, name)
             .into_iter()
             .rfind(|image| image.snapshot().is_some_and(|own| own.starts_with(PREFIX)));
         spared.extend(newest.map(|image| &image.name));
-        all.push((newest.map_or(Timestamp(0), |image| image.created.after(schedule.every)), Chore::Take(name.clone())));
+        all.push((newest.map_or(Timestamp(0), |image| image.created.after(schedule.every)), Action::Take(name.clone())));
     }
     let expiry = |image: &Arc<ImageRecord>| {
         let kept = image.snapshot().and(image.config.labels.get(EXPIRE_LABEL))?.parse().ok()?;
-        Some((image.created.after(Span(kept)), Chore::Expire(image.name.clone())))
+        Some((image.created.after(Span(kept)), Action::Expire(image.name.clone())))
     };
-    all.extend(snapshot.images.values().filter(|image| !spared.contains(&&image.name)).filter_map(expiry));
+    all.extend(state.images.values().filter(|image| !spared.contains(&&image.name)).filter_map(expiry));
     all
 }
 
 /// Returns the least time until the same chore, which holds even if the server's clock is behind.
-async fn perform(control: &Control, world: &World, chore: &Chore) -> Result<Span> {
-    match chore {
-        Chore::Expire(image) => {
-            if let Some(image) = world.snapshot.images.get(image) {
-                commits::discard(control, image, Trying::default()).await?;
+async fn perform(control: &Control, cached: &CachedState, action: &Action) -> Result<Span> {
+    match action {
+        Action::Expire(image) => {
+            if let Some(image) = cached.state.images.get(image) {
+                commits::delete_snapshot(control, image, DryRun::default()).await?;
             }
         }
-        Chore::Take(name) => {
-            let Some((schedule, volumes)) = world.schedules.get(name).and_then(|plan| Some((plan.schedule?, plan.volumes)))
+        Action::Take(name) => {
+            let Some((schedule, volumes)) = cached.schedules.get(name).and_then(|plan| Some((plan.schedule?, plan.volumes)))
             else {
                 return Ok(Span(0));
             };
             let request = SnapshotRequest {
-                name: Some(dated(PREFIX, clock::now())),
+                name: Some(timestamped_name(PREFIX, clock::now())),
                 volumes,
                 expire: Some(schedule.expire),
                 pause: true,
                 dry_run: false,
             };
-            let taking = commits::Taking::admit(world, &name.as_str().parse()?, &request)?;
-            return taking.take(control, &tokio::sync::mpsc::channel(1).0).await.map(|_| schedule.every);
+            let taking = commits::PendingSnapshot::admit(cached, &name.as_str().parse()?, &request)?;
+            return taking.create(control, &tokio::sync::mpsc::channel(1).0).await.map(|_| schedule.every);
         }
-        Chore::Unschedule(name) => {
-            change(control, false, |_| Ok(Decision::default().delete(world, key::of(key::SCHEDULES, name)))).await?;
+        Action::Unschedule(name) => {
+            change(control, false, |_| Ok(Decision::default().delete(cached, key::for_name(key::SCHEDULES, name)))).await?;
         }
     }
     Ok(Span(0))

@@ -4,7 +4,7 @@ use crate::{
     Control,
     http::write::{Decision, change},
     tokens::record::BearerRecord,
-    world::World,
+    world::CachedState,
 };
 use api::{Span, Timestamp, key};
 use base::reconcile::{Outcome, run};
@@ -18,32 +18,34 @@ const PRECISION: Span = Span::seconds(3600);
 /// Starts two reconcilers, so that a slow disk delays no revocation.
 pub fn start(control: &Control) {
     let own = control.clone();
-    control.scope.component("ends of tokens", async move { run(&own.look, PERIOD, || std::future::ready(end(&own))).await });
+    control.scope.component("ends of tokens", async move {
+        run(&own.wake_planner, PERIOD, || std::future::ready(close_invalid(&own))).await
+    });
     let own = control.clone();
-    control.scope.component("uses of tokens", async move { run(&own.look, PERIOD, || store(&own)).await });
+    control.scope.component("uses of tokens", async move { run(&own.wake_planner, PERIOD, || store_last_uses(&own)).await });
 }
 
-fn end(control: &Control) -> Outcome {
+fn close_invalid(control: &Control) -> Outcome {
     let now = Timestamp(base::env::now_millis());
-    let next = control.uses.end_invalid(|| control.world.now(), now);
-    next.map_or(Outcome::Settled, |next| Outcome::Again(next.since(now).duration()))
+    let next = control.token_usage.close_invalid_connections(|| control.cache.current(), now);
+    next.map_or(Outcome::Done, |next| Outcome::RequeueAfter(next.since(now).duration()))
 }
 
-async fn store(control: &Control) -> Outcome {
-    if let Err(error) = change(control, false, |world| decide(control, world)).await {
+async fn store_last_uses(control: &Control) -> Outcome {
+    if let Err(error) = change(control, false, |cached| decide(control, cached)).await {
         tracing::warn!(%error, "the last use of tokens is not stored");
         return Outcome::Failed;
     }
-    Outcome::Settled
+    Outcome::Done
 }
 
-fn decide(control: &Control, world: &World) -> api::Result<Decision> {
+fn decide(control: &Control, cached: &CachedState) -> api::Result<Decision> {
     let mut decision = Decision { guards: vec![control.leader.guard()], ..Decision::default() };
-    for (hash, record) in &world.api_tokens {
-        let last_used = control.uses.last(hash);
+    for (hash, record) in &cached.api_tokens {
+        let last_used = control.token_usage.last_used(hash);
         if last_used > record.last_used.map(|stored| stored.after(PRECISION)) {
             let fresh = BearerRecord { last_used, ..record.as_ref().clone() };
-            decision = decision.put(world, format!("{}{hash}", key::API_TOKENS), &fresh)?;
+            decision = decision.put(cached, format!("{}{hash}", key::API_TOKENS), &fresh)?;
         }
     }
     Ok(Decision { unchanged: decision.writes.is_empty(), ..decision })

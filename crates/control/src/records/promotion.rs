@@ -2,9 +2,9 @@
 //!
 //! The check asks both servers, so it runs before the commit. The commit then verifies that the check still applies.
 
-use crate::{Control, agents::explain, managed, proxy};
+use crate::{Control, agents::with_server_name, managed, proxy};
 use api::{
-    Error, Kind, Name, Result, Snapshot,
+    ClusterState, Error, Kind, Name, Result,
     noun::{
         Db, Record, Spec,
         db::{DATA, Engine},
@@ -38,10 +38,10 @@ fn database(record: &Record) -> Option<&Db> {
 
 impl Promotion {
     /// The promotion that storing this record would cause, if any.
-    pub fn of(snapshot: &Snapshot, next: &Record) -> Option<Self> {
-        let (to, current) = (&database(next)?.server, snapshot.records.get(next.spec.kind(), &next.name)?);
+    pub fn detect(state: &ClusterState, next: &Record) -> Option<Self> {
+        let (to, current) = (&database(next)?.server, state.records.get(next.spec.kind(), &next.name)?);
         let Db { server: from, engine, .. } = database(current).filter(|db| db.server != *to)?;
-        let is_lost = !snapshot.servers.contains_key(from) || snapshot.liveness(from) == Liveness::Lost;
+        let is_lost = !state.servers.contains_key(from) || state.liveness(from) == Liveness::Lost;
         Some(Self { generation: current.generation, from: from.clone(), is_lost, engine: *engine })
     }
 
@@ -58,12 +58,12 @@ impl Promotion {
         let replica: Name = format!("{name}-replica").parse()?;
         let checks = async {
             let (applied, _) = managed::run(control, &replica, "catch_up", &[]).await?;
-            applied.or(Error::failed("the replica cannot apply what it has received"))?;
+            applied.success_or(Error::failed("the replica cannot apply what it has received"))?;
             if self.is_lost {
                 return Ok(());
             }
             let position = self.position(control, name).await?;
-            managed::run(control, &replica, "is_level", &position).await?.0.or(behind(name))
+            managed::run(control, &replica, "is_level", &position).await?.0.success_or(replica_behind_error(name))
         };
         timeout(CHECK_TIMEOUT, checks).await.unwrap_or_else(|_| {
             let error =
@@ -78,11 +78,12 @@ impl Promotion {
             Engine::Mysql => "mysql/changes.state",
             Engine::Postgresql => "postgresql/global/pg_control",
         };
-        let snapshot = control.world.now().snapshot;
-        let url = format!("{}/{}/archive?path={DATA}/{file}", path::INSTANCES, managed::placement(&snapshot, name)?.id);
-        let download = proxy::agent(control, &snapshot, &self.from)?.download(&url).await;
-        let download =
-            download.map_err(|error| if error.kind == Kind::NotFound { behind(name) } else { explain(&self.from, error) })?;
+        let state = control.cache.current().state;
+        let url = format!("{}/{}/archive?path={DATA}/{file}", path::INSTANCES, managed::placement(&state, name)?.id);
+        let download = proxy::agent(control, &state, &self.from)?.download(&url).await;
+        let download = download.map_err(|error| {
+            if error.kind == Kind::NotFound { replica_behind_error(name) } else { with_server_name(&self.from, error) }
+        })?;
         let mut archive = Vec::new();
         let read = download.take(POSITION_MAX).read_to_end(&mut archive).await;
         read.map_err(|error| Error::unreachable(format!("the position of {name} cannot be read from {}: {error}", self.from)))?;
@@ -90,16 +91,16 @@ impl Promotion {
     }
 }
 
-fn behind(name: &Name) -> Error {
+fn replica_behind_error(name: &Name) -> Error {
     Error::conflict(format!("the replica of {name} lacks the primary's last transactions, or the primary did not stop cleanly")).hint(
         format!("let it catch up and stop the primary again, or accept the loss with --force (in the API, force=true): roost db start {name}"),
     )
 }
 
 /// Refuses to store a record that promotes a replica, unless exactly this promotion was checked.
-pub fn require_checked(snapshot: &Snapshot, next: &Record, checked: Option<&Promotion>) -> Result<()> {
+pub fn require_checked(state: &ClusterState, next: &Record, checked: Option<&Promotion>) -> Result<()> {
     let name = &next.name;
-    match Promotion::of(snapshot, next) {
+    match Promotion::detect(state, next) {
         Some(promotion) if Some(&promotion) != checked => {
             let error =
                 format!("this change would promote the replica of {name}, which was not compared with the primary as it is now");

@@ -13,25 +13,25 @@ use std::net::SocketAddr;
 use store::Write;
 
 /// The default lifetime.
-const VALID: Span = Span::seconds(90 * 86_400);
+const DEFAULT_LIFETIME: Span = Span::seconds(90 * 86_400);
 /// The longest lifetime: that of the cluster's authority.
-const VALID_MAX: Span = Span::seconds(3650 * 86_400);
+const MAX_LIFETIME: Span = Span::seconds(3650 * 86_400);
 /// Most addresses, and most repositories, of one token.
 const LIST_MAX: usize = 8;
 /// Most characters of a description: it stands in a table.
 const DESCRIPTION_MAX: usize = 100;
 
 /// A new token, and the write that makes it valid.
-pub fn grant(asked: &ApiGrant, valid: Option<Span>, manager: SocketAddr, authority: String) -> Result<(Token, Write)> {
-    let valid = valid.unwrap_or(VALID);
-    if valid.0 == 0 || valid > VALID_MAX {
-        return Err(Error::usage(format!("a token cannot last {valid}: use more than 0 and at most {VALID_MAX}")));
+pub fn grant(request: &ApiGrant, valid: Option<Span>, manager: SocketAddr, authority: String) -> Result<(Token, Write)> {
+    let valid = valid.unwrap_or(DEFAULT_LIFETIME);
+    if valid.0 == 0 || valid > MAX_LIFETIME {
+        return Err(Error::usage(format!("a token cannot last {valid}: use more than 0 and at most {MAX_LIFETIME}")));
     }
     let expires = Timestamp(base::env::now_millis()).after(valid);
-    let record = BearerRecord { grant: admit(asked.clone())?, expires, last_used: None };
+    let record = BearerRecord { grant: admit(request.clone())?, expires, last_used: None };
     let secret = format!("{TOKEN_PREFIX}{}", hex::encode(base::env::random_bytes::<32>()));
-    let mut addresses = asked.addresses.clone();
-    addresses.extend(Some(manager.into()).filter(|own| !asked.addresses.contains(own)));
+    let mut addresses = request.addresses.clone();
+    addresses.extend(Some(manager.into()).filter(|own| !request.addresses.contains(own)));
     let link = Link { token: secret.clone(), addresses, authority }.reveal();
     let hash = hash(&secret);
     let api = Some(ApiToken { grant: record.grant.clone(), last_used: None, link: Some(link) });

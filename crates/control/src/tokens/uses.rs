@@ -1,7 +1,7 @@
 //! Soft state of API tokens in use: when each was last seen, what it has uploaded, and the signal that ends its connections.
 
 use super::record::{BearerRecord, hash};
-use crate::world::World;
+use crate::world::CachedState;
 use api::{Error, Result, Timestamp};
 use base::supervise::Signal;
 use base::sync::IgnorePoison as _;
@@ -16,10 +16,10 @@ const UPLOADS_MAX: usize = 4096;
 
 /// By the token's hash.
 #[derive(Default)]
-pub struct Uses(Mutex<HashMap<String, Use>>);
+pub struct TokenUsage(Mutex<HashMap<String, Usage>>);
 
 #[derive(Default)]
-struct Use {
+struct Usage {
     last: Timestamp,
     ended: CancellationToken,
     uploads: VecDeque<String>,
@@ -34,39 +34,39 @@ pub struct Bearer {
     pub ended: CancellationToken,
 }
 
-impl Uses {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Use>> {
+impl TokenUsage {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, Usage>> {
         self.0.lock().ignore_poison()
     }
 
     /// Checks a token, and notes its use. A first use wakes `look`, whose reconciler then watches the token's end.
-    pub fn authenticate(&self, world: &World, secret: &str, look: &Signal) -> Result<Bearer> {
+    pub fn authenticate(&self, cached: &CachedState, secret: &str, reconciler: &Signal) -> Result<Bearer> {
         let refused = |why: String| Error::not_allowed(why).hint("ask an administrator for a new one");
         let (hash, now) = (hash(secret), Timestamp(base::env::now_millis()));
-        let record = world.api_tokens.get(&hash).cloned();
+        let record = cached.api_tokens.get(&hash).cloned();
         let record = record.ok_or_else(|| refused("the token is no API token of this cluster, or was revoked".to_owned()))?;
         if now >= record.expires {
             return Err(refused(format!("the token expired at {}", record.expires)));
         }
         let mut all = self.lock();
         let entry = all.entry(hash.clone()).or_insert_with(|| {
-            look.wake();
-            Use::default()
+            reconciler.wake();
+            Usage::default()
         });
         entry.last = now;
         Ok(Bearer { hash, record, ended: entry.ended.clone() })
     }
 
     /// When this process last saw a token.
-    pub fn last(&self, hash: &str) -> Option<Timestamp> {
+    pub fn last_used(&self, hash: &str) -> Option<Timestamp> {
         self.lock().get(hash).map(|entry| entry.last)
     }
 
     /// Ends the connections of tokens that are revoked or expired. Returns the next expiry of a token in use.
-    pub fn end_invalid(&self, world: impl FnOnce() -> World, now: Timestamp) -> Option<Timestamp> {
+    pub fn close_invalid_connections(&self, cached: impl FnOnce() -> CachedState, now: Timestamp) -> Option<Timestamp> {
         let mut all = self.lock();
         // Read under the lock: an older world would not know a token that was made and used meanwhile.
-        let tokens = world().api_tokens;
+        let tokens = cached().api_tokens;
         let valid_until = |hash: &String| tokens.get(hash).map(|record| record.expires).filter(|expires| *expires > now);
         all.iter_mut()
             .filter(|(hash, _)| valid_until(hash).is_none())
@@ -76,7 +76,7 @@ impl Uses {
     }
 
     /// The holder of a token has proved that it has this blob.
-    pub fn note_upload(&self, hash: &str, digest: &str) {
+    pub fn record_upload(&self, hash: &str, digest: &str) {
         if let Some(entry) = self.lock().get_mut(hash) {
             entry.uploads.push_front(digest.to_owned());
             entry.uploads.truncate(UPLOADS_MAX);

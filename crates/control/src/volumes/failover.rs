@@ -3,29 +3,29 @@
 //! A renewal writes the holder's key under a guard on the volume. A fail-over writes the volume under a guard on that key. Both are
 //! guarded by the leader's key. So the store lets only one of them happen, however many managers there are.
 
-use super::{difference, inspect, key_of, note};
+use super::{diff_decision, inspect, record_event, volume_key};
 use crate::{
     Control, admit, clock,
     http::write::change,
-    stored::{encode, failed},
+    stored::{encode, store_error},
 };
 use api::{
-    Error, Name, Result, Snapshot, Span, Timestamp, key,
-    view::Changed,
-    volume::{Departure, Volume, lease::Wait, order::Epochs},
+    ClusterState, Error, Name, Result, Span, Timestamp, key,
+    view::ChangeSummary,
+    volume::{Departure, Volume, lease::TakeoverTimer, order::Epochs},
 };
 use plan::volume::{Candidate, Group};
 use store::{Commit, Guard, StoreError, Write};
 
 /// Times a renewal is tried when a record changes under it.
-const TRIES: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 /// The lease of a volume's present holder, after a renewal if one is asked for.
-pub fn lease(control: &Control, volume: &Volume, renews: bool) -> Wait {
+pub fn lease(control: &Control, volume: &Volume, renews: bool) -> TakeoverTimer {
     let (now, length) = (clock::now().0, volume.replication.map(|replication| replication.lease).unwrap_or_default());
-    control.volumes.with(&volume.name, |notes| {
+    control.volumes.with_entry(&volume.name, |notes| {
         notes.lease.take_if(|(epoch, _)| *epoch < volume.epoch);
-        let (_, wait) = notes.lease.get_or_insert((volume.epoch, Wait::new(now, length)));
+        let (_, wait) = notes.lease.get_or_insert((volume.epoch, TakeoverTimer::new(now, length)));
         if renews {
             wait.extend(now, length);
         }
@@ -34,24 +34,22 @@ pub fn lease(control: &Control, volume: &Volume, renews: bool) -> Wait {
 }
 
 /// Renews the leases that a server may have.
-pub async fn renew(control: &Control, server: &Name, mut asked: Epochs) -> Result<Epochs> {
-    for _ in 0..TRIES {
-        let world = control.world.now();
-        asked.retain(|name, epoch| {
-            let held = world
-                .snapshot
-                .volumes
-                .get(name)
-                .filter(|volume| volume.holder.as_ref() == Some(server) && volume.epoch == *epoch);
+pub async fn renew(control: &Control, server: &Name, mut requested: Epochs) -> Result<Epochs> {
+    for _ in 0..MAX_ATTEMPTS {
+        let cached = control.cache.current();
+        requested.retain(|name, epoch| {
+            let held =
+                cached.state.volumes.get(name).filter(|volume| volume.holder.as_ref() == Some(server) && volume.epoch == *epoch);
             held.filter(|volume| volume.replication.is_some()).map(|volume| lease(control, volume, true)).is_some()
         });
-        let guards = asked.keys().map(|name| world.unchanged(&key_of(name))).chain([control.leader.guard()]).collect();
-        let writes = vec![Write::Put { key: key::of(key::RENEWALS, server), value: encode(&clock::now())? }];
+        let guards =
+            requested.keys().map(|name| cached.guard_unchanged(&volume_key(name))).chain([control.leader.guard()]).collect();
+        let writes = vec![Write::Put { key: key::for_name(key::RENEWALS, server), value: encode(&clock::now())? }];
         match control.store.commit(Commit { guards, writes }).await {
             Err(StoreError::Refused { key, .. }) if key != key::LEADER => {
-                control.world.reaches(world.snapshot.revision + 1).await
+                control.cache.wait_for_revision(cached.state.revision + 1).await
             }
-            outcome => return outcome.map(|_| asked).map_err(failed),
+            outcome => return outcome.map(|_| requested).map_err(store_error),
         }
     }
     Err(Error::conflict("the volumes kept changing while their leases were renewed"))
@@ -59,24 +57,24 @@ pub async fn renew(control: &Control, server: &Name, mut asked: Epochs) -> Resul
 
 /// What a try came to.
 pub enum Outcome {
-    Done(Changed),
+    Done(ChangeSummary),
     /// The holder may be writing for so long.
     Early(Span),
 }
 
 /// Makes a copy the holder, once the former holder has surely stopped. `accepted` is a loss beyond the declared one.
 pub async fn fail_over(control: &Control, volume: &Volume, accepted: Span, dry_run: bool) -> Result<Outcome> {
-    let (snapshot, name) = (control.world.now().snapshot, &volume.name);
-    let group = plan::volume::group(&snapshot, name);
-    let (holder, members) = members(&snapshot, volume, &group)?;
+    let (state, name) = (control.cache.current().state, &volume.name);
+    let group = plan::volume::group(&state, name);
+    let (holder, members) = members(&state, volume, &group)?;
     // Read before the leases are: a renewal that they do not show yet changes this revision.
-    let key = key::of(key::RENEWALS, holder);
+    let key = key::for_name(key::RENEWALS, holder);
     let unrenewed =
-        Guard::Unchanged { revision: control.store.get(&key).await.map_err(failed)?.map_or(0, |entry| entry.revision), key };
+        Guard::Unchanged { revision: control.store.get(&key).await.map_err(store_error)?.map_or(0, |entry| entry.revision), key };
     let mut stopped = Timestamp(members.iter().map(|member| lease(control, member, false).until).max().unwrap_or(u64::MAX));
     let mut ready = Vec::new();
     for server in volume.copies.keys() {
-        if let Some(promised) = promised(control, &members, server).await {
+        if let Some(promised) = promise_expiry(control, &members, server).await {
             stopped = stopped.max(promised);
             ready.push(server);
         }
@@ -84,33 +82,33 @@ pub async fn fail_over(control: &Control, volume: &Volume, accepted: Span, dry_r
     if stopped > clock::now() {
         return Ok(Outcome::Early(stopped.since(clock::now())));
     }
-    let candidates: Vec<_> = ready.into_iter().filter_map(|server| candidate(&snapshot, &group, server, stopped)).collect();
-    let Candidate { server, loss, .. } = plan::volume::choose(volume, &candidates, accepted)?;
-    let changed = change(control, dry_run, |world| {
-        let is_same = group.iter().all(|name| world.snapshot.volumes.get(name) == snapshot.volumes.get(name));
-        if !is_same || plan::volume::group(&world.snapshot, name) != group {
+    let candidates: Vec<_> = ready.into_iter().filter_map(|server| candidate(&state, &group, server, stopped)).collect();
+    let Candidate { server, loss, .. } = plan::volume::choose_failover(volume, &candidates, accepted)?;
+    let changed = change(control, dry_run, |cached| {
+        let is_same = group.iter().all(|name| cached.state.volumes.get(name) == state.volumes.get(name));
+        if !is_same || plan::volume::group(&cached.state, name) != group {
             return Err(Error::conflict(format!("volume {name} has changed meanwhile")));
         }
         let mut decision =
-            difference(control, world, &plan::volume::relocated(&world.snapshot, &group, server, Departure::Lost))?;
+            diff_decision(control, cached, &plan::volume::relocated(&cached.state, &group, server, Departure::Lost))?;
         decision.guards.push(unrenewed.clone());
         decision.summary = vec![format!("fail volume {name} over from {holder} to {server}, losing up to {loss} of writes")];
         Ok(decision)
     });
     let changed = changed.await?;
     for name in group.iter().filter(|_| !dry_run) {
-        note(control, name, format!("failed over from {holder} to {server}; up to {loss} of writes stay on {holder}"));
+        record_event(control, name, format!("failed over from {holder} to {server}; up to {loss} of writes stay on {holder}"));
     }
     Ok(Outcome::Done(changed))
 }
 
 /// The holder and the records of a group. All need copies: a pod never starts with some of its data.
-fn members<'a>(snapshot: &'a Snapshot, volume: &'a Volume, group: &Group) -> Result<(&'a Name, Vec<&'a Volume>)> {
+fn members<'a>(state: &'a ClusterState, volume: &'a Volume, group: &Group) -> Result<(&'a Name, Vec<&'a Volume>)> {
     let name = &volume.name;
     let holder =
         volume.replication.and(volume.holder.as_ref()).ok_or_else(|| Error::conflict(format!("volume {name} has no copies")))?;
     let member = |other: &String| {
-        let found = snapshot.volumes.get(other).filter(|other| other.replication.is_some() && other.holder == volume.holder);
+        let found = state.volumes.get(other).filter(|other| other.replication.is_some() && other.holder == volume.holder);
         found
             .map(AsRef::as_ref)
             .ok_or_else(|| Error::conflict(format!("volume {name} cannot fail over without volume {other}, which has no copies")))
@@ -119,7 +117,7 @@ fn members<'a>(snapshot: &'a Snapshot, volume: &'a Volume, group: &Group) -> Res
 }
 
 /// When the promises of a server end, if it answers and has all copies.
-async fn promised(control: &Control, members: &[&Volume], server: &Name) -> Option<Timestamp> {
+async fn promise_expiry(control: &Control, members: &[&Volume], server: &Name) -> Option<Timestamp> {
     let mut end = Timestamp(0);
     for member in members {
         let seen = inspect(control, server, &member.name).await.ok().filter(|seen| seen.has_copy)?;
@@ -128,30 +126,30 @@ async fn promised(control: &Control, members: &[&Volume], server: &Name) -> Opti
     Some(end)
 }
 
-fn candidate(snapshot: &Snapshot, group: &Group, server: &Name, stopped: Timestamp) -> Option<Candidate> {
+fn candidate(state: &ClusterState, group: &Group, server: &Name, stopped: Timestamp) -> Option<Candidate> {
     let (mut loss, mut is_fresh) = (Span(0), true);
     for name in group {
-        let volume = snapshot.volumes.get(name)?;
+        let volume = state.volumes.get(name)?;
         let own = stopped.since((*volume.copies.get(server)?)?);
         (loss, is_fresh) = (loss.max(own), is_fresh && own <= volume.replication?.rpo);
     }
-    let fits = admit::volume::moves::switched(snapshot, group, server, clock::now()).is_ok();
+    let fits = admit::volume::moves::state_after_move(state, group, server, clock::now()).is_ok();
     Some(Candidate { server: server.clone(), loss, is_fresh, fits })
 }
 
 /// Why a volume could not fail over by itself now, a sentence each.
-pub fn weaknesses(snapshot: &Snapshot, volume: &Volume) -> Vec<String> {
+pub fn failover_problems(state: &ClusterState, volume: &Volume) -> Vec<String> {
     let Some(wanted) = volume.replication else { return Vec::new() };
     let late = volume.copies.iter().filter_map(|(server, taken)| match taken.map(|taken| clock::now().since(taken)) {
         None => Some(format!("the first copy to {server} is not complete yet")),
-        Some(age) if age > wanted.freshness() => {
+        Some(age) if age > wanted.max_copy_age() => {
             Some(format!("the copy on {server} is {age} old, too old for a loss of {}", wanted.rpo))
         }
         Some(_) => None,
     });
     let few =
         (volume.copies.len() + 1 < wanted.copies.into()).then(|| format!("too few servers are up for {} copies", wanted.copies));
-    let apart = match members(snapshot, volume, &plan::volume::group(snapshot, &volume.name)) {
+    let apart = match members(state, volume, &plan::volume::group(state, &volume.name)) {
         Err(error) => Some(error.message),
         Ok((_, all))
             if all.len() > 1 && !volume.copies.keys().any(|server| all.iter().all(|one| one.copies.contains_key(server))) =>

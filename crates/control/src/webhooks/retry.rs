@@ -5,17 +5,17 @@ use std::time::Duration;
 use wire::webhook::Failure;
 
 /// The pause doubles from one second up to this.
-const PAUSE_MAX: Duration = Duration::from_secs(300);
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
 /// The longest `Retry-After` that is obeyed.
-const ASKED_MAX: Duration = Duration::from_secs(3_600);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3_600);
 /// An older event is not tried again.
-const AGE_MAX: Duration = Duration::from_secs(3 * 86_400);
+const MAX_EVENT_AGE: Duration = Duration::from_secs(3 * 86_400);
 /// Attempts for an event that the receiver refuses for its content. It must not hold up the events behind it.
-const REFUSALS_MAX: u32 = 3;
+const MAX_REJECTIONS: u32 = 3;
 
 /// What to do next.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Next {
+pub enum Action {
     /// Try again after this pause.
     Retry(Duration),
     /// Give up this event.
@@ -25,14 +25,14 @@ pub enum Next {
 }
 
 /// After so many attempts with an event of this age.
-pub fn after(failure: &Failure, attempts: u32, age: Duration) -> Next {
+pub fn decide(failure: &Failure, attempts: u32, age: Duration) -> Action {
     match failure.status.as_ref().map(StatusCode::as_u16) {
-        Some(410) => Next::Disable,
-        Some(400 | 413 | 422) if attempts >= REFUSALS_MAX => Next::Drop,
-        _ if age > AGE_MAX => Next::Drop,
+        Some(410) => Action::Disable,
+        Some(400 | 413 | 422) if attempts >= MAX_REJECTIONS => Action::Drop,
+        _ if age > MAX_EVENT_AGE => Action::Drop,
         _ => {
-            let own = Duration::from_secs(2_u64.saturating_pow(attempts.saturating_sub(1))).min(PAUSE_MAX);
-            Next::Retry(own.max(failure.retry_after.unwrap_or_default().min(ASKED_MAX)))
+            let own = Duration::from_secs(2_u64.saturating_pow(attempts.saturating_sub(1))).min(MAX_BACKOFF);
+            Action::Retry(own.max(failure.retry_after.unwrap_or_default().min(MAX_RETRY_AFTER)))
         }
     }
 }
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_and_nothing_is_tried_for_ever() {
+    fn backoff_grows_and_retries_are_bounded() {
         let answer = |status, asked| Failure {
             status: StatusCode::from_u16(status).ok(),
             retry_after: Some(Duration::from_secs(asked)),
@@ -51,9 +51,9 @@ mod tests {
         for (status, asked, attempts, pause) in
             [(500, 0, 1, 1), (401, 0, 4, 8), (404, 0, 900, 300), (429, 60, 1, 60), (503, u64::MAX, 1, 3_600), (400, 0, 2, 2)]
         {
-            assert_eq!(after(&answer(status, asked), attempts, AGE_MAX), Next::Retry(Duration::from_secs(pause)));
+            assert_eq!(decide(&answer(status, asked), attempts, MAX_EVENT_AGE), Action::Retry(Duration::from_secs(pause)));
         }
-        assert_eq!(after(&answer(422, 0), 3, Duration::ZERO), Next::Drop);
-        assert_eq!(after(&Failure::default(), 1, AGE_MAX * 2), Next::Drop);
+        assert_eq!(decide(&answer(422, 0), 3, Duration::ZERO), Action::Drop);
+        assert_eq!(decide(&Failure::default(), 1, MAX_EVENT_AGE * 2), Action::Drop);
     }
 }

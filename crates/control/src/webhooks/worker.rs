@@ -1,13 +1,13 @@
 //! The worker of one webhook, from its creation to its deletion.
 
 use super::{
-    retry::{self, Next},
-    send, until,
+    retry::{self, Action},
+    send, wait_until,
 };
 use crate::{
     Control,
-    stored::{encode, failed},
-    world::World,
+    stored::{encode, store_error},
+    world::CachedState,
 };
 use api::{
     Name, Timestamp,
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use store::Commit;
 
 /// The cursor is stored after so many events that were not wanted, so that it stays within the log.
-const SKIPPED_MAX: u64 = 1_000;
+const CHECKPOINT_EVENTS: u64 = 1_000;
 
 /// How far a webhook has come.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -41,25 +41,26 @@ struct Worker<'a> {
 
 /// Sends events until the webhook is deleted, and gives its name back. A change of it ends any pause.
 pub async fn run(control: &Control, name: Name, created: Timestamp) -> Name {
-    let own =
-        |world: &World| world.snapshot.records.get(Kind::Webhook, &name).filter(|own| own.created == created).map(Arc::clone);
+    let own = |cached: &CachedState| {
+        cached.state.records.get(Kind::Webhook, &name).filter(|own| own.created == created).map(Arc::clone)
+    };
     let mut worker =
         Worker { control, name: name.clone(), cursor: Cursor { created, sequence: control.events.last(), disabled: None } };
     worker.resume().await;
-    while let Some(record) = own(&control.world.now()) {
+    while let Some(record) = own(&control.cache.current()) {
         tokio::select! {
-            () = worker.follow(&record) => {}
-            () = until(control, |world| own(world).is_none_or(|now| now.generation != record.generation)) => {}
+            () = worker.deliver_events(&record) => {}
+            () = wait_until(control, |cached| own(cached).is_none_or(|now| now.generation != record.generation)) => {}
         }
     }
-    control.webhooks.all().remove(&name);
+    control.webhooks.lock().remove(&name);
     worker.commit(Ok(Commit::new().delete(worker.key()))).await;
     name
 }
 
 impl Worker<'_> {
     fn key(&self) -> String {
-        key::of(key::WEBHOOKS, &self.name)
+        key::for_name(key::WEBHOOKS, &self.name)
     }
 
     async fn resume(&mut self) {
@@ -79,39 +80,39 @@ impl Worker<'_> {
     /// A cursor that is not stored only repeats events after a restart.
     async fn commit(&self, commit: api::Result<Commit>) {
         let done = async {
-            self.control.store.commit(Commit { guards: vec![self.control.leader.guard()], ..commit? }).await.map_err(failed)
+            self.control.store.commit(Commit { guards: vec![self.control.leader.guard()], ..commit? }).await.map_err(store_error)
         };
         if let Err(error) = done.await {
             tracing::warn!(webhook = %self.name, %error, "the progress of a webhook is not stored");
         }
     }
 
-    fn note(&self, change: impl FnOnce(&mut Deliveries)) {
-        change(self.control.webhooks.all().entry(self.name.clone()).or_default());
+    fn update_stats(&self, change: impl FnOnce(&mut Deliveries)) {
+        change(self.control.webhooks.lock().entry(self.name.clone()).or_default());
     }
 
     /// Sends to one version of the webhook, for ever.
-    async fn follow(&mut self, record: &Record) {
-        self.note(|seen| seen.disabled = false);
+    async fn deliver_events(&mut self, record: &Record) {
+        self.update_stats(|seen| seen.disabled = false);
         while self.cursor.disabled != Some(record.generation) {
             self.control.events.wait(self.cursor.sequence).await;
             self.catch_up(record).await;
         }
-        self.note(|seen| seen.disabled = true);
+        self.update_stats(|seen| seen.disabled = true);
         std::future::pending().await
     }
 
     async fn catch_up(&mut self, record: &Record) {
         for event in self.control.events.after(self.cursor.sequence).await {
-            let is_wanted = matches!(&record.spec, Spec::Webhook(webhook) if webhook.wants(&event));
+            let is_wanted = matches!(&record.spec, Spec::Webhook(webhook) if webhook.matches_event(&event));
             if is_wanted && !self.deliver(&event).await {
                 self.cursor.disabled = Some(record.generation);
                 return self.save().await;
             }
             // The log has a limit, and may have lost events while the receiver was away.
-            self.note(|seen| seen.dropped += event.sequence.saturating_sub(self.cursor.sequence + 1));
+            self.update_stats(|seen| seen.dropped += event.sequence.saturating_sub(self.cursor.sequence + 1));
             self.cursor.sequence = event.sequence;
-            if is_wanted || event.sequence.is_multiple_of(SKIPPED_MAX) {
+            if is_wanted || event.sequence.is_multiple_of(CHECKPOINT_EVENTS) {
                 self.save().await;
             }
         }
@@ -122,19 +123,19 @@ impl Worker<'_> {
         for attempts in 1.. {
             let failure = send(self.control, &self.name, event, "changed").await.err();
             let now = Timestamp(base::env::now_millis());
-            self.note(|seen| {
+            self.update_stats(|seen| {
                 (seen.attempted, seen.error) = (Some(now), failure.as_ref().map(|failure| failure.reason.clone()));
                 if failure.is_some() { seen.failed += 1 } else { seen.delivered += 1 }
             });
             let Some(failure) = failure else { return true };
             tracing::warn!(webhook = %self.name, event = event.sequence, attempts, reason = failure.reason, "delivery failed");
-            match retry::after(&failure, attempts, now.since(event.at).duration()) {
-                Next::Retry(pause) => tokio::time::sleep(pause).await,
-                Next::Disable => return false,
-                Next::Drop => break,
+            match retry::decide(&failure, attempts, now.since(event.at).duration()) {
+                Action::Retry(pause) => tokio::time::sleep(pause).await,
+                Action::Disable => return false,
+                Action::Drop => break,
             }
         }
-        self.note(|seen| seen.dropped += 1);
+        self.update_stats(|seen| seen.dropped += 1);
         true
     }
 }

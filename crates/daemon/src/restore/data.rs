@@ -2,42 +2,42 @@
 
 use crate::{agent, config};
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     backup::{
         Subject,
         contents::{self, Contents},
     },
 };
 use backup::{Scratch, cannot};
-use control::recover::{Parts, volume_name};
+use control::recover::{ServerContents, volume_name};
 use driver::{
     Archives as _,
-    volume::{DIRECTORY, Site},
+    volume::{VOLUMES_DIR, VolumeLocation},
 };
 use std::fs::File;
 
-pub fn volumes(scratch: &Scratch, server: &Name, parts: &Parts, snapshot: &Snapshot) -> Result<()> {
+pub fn volumes(scratch: &Scratch, server: &Name, parts: &ServerContents, state: &ClusterState) -> Result<()> {
     for saved in &parts[server].volumes {
         let name = volume_name(parts, server, saved);
         Subject::Volume(name.clone()).check()?;
-        let (item, record) = (contents::volume(saved), snapshot.volumes.get(&name));
+        let (item, record) = (contents::volume(saved), state.volumes.get(&name));
         // Old data on a holder would be shipped over the newer copies.
         if record.is_some_and(|volume| volume.capabilities().shared || !volume.copies.is_empty()) {
             base::out::note(&format!("note: volume {name} is left out, because it may have newer data elsewhere"));
             continue;
         }
         let storage = record.map(|volume| volume.storage.clone()).unwrap_or_default();
-        install(scratch, &item, &Site { volumes: config::state("agent").join(DIRECTORY), name, storage })?;
+        install(scratch, &item, &VolumeLocation { volumes: config::state_path("agent").join(VOLUMES_DIR), name, storage })?;
     }
     Ok(())
 }
 
-fn install(scratch: &Scratch, item: &str, site: &Site) -> Result<()> {
+fn install(scratch: &Scratch, item: &str, site: &VolumeLocation) -> Result<()> {
     let driver = storage::local().into_iter().find(|driver| driver.driver() == site.storage.driver && site.live() != site.path());
     if let Some(driver) = &driver {
         driver
             .create(site)
-            .and_then(|()| driver.make_tree(&site.live()))
+            .and_then(|()| driver.create_tree(&site.live()))
             .map_err(cannot(format!("create volume {}", site.name)))?;
     }
     scratch.install(item, &site.live(), driver.is_some())
@@ -62,10 +62,11 @@ pub fn images(scratch: &Scratch, contents: &Contents) -> Result<()> {
     if contents.images.is_empty() {
         return Ok(());
     }
-    let options = image::Options::new(config::state("images"), vec!["/proc/self/exe".into(), "unpack".into()]);
+    let options = image::Options::new(config::state_path("images"), vec!["/proc/self/exe".into(), "unpack".into()]);
     let store = image::ContentStore::open(options).map_err(cannot("open the image store"))?;
     for digest in &contents.images {
-        let mut archive = File::open(scratch.at(&contents::image(digest))?).map_err(cannot(format!("read image {digest}")))?;
+        let mut archive =
+            File::open(scratch.item_path(&contents::image(digest))?).map_err(cannot(format!("read image {digest}")))?;
         store.import(&mut archive, digest, &|_| {}).map_err(cannot(format!("restore image {digest}")))?;
     }
     Ok(())

@@ -57,13 +57,13 @@ impl Run {
     }
 }
 
-fn lives(pid: &str) -> bool {
+fn is_alive(pid: &str) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit(") ").next().is_some_and(|rest| !rest.is_empty() && !rest.starts_with('Z'))
 }
 
 #[test]
-fn starts_again_what_dies_and_keeps_what_lives() {
+fn a_killed_child_is_restarted_and_the_other_keeps_running() {
     let run = start(vec![
         shell("frail", "echo $$ >>$DIR/frail; exec sleep 60"),
         shell("steady", "echo $$ >>$DIR/steady; exec sleep 60"),
@@ -72,16 +72,16 @@ fn starts_again_what_dies_and_keeps_what_lives() {
     run.wait_lines("steady", 1);
     kill(Pid::from_raw(first.parse().unwrap()), Signal::SIGKILL).unwrap();
     let second = run.wait_lines("frail", 2)[1].clone();
-    assert!(first != second && lives(&second) && !lives(&first));
+    assert!(first != second && is_alive(&second) && !is_alive(&first));
     assert_eq!(run.lines("steady").len(), 1);
     let steady = run.lines("steady")[0].clone();
-    assert!(lives(&steady));
+    assert!(is_alive(&steady));
     assert!(run.stop().unwrap() < Duration::from_secs(2));
-    assert!(!lives(&second) && !lives(&steady));
+    assert!(!is_alive(&second) && !is_alive(&steady));
 }
 
 #[test]
-fn pauses_grow_between_deaths() {
+fn restart_delays_grow() {
     let run = start(vec![shell("dying", "date +%s%N >>$DIR/times; exit 3")]);
     let times: Vec<u64> = run.wait_lines("times", 6).iter().map(|t| t.parse().unwrap()).collect();
     run.stop().unwrap();
@@ -93,7 +93,7 @@ fn pauses_grow_between_deaths() {
 }
 
 #[test]
-fn the_pause_begins_anew_only_after_a_steady_life() {
+fn the_restart_delay_is_reset_only_after_a_stable_run() {
     let now = base::env::instant();
     let dir = tempfile::tempdir().unwrap();
     let mut slot = Slot::new(shell("a", "exit 0"), dir.path());
@@ -101,7 +101,7 @@ fn the_pause_begins_anew_only_after_a_steady_life() {
         let mut running = slot.start(now).unwrap();
         running.process.wait().unwrap();
         slot.state = State::Running(running);
-        slot.died("test", now + life);
+        slot.on_exit("test", now + life);
         match slot.state {
             State::Waiting(until) => until.duration_since(now + life).as_millis(),
             State::Running(_) => panic!("still running"),
@@ -109,12 +109,12 @@ fn the_pause_begins_anew_only_after_a_steady_life() {
     };
     let young = Duration::from_secs(9);
     assert_eq!([die_after(young), die_after(young), die_after(young)], [20, 40, 80]);
-    assert_eq!(die_after(STEADY), 20);
+    assert_eq!(die_after(STABLE_RUN_TIME), 20);
     assert_eq!((0..9).map(|_| die_after(young)).max(), Some(2000));
 }
 
 #[test]
-fn asks_first_and_takes_output() {
+fn children_get_sigterm_first_and_their_output_is_logged() {
     let run =
         start(vec![shell("polite", "trap 'echo bye; exit 0' TERM; echo hello; echo on >$DIR/on; while :; do sleep 0.05; done")]);
     run.wait_lines("on", 1);
@@ -127,12 +127,12 @@ fn asks_first_and_takes_output() {
 }
 
 #[test]
-fn kills_what_does_not_listen() {
+fn a_child_that_ignores_sigterm_is_killed() {
     let run = start(vec![shell("deaf", "trap '' TERM; echo $$ >>$DIR/pid; while :; do sleep 0.2; done")]);
     let pid = run.wait_lines("pid", 1)[0].clone();
     let took = run.stop().unwrap();
-    assert!((GRACE..GRACE + DEATH).contains(&took), "{took:?}");
-    assert!(!lives(&pid));
+    assert!((GRACE..GRACE + KILL_TIMEOUT).contains(&took), "{took:?}");
+    assert!(!is_alive(&pid));
 }
 
 #[test]
@@ -175,17 +175,17 @@ fn wrong_input_is_refused_before_anything_runs() {
 }
 
 #[test]
-fn a_long_log_is_put_aside_while_somebody_writes_to_it() {
+fn a_large_log_is_rotated_while_it_is_open_for_writing() {
     use std::io::Write;
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("a.log");
     let mut writer = File::options().create(true).append(true).open(&log).unwrap();
-    writer.set_len(LOG_MAX).unwrap();
-    put_aside(&log);
-    assert_eq!(fs::metadata(&log).unwrap().len(), LOG_MAX, "not yet too long");
+    writer.set_len(MAX_LOG_BYTES).unwrap();
+    rotate_log(&log);
+    assert_eq!(fs::metadata(&log).unwrap().len(), MAX_LOG_BYTES, "not yet too long");
     writer.write_all(b"x").unwrap();
-    put_aside(&log);
+    rotate_log(&log);
     writer.write_all(b"next").unwrap();
     assert_eq!(fs::read(&log).unwrap(), b"next");
-    assert_eq!(fs::metadata(dir.path().join("a.log.1")).unwrap().len(), LOG_MAX + 1);
+    assert_eq!(fs::metadata(dir.path().join("a.log.1")).unwrap().len(), MAX_LOG_BYTES + 1);
 }

@@ -1,6 +1,6 @@
 //! Checks: made known, reported, and what follows when nobody reports or nothing gets better.
 
-use super::{is_critical, is_name, unless_same};
+use super::{is_critical, put_if_changed, validate_name};
 use crate::{
     command::Report,
     entry::{Change, Check, Entry, Origin, Service, Status},
@@ -15,17 +15,17 @@ const OUTPUT_MAX: usize = 4096;
 impl State {
     /// A check may come together with its service.
     pub(super) fn register_check(&self, check: &Check, with: Option<&Service>, now: u64) -> Result<Vec<Change>> {
-        is_name("check's id", &check.id)?;
+        validate_name("check's id", &check.id)?;
         let key = format!("{}/{}", check.node, check.id);
-        self.may_change_check(&key)?;
+        self.check_not_derived(&key)?;
         let service = format!("{}/{}", check.node, check.service);
         let known = check.service.is_empty() || self.services.get(&service).is_some();
         if !known && with.is_none_or(|service| service.id != check.service) {
             return Err(Error::usage(format!("check {} is about service {}, which is not known", check.id, check.service)));
         }
-        let check = Check { origin: Origin::Registered, output: cut(&check.output), ..check.clone() };
-        let changes = self.deadlines_of(&key, &check, now);
-        Ok(unless_same(self, Entry::Check(check)).into_iter().chain(changes).collect())
+        let check = Check { origin: Origin::Registered, output: truncate_output(&check.output), ..check.clone() };
+        let changes = self.update_deadlines(&key, &check, now);
+        Ok(put_if_changed(self, Entry::Check(check)).into_iter().chain(changes).collect())
     }
 
     /// Adds a rewrite of the checks whose service or node these changes modify, which raises their `ModifyIndex`.
@@ -37,11 +37,11 @@ impl State {
         for change in &changes {
             match &change.entry {
                 Some(Entry::Service(service)) => {
-                    let checks = self.checks_about(&service.node, &service.id);
+                    let checks = self.checks_for(&service.node, &service.id);
                     keys.extend(checks.iter().map(|check| format!("check/{}/{}", check.node, check.id)));
                 }
                 Some(Entry::Node(node)) if self.nodes.get(&node.name).is_some_and(|old| old.address != node.address) => {
-                    keys.extend(self.checks.below(&format!("{}/", node.name)).map(|(key, _)| format!("check/{key}")));
+                    keys.extend(self.checks.with_prefix(&format!("{}/", node.name)).map(|(key, _)| format!("check/{key}")));
                 }
                 _ => {}
             }
@@ -53,7 +53,7 @@ impl State {
         changes
     }
 
-    pub(super) fn may_change_check(&self, key: &str) -> Result<()> {
+    pub(super) fn check_not_derived(&self, key: &str) -> Result<()> {
         match self.checks.get(key) {
             Some(known) if known.origin == Origin::Cluster => {
                 Err(Error::conflict(format!("check {} on {} belongs to a container of the cluster", known.id, known.node))
@@ -67,14 +67,14 @@ impl State {
         let key = format!("{}/{}", report.node, report.check);
         let known = self.checks.get(&key);
         let known = known.ok_or_else(|| Error::not_found(format!("there is no check {} on {}", report.check, report.node)))?;
-        self.may_change_check(&key)?;
-        let check = Check { status: report.status, output: cut(&report.output), ..known.value.clone() };
-        let changes = self.deadlines_of(&key, &check, now);
-        Ok(unless_same(self, Entry::Check(check)).into_iter().chain(changes).collect())
+        self.check_not_derived(&key)?;
+        let check = Check { status: report.status, output: truncate_output(&report.output), ..known.value.clone() };
+        let changes = self.update_deadlines(&key, &check, now);
+        Ok(put_if_changed(self, Entry::Check(check)).into_iter().chain(changes).collect())
     }
 
     /// When a check that is so now becomes critical by itself, and when its service is withdrawn.
-    fn deadlines_of(&self, key: &str, check: &Check, now: u64) -> Vec<Change> {
+    fn update_deadlines(&self, key: &str, check: &Check, now: u64) -> Vec<Change> {
         let mut changes = Vec::new();
         if check.ttl > 0 {
             changes.push(Change::put(format!("deadline/ttl/{key}"), Entry::Deadline(now.saturating_add(check.ttl))));
@@ -94,22 +94,22 @@ impl State {
     }
 
     /// A check that nobody reported in time.
-    pub(super) fn unreported(&self, key: &str, now: u64) -> Vec<Change> {
+    pub(super) fn expire_ttl(&self, key: &str, now: u64) -> Vec<Change> {
         let Some(known) = self.checks.get(key).filter(|check| !is_critical(check.status)) else { return Vec::new() };
         let check = Check { status: Status::Critical, output: "TTL expired".to_owned(), ..known.value.clone() };
         let silent = Check { ttl: 0, ..check.clone() };
-        let changes = self.deadlines_of(key, &silent, now);
+        let changes = self.update_deadlines(key, &silent, now);
         [Change::set(Entry::Check(check))].into_iter().chain(changes).collect()
     }
 
     /// The service of a check that was critical for too long goes.
-    pub(super) fn given_up(&self, key: &str) -> Vec<Change> {
+    pub(super) fn deregister_critical_service(&self, key: &str) -> Vec<Change> {
         let critical = self.checks.get(key).filter(|check| is_critical(check.status));
-        critical.map(|check| self.without_service(&check.node, &check.service)).unwrap_or_default()
+        critical.map(|check| self.remove_service(&check.node, &check.service)).unwrap_or_default()
     }
 
     /// Without a check, and without what was to happen because of it.
-    pub(super) fn without_check(&self, key: &str) -> Vec<Change> {
+    pub(super) fn remove_check(&self, key: &str) -> Vec<Change> {
         if self.checks.get(key).is_none() {
             return Vec::new();
         }
@@ -122,6 +122,6 @@ impl State {
     }
 }
 
-fn cut(output: &str) -> String {
+fn truncate_output(output: &str) -> String {
     output.chars().take(OUTPUT_MAX).collect()
 }

@@ -1,6 +1,6 @@
 //! Sessions: begun, renewed, and what becomes of their keys when they end.
 
-use super::{is_critical, is_name};
+use super::{is_critical, validate_name};
 use crate::{
     entry::{Behavior, Change, Entry, Pair, Session},
     state::State,
@@ -8,40 +8,40 @@ use crate::{
 use api::{Error, Result};
 
 /// The check that says in Consul whether a node lives. A node that has none of this name lives as long as it is known.
-const ALIVE: &str = "serfHealth";
+const SERF_HEALTH_CHECK: &str = "serfHealth";
 
 impl State {
     pub(super) fn create_session(&self, session: &Session, now: u64) -> Result<Vec<Change>> {
-        is_name("session", &session.id)?;
+        validate_name("session", &session.id)?;
         if self.nodes.get(&session.node).is_none() {
             return Err(Error::usage(format!("node {} is not known", session.node)));
         }
-        if let Some(bad) = session.checks.iter().find(|check| !self.is_well(&session.node, check)) {
+        if let Some(bad) = session.checks.iter().find(|check| !self.is_check_healthy(&session.node, check)) {
             return Err(Error::failed(format!("check {bad} on {} is not there, or is critical", session.node)));
         }
-        let deadline = (session.ttl > 0).then(|| self.until(session, now));
+        let deadline = (session.ttl > 0).then(|| self.set_session_deadline(session, now));
         Ok([Change::set(Entry::Session(session.clone()))].into_iter().chain(deadline).collect())
     }
 
-    fn until(&self, session: &Session, now: u64) -> Change {
+    fn set_session_deadline(&self, session: &Session, now: u64) -> Change {
         Change::put(format!("deadline/session/{}", session.id), Entry::Deadline(now.saturating_add(session.lifetime())))
     }
 
     pub(super) fn renew_session(&self, id: &str, now: u64) -> Result<Vec<Change>> {
         let session = self.sessions.get(id).ok_or_else(|| Error::not_found(format!("session id '{id}' not found")))?;
-        Ok((session.ttl > 0).then(|| self.until(session, now)).into_iter().collect())
+        Ok((session.ttl > 0).then(|| self.set_session_deadline(session, now)).into_iter().collect())
     }
 
-    fn is_well(&self, node: &str, check: &str) -> bool {
+    fn is_check_healthy(&self, node: &str, check: &str) -> bool {
         match self.checks.get(&format!("{node}/{check}")) {
             Some(check) => !is_critical(check.status),
-            None => check == ALIVE,
+            None => check == SERF_HEALTH_CHECK,
         }
     }
 
     /// Whether nothing has happened that ends it.
-    pub(super) fn is_sound(&self, session: &Session) -> bool {
-        self.nodes.get(&session.node).is_some() && session.checks.iter().all(|check| self.is_well(&session.node, check))
+    pub(super) fn is_session_valid(&self, session: &Session) -> bool {
+        self.nodes.get(&session.node).is_some() && session.checks.iter().all(|check| self.is_check_healthy(&session.node, check))
     }
 
     /// Without a session. Its keys rest for a while, so that who held them has the time to notice.
@@ -52,7 +52,7 @@ impl State {
             changes.push(Change::delete(format!("deadline/session/{id}")));
         }
         for key in self.held_by(id) {
-            changes.extend(self.let_go(key, session.behavior));
+            changes.extend(self.release_key(key, session.behavior));
             if session.lock_delay > 0 {
                 changes
                     .push(Change::put(format!("deadline/lock/{key}"), Entry::Deadline(now.saturating_add(session.lock_delay))));
@@ -61,7 +61,7 @@ impl State {
         changes
     }
 
-    fn let_go(&self, key: &str, behavior: Behavior) -> Option<Change> {
+    fn release_key(&self, key: &str, behavior: Behavior) -> Option<Change> {
         let pair = self.pairs.get(key)?;
         Some(match behavior {
             Behavior::Delete => Change::delete(format!("kv/{key}")),

@@ -18,21 +18,21 @@ impl World {
         }
     }
 
-    fn ask(&mut self, command: Command) -> api::Result<Answer> {
+    fn submit(&mut self, command: Command) -> api::Result<Answer> {
         let decision = self.state.decide(&command, self.now)?;
         self.apply(decision.changes);
         Ok(decision.answer)
     }
 
-    fn after(&mut self, millis: u64) {
+    fn advance_clock(&mut self, millis: u64) {
         self.now += millis;
-        self.apply(self.state.due(self.now));
+        self.apply(self.state.expire_deadlines(self.now));
     }
 
     fn key(&mut self, verb: Verb, key: &str, change: impl FnOnce(&mut KeyCommand)) -> bool {
         let mut wish = KeyCommand { verb, key: key.to_owned(), ..KeyCommand::default() };
         change(&mut wish);
-        self.ask(Command::Key(wish)).unwrap() == Answer::Written(true)
+        self.submit(Command::Key(wish)).unwrap() == Answer::Written(true)
     }
 
     fn value(&self, key: &str) -> Option<&str> {
@@ -41,11 +41,11 @@ impl World {
 
     fn session(&mut self, id: &str, ttl: u64) {
         let session = Session { id: id.to_owned(), node: "n".to_owned(), ttl, lock_delay: 1000, ..Session::default() };
-        self.ask(Command::CreateSession(session)).unwrap();
+        self.submit(Command::CreateSession(session)).unwrap();
     }
 
-    fn serving(&self, name: &str) -> usize {
-        self.state.group(name).map_or(0, |group| group.serving().len())
+    fn healthy_count(&self, name: &str) -> usize {
+        self.state.group(name).map_or(0, |group| group.healthy().len())
     }
 }
 
@@ -65,73 +65,75 @@ fn world() -> World {
     let mut world = World { now: 1_000_000, ..World::default() };
     let checks = vec![check("c1", "w1", 1000)];
     let wish = Registration { node: Some(node("n")), service: Some(service("w1", "web")), checks, replace_checks: false };
-    world.ask(Command::Register(wish)).unwrap();
+    world.submit(Command::Register(wish)).unwrap();
     world
 }
 
 fn report(world: &mut World, status: Status) {
     let report = Report { node: "n".to_owned(), check: "c1".to_owned(), status, output: String::new() };
-    world.ask(Command::Report(report)).unwrap();
+    world.submit(Command::Report(report)).unwrap();
 }
 
 #[test]
-fn an_instance_serves_while_its_checks_say_so_and_somebody_reports() {
+fn an_instance_is_healthy_while_its_ttl_check_is_reported_in_time() {
     let mut world = world();
-    assert_eq!(world.serving("web"), 0, "nobody has reported yet");
+    assert_eq!(world.healthy_count("web"), 0, "nobody has reported yet");
     report(&mut world, Status::Passing);
-    assert_eq!((world.serving("web"), world.serving("WEB")), (1, 1));
+    assert_eq!((world.healthy_count("web"), world.healthy_count("WEB")), (1, 1));
     let seen = world.state.group("web").unwrap().modified();
-    world.after(900);
+    world.advance_clock(900);
     report(&mut world, Status::Passing);
     assert_eq!(world.state.group("web").unwrap().modified(), seen, "that all is as it was is no news");
-    world.after(999);
-    assert_eq!(world.serving("web"), 1);
-    world.after(1);
-    assert_eq!(world.serving("web"), 0);
+    world.advance_clock(999);
+    assert_eq!(world.healthy_count("web"), 1);
+    world.advance_clock(1);
+    assert_eq!(world.healthy_count("web"), 0);
     assert_eq!(world.state.checks.get("n/c1").unwrap().output, "TTL expired");
     report(&mut world, Status::Warning);
-    assert_eq!(world.serving("web"), 1);
+    assert_eq!(world.healthy_count("web"), 1);
     let lasting = Check { status: Status::Passing, ..check("c1", "w1", 0) };
-    world.ask(Command::Register(Registration { checks: vec![lasting], ..Registration::default() })).unwrap();
-    world.after(5000);
-    assert_eq!(world.serving("web"), 1, "nobody has to report any more");
+    world.submit(Command::Register(Registration { checks: vec![lasting], ..Registration::default() })).unwrap();
+    world.advance_clock(5000);
+    assert_eq!(world.healthy_count("web"), 1, "nobody has to report any more");
 }
 
 #[test]
-fn what_goes_takes_with_it_what_was_on_it() {
+fn deregistering_also_removes_dependent_checks_and_sessions() {
     let mut world = world();
-    world.ask(Command::Deregister(Withdrawal { node: "n".to_owned(), service: Some("w1".to_owned()), check: None })).unwrap();
+    world
+        .submit(Command::Deregister(Deregistration { node: "n".to_owned(), service: Some("w1".to_owned()), check: None }))
+        .unwrap();
     assert!(world.state.checks.is_empty() && world.state.deadlines.is_empty() && world.state.group("web").is_none());
     world.session("s", 0);
     assert!(world.key(Verb::Lock, "k", |wish| wish.session = "s".to_owned()));
-    world.ask(Command::Deregister(Withdrawal { node: "n".to_owned(), ..Withdrawal::default() })).unwrap();
+    world.submit(Command::Deregister(Deregistration { node: "n".to_owned(), ..Deregistration::default() })).unwrap();
     assert!(world.state.nodes.is_empty() && world.state.sessions.is_empty());
     assert_eq!(world.state.pairs.get("k").unwrap().session, None);
 }
 
 #[test]
-fn what_is_critical_for_too_long_is_withdrawn() {
+fn a_service_that_stays_critical_is_deregistered() {
     let mut world = world();
     let lasting = Check { withdraw_after: 5000, status: Status::Passing, ..check("c2", "w1", 0) };
-    world.ask(Command::Register(Registration { checks: vec![lasting], ..Registration::default() })).unwrap();
-    let say = |world: &mut World, status| {
+    world.submit(Command::Register(Registration { checks: vec![lasting], ..Registration::default() })).unwrap();
+    let report_status = |world: &mut World, status| {
         let report = Report { node: "n".to_owned(), check: "c2".to_owned(), status, output: String::new() };
-        world.ask(Command::Report(report)).unwrap();
+        world.submit(Command::Report(report)).unwrap();
     };
-    say(&mut world, Status::Critical);
-    world.after(4000);
-    say(&mut world, Status::Passing);
-    world.after(4000);
+    report_status(&mut world, Status::Critical);
+    world.advance_clock(4000);
+    report_status(&mut world, Status::Passing);
+    world.advance_clock(4000);
     assert!(world.state.group("web").is_some(), "it got better in time");
-    say(&mut world, Status::Critical);
-    world.after(3000);
-    say(&mut world, Status::Critical);
-    world.after(2000);
+    report_status(&mut world, Status::Critical);
+    world.advance_clock(3000);
+    report_status(&mut world, Status::Critical);
+    world.advance_clock(2000);
     assert!(world.state.group("web").is_none());
 }
 
 #[test]
-fn a_refusal_is_a_sentence_and_changes_nothing() {
+fn a_rejected_command_has_a_message_and_changes_nothing() {
     let mut world = world();
     let container = Entry::Service(Service { node: "s1".to_owned(), ..service("c1", "db") });
     let derived = world.state.derive(vec![Entry::Node(node("s1")), container], 0);
@@ -142,20 +144,20 @@ fn a_refusal_is_a_sentence_and_changes_nothing() {
         (register(Service { node: "x".to_owned(), ..service("a", "a") }), "node x is not known"),
         (register(service("a", "")), "the name of the service is empty"),
         (register(Service { node: "s1".to_owned(), ..service("c1", "x") }), "belongs to a container"),
-        (Command::Deregister(Withdrawal { node: "s1".to_owned(), ..Withdrawal::default() }), "belongs to the cluster"),
+        (Command::Deregister(Deregistration { node: "s1".to_owned(), ..Deregistration::default() }), "belongs to the cluster"),
         (Command::Register(Registration { node: Some(node("a/b")), ..Registration::default() }), "has a slash"),
         (Command::Register(Registration { checks: vec![check("c", "none", 0)], ..Registration::default() }), "is not known"),
         (Command::RenewSession("none".to_owned()), "not found"),
         (Command::Key(KeyCommand { verb: Verb::Lock, key: "k".to_owned(), ..KeyCommand::default() }), "invalid session"),
     ] {
-        let error = world.ask(command).unwrap_err();
+        let error = world.submit(command).unwrap_err();
         assert!(error.message.contains(why), "{error}");
     }
     assert_eq!(world.state.index(), before);
 }
 
 #[test]
-fn only_what_differs_is_derived() {
+fn deriving_changes_only_the_entries_that_differ() {
     let mut state = State::default();
     let all = |port| vec![Entry::Service(Service { port, ..service("w1", "web") }), Entry::Node(node("n"))];
     let first = state.derive(all(80), 0);
@@ -165,14 +167,14 @@ fn only_what_differs_is_derived() {
     let next = state.derive(all(81), 0);
     assert_eq!(next.len(), 1);
     state.apply(2, &next);
-    assert_eq!(state.group("web").unwrap().serving()[0].service.port, 81);
+    assert_eq!(state.group("web").unwrap().healthy()[0].service.port, 81);
     let gone = state.derive(Vec::new(), 0);
     state.apply(3, &gone);
-    assert!(state.groups().next().is_none() && state.nodes.is_empty() && state.at_address("10.0.0.1").is_none());
+    assert!(state.groups().next().is_none() && state.nodes.is_empty() && state.address_owner("10.0.0.1").is_none());
 }
 
 #[test]
-fn a_lock_is_held_by_one_and_rests_when_its_session_is_lost() {
+fn a_lock_is_exclusive_and_has_a_lock_delay_after_its_session_expires() {
     let mut world = world();
     world.session("a", 10_000);
     world.session("b", 0);
@@ -182,13 +184,13 @@ fn a_lock_is_held_by_one_and_rests_when_its_session_is_lost() {
     };
     assert!(world.key(Verb::Lock, "k", by("a")) && world.key(Verb::Lock, "k", by("a")));
     assert!(!world.key(Verb::Lock, "k", by("b")) && !world.key(Verb::Unlock, "k", by("b")));
-    world.after(19_000);
-    world.ask(Command::RenewSession("a".to_owned())).unwrap();
-    world.after(19_000);
+    world.advance_clock(19_000);
+    world.submit(Command::RenewSession("a".to_owned())).unwrap();
+    world.advance_clock(19_000);
     assert!(!world.key(Verb::Lock, "k", by("b")), "it was renewed");
-    world.after(1000);
+    world.advance_clock(1000);
     assert!(!world.key(Verb::Lock, "k", by("b")), "it rests");
-    world.after(1000);
+    world.advance_clock(1000);
     assert!(world.key(Verb::Lock, "k", by("b")));
     assert_eq!(world.state.pairs.get("k").unwrap().locks, 2);
     assert!(world.key(Verb::Unlock, "k", by("b")) && world.key(Verb::Lock, "k", by("b")), "who lets go is not waited for");
@@ -201,11 +203,11 @@ fn a_session_expires_twice_its_ttl_after_its_creation_or_a_restart_of_the_manage
         world.session("a", 15_000);
         if let Some(downtime) = downtime {
             world.now += downtime;
-            world.apply(world.state.renewed(world.now));
+            world.apply(world.state.extend_deadlines(world.now));
         }
-        world.after(29_999);
+        world.advance_clock(29_999);
         assert!(world.state.sessions.get("a").is_some(), "{downtime:?}");
-        world.after(1);
+        world.advance_clock(1);
         assert!(world.state.sessions.get("a").is_none(), "{downtime:?}");
     }
 }
@@ -218,7 +220,7 @@ fn a_session_on_a_server_survives_until_the_restarted_manager_knows_its_servers(
         let session = Session { id: "a".to_owned(), node: "s1".to_owned(), ..Session::default() };
         world.apply(vec![Change::set(Entry::Session(session))]);
         report(&mut world, Status::Passing);
-        world.after(5000);
+        world.advance_clock(5000);
         assert!(world.state.sessions.get("a").is_some(), "a change of another node's check ended the session");
         world.apply(world.state.derive(vec![Entry::Node(node(server))], world.now));
         assert_eq!(world.state.sessions.get("a").is_some(), survives);
@@ -230,17 +232,17 @@ fn a_transaction_is_done_whole_or_not_at_all() {
     let mut world = world();
     let part = |verb, key: &str, value: &str| KeyCommand { verb, key: key.into(), value: value.into(), ..KeyCommand::default() };
     let good = vec![part(Verb::Set, "a", "1"), part(Verb::Get, "a", ""), part(Verb::CheckNotExists, "b", "")];
-    let Answer::Pairs(pairs) = world.ask(Command::Transaction(good)).unwrap() else { panic!() };
+    let Answer::Pairs(pairs) = world.submit(Command::Transaction(good)).unwrap() else { panic!() };
     assert_eq!(pairs.len(), 2);
     assert_eq!(pairs[1].stamp.modified, world.state.index());
     let bad = vec![part(Verb::Set, "a", "2"), part(Verb::CheckNotExists, "a", ""), part(Verb::Get, "none", "")];
-    let Answer::Errors(errors) = world.ask(Command::Transaction(bad)).unwrap() else { panic!() };
+    let Answer::Errors(errors) = world.submit(Command::Transaction(bad)).unwrap() else { panic!() };
     assert_eq!(errors.iter().map(|error| error.part).collect::<Vec<_>>(), [1, 2]);
     assert_eq!(world.value("a"), Some("1"));
 }
 
 /// Anything that clients ask of three keys, with two sessions that come and go.
-fn wish() -> impl Strategy<Value = Command> {
+fn any_command() -> impl Strategy<Value = Command> {
     let verb = prop::sample::select(vec![
         Verb::Set,
         Verb::Cas,
@@ -264,15 +266,15 @@ fn wish() -> impl Strategy<Value = Command> {
 
 proptest! {
     #[test]
-    fn acknowledged_writes_are_there_and_replicas_agree(wishes in prop::collection::vec((wish(), 0_u64..9), 0..60)) {
+    fn acknowledged_writes_are_there_and_replicas_agree(wishes in prop::collection::vec((any_command(), 0_u64..9), 0..60)) {
         let mut world = world();
         let mut model = BTreeMap::<String, String>::new();
         for (wish, pause) in wishes {
             let before = world.state.clone();
-            world.after(pause);
+            world.advance_clock(pause);
             let holder = world.state.pairs.iter().filter_map(|(key, row)| Some((key.clone(), row.session.clone()?)));
             let holders: BTreeMap<_, _> = holder.collect();
-            let answer = world.ask(wish.clone());
+            let answer = world.submit(wish.clone());
             if let (Command::Key(wish), Ok(Answer::Written(true))) = (&wish, &answer) {
                 match wish.verb {
                     Verb::Delete | Verb::DeleteCas => drop(model.remove(&wish.key)),

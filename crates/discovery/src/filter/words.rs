@@ -1,9 +1,9 @@
 //! Splits a filter into words, quoted strings and selectors.
 
-use api::{Error, Result, error::sentence};
+use api::{Error, Result, error::sanitise_message};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum Token {
     /// An operator, a keyword, or a value or selector without quotes.
     Plain(String),
     /// A string, with its escapes resolved.
@@ -12,7 +12,7 @@ pub enum Word {
     Indexed(Vec<String>),
 }
 
-impl Word {
+impl Token {
     /// The word as a value.
     pub fn text(self) -> String {
         match self {
@@ -34,17 +34,17 @@ impl Word {
 
     /// The error for a word that does not belong where it stands.
     pub fn unexpected(self) -> Error {
-        Error::usage(sentence(format!("the filter cannot be read at {:?}", self.text())))
+        Error::usage(sanitise_message(format!("the filter cannot be read at {:?}", self.text())))
     }
 }
 
-pub fn split(text: &str) -> Result<Vec<Word>> {
+pub fn tokenise(text: &str) -> Result<Vec<Token>> {
     let mut words = Vec::new();
     let mut rest = text.trim_start();
     while let Some(first) = rest.chars().next() {
-        let symbol = |length: usize| (Word::Plain(rest[..length].to_owned()), &rest[length..]);
+        let symbol = |length: usize| (Token::Plain(rest[..length].to_owned()), &rest[length..]);
         let (word, after) = match first {
-            '"' | '`' => quoted(rest).map(|(text, after)| (Word::Quoted(text), after))?,
+            '"' | '`' => quoted(rest).map(|(text, after)| (Token::Quoted(text), after))?,
             '=' | '!' if rest[1..].starts_with('=') => symbol(2),
             '(' | ')' | '=' | '!' | '[' => symbol(1),
             _ => unquoted(rest)?,
@@ -59,10 +59,10 @@ fn plain(text: &str) -> (&str, &str) {
     text.split_at(text.find(|c: char| c.is_whitespace() || "()=!\"`[".contains(c)).unwrap_or(text.len()))
 }
 
-fn unquoted(text: &str) -> Result<(Word, &str)> {
+fn unquoted(text: &str) -> Result<(Token, &str)> {
     let (word, mut rest) = plain(text);
     if !rest.starts_with('[') {
-        return Ok((Word::Plain(word.to_owned()), rest));
+        return Ok((Token::Plain(word.to_owned()), rest));
     }
     let mut path: Vec<String> = word.split('.').map(str::to_owned).collect();
     while let Some(inside) = rest.strip_prefix('[') {
@@ -73,7 +73,7 @@ fn unquoted(text: &str) -> Result<(Word, &str)> {
         path.extend(fields.split('.').filter(|field| !field.is_empty()).map(str::to_owned));
         rest = after;
     }
-    Ok((Word::Indexed(path), rest))
+    Ok((Token::Indexed(path), rest))
 }
 
 /// Reads the string at the beginning of a text. Backticks quote raw text, and double quotes allow escapes.

@@ -1,6 +1,6 @@
 //! Instances of one service with all that belongs to them, put together when something changes and not when somebody asks.
 
-use super::{Row, worst};
+use super::{Row, worst_status};
 use crate::entry::{Check, Node, Service, Status};
 use std::{
     net::IpAddr,
@@ -24,7 +24,7 @@ pub struct Instance {
 
 impl Instance {
     pub(super) fn new(node: Arc<Row<Node>>, service: Arc<Row<Service>>, checks: Vec<Arc<Row<Check>>>) -> Self {
-        let status = worst(&checks);
+        let status = worst_status(&checks);
         let address = if service.address.is_empty() { &node.address } else { &service.address };
         let ip = address.parse().ok();
         Self { node, service, checks, status, ip }
@@ -38,15 +38,15 @@ impl Instance {
 
 /// All instances of a service.
 #[derive(Clone, Debug, Default)]
-pub struct Group {
+pub struct ServiceGroup {
     modified: u64,
     /// By node and id. Most services have a few, for which a tree would take ten times the memory.
     instances: Vec<Arc<Instance>>,
     /// Those that are led to, made when first asked for.
-    serving: OnceLock<Arc<[Arc<Instance>]>>,
+    healthy: OnceLock<Arc<[Arc<Instance>]>>,
 }
 
-impl Group {
+impl ServiceGroup {
     /// The index with which one of them changed last.
     pub const fn modified(&self) -> u64 {
         self.modified
@@ -63,9 +63,9 @@ impl Group {
     }
 
     /// Those that names lead to: all that are not critical.
-    pub fn serving(&self) -> &[Arc<Instance>] {
+    pub fn healthy(&self) -> &[Arc<Instance>] {
         let well = || self.instances.iter().filter(|one| one.status != Status::Critical).cloned().collect();
-        self.serving.get_or_init(well)
+        self.healthy.get_or_init(well)
     }
 
     /// Where an instance is, or would be.
@@ -79,18 +79,18 @@ impl Group {
             Ok(at) => self.instances[at] = Arc::new(instance),
             Err(at) => self.instances.insert(at, Arc::new(instance)),
         }
-        self.changed(index);
+        self.mark_changed(index);
     }
 
     pub(super) fn remove(&mut self, service: &Service, index: u64) {
         if let Ok(at) = self.find(service) {
             self.instances.remove(at);
         }
-        self.changed(index);
+        self.mark_changed(index);
     }
 
-    fn changed(&mut self, index: u64) {
+    fn mark_changed(&mut self, index: u64) {
         self.modified = self.modified.max(index);
-        self.serving = OnceLock::new();
+        self.healthy = OnceLock::new();
     }
 }

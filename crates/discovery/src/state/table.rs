@@ -63,14 +63,17 @@ impl<T> Table<T> {
     }
 
     /// Those whose names begin so, in order.
-    pub fn below<'a, 'p>(&'a self, prefix: &'p str) -> impl Iterator<Item = (&'a String, &'a Arc<Row<T>>)> + use<'a, 'p, T> {
+    pub fn with_prefix<'a, 'p>(
+        &'a self,
+        prefix: &'p str,
+    ) -> impl Iterator<Item = (&'a String, &'a Arc<Row<T>>)> + use<'a, 'p, T> {
         self.rows
             .range::<_, str>((Bound::Included(prefix), Bound::Unbounded))
             .take_while(move |(name, _)| name.starts_with(prefix))
     }
 
     /// The index with which one of them came, changed or went last.
-    pub const fn touched(&self) -> u64 {
+    pub const fn last_modified(&self) -> u64 {
         self.touched
     }
 

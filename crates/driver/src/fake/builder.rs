@@ -3,7 +3,7 @@
 use super::Faults;
 use crate::{
     Builder, Result,
-    build::GivenUp,
+    build::IsCancelled,
     image::{BlobSource, Progress},
 };
 use api::{
@@ -29,7 +29,7 @@ impl Builder for FakeBuilder {
         archive: &mut (dyn Read + Send),
         _: &dyn BlobSource,
         progress: Progress<'_>,
-        given_up: GivenUp<'_>,
+        is_cancelled: IsCancelled<'_>,
     ) -> api::Result<LocalImage> {
         let broken = |error: std::io::Error| Error::failed(format!("the build did not arrive: {error}"));
         let mut header = [0; BLOCK];
@@ -41,7 +41,7 @@ impl Builder for FakeBuilder {
         self.faults.enter("build", &request.name).map_err(|error| Error::failed(error.message))?;
         let of = u32::try_from(request.text.lines().count()).unwrap_or(u32::MAX);
         for (text, number) in request.text.lines().zip(1..) {
-            if given_up() {
+            if is_cancelled() {
                 self.faults.enter("given up", &request.name).map_err(|error| Error::failed(error.message))?;
                 return Err(Error::failed("the build was given up"));
             }

@@ -3,12 +3,12 @@
 use super::{Faults, lock};
 use crate::{
     Archives, Commit, Content, DriverError, Images, Registries, Result, Uploads,
-    image::{BlobSource, Loaded, Progress, Swept, Upper},
+    image::{BlobSource, LoadedImage, Progress, PrunedContent, Upper},
 };
 use api::{
     Bytes,
     image::{ConfigChange, HistoryEntry, HistoryLine, ImageConfig, ImageProgress, LocalImage, ORIGIN_LABELS},
-    registry::{Code, HeldManifest, Refusal, Runs},
+    registry::{Code, HeldManifest, OciError, Runnable},
     stream::{ChangeKind, FileChange},
     view::{ArchiveFormat, BootstrapRequest, LoginRequest, PullRequest, PushRequest},
 };
@@ -46,10 +46,10 @@ impl FakeImages {
     }
 
     /// An image from whatever identifies it.
-    fn make(&self, what: impl Hash, progress: Progress<'_>) -> LocalImage {
+    fn add_hashed(&self, seed: impl Hash, progress: Progress<'_>) -> LocalImage {
         progress(ImageProgress::Working { message: "unpacking".to_owned() });
         let mut hasher = DefaultHasher::new();
-        what.hash(&mut hasher);
+        seed.hash(&mut hasher);
         let config = ImageConfig { command: vec!["serve".to_owned()], ..ImageConfig::default() };
         self.add(&format!("sha256:{:064x}", hasher.finish()), config)
     }
@@ -60,7 +60,7 @@ impl Commit for FakeImages {
         self.faults.enter("commit", base)?;
         let below = lock(&self.state).get(base).cloned();
         let below = below.ok_or_else(|| DriverError::fatal(format!("{base} is not here")))?;
-        let names = upper.map(names).transpose()?.unwrap_or_default();
+        let names = upper.map(entry_names).transpose()?.unwrap_or_default();
         progress(ImageProgress::Working { message: "reading what was changed".to_owned() });
         let mut config = change.execution.clone().unwrap_or_else(|| below.config.clone());
         config.labels.retain(|key, _| !ORIGIN_LABELS.contains(&key.as_str()));
@@ -78,13 +78,13 @@ impl Commit for FakeImages {
     /// Everything in the writable layer is new.
     fn changes(&self, base: &str, upper: &Upper, ours: &[PathBuf]) -> Result<Vec<FileChange>> {
         self.faults.enter("changes", base)?;
-        let paths = names(upper)?.into_iter().map(|name| Path::new("/").join(name)).filter(|path| !ours.contains(path));
+        let paths = entry_names(upper)?.into_iter().map(|name| Path::new("/").join(name)).filter(|path| !ours.contains(path));
         Ok(paths.map(|path| FileChange { path: path.display().to_string(), kind: ChangeKind::Added }).collect())
     }
 }
 
 /// Names in a container's writable layer, in order.
-fn names(upper: &Upper) -> Result<Vec<std::ffi::OsString>> {
+fn entry_names(upper: &Upper) -> Result<Vec<std::ffi::OsString>> {
     let unreadable = |e: std::io::Error| DriverError::retryable(format!("{}: {e}", upper.path.display()));
     let entries = std::fs::read_dir(&upper.path).map_err(unreadable)?;
     let mut names: Vec<_> = entries.map(|entry| entry.map(|e| e.file_name())).collect::<Result<_, _>>().map_err(unreadable)?;
@@ -100,12 +100,12 @@ impl Archives for FakeImages {
         if content.is_empty() {
             return Err(DriverError::fatal(format!("archive {name} is empty")));
         }
-        Ok(self.make(content, progress))
+        Ok(self.add_hashed(content, progress))
     }
 
-    fn load(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<Loaded>> {
+    fn load(&self, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<LoadedImage>> {
         let image = self.import(archive, name, progress)?;
-        Ok(vec![Loaded { names: vec![format!("{name}:latest")], image }])
+        Ok(vec![LoadedImage { names: vec![format!("{name}:latest")], image }])
     }
 }
 
@@ -134,71 +134,71 @@ impl Images for FakeImages {
 
     fn pull(&self, request: &PullRequest, progress: Progress<'_>) -> Result<LocalImage> {
         self.faults.enter("pull", &request.image)?;
-        Ok(self.make(&request.image, progress))
+        Ok(self.add_hashed(&request.image, progress))
     }
 
     fn bootstrap(&self, request: &BootstrapRequest, progress: Progress<'_>) -> Result<LocalImage> {
         self.faults.enter("bootstrap", format!("{}/{}", request.distribution, request.release))?;
-        Ok(self.make((&request.distribution, &request.release, &request.include), progress))
+        Ok(self.add_hashed((&request.distribution, &request.release, &request.include), progress))
     }
 
-    fn prune(&self, keep: &[String]) -> Result<Swept> {
+    fn prune(&self, keep: &[String]) -> Result<PrunedContent> {
         self.faults.enter("prune", keep.len())?;
         let mut state = lock(&self.state);
         let before = state.len();
         state.retain(|digest, _| keep.contains(digest));
         let freed = (before - state.len()) as u64 * 1_000;
-        Ok(Swept::new(move || Ok(freed)))
+        Ok(PrunedContent::new(move || Ok(freed)))
     }
 
     fn blob(&self, digest: &str) -> Result<File> {
         self.faults.enter("blob", digest)?;
         let image = lock(&self.state).get(digest).cloned().ok_or_else(|| DriverError::fatal(format!("{digest} is not here")))?;
         let content = serde_json::to_vec(&image.config).map_err(|e| DriverError::fatal(e.to_string()))?;
-        unnamed(&content).map_err(|e| DriverError::fatal(format!("{digest}: {e}")))
+        unlinked_file(&content).map_err(|e| DriverError::fatal(format!("{digest}: {e}")))
     }
 }
 
 /// Takes any digest for the right one.
 impl Uploads for FakeImages {
-    fn begin(&self) -> Result<String, Refusal> {
-        self.asked("begin", "")?;
+    fn begin(&self) -> Result<String, OciError> {
+        self.record_call("begin", "")?;
         let mut uploads = lock(&self.uploads);
         let name = uploads.len().to_string();
         uploads.insert(name.clone(), Vec::new());
         Ok(name)
     }
 
-    fn received(&self, upload: &str) -> Result<u64, Refusal> {
-        lock(&self.uploads).get(upload).map(|bytes| bytes.len() as u64).ok_or_else(unknown)
+    fn received(&self, upload: &str) -> Result<u64, OciError> {
+        lock(&self.uploads).get(upload).map(|bytes| bytes.len() as u64).ok_or_else(unknown_upload)
     }
 
-    fn append(&self, upload: &str, at: Option<u64>, bytes: &mut dyn Read) -> Result<u64, Refusal> {
-        self.asked("append", upload)?;
+    fn append(&self, upload: &str, at: Option<u64>, bytes: &mut dyn Read) -> Result<u64, OciError> {
+        self.record_call("append", upload)?;
         let mut uploads = lock(&self.uploads);
-        let here = uploads.get_mut(upload).ok_or_else(unknown)?;
+        let here = uploads.get_mut(upload).ok_or_else(unknown_upload)?;
         if at.is_some_and(|at| at != here.len() as u64) {
-            return Err(Refusal::new(Code::BlobUploadInvalid, format!("the next byte is {}", here.len())));
+            return Err(OciError::new(Code::BlobUploadInvalid, format!("the next byte is {}", here.len())));
         }
-        bytes.read_to_end(here).map_err(|e| Refusal::new(Code::BlobUploadInvalid, e.to_string()))?;
+        bytes.read_to_end(here).map_err(|e| OciError::new(Code::BlobUploadInvalid, e.to_string()))?;
         Ok(here.len() as u64)
     }
 
-    fn finish(&self, upload: &str, digest: &str) -> Result<(), Refusal> {
-        let bytes = lock(&self.uploads).remove(upload).ok_or_else(unknown)?;
+    fn finish(&self, upload: &str, digest: &str) -> Result<(), OciError> {
+        let bytes = lock(&self.uploads).remove(upload).ok_or_else(unknown_upload)?;
         lock(&self.held).insert(digest.to_owned(), bytes);
         Ok(())
     }
 
-    fn cancel(&self, upload: &str) -> Result<(), Refusal> {
-        lock(&self.uploads).remove(upload).map(drop).ok_or_else(unknown)
+    fn cancel(&self, upload: &str) -> Result<(), OciError> {
+        lock(&self.uploads).remove(upload).map(drop).ok_or_else(unknown_upload)
     }
 }
 
 /// Manifests are not looked into: nothing of them runs.
 impl Content for FakeImages {
-    fn hold(&self, manifest: &[u8], media_type: &str) -> Result<HeldManifest, Refusal> {
-        self.asked("hold", media_type)?;
+    fn hold(&self, manifest: &[u8], media_type: &str) -> Result<HeldManifest, OciError> {
+        self.record_call("hold", media_type)?;
         let mut hasher = DefaultHasher::new();
         manifest.hash(&mut hasher);
         let digest = format!("sha256:{:064x}", hasher.finish());
@@ -211,7 +211,7 @@ impl Content for FakeImages {
             subject: None,
             annotations: BTreeMap::new(),
             manifests: Vec::new(),
-            runs: Runs::Nothing("it is a fake".to_owned()),
+            runs: Runnable::Nothing("it is a fake".to_owned()),
         })
     }
 
@@ -223,7 +223,7 @@ impl Content for FakeImages {
         lock(&self.held).get(digest).map(|bytes| bytes.len() as u64)
     }
 
-    fn discard(&self, digest: &str) -> Result<(), Refusal> {
+    fn discard(&self, digest: &str) -> Result<(), OciError> {
         lock(&self.held).remove(digest);
         Ok(())
     }
@@ -263,17 +263,17 @@ impl Registries for FakeImages {
 }
 
 impl FakeImages {
-    fn asked(&self, verb: &str, argument: &str) -> Result<(), Refusal> {
-        self.faults.enter(verb, argument).map_err(|error| Refusal::new(Code::Unknown, error.message))
+    fn record_call(&self, verb: &str, argument: &str) -> Result<(), OciError> {
+        self.faults.enter(verb, argument).map_err(|error| OciError::new(Code::Unknown, error.message))
     }
 }
 
-fn unknown() -> Refusal {
-    Refusal::new(Code::BlobUploadUnknown, "there is no such upload")
+fn unknown_upload() -> OciError {
+    OciError::new(Code::BlobUploadUnknown, "there is no such upload")
 }
 
 /// A file with this content and no name any more.
-fn unnamed(content: &[u8]) -> std::io::Result<File> {
+fn unlinked_file(content: &[u8]) -> std::io::Result<File> {
     let unique = u64::from_le_bytes(base::env::random_bytes());
     let path = std::env::temp_dir().join(format!("fake-blob-{unique:x}"));
     let mut file = File::options().read(true).write(true).create_new(true).open(&path)?;

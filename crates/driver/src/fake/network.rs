@@ -6,7 +6,7 @@ use api::{
     InstanceId,
     dataplane::{Dataplane, PodLink},
     mesh::{OwnKeys, Rotation},
-    reach::{Attempt, Outcome},
+    reach::{ConnectivityProbe, Outcome},
     report::HeldPort,
     spec::{NetworkMode, Protocol},
     wireguard::PublicKey,
@@ -128,7 +128,7 @@ impl LinkKeys for FakeNetwork {
 }
 
 impl Reach for FakeNetwork {
-    fn attempt(&self, _: &Attempt) -> Outcome {
+    fn attempt(&self, _: &ConnectivityProbe) -> Outcome {
         Outcome::Fine
     }
 }
@@ -145,7 +145,7 @@ impl FakePorts {
 }
 
 impl Ports for FakePorts {
-    fn keep(&self, wanted: &BTreeSet<(u16, Protocol)>) -> Vec<HeldPort> {
+    fn reserve(&self, wanted: &BTreeSet<(u16, Protocol)>) -> Vec<HeldPort> {
         let held = self.held().into_iter();
         held.filter(|held| wanted.contains(&(held.port, held.protocol))).collect()
     }

@@ -5,13 +5,13 @@ use crate::{
     DriverError, Result, Runtime,
     image::Upper,
     meter::{Meter, Reading},
-    runtime::{Adjust, Console, ExecHandle, Inspect, PodChanged, PodRun, PodState, PodStatus, RuntimeInfo, Turn, Used},
+    runtime::{Adjust, Console, ExecHandle, Inspect, PodChanged, PodRun, PodState, PodStatus, PodUsage, RuntimeInfo, StartState},
 };
 use api::{
     Bytes, InstanceId, Name,
     quantity::{Span, Timestamp},
     report::InstanceStats,
-    spec::{After, Condition, ContainerKind, Limits},
+    spec::{Condition, ContainerKind, Limits, StartDependency},
     stream::ExecRequest,
 };
 use std::{
@@ -43,7 +43,7 @@ struct State {
     changed: Option<Arc<PodChanged>>,
     script: Option<Arc<Script>>,
     unavailable: Option<String>,
-    end_at_once: Option<i32>,
+    immediate_exit: Option<i32>,
 }
 
 impl FakeRuntime {
@@ -55,7 +55,7 @@ impl FakeRuntime {
             changed: None,
             script: None,
             unavailable: None,
-            end_at_once: None,
+            immediate_exit: None,
         };
         Self { faults: Faults::default(), kind, state: Mutex::new(state) }
     }
@@ -76,12 +76,12 @@ impl FakeRuntime {
     }
 
     /// From now on every program ends with this code as soon as it is started.
-    pub fn end_at_once(&self, code: Option<i32>) {
-        lock(&self.state).end_at_once = code;
+    pub fn set_immediate_exit(&self, code: Option<i32>) {
+        lock(&self.state).immediate_exit = code;
     }
 
     /// The pod's program ends, as if by itself. `None`: nobody knows how, as when the machine went down.
-    pub fn end(&self, id: InstanceId, code: Option<i32>) {
+    pub fn simulate_exit(&self, id: InstanceId, code: Option<i32>) {
         let mut state = lock(&self.state);
         if let Some((_, status)) = state.pods.get_mut(&id) {
             (status.state, status.pid, status.exit_code) = (PodState::Stopped, None, code);
@@ -103,7 +103,7 @@ impl FakeRuntime {
         lock(&self.state).pods.get(&id).and_then(|(_, status)| status.pid)
     }
 
-    fn change<T>(&self, id: InstanceId, change: impl FnOnce(&mut PodStatus) -> T) -> Result<T> {
+    fn update_status<T>(&self, id: InstanceId, change: impl FnOnce(&mut PodStatus) -> T) -> Result<T> {
         let mut state = lock(&self.state);
         let (_, status) = state.pods.get_mut(&id).ok_or_else(|| DriverError::fatal(format!("pod {id} is not here")))?;
         Ok(change(status))
@@ -136,24 +136,24 @@ impl Runtime for FakeRuntime {
         let status = PodStatus {
             id: pod.id,
             state: PodState::Running,
-            turns: turns(pod, started),
+            turns: start_states(pod, started),
             pid: Some(state.next_pid),
             started: Some(started),
             exit_code: None,
             message: None,
         };
         state.pods.insert(pod.id, (pod.clone(), status.clone()));
-        let code = state.end_at_once;
+        let code = state.immediate_exit;
         drop(state);
         if code.is_some() {
-            self.end(pod.id, code);
+            self.simulate_exit(pod.id, code);
         }
         Ok(status)
     }
 
     fn stop(&self, id: InstanceId, grace: Span) -> Result<PodStatus> {
         self.faults.enter("stop", format!("{id} {grace}"))?;
-        self.change(id, |status| {
+        self.update_status(id, |status| {
             if status.state != PodState::Stopped {
                 (status.state, status.pid, status.exit_code) = (PodState::Stopped, None, Some(143));
             }
@@ -170,7 +170,7 @@ impl Runtime for FakeRuntime {
     fn freeze(&self, id: InstanceId, frozen: bool) -> Result<()> {
         self.faults.enter("freeze", format!("{id} {frozen}"))?;
         let state = if frozen { PodState::Frozen } else { PodState::Running };
-        self.change(id, |status| match status.state {
+        self.update_status(id, |status| match status.state {
             PodState::Stopped => Err(DriverError::fatal(format!("pod {id} does not run"))),
             _ => {
                 status.state = state;
@@ -181,23 +181,23 @@ impl Runtime for FakeRuntime {
 
     fn signal(&self, id: InstanceId, _container: Option<&Name>, signal: i32) -> Result<()> {
         self.faults.enter("signal", format!("{id} {signal}"))?;
-        self.change(id, |_| ())?;
+        self.update_status(id, |_| ())?;
         // SIGINT, SIGKILL and SIGTERM end what does not handle them.
         if [2, 9, 15].contains(&signal) {
-            self.end(id, Some(128 + signal));
+            self.simulate_exit(id, Some(128 + signal));
         }
         Ok(())
     }
 
     fn exec(&self, id: InstanceId, request: &ExecRequest) -> Result<ExecHandle> {
         self.faults.enter("exec", format!("{id} {}", request.command.join(" ")))?;
-        let running = self.change(id, |status| status.state == PodState::Running)?;
+        let running = self.update_status(id, |status| status.state == PodState::Running)?;
         if !running {
             return Err(DriverError::fatal(format!("pod {id} does not run")));
         }
         let script = lock(&self.state).script.clone();
-        let (code, said) = script.map_or((0, Vec::new()), |script| script(id, request));
-        command(code, &said, request.stdin).map_err(|e| DriverError::retryable(format!("pipes: {e}")))
+        let (code, output) = script.map_or((0, Vec::new()), |script| script(id, request));
+        fake_exec_handle(code, &output, request.stdin).map_err(|e| DriverError::retryable(format!("pipes: {e}")))
     }
 }
 
@@ -225,7 +225,7 @@ impl Adjust for FakeRuntime {
         Vec::new()
     }
 
-    fn limit(&self, id: InstanceId, limits: &[(Name, Limits)]) -> Result<()> {
+    fn set_limits(&self, id: InstanceId, limits: &[(Name, Limits)]) -> Result<()> {
         self.faults.enter("limit", id)?;
         let mut state = lock(&self.state);
         let running = state.pods.get_mut(&id).filter(|(_, status)| status.state != PodState::Stopped);
@@ -238,11 +238,12 @@ impl Adjust for FakeRuntime {
         Ok(())
     }
 
-    fn proceed(&self, id: InstanceId, healthy: &Name) -> Result<PodStatus> {
+    fn mark_healthy(&self, id: InstanceId, healthy: &Name) -> Result<PodStatus> {
         self.faults.enter("proceed", format!("{id} {healthy}"))?;
-        self.change(id, |status| {
-            let now = Turn::Begun(Timestamp(base::env::now_millis()));
-            let waiting = status.turns.values_mut().filter(|turn| matches!(turn, Turn::After(after) if after.name == *healthy));
+        self.update_status(id, |status| {
+            let now = StartState::Begun(Timestamp(base::env::now_millis()));
+            let waiting =
+                status.turns.values_mut().filter(|turn| matches!(turn, StartState::After(after) if after.name == *healthy));
             waiting.for_each(|turn| *turn = now.clone());
             status.clone()
         })
@@ -250,27 +251,27 @@ impl Adjust for FakeRuntime {
 }
 
 /// Who waits until others are healthy, and who has begun: the only part of an order that is kept here.
-fn turns(pod: &PodRun, started: Timestamp) -> BTreeMap<Name, Turn> {
-    let turn = |after: Option<&After>| after.cloned().map_or(Turn::Begun(started), Turn::After);
-    let healthy = |after: &&After| after.is == Condition::Healthy;
+fn start_states(pod: &PodRun, started: Timestamp) -> BTreeMap<Name, StartState> {
+    let turn = |after: Option<&StartDependency>| after.cloned().map_or(StartState::Begun(started), StartState::After);
+    let healthy = |after: &&StartDependency| after.is == Condition::Healthy;
     pod.containers.iter().map(|container| (container.name.clone(), turn(container.after.iter().find(healthy)))).collect()
 }
 
 /// A command that has said everything, and has ended; with an input, a thread says it back until it is closed.
-fn command(code: i32, said: &[u8], input: bool) -> std::io::Result<ExecHandle> {
-    let (out, mut said_to) = std::io::pipe()?;
-    let (control, mut told) = UnixStream::pair()?;
-    said_to.write_all(said)?;
+fn fake_exec_handle(code: i32, output: &[u8], input: bool) -> std::io::Result<ExecHandle> {
+    let (out, mut output_writer) = std::io::pipe()?;
+    let (control, mut exit_writer) = UnixStream::pair()?;
+    output_writer.write_all(output)?;
     let stdin = if input {
         let (mut typed, stdin) = std::io::pipe()?;
         std::thread::spawn(move || {
-            let _ = std::io::copy(&mut typed, &mut said_to);
-            drop(said_to);
-            let _ = told.write_all(&code.to_be_bytes());
+            let _ = std::io::copy(&mut typed, &mut output_writer);
+            drop(output_writer);
+            let _ = exit_writer.write_all(&code.to_be_bytes());
         });
         Some(File::from(OwnedFd::from(stdin)))
     } else {
-        told.write_all(&code.to_be_bytes())?;
+        exit_writer.write_all(&code.to_be_bytes())?;
         None
     };
     Ok(ExecHandle { stdin, stdout: Some(File::from(OwnedFd::from(out))), stderr: None, control })
@@ -320,12 +321,12 @@ impl Inspect for FakeInspect {
         Ok(InstanceStats { memory: Bytes(4096), cpu_micros: 7, pids: 1, ..InstanceStats::default() })
     }
 
-    fn used(&self, id: InstanceId) -> Result<Used> {
+    fn usage(&self, id: InstanceId) -> Result<PodUsage> {
         self.faults.enter("used", id)?;
-        Ok(Used { memory: Bytes(4096), cpu_micros: 7 })
+        Ok(PodUsage { memory: Bytes(4096), cpu_micros: 7 })
     }
 
-    fn starved(&self, id: InstanceId) -> Result<u64> {
+    fn oom_kills(&self, id: InstanceId) -> Result<u64> {
         self.faults.enter("starved", id).map(|()| 0)
     }
 
@@ -351,7 +352,7 @@ impl Inspect for FakeInspect {
         Ok(path.is_dir().then_some(Upper { path, ids: None }))
     }
 
-    fn first_owner(&self, _: InstanceId, _: Option<&Name>) -> Result<u32> {
+    fn root_host_id(&self, _: InstanceId, _: Option<&Name>) -> Result<u32> {
         Ok(0)
     }
 }

@@ -36,7 +36,7 @@ fn pod(id: InstanceId) -> PodRun {
         awaited: false,
         init_container: false,
         after: Vec::new(),
-        rights: api::spec::Rights::default(),
+        rights: api::spec::Privileges::default(),
         tuning: api::spec::Tuning::default(),
         logging: api::spec::Logging::default(),
         journal: Vec::new(),
@@ -50,7 +50,7 @@ fn pod(id: InstanceId) -> PodRun {
         address: Ipv4Addr::new(10, 70, 1, 2),
         resolv_conf: String::new(),
         hosts: Vec::new(),
-        shared: api::spec::Shared::default(),
+        shared: api::spec::HostNamespaces::default(),
         containers: vec![container],
     }
 }
@@ -91,36 +91,36 @@ fn the_network_passes_the_suite() {
     suite::network(&FakeNetwork::new(), &dataplane, &link).unwrap();
 }
 
-struct Nobody;
-impl BlobSource for Nobody {
+struct EmptySource;
+impl BlobSource for EmptySource {
     fn open(&self, _image: &str, digest: &str) -> Result<Box<dyn Read + Send>> {
         Err(DriverError::retryable(format!("{digest} is nowhere")))
     }
 }
 
-struct Other(FakeImages);
-impl BlobSource for Other {
+struct PeerSource(FakeImages);
+impl BlobSource for PeerSource {
     fn open(&self, _image: &str, digest: &str) -> Result<Box<dyn Read + Send>> {
         Ok(Box::new(self.0.blob(digest)?))
     }
 }
 
 #[test]
-fn images_come_from_elsewhere_and_go() {
+fn images_are_fetched_from_a_peer_and_pruned() {
     let (here, there) = (FakeImages::new(), FakeImages::new());
     let config = ImageConfig { user: "web".to_owned(), ..ImageConfig::default() };
     there.add("sha256:aa", config.clone());
-    assert!(here.ensure("sha256:aa", &Nobody, &|_| {}).unwrap_err().retryable);
+    assert!(here.ensure("sha256:aa", &EmptySource, &|_| {}).unwrap_err().retryable);
     assert!(here.find("sha256:aa").unwrap().is_none());
-    assert_eq!(here.ensure("sha256:aa", &Other(there), &|_| {}).unwrap().config, config);
-    here.ensure("sha256:aa", &Nobody, &|_| {}).unwrap();
+    assert_eq!(here.ensure("sha256:aa", &PeerSource(there), &|_| {}).unwrap().config, config);
+    here.ensure("sha256:aa", &EmptySource, &|_| {}).unwrap();
     let other = here.import(&mut &b"tar"[..], "web", &|_| {}).unwrap();
     assert_eq!(here.prune(std::slice::from_ref(&other.digest)).unwrap().discard().unwrap(), 1_000);
     assert_eq!(here.list().unwrap(), [other]);
 }
 
 #[test]
-fn a_fault_lasts_as_many_calls_as_said() {
+fn a_fault_lasts_for_the_given_number_of_calls() {
     let network = FakeNetwork::new();
     network.faults.fail("remove_pod", 2, DriverError::retryable("busy"));
     let results: Vec<bool> = (0..3).map(|_| network.remove_pod(InstanceId(1)).is_ok()).collect();
@@ -129,14 +129,14 @@ fn a_fault_lasts_as_many_calls_as_said() {
 }
 
 #[test]
-fn an_end_is_told_and_seen() {
+fn an_exit_invokes_the_callback_and_is_observed() {
     let runtime = FakeRuntime::new(ContainerKind::App);
-    let told = std::sync::Arc::new(Mutex::new(Vec::new()));
-    let heard = std::sync::Arc::clone(&told);
-    runtime.set_changed(Box::new(move |id| lock(&heard).push(id)));
+    let exited = std::sync::Arc::new(Mutex::new(Vec::new()));
+    let recorder = std::sync::Arc::clone(&exited);
+    runtime.set_changed(Box::new(move |id| lock(&recorder).push(id)));
     runtime.ensure(&pod(InstanceId(7))).unwrap();
-    runtime.end(InstanceId(7), Some(3));
-    assert_eq!(*lock(&told), [InstanceId(7)]);
+    runtime.simulate_exit(InstanceId(7), Some(3));
+    assert_eq!(*lock(&exited), [InstanceId(7)]);
     let seen = runtime.observe().unwrap();
     assert_eq!((seen[0].state, seen[0].exit_code), (PodState::Stopped, Some(3)));
 }

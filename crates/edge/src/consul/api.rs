@@ -23,8 +23,8 @@ use super::{Endpoint, cannot_listen};
 use api::{Error, Result};
 use base::supervise::Scope;
 use bytes::Bytes;
-use call::Call;
-pub(super) use call::decoded as percent_decoded;
+use call::ApiCall;
+pub(super) use call::percent_decode as percent_decoded;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -46,14 +46,14 @@ const CONNECTIONS_MAX: usize = 4096;
 /// Longest body that is read: a transaction of many large values.
 const BODY_MAX: usize = 2 << 20;
 /// A request's head, and then its body, must come within this time.
-const ARRIVAL: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause after `accept` failed, which happens when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Listens for requests.
 pub fn serve(endpoint: &Arc<Endpoint>, scope: &Scope) -> Result<()> {
     let address = SocketAddr::new(endpoint.options.address, endpoint.options.http);
-    let (_, listener, _) = crate::dns::sockets(address).map_err(|error| cannot_listen(address, &error))?;
+    let (_, listener, _) = crate::dns::bind_sockets(address).map_err(|error| cannot_listen(address, &error))?;
     let listener = TcpListener::from_std(listener).map_err(|error| cannot_listen(address, &error))?;
     scope.component("discovery over HTTP", accept(Arc::clone(endpoint), listener, scope.clone()));
     Ok(())
@@ -67,7 +67,7 @@ async fn accept(endpoint: Arc<Endpoint>, listener: TcpListener, scope: Scope) ->
             Ok((stream, from)) => {
                 let endpoint = Arc::clone(&endpoint);
                 scope.job(async move {
-                    converse(endpoint, stream, from.ip()).await;
+                    serve_connection(endpoint, stream, from.ip()).await;
                     drop(place);
                 });
             }
@@ -79,71 +79,72 @@ async fn accept(endpoint: Arc<Endpoint>, listener: TcpListener, scope: Scope) ->
     }
 }
 
-async fn converse(endpoint: Arc<Endpoint>, stream: TcpStream, from: IpAddr) {
+async fn serve_connection(endpoint: Arc<Endpoint>, stream: TcpStream, from: IpAddr) {
     let _ = stream.set_nodelay(true);
     let service = service_fn(|request| {
         let endpoint = Arc::clone(&endpoint);
-        async move { Ok::<_, Infallible>(answer(&endpoint, request, from).await) }
+        async move { Ok::<_, Infallible>(handle_request(&endpoint, request, from).await) }
     });
     let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(ARRIVAL);
+    builder.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
     if let Err(error) = builder.serve_connection(TokioIo::new(stream), service).await {
         tracing::debug!(%error, %from, "connection broke off");
     }
 }
 
-async fn answer(endpoint: &Arc<Endpoint>, request: Request<Incoming>, from: IpAddr) -> Response<Full<Bytes>> {
+async fn handle_request(endpoint: &Arc<Endpoint>, request: Request<Incoming>, from: IpAddr) -> Response<Full<Bytes>> {
     let reply = match receive(request, from).await {
         Ok(call) => dispatch(endpoint, &call).await.unwrap_or_else(|error| Reply::error(&error)),
         Err(error) => Reply::error(&error),
     };
-    reply.response(endpoint.replica.silence())
+    reply.into_response(endpoint.replica.last_contact_ms())
 }
 
-async fn receive(request: Request<Incoming>, from: IpAddr) -> Result<Call> {
+async fn receive(request: Request<Incoming>, from: IpAddr) -> Result<ApiCall> {
     let (head, body) = request.into_parts();
     let body = match hyper::body::Body::is_end_stream(&body) {
         true => Bytes::new(),
         false => {
-            let body = timeout(ARRIVAL, Limited::new(body, BODY_MAX).collect());
+            let body = timeout(READ_TIMEOUT, Limited::new(body, BODY_MAX).collect());
             let body = body.await.map_err(|_| Error::usage("the request's body did not arrive in time"))?;
             body.map_err(|error| Error::usage(format!("the request's body cannot be read: {error}")))?.to_bytes()
         }
     };
-    Ok(Call::new(&head, body, from))
+    Ok(ApiCall::new(&head, body, from))
 }
 
 /// What an answer is made from.
 #[derive(Clone, Copy)]
-struct Ask<'a> {
+struct Context<'a> {
     endpoint: &'a Arc<Endpoint>,
-    call: &'a Call,
+    call: &'a ApiCall,
 }
 
 /// Parts of Consul's API that there is no counterpart of here.
-const ABSENT: [&str; 9] = ["acl", "connect", "query", "config", "coordinate", "operator", "snapshot", "peering", "namespace"];
+const UNSUPPORTED_APIS: [&str; 9] =
+    ["acl", "connect", "query", "config", "coordinate", "operator", "snapshot", "peering", "namespace"];
 
 /// Has the part of the API answer that a path is of.
-async fn dispatch(endpoint: &Arc<Endpoint>, call: &Call) -> Result<Reply> {
-    let ask = Ask { endpoint, call };
-    call.all("dc").chain(call.all("datacenter")).try_for_each(|datacenter| ask.is_here(datacenter))?;
+async fn dispatch(endpoint: &Arc<Endpoint>, call: &ApiCall) -> Result<Reply> {
+    let ctx = Context { endpoint, call };
+    call.all("dc").chain(call.all("datacenter")).try_for_each(|datacenter| ctx.check_datacenter(datacenter))?;
     let path = call.segments();
     if let Some(refusal) = parameters::refusal(call, &path) {
         return Ok(refusal);
     }
     match path.as_slice() {
-        [""] | ["ui", ..] => page::show(&ask),
-        ["v1", "agent", rest @ ..] => agent::answer(&ask, rest).await,
-        ["v1", "catalog", rest @ ..] => catalog::answer(&ask, rest).await,
-        ["v1", "health", rest @ ..] => health::answer(&ask, rest).await,
-        ["v1", "kv", ..] => keys::answer(&ask).await,
-        ["v1", "txn"] => keys::transaction(&ask).await,
-        ["v1", "session", rest @ ..] => session::answer(&ask, rest).await,
-        ["v1", "event", rest @ ..] => event::answer(&ask, rest).await,
-        ["v1", "status", rest @ ..] => status::answer(&ask, rest),
-        ["v1", part, ..] if ABSENT.contains(part) => {
+        [""] | ["ui", ..] => page::render(&ctx),
+        ["v1", "agent", rest @ ..] => agent::handle(&ctx, rest).await,
+        ["v1", "catalog", rest @ ..] => catalog::handle(&ctx, rest).await,
+        ["v1", "health", rest @ ..] => health::handle(&ctx, rest).await,
+        ["v1", "kv", ..] => keys::handle(&ctx).await,
+        ["v1", "txn"] => keys::transaction(&ctx).await,
+        ["v1", "session", rest @ ..] => session::handle(&ctx, rest).await,
+        ["v1", "event", rest @ ..] => event::handle(&ctx, rest).await,
+        ["v1", "status", rest @ ..] => status::handle(&ctx, rest),
+        ["v1", part, ..] if UNSUPPORTED_APIS.contains(part) => {
             Ok(Reply::text(501, format!("this endpoint has no /v1/{part}: Roost does without it")))
         }
-        _ => Err(call.unknown()),
+        _ => Err(call.unknown_route()),
     }
 }

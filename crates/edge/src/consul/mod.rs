@@ -17,7 +17,7 @@ use base::supervise::Scope;
 use discovery::{Batch, Command, Outcome};
 use futures_util::{future::BoxFuture, stream::BoxStream};
 use ipnet::IpNet;
-pub use outside::{Access, Outside};
+pub use outside::{Access, ExternalConsul};
 use replica::Replica;
 use std::{
     net::{IpAddr, SocketAddr},
@@ -55,7 +55,7 @@ pub struct Options {
     /// Only these clients, and this machine, may ask for other names.
     pub clients: Vec<IpNet>,
     /// A Consul that services are exchanged with.
-    pub outside: Option<Outside>,
+    pub external: Option<ExternalConsul>,
 }
 
 /// TCP port of Consul's HTTP API.

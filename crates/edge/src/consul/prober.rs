@@ -17,38 +17,38 @@ use tokio::{
 };
 
 /// Time between two looks at what is due.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Shortest interval of a check, in milliseconds.
 const INTERVAL_MIN: u64 = 100;
 
 /// What is remembered of a check.
-struct Tried {
+struct CheckState {
     check: Check,
     due: Instant,
     /// Results in a row, good ones above 0.
-    row: i64,
+    streak: i64,
 }
 
 /// The checks that are made here.
 #[derive(Default)]
-struct Known {
+struct Schedule {
     /// With which index they were looked through.
     seen: u64,
-    tried: HashMap<String, Tried>,
+    checks: HashMap<String, CheckState>,
 }
 
-type Memory = Arc<Mutex<Known>>;
+type SharedSchedule = Arc<Mutex<Schedule>>;
 
-impl Known {
+impl Schedule {
     /// Takes in which checks there are. One that asks for the same as before goes on as it was.
-    fn learn(&mut self, state: &State, now: Instant) {
-        let mut before = std::mem::take(&mut self.tried);
+    fn update(&mut self, state: &State, now: Instant) {
+        let mut before = std::mem::take(&mut self.checks);
         for (key, row) in state.checks.iter().filter(|(_, row)| row.probe.is_some()) {
             let known = before.remove(key).filter(|tried| tried.check.probe == row.probe);
-            let (due, in_row) = known.map_or((now, 0), |tried| (tried.due, tried.row));
-            self.tried.insert(key.clone(), Tried { check: row.value.clone(), due, row: in_row });
+            let (due, in_row) = known.map_or((now, 0), |tried| (tried.due, tried.streak));
+            self.checks.insert(key.clone(), CheckState { check: row.value.clone(), due, streak: in_row });
         }
-        self.seen = state.checks.touched();
+        self.seen = state.checks.last_modified();
     }
 }
 
@@ -56,25 +56,25 @@ impl Known {
 pub fn start(endpoint: &Arc<Endpoint>, scope: &Scope) {
     let (endpoint, own) = (Arc::clone(endpoint), scope.clone());
     scope.component("checks", async move {
-        let memory = Memory::default();
+        let memory = SharedSchedule::default();
         loop {
-            for check in due(&endpoint, &memory) {
+            for check in take_due_checks(&endpoint, &memory) {
                 let (endpoint, memory) = (Arc::clone(&endpoint), Arc::clone(&memory));
-                own.job(async move { try_once(&endpoint, &memory, check).await });
+                own.job(async move { run_check(&endpoint, &memory, check).await });
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     });
 }
 
 /// Checks whose time has come. They are due again an interval from now.
-fn due(endpoint: &Endpoint, memory: &Memory) -> Vec<Check> {
-    let (state, now) = (endpoint.replica.now(), base::env::timer());
+fn take_due_checks(endpoint: &Endpoint, memory: &SharedSchedule) -> Vec<Check> {
+    let (state, now) = (endpoint.replica.current(), base::env::timer());
     let mut memory = memory.lock().ignore_poison();
-    if memory.seen != state.checks.touched() {
-        memory.learn(&state, now);
+    if memory.seen != state.checks.last_modified() {
+        memory.update(&state, now);
     }
-    let due = memory.tried.values_mut().filter(|tried| tried.due <= now);
+    let due = memory.checks.values_mut().filter(|tried| tried.due <= now);
     due.map(|tried| {
         tried.due = now + Duration::from_millis(tried.check.interval.max(INTERVAL_MIN));
         tried.check.clone()
@@ -83,10 +83,10 @@ fn due(endpoint: &Endpoint, memory: &Memory) -> Vec<Check> {
 }
 
 /// Makes a check, and reports what it comes to if that is news.
-async fn try_once(endpoint: &Endpoint, memory: &Memory, check: Check) {
+async fn run_check(endpoint: &Endpoint, memory: &SharedSchedule, check: Check) {
     let Some(probe) = &check.probe else { return };
-    let patience = Duration::from_millis(check.timeout.max(1));
-    let tried = timeout(patience, async {
+    let time_limit = Duration::from_millis(check.timeout.max(1));
+    let tried = timeout(time_limit, async {
         match probe {
             Probe::Tcp(address) => connect(address).await.map(|_| (Status::Passing, format!("TCP connect {address}: Success"))),
             Probe::Http(request) => request::run(request).await,
@@ -94,7 +94,7 @@ async fn try_once(endpoint: &Endpoint, memory: &Memory, check: Check) {
     });
     let late = || format!("no answer within {} ms", check.timeout);
     let (status, output) = tried.await.unwrap_or_else(|_| Err(late())).unwrap_or_else(|why| (Status::Critical, why));
-    let state = endpoint.replica.now();
+    let state = endpoint.replica.current();
     let Some(known) = state.checks.get(&format!("{}/{}", check.node, check.id)).filter(|known| known.probe == check.probe) else {
         return;
     };
@@ -110,12 +110,12 @@ async fn try_once(endpoint: &Endpoint, memory: &Memory, check: Check) {
 }
 
 /// Counts a result, and returns the status that the check has from now on. None: too few results in a row agree.
-fn count_result(memory: &Memory, check: &Check, status: Status) -> Option<Status> {
+fn count_result(memory: &SharedSchedule, check: &Check, status: Status) -> Option<Status> {
     let mut memory = memory.lock().ignore_poison();
-    let tried = memory.tried.get_mut(&format!("{}/{}", check.node, check.id))?;
+    let tried = memory.checks.get_mut(&format!("{}/{}", check.node, check.id))?;
     let good = status != Status::Critical;
-    tried.row = if good { tried.row.max(0) + 1 } else { tried.row.min(0) - 1 };
-    let reached = |threshold: u32| tried.row.unsigned_abs() >= u64::from(threshold);
+    tried.streak = if good { tried.streak.max(0) + 1 } else { tried.streak.min(0) - 1 };
+    let reached = |threshold: u32| tried.streak.unsigned_abs() >= u64::from(threshold);
     if reached(if good { check.successes } else { check.failures }) {
         return Some(status);
     }

@@ -19,67 +19,71 @@ use tokio::{
 };
 
 /// Batches that are taken in together.
-const TOGETHER: usize = 1024;
+const MAX_BATCHES_PER_UPDATE: usize = 1024;
 /// Pauses between two tries to reach the manager.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// The copy.
 pub struct Replica {
     state: RwLock<Arc<State>>,
-    moved: watch::Sender<u64>,
+    index_updates: watch::Sender<u64>,
     /// When the manager went away, in milliseconds; 0: it is there.
-    away: AtomicU64,
+    disconnected_at: AtomicU64,
 }
 
 impl Default for Replica {
     fn default() -> Self {
-        Self { state: RwLock::default(), moved: watch::Sender::new(0), away: AtomicU64::new(base::env::steady_millis()) }
+        Self {
+            state: RwLock::default(),
+            index_updates: watch::Sender::new(0),
+            disconnected_at: AtomicU64::new(base::env::steady_millis()),
+        }
     }
 }
 
 impl Replica {
     /// What is known now. Its index is 0 as long as nothing was heard.
-    pub fn now(&self) -> Arc<State> {
+    pub fn current(&self) -> Arc<State> {
         Arc::clone(&self.state.read().ignore_poison())
     }
 
     /// To be told when it changes.
-    pub fn listen(&self) -> watch::Receiver<u64> {
-        self.moved.subscribe()
+    pub fn subscribe(&self) -> watch::Receiver<u64> {
+        self.index_updates.subscribe()
     }
 
     /// Milliseconds since the manager was there; 0 while it is.
-    pub fn silence(&self) -> u64 {
-        match self.away.load(Ordering::Relaxed) {
+    pub fn last_contact_ms(&self) -> u64 {
+        match self.disconnected_at.load(Ordering::Relaxed) {
             0 => 0,
             since => (base::env::steady_millis().saturating_sub(since)).max(1),
         }
     }
 
     /// Waits until it has seen an index; false when it has not in time.
-    pub async fn reaches(&self, index: u64, until: tokio::time::Instant) -> bool {
-        let mut moved = self.listen();
+    pub async fn wait_for_index(&self, index: u64, until: tokio::time::Instant) -> bool {
+        let mut moved = self.subscribe();
         timeout_at(until, moved.wait_for(|seen| *seen >= index)).await.is_ok_and(|seen| seen.is_ok())
     }
 
     fn publish(&self, state: State) {
         let index = state.index();
         *self.state.write().ignore_poison() = Arc::new(state);
-        self.moved.send_replace(index);
+        self.index_updates.send_replace(index);
     }
 
     /// Follows the manager for ever.
     pub async fn follow(self: Arc<Self>, upstream: Arc<dyn Upstream>) -> Result<(), String> {
-        let mut backoff = Backoff::new(PAUSES.0, PAUSES.1);
+        let mut backoff = Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1);
         let mut inherited = Vec::new();
         loop {
-            let mut batches = upstream.follow(self.now().index()).ready_chunks(TOGETHER);
-            let mut taken = Taken { state: (*self.now()).clone(), whole: true, inherited };
+            let mut batches = upstream.follow(self.current().index()).ready_chunks(MAX_BATCHES_PER_UPDATE);
+            let mut taken = PendingState { state: (*self.current()).clone(), is_complete: true, inherited };
             while let Some(together) = batches.next().await {
-                let whole = together.into_iter().try_for_each(|batch| batch.map(|batch| taken.take(&batch)));
-                if taken.whole {
+                let whole = together.into_iter().try_for_each(|batch| batch.map(|batch| taken.apply_batch(&batch)));
+                if taken.is_complete {
                     self.publish(taken.state.clone());
-                    self.away.store(0, Ordering::Relaxed);
+                    self.disconnected_at.store(0, Ordering::Relaxed);
                     backoff.reset();
                 }
                 if let Err(error) = whole {
@@ -88,24 +92,24 @@ impl Replica {
                 }
             }
             inherited = taken.inherited;
-            let _ = self.away.compare_exchange(0, base::env::steady_millis(), Ordering::Relaxed, Ordering::Relaxed);
-            sleep(backoff.pause()).await;
+            let _ = self.disconnected_at.compare_exchange(0, base::env::steady_millis(), Ordering::Relaxed, Ordering::Relaxed);
+            sleep(backoff.next_delay()).await;
         }
     }
 }
 
 /// A state that is being brought up to date.
-struct Taken {
+struct PendingState {
     state: State,
     /// Not in the middle of a state that comes in parts.
-    whole: bool,
+    is_complete: bool,
     /// The services of containers as the previous manager reported them. A manager that has just started knows none until its
     /// servers have reported, and clients would drop every route in that time.
     inherited: Vec<Change>,
 }
 
-impl Taken {
-    fn take(&mut self, batch: &Batch) {
+impl PendingState {
+    fn apply_batch(&mut self, batch: &Batch) {
         if batch.begin {
             let old = std::mem::take(&mut self.state);
             self.inherited = old.derived().filter_map(|key| old.entry(&key)).collect();
@@ -114,8 +118,8 @@ impl Taken {
         if !self.inherited.is_empty() && batch.changes.iter().any(is_server) {
             self.drop_inherited(batch);
         }
-        let was_whole = std::mem::replace(&mut self.whole, !batch.more);
-        if self.whole && (batch.begin || !was_whole) {
+        let was_whole = std::mem::replace(&mut self.is_complete, !batch.more);
+        if self.is_complete && (batch.begin || !was_whole) {
             self.state.apply(batch.index, &self.inherited);
             self.state.touch_all();
         }
@@ -152,9 +156,9 @@ mod tests {
 
     #[test]
     fn services_of_containers_stay_until_a_new_manager_has_listed_them() {
-        let mut taken = Taken { state: State::default(), whole: true, inherited: Vec::new() };
+        let mut taken = PendingState { state: State::default(), is_complete: true, inherited: Vec::new() };
         let mut take = |index, begin, changes| {
-            taken.take(&Batch { index, begin, more: false, changes });
+            taken.apply_batch(&Batch { index, begin, more: false, changes });
             taken.state.groups().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(take(1, true, cluster(&["db", "web"])), "db web");

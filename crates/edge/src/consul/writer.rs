@@ -3,54 +3,54 @@
 use super::{Replica, Upstream};
 use api::{Error, Result};
 use base::supervise::Scope;
-use discovery::{Answer, Answered, Command};
+use discovery::{Answer, Command, IndexedAnswer};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::{mpsc, oneshot};
 
 /// Writes that may wait. One more has to wait for its place.
-const WAITING_MAX: usize = 4096;
+const QUEUE_CAPACITY: usize = 4096;
 /// Commands in one request.
-const TOGETHER: usize = 256;
+const MAX_BATCH_COMMANDS: usize = 256;
 /// Bytes of values in one request: well below what the manager takes.
 const BYTES_MAX: usize = 2 << 20;
 /// How long a write may take until it is seen here.
-const PATIENCE: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A command that waits.
-struct Waiting {
+struct QueuedWrite {
     command: Command,
-    reply: oneshot::Sender<Result<Answered>>,
+    reply: oneshot::Sender<Result<IndexedAnswer>>,
 }
 
 /// The way to the manager.
 pub struct Writer {
-    queue: mpsc::Sender<Waiting>,
+    queue: mpsc::Sender<QueuedWrite>,
     replica: Arc<Replica>,
 }
 
 impl Writer {
     /// Begins to send what is asked for.
     pub fn start(upstream: Arc<dyn Upstream>, replica: Arc<Replica>, scope: &Scope) -> Self {
-        let (queue, waiting) = mpsc::channel(WAITING_MAX);
+        let (queue, waiting) = mpsc::channel(QUEUE_CAPACITY);
         scope.component("writes", send(upstream, waiting));
         Self { queue, replica }
     }
 
     /// Has a command decided. What it did is on the manager's disk, and in the replica, when this returns.
     pub async fn submit(&self, command: Command) -> Result<Answer> {
-        let until = base::env::timer() + PATIENCE;
+        let until = base::env::timer() + WRITE_TIMEOUT;
         let (reply, answer) = oneshot::channel();
         let ending = || Error::unreachable("the endpoint is ending");
-        self.queue.send(Waiting { command, reply }).await.map_err(|_| ending())?;
+        self.queue.send(QueuedWrite { command, reply }).await.map_err(|_| ending())?;
         let answered = answer.await.map_err(|_| ending())??;
-        if !self.replica.reaches(answered.index, until).await {
+        if !self.replica.wait_for_index(answered.index, until).await {
             return Err(Error::unreachable("it was done, but the manager went away before it was seen here"));
         }
         Ok(answered.answer)
     }
 }
 
-async fn send(upstream: Arc<dyn Upstream>, mut waiting: mpsc::Receiver<Waiting>) -> Result<(), String> {
+async fn send(upstream: Arc<dyn Upstream>, mut waiting: mpsc::Receiver<QueuedWrite>) -> Result<(), String> {
     let mut kept = None;
     loop {
         let Some(first) = (match kept.take() {
@@ -61,7 +61,7 @@ async fn send(upstream: Arc<dyn Upstream>, mut waiting: mpsc::Receiver<Waiting>)
         };
         let mut bytes = size(&first.command);
         let mut together = vec![first];
-        while together.len() < TOGETHER
+        while together.len() < MAX_BATCH_COMMANDS
             && let Ok(next) = waiting.try_recv()
         {
             bytes += size(&next.command);
@@ -71,12 +71,12 @@ async fn send(upstream: Arc<dyn Upstream>, mut waiting: mpsc::Receiver<Waiting>)
             }
             together.push(next);
         }
-        exchange(&*upstream, together).await;
+        send_batch(&*upstream, together).await;
     }
 }
 
-async fn exchange(upstream: &dyn Upstream, together: Vec<Waiting>) {
-    let (commands, replies): (Vec<_>, Vec<_>) = together.into_iter().map(|one| (one.command, one.reply)).unzip();
+async fn send_batch(upstream: &dyn Upstream, batch: Vec<QueuedWrite>) {
+    let (commands, replies): (Vec<_>, Vec<_>) = batch.into_iter().map(|one| (one.command, one.reply)).unzip();
     match upstream.submit(commands).await {
         Ok(outcomes) => replies.into_iter().zip(outcomes).for_each(|(reply, outcome)| drop(reply.send(outcome.into()))),
         Err(error) => replies.into_iter().for_each(|reply| drop(reply.send(Err(error.clone())))),

@@ -2,7 +2,7 @@
 
 use super::{
     forward::Forwarder,
-    question::{SAFE_UDP, Transport, question_end},
+    question::{SAFE_UDP_LEN, Transport, question_end},
 };
 use hickory_proto::{
     op::{Message, Query},
@@ -11,7 +11,7 @@ use hickory_proto::{
 
 /// Whether a reply of ours ends in a CNAME whose target others have to look up. The owner of its first answer is a pointer of two
 /// bytes to the question.
-pub fn leads_elsewhere(reply: &[u8]) -> bool {
+pub fn has_external_target(reply: &[u8]) -> bool {
     let begins_with_alias = question_end(reply).and_then(|end| reply.get(end + 2..end + 4)) == Some(&[0, 5]);
     begins_with_alias && Message::from_vec(reply).is_ok_and(|message| next_question(&message).is_some())
 }
@@ -20,9 +20,9 @@ pub fn leads_elsewhere(reply: &[u8]) -> bool {
 pub async fn complete(forwarder: &Forwarder, reply: Vec<u8>, how: Transport) -> Vec<u8> {
     let completed = async {
         let mut message = Message::from_vec(&reply).ok()?;
-        let found = forwarder.ask(&next_question(&message)?, how).await;
+        let found = forwarder.forward(&next_question(&message)?, how).await;
         message.answers.extend(Message::from_vec(&found).ok()?.answers);
-        let limit = message.max_payload().min(SAFE_UDP);
+        let limit = message.max_payload().min(SAFE_UDP_LEN);
         message.to_vec().ok().filter(|bytes| matches!(how, Transport::Tcp) || bytes.len() <= usize::from(limit))
     };
     completed.await.unwrap_or(reply)

@@ -1,62 +1,62 @@
 //! From the bytes of a question to the bytes of its answer, or to the decision that others must answer. Pure.
 
 use super::{
-    question::{Question, Transport, Verdict, refusal},
-    reply::{Owner, Reply, Section, UNKNOWN, kind, spell, wants},
-    zone::{Content, Place, Zone},
+    question::{Question, Transport, Verdict, error_reply},
+    reply::{NXDOMAIN, Owner, Reply, Section, encode_name, kind, matches_type},
+    zone::{Content, Zone, ZoneLookup},
 };
 use hickory_proto::op::ResponseCode;
 
 /// Judges one question.
-pub fn judge(zone: &Zone, bytes: &[u8], how: Transport) -> Verdict {
-    let question = match Question::read(bytes) {
+pub fn handle_query(zone: &Zone, bytes: &[u8], transport: Transport) -> Verdict {
+    let question = match Question::parse(bytes) {
         Ok(question) => question,
         Err(verdict) => return verdict,
     };
     let place = match zone.find(&question) {
-        Place::Elsewhere if is_plain(&question) => zone.find_plain(&question.name),
+        ZoneLookup::Elsewhere if is_single_label(&question) => zone.find_single_label(&question.name),
         place => place,
     };
     match place {
-        Place::Elsewhere => Verdict::Forward,
-        Place::NotTold => Verdict::Reply(refusal(bytes, ResponseCode::ServFail)),
-        Place::Unknown => Verdict::Reply(respond(zone, &question, how, None)),
-        Place::Known(content) => Verdict::Reply(respond(zone, &question, how, Some(&content))),
+        ZoneLookup::Elsewhere => Verdict::Forward,
+        ZoneLookup::NotReady => Verdict::Reply(error_reply(bytes, ResponseCode::ServFail)),
+        ZoneLookup::Unknown => Verdict::Reply(respond(zone, &question, transport, None)),
+        ZoneLookup::Known(content) => Verdict::Reply(respond(zone, &question, transport, Some(&content))),
     }
 }
 
 /// Whether addresses of a name without dots are asked for. What is right for them is nobody's but the cluster's and this network's.
-pub fn is_plain(question: &Question<'_>) -> bool {
+pub fn is_single_label(question: &Question<'_>) -> bool {
     matches!(question.kind, kind::A | kind::AAAA) && !question.name.is_empty() && !question.name.contains('.')
 }
 
 /// The answer of who knows the domain. Without content: there is no such name.
-fn respond(zone: &Zone, question: &Question<'_>, how: Transport, content: Option<&Content<'_>>) -> Vec<u8> {
-    let mut reply = match Reply::begin(question, how) {
+fn respond(zone: &Zone, question: &Question<'_>, transport: Transport, content: Option<&Content<'_>>) -> Vec<u8> {
+    let mut reply = match Reply::start(question, transport) {
         Ok(reply) => reply,
         Err(whole) => return whole,
     };
     let wanted = question.kind;
     match content {
-        None => reply.code(UNKNOWN),
-        Some(Content::Addresses(addresses, turn)) if wants(wanted, kind::A) || wanted == kind::AAAA => {
+        None => reply.set_code(NXDOMAIN),
+        Some(Content::Addresses(addresses, turn)) if matches_type(wanted, kind::A) || wanted == kind::AAAA => {
             let (before, after) = addresses.split_at((*turn).min(addresses.len()));
-            let is_told = zone.told(addresses);
-            for address in after.iter().chain(before).filter(|address| is_told(address)) {
-                if wants(wanted, kind::A) {
-                    reply.add_address(Section::Answer, Owner::Asked, (*address).into());
+            let is_visible = zone.address_filter(addresses);
+            for address in after.iter().chain(before).filter(|address| is_visible(address)) {
+                if matches_type(wanted, kind::A) {
+                    reply.add_address(Section::Answer, Owner::Question, (*address).into());
                 }
-                if wants(wanted, kind::AAAA)
+                if matches_type(wanted, kind::AAAA)
                     && let Some(address) = zone.ipv6(*address)
                 {
-                    reply.add_address(Section::Answer, Owner::Asked, address.into());
+                    reply.add_address(Section::Answer, Owner::Question, address.into());
                 }
             }
         }
-        Some(Content::Pointer(to)) if wants(wanted, kind::PTR) => {
-            reply.add(Section::Answer, Owner::Asked, kind::PTR, &spell(&format!("{to}.{}", zone.domain())));
+        Some(Content::Pointer(to)) if matches_type(wanted, kind::PTR) => {
+            reply.add(Section::Answer, Owner::Question, kind::PTR, &encode_name(&format!("{to}.{}", zone.domain())));
         }
-        Some(Content::Apex) if wants(wanted, kind::SOA) => reply.add_authority(Section::Answer, zone.domain()),
+        Some(Content::Apex) if matches_type(wanted, kind::SOA) => reply.add_authority(Section::Answer, zone.domain()),
         Some(_) => {}
     }
     if reply.is_empty() {
@@ -80,7 +80,7 @@ mod tests {
     fn zone(count: u8) -> Zone {
         let names = [("web".to_owned(), (0..count).map(|i| Ipv4Addr::new(10, 88, 1, i)).collect())];
         let zone = Zone::new("internal", "10.88.0.0/16".parse().unwrap());
-        zone.with(Arc::new(NameTable { names: names.into(), ..NameTable::default() }))
+        zone.with_names(Arc::new(NameTable { names: names.into(), ..NameTable::default() }))
     }
 
     fn question(name: &str, kind: RecordType, payload: Option<u16>) -> Vec<u8> {
@@ -94,14 +94,14 @@ mod tests {
     }
 
     fn reply(zone: &Zone, bytes: &[u8], transport: Transport) -> (Message, usize) {
-        match judge(zone, bytes, transport) {
+        match handle_query(zone, bytes, transport) {
             Verdict::Reply(bytes) => (Message::from_vec(&bytes).unwrap(), bytes.len()),
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn what_is_asked_decides_what_is_answered() {
+    fn replies_depend_on_the_name_and_record_type() {
         let zone = zone(2);
         for (name, kind, code, answers, authorities) in [
             ("web.internal.", RecordType::A, ResponseCode::NoError, 2, 0),
@@ -126,7 +126,7 @@ mod tests {
         for (name, kind) in
             [("example.org.", RecordType::A), ("nope.", RecordType::A), ("web.", RecordType::NS), (".", RecordType::A)]
         {
-            assert_eq!(judge(&zone, &question(name, kind, None), Transport::Udp), Verdict::Forward, "{name} {kind}");
+            assert_eq!(handle_query(&zone, &question(name, kind, None), Transport::Udp), Verdict::Forward, "{name} {kind}");
         }
     }
 
@@ -134,18 +134,18 @@ mod tests {
     fn addresses_of_networks_with_ipv6_have_aaaa_and_ptr_records() {
         let names = [("web".to_owned(), vec![[10, 9, 0, 5].into(), [10, 9, 1, 5].into()])].into();
         let ipv6 = [("10.9.0.0/24".parse().unwrap(), api::ipv6::Prefix("fd00::/64".parse().unwrap()))].into();
-        let zone = zone(0).with(Arc::new(NameTable { names, ipv6, ..NameTable::default() }));
+        let zone = zone(0).with_names(Arc::new(NameTable { names, ipv6, ..NameTable::default() }));
         let ask = |name: &str, kind| reply(&zone, &question(name, kind, None), Transport::Udp).0;
         let data = |message: Message| message.answers.iter().map(|record| record.data.to_string()).collect::<Vec<_>>();
         let arpa = |address: &str| Name::from(address.parse::<std::net::Ipv6Addr>().unwrap()).to_ascii();
         assert_eq!(data(ask("web.internal.", RecordType::AAAA)), ["fd00::a09:5"]);
         assert_eq!(data(ask(&arpa("fd00::a09:5"), RecordType::PTR)), ["web.internal."]);
         assert_eq!(ask(&arpa("fd00::a09:6"), RecordType::PTR).metadata.response_code, ResponseCode::NXDomain);
-        assert_eq!(judge(&zone, &question(&arpa("fd01::a09:5"), RecordType::PTR, None), Transport::Udp), Verdict::Forward);
+        assert_eq!(handle_query(&zone, &question(&arpa("fd01::a09:5"), RecordType::PTR, None), Transport::Udp), Verdict::Forward);
     }
 
     #[test]
-    fn what_does_not_fit_is_cut_and_says_so() {
+    fn an_oversized_reply_is_truncated_and_flagged() {
         let zone = zone(100);
         for (payload, transport, whole, limit) in [
             (None, Transport::Udp, false, 512),
@@ -162,12 +162,12 @@ mod tests {
     }
 
     #[test]
-    fn strange_questions_get_a_code_and_answers_get_nothing() {
+    fn malformed_queries_get_an_error_code_and_responses_are_ignored() {
         let zone = zone(1);
         let mut bytes = question("web.internal.", RecordType::A, None);
         bytes[2] |= 0x80;
-        assert_eq!(judge(&zone, &bytes, Transport::Udp), Verdict::Ignore);
-        assert_eq!(judge(&zone, &bytes[..11], Transport::Udp), Verdict::Ignore);
+        assert_eq!(handle_query(&zone, &bytes, Transport::Udp), Verdict::Ignore);
+        assert_eq!(handle_query(&zone, &bytes[..11], Transport::Udp), Verdict::Ignore);
         let mut update = question("web.internal.", RecordType::A, None);
         update[2] = 5 << 3;
         assert_eq!(reply(&zone, &update, Transport::Udp).0.metadata.response_code, ResponseCode::NotImp);
@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(reply(&zone, cut, Transport::Udp).0.metadata.response_code, ResponseCode::FormErr);
         let whole = question("Web.internal.", RecordType::A, Some(4096));
         for code in [ResponseCode::ServFail, ResponseCode::Refused, ResponseCode::NXDomain] {
-            let told = Message::from_vec(&refusal(&whole, code)).unwrap();
+            let told = Message::from_vec(&error_reply(&whole, code)).unwrap();
             assert_eq!((told.metadata.response_code, told.queries.len(), told.edns.is_some()), (code, 1, true));
             assert_eq!(told.queries[0].name().to_ascii(), "Web.internal.", "as it was written");
         }
@@ -185,9 +185,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_fall(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+        fn arbitrary_bytes_cause_no_panic(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
             let zone = zone(3);
-            if let Verdict::Reply(reply) = judge(&zone, &bytes, Transport::Udp) {
+            if let Verdict::Reply(reply) = handle_query(&zone, &bytes, Transport::Udp) {
                 prop_assert_eq!(&reply[..2], &bytes[..2]);
                 prop_assert!(reply[2] & 0x80 != 0 && reply.len() <= 1232);
             }

@@ -12,7 +12,7 @@ use std::{
 use tokio::{io::Interest, net::UdpSocket};
 
 /// Most that are taken at once.
-const MOST: usize = 32;
+const BATCH_SIZE: usize = 32;
 /// Longest question that is taken, in bytes.
 const QUESTION_MAX: usize = 4096;
 
@@ -27,7 +27,7 @@ pub struct Outgoing {
 
 impl Default for Inbox {
     fn default() -> Self {
-        Self(vec![0; MOST * QUESTION_MAX])
+        Self(vec![0; BATCH_SIZE * QUESTION_MAX])
     }
 }
 
@@ -40,7 +40,7 @@ impl Inbox {
         mut judge: impl FnMut(&[u8], SocketAddr) -> Option<Vec<u8>>,
     ) -> io::Result<()> {
         socket.readable().await?;
-        let mut answers = Vec::with_capacity(MOST);
+        let mut answers = Vec::with_capacity(BATCH_SIZE);
         let received = socket.try_io(Interest::READABLE, || self.receive(socket.as_raw_fd(), &mut judge, &mut answers));
         match received {
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
@@ -55,7 +55,7 @@ impl Inbox {
         judge: &mut impl FnMut(&[u8], SocketAddr) -> Option<Vec<u8>>,
         answers: &mut Vec<Outgoing>,
     ) -> io::Result<()> {
-        let came = came(socket, &mut self.0)?;
+        let came = receive_batch(socket, &mut self.0)?;
         for (question, (length, from)) in self.0.chunks(QUESTION_MAX).zip(came) {
             let Some((to, client)) = from.and_then(|from| Some((from, address(&from)?))) else { continue };
             answers.extend(judge(&question[..length], client).map(|bytes| Outgoing { to, bytes }));
@@ -65,8 +65,8 @@ impl Inbox {
 }
 
 /// How long each question is that has come, and who asks.
-fn came(socket: RawFd, buffer: &mut [u8]) -> io::Result<Vec<(usize, Option<SockaddrStorage>)>> {
-    let mut headers = MultiHeaders::preallocate(MOST, None);
+fn receive_batch(socket: RawFd, buffer: &mut [u8]) -> io::Result<Vec<(usize, Option<SockaddrStorage>)>> {
+    let mut headers = MultiHeaders::preallocate(BATCH_SIZE, None);
     let mut places: Vec<[IoSliceMut<'_>; 1]> = buffer.chunks_mut(QUESTION_MAX).map(|one| [IoSliceMut::new(one)]).collect();
     let received = recvmmsg(socket, &mut headers, places.iter_mut(), MsgFlags::MSG_DONTWAIT, None)?;
     Ok(received.map(|one| (one.bytes, one.address)).collect())

@@ -1,9 +1,9 @@
 //! Questions that others must answer: passed on as they are to the server's own resolvers, in the order they are listed.
 
 use super::{
-    answer::is_plain,
-    question::{HEADER, KIND_AND_CLASS, Question, Transport, question_end, refusal},
-    silence::Silence,
+    answer::is_single_label,
+    question::{HEADER_LEN, KIND_AND_CLASS, Question, Transport, error_reply, question_end},
+    silence::ResolverHealth,
     stream::{read_message, write_message},
     withhold,
 };
@@ -27,9 +27,9 @@ use tokio::{
 /// Questions at once that wait for others. One more is answered by "server failure" at once.
 const OUTSTANDING_MAX: usize = 512;
 /// How long an answer may take: less than the two seconds after which our containers ask again (resolv.conf(5), `timeout`).
-const PATIENCE: Duration = Duration::from_millis(1800);
+const FORWARD_TIMEOUT: Duration = Duration::from_millis(1800);
 /// The same while all resolvers are silent, as on a network without a way out.
-const SHORT_PATIENCE: Duration = Duration::from_millis(200);
+const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_millis(200);
 /// A resolver that is silent for so long is not the only one asked any more.
 const HEAD_START: Duration = Duration::from_millis(300);
 /// Resolvers that are asked (resolv.conf(5), `MAXNS`).
@@ -37,7 +37,7 @@ const RESOLVERS_MAX: usize = 3;
 /// Longest file of resolvers that is read, in bytes.
 const FILE_MAX: u64 = 64 * 1024;
 /// The file is looked at for changes this often at most.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// The port of DNS (RFC 1035).
 const PORT: u16 = 53;
 /// Longest answer taken by UDP.
@@ -63,34 +63,34 @@ pub struct Forwarder {
     domains: RwLock<Vec<Domain>>,
     /// Addresses that are removed from the answers for those domains.
     withheld: RwLock<BTreeSet<Ipv4Addr>>,
-    room: Arc<Semaphore>,
-    read: Mutex<Read>,
-    silence: Mutex<Silence>,
+    permits: Arc<Semaphore>,
+    resolver_cache: Mutex<ResolverCache>,
+    health: Mutex<ResolverHealth>,
 }
 
 /// A domain with servers of its own.
 struct Domain {
     /// As at the end of a question's name: a length before each part, and a zero.
-    end: Vec<u8>,
+    suffix: Vec<u8>,
     servers: Arc<[SocketAddr]>,
 }
 
 impl Domain {
     /// Whether a question is about it, or about something in it.
-    fn has(&self, question: &[u8]) -> bool {
+    fn matches(&self, question: &[u8]) -> bool {
         let Some(end) = question_end(question) else { return false };
-        let mut name = &question[HEADER..end - KIND_AND_CLASS];
-        while name.len() > self.end.len() {
+        let mut name = &question[HEADER_LEN..end - KIND_AND_CLASS];
+        while name.len() > self.suffix.len() {
             name = &name[1 + usize::from(name[0])..];
         }
-        name.eq_ignore_ascii_case(&self.end)
+        name.eq_ignore_ascii_case(&self.suffix)
     }
 }
 
 /// What was last read.
 #[derive(Default)]
-struct Read {
-    looked: Option<Instant>,
+struct ResolverCache {
+    last_checked: Option<Instant>,
     stamp: Option<(SystemTime, u64)>,
     resolvers: Arc<[SocketAddr]>,
 }
@@ -103,18 +103,18 @@ impl Forwarder {
             own,
             domains: RwLock::default(),
             withheld: RwLock::default(),
-            room: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
-            read: Mutex::default(),
-            silence: Mutex::default(),
+            permits: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
+            resolver_cache: Mutex::default(),
+            health: Mutex::default(),
         }
     }
 
     /// From now on, questions about these domains are passed on to these addresses.
     pub fn set_domains(&self, domains: &BTreeMap<String, Vec<Ipv4Addr>>) {
         let domain = |(name, servers): (&String, &Vec<Ipv4Addr>)| {
-            let mut end: Vec<u8> = name.split('.').flat_map(|part| [&[part.len() as u8], part.as_bytes()].concat()).collect();
-            end.push(0);
-            Domain { end, servers: servers.iter().map(|server| SocketAddr::new((*server).into(), PORT)).collect() }
+            let mut suffix: Vec<u8> = name.split('.').flat_map(|part| [&[part.len() as u8], part.as_bytes()].concat()).collect();
+            suffix.push(0);
+            Domain { suffix, servers: servers.iter().map(|server| SocketAddr::new((*server).into(), PORT)).collect() }
         };
         *self.domains.write().ignore_poison() = domains.iter().map(domain).collect();
     }
@@ -126,7 +126,7 @@ impl Forwarder {
 
     fn without_withheld(&self, question: &[u8], answer: Vec<u8>) -> Vec<u8> {
         let withheld = self.withheld.read().ignore_poison();
-        let is_ours = || self.domains.read().ignore_poison().iter().any(|domain| domain.has(question));
+        let is_ours = || self.domains.read().ignore_poison().iter().any(|domain| domain.matches(question));
         if withheld.is_empty() || !is_ours() {
             return answer;
         }
@@ -134,52 +134,52 @@ impl Forwarder {
     }
 
     /// Who can answer this question.
-    fn knowing(&self, question: &[u8]) -> Arc<[SocketAddr]> {
+    fn servers_for(&self, question: &[u8]) -> Arc<[SocketAddr]> {
         let domains = self.domains.read().ignore_poison();
-        match domains.iter().find(|domain| domain.has(question)) {
+        match domains.iter().find(|domain| domain.matches(question)) {
             Some(domain) => Arc::clone(&domain.servers),
             None => self.resolvers(),
         }
     }
 
     /// Leave to wait for others; None if too many do already.
-    pub fn turn(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.room).try_acquire_owned().ok()
+    pub fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.permits).try_acquire_owned().ok()
     }
 
     /// The first answer that is one, else "server failure"; "refused" if there is no resolver at all. A name without dots that nobody
     /// knows does not exist, and so is not asked for again and again.
-    pub async fn ask(&self, question: &[u8], transport: Transport) -> Vec<u8> {
-        let resolvers = self.knowing(question);
-        if let Some(answer) = self.ask_in_turn(&resolvers, question, transport).await {
+    pub async fn forward(&self, question: &[u8], transport: Transport) -> Vec<u8> {
+        let resolvers = self.servers_for(question);
+        if let Some(answer) = self.query_in_order(&resolvers, question, transport).await {
             return self.without_withheld(question, answer);
         }
         let code = match resolvers.is_empty() {
-            _ if Question::read(question).is_ok_and(|question| is_plain(&question)) => ResponseCode::NXDomain,
+            _ if Question::parse(question).is_ok_and(|question| is_single_label(&question)) => ResponseCode::NXDomain,
             true => ResponseCode::Refused,
             false => ResponseCode::ServFail,
         };
-        refusal(question, code)
+        error_reply(question, code)
     }
 
     /// Asks one resolver after the other: the next when those before it refuse or have been silent for [`HEAD_START`], whose answers
     /// are taken all the same.
-    async fn ask_in_turn(&self, resolvers: &[SocketAddr], question: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    async fn query_in_order(&self, resolvers: &[SocketAddr], question: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let begun = base::env::timer();
-        let (order, lost) = self.silence().order(resolvers, begun);
-        let end = begun + if lost { SHORT_PATIENCE } else { PATIENCE };
+        let (order, lost) = self.lock_health().order(resolvers, begun);
+        let end = begun + if lost { UNRESPONSIVE_TIMEOUT } else { FORWARD_TIMEOUT };
         let (mut next, mut asked, mut refused) = (order.iter(), FuturesUnordered::new(), None);
         let mut open = Vec::new();
         let found = loop {
             if let Some(resolver) = next.next() {
-                asked.push(ask_one(*resolver, question, transport));
+                asked.push(query_resolver(*resolver, question, transport));
                 open.push((*resolver, base::env::timer()));
             }
             tokio::select! {
                 answer = asked.next() => {
                     let Some((resolver, answer)) = answer else { break None };
                     open.retain(|(other, _)| *other != resolver);
-                    self.silence().heard(resolver);
+                    self.lock_health().record_response(resolver);
                     match answer {
                         Ok(answer) if is_final(&answer) => break Some(answer),
                         Ok(answer) => refused = Some(answer),
@@ -193,36 +193,36 @@ impl Forwarder {
         let now = base::env::timer();
         // Who was not given the time has not been silent.
         let silent = open.into_iter().filter(|(_, since)| !lost && now.saturating_duration_since(*since) >= HEAD_START);
-        silent.for_each(|(resolver, _)| self.silence().unheard(resolver, now));
+        silent.for_each(|(resolver, _)| self.lock_health().record_timeout(resolver, now));
         found.or(refused)
     }
 
-    fn silence(&self) -> MutexGuard<'_, Silence> {
-        self.silence.lock().ignore_poison()
+    fn lock_health(&self) -> MutexGuard<'_, ResolverHealth> {
+        self.health.lock().ignore_poison()
     }
 
     /// Who is asked now. Looks at the file at most every [`LOOK_EVERY`], reads it if its time or length is another.
     fn resolvers(&self) -> Arc<[SocketAddr]> {
-        let mut read = self.read.lock().ignore_poison();
+        let mut read = self.resolver_cache.lock().ignore_poison();
         let now = base::env::instant();
-        if read.looked.is_some_and(|looked| now.duration_since(looked) < LOOK_EVERY) {
+        if read.last_checked.is_some_and(|looked| now.duration_since(looked) < RELOAD_INTERVAL) {
             return Arc::clone(&read.resolvers);
         }
-        read.looked = Some(now);
+        read.last_checked = Some(now);
         match &self.upstreams {
-            Upstreams::Fixed(addresses) => read.resolvers = self.others(addresses.clone()),
+            Upstreams::Fixed(addresses) => read.resolvers = self.usable_resolvers(addresses.clone()),
             Upstreams::File(path) => {
                 let stamp = stamp(path);
                 if read.stamp != stamp {
                     read.stamp = stamp;
-                    read.resolvers = self.others(parse(&content(path)));
+                    read.resolvers = self.usable_resolvers(parse(&read_resolver_file(path)));
                 }
             }
         }
         Arc::clone(&read.resolvers)
     }
 
-    fn others(&self, mut addresses: Vec<SocketAddr>) -> Arc<[SocketAddr]> {
+    fn usable_resolvers(&self, mut addresses: Vec<SocketAddr>) -> Arc<[SocketAddr]> {
         addresses.retain(|address| !self.own.iter().any(|own| is_same(*own, *address)));
         addresses.truncate(RESOLVERS_MAX);
         addresses.into()
@@ -240,7 +240,7 @@ fn stamp(path: &Path) -> Option<(SystemTime, u64)> {
 }
 
 /// A file that cannot be read, or is absurdly long, names nobody.
-fn content(path: &Path) -> String {
+fn read_resolver_file(path: &Path) -> String {
     let short = fs::metadata(path).is_ok_and(|metadata| metadata.len() <= FILE_MAX);
     if short { fs::read_to_string(path).unwrap_or_default() } else { String::new() }
 }
@@ -259,24 +259,24 @@ fn is_final(answer: &[u8]) -> bool {
     answer.get(3).is_some_and(|byte| !matches!(byte & 0x0f, 2 | 5))
 }
 
-async fn ask_one(resolver: SocketAddr, question: &[u8], transport: Transport) -> (SocketAddr, io::Result<Vec<u8>>) {
+async fn query_resolver(resolver: SocketAddr, question: &[u8], transport: Transport) -> (SocketAddr, io::Result<Vec<u8>>) {
     let answer = match transport {
-        Transport::Udp => ask_udp(resolver, question).await,
-        Transport::Tcp => ask_tcp(resolver, question).await,
+        Transport::Udp => query_udp(resolver, question).await,
+        Transport::Tcp => query_tcp(resolver, question).await,
     };
-    (resolver, answer.map(|answer| as_asked(&answer, question)))
+    (resolver, answer.map(|answer| restore_question(&answer, question)))
 }
 
 /// The answer with the question's id and the question itself, letter by letter: clients may check both.
-fn as_asked(answer: &[u8], question: &[u8]) -> Vec<u8> {
+fn restore_question(answer: &[u8], question: &[u8]) -> Vec<u8> {
     match (question_end(question), question_end(answer)) {
-        (Some(end), Some(_)) => [&question[..2], &answer[2..HEADER], &question[HEADER..end], &answer[end..]].concat(),
-        _ => refusal(question, ResponseCode::from(0, answer[3] & 0x0f)),
+        (Some(end), Some(_)) => [&question[..2], &answer[2..HEADER_LEN], &question[HEADER_LEN..end], &answer[end..]].concat(),
+        _ => error_reply(question, ResponseCode::from(0, answer[3] & 0x0f)),
     }
 }
 
 /// Asks from a port of its own with an id of its own, so that answers are hard to forge (RFC 5452).
-async fn ask_udp(resolver: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
+async fn query_udp(resolver: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     let any: IpAddr = if resolver.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(resolver).await?;
@@ -285,19 +285,19 @@ async fn ask_udp(resolver: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     let mut buffer = vec![0; ANSWER_MAX];
     for _ in 0..STRAY_MAX {
         let length = socket.recv(&mut buffer).await?;
-        if answers(&asked, &buffer[..length]) {
+        if is_response_to(&asked, &buffer[..length]) {
             return Ok(buffer[..length].to_vec());
         }
     }
     Err(io::Error::other("too many datagrams that are no answers"))
 }
 
-async fn ask_tcp(resolver: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
+async fn query_tcp(resolver: SocketAddr, question: &[u8]) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(resolver).await?;
     let asked = with_id(question, base::env::random_bytes());
     write_message(&mut stream, &asked).await?;
     let answer = read_message(&mut stream).await?;
-    if !answers(&asked, &answer) {
+    if !is_response_to(&asked, &answer) {
         return Err(io::Error::other("not an answer to what was asked"));
     }
     Ok(answer)
@@ -310,13 +310,13 @@ fn with_id(message: &[u8], id: [u8; 2]) -> Vec<u8> {
 }
 
 /// Whether a message answers a question: same id, marked as answer, and, unless it is only a code, the same name asked for.
-fn answers(question: &[u8], answer: &[u8]) -> bool {
-    if answer.len() < HEADER || answer[..2] != question[..2] || answer[2] & 0x80 == 0 {
+fn is_response_to(question: &[u8], answer: &[u8]) -> bool {
+    if answer.len() < HEADER_LEN || answer[..2] != question[..2] || answer[2] & 0x80 == 0 {
         return false;
     }
     let uncounted = answer[4..6] == [0, 0];
-    let end = question_end(question).unwrap_or(HEADER);
-    uncounted || answer.get(HEADER..end).is_some_and(|asked| asked.eq_ignore_ascii_case(&question[HEADER..end]))
+    let end = question_end(question).unwrap_or(HEADER_LEN);
+    uncounted || answer.get(HEADER_LEN..end).is_some_and(|asked| asked.eq_ignore_ascii_case(&question[HEADER_LEN..end]))
 }
 
 #[cfg(test)]
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn we_never_ask_ourselves() {
+    fn own_addresses_are_not_used_as_resolvers() {
         let own = vec!["10.88.1.1:53".parse().unwrap(), "0.0.0.0:5353".parse().unwrap()];
         let fixed = ["10.88.1.1:53", "127.0.0.1:5353", "127.0.0.53:53"].map(|a| a.parse().unwrap()).to_vec();
         let forwarder = Forwarder::new(Upstreams::Fixed(fixed), own);
@@ -344,7 +344,7 @@ mod tests {
         forwarder.set_domains(&[("consul".to_owned(), vec![Ipv4Addr::new(10, 0, 4, 10)])].into());
         let asked = |name: &[u8]| {
             let question = [b"\x01\x02\x01\0\0\x01\0\0\0\0\0\0", name, b"\0\0\x01\0\x01"].concat();
-            forwarder.knowing(&question)[0].ip().to_string()
+            forwarder.servers_for(&question)[0].ip().to_string()
         };
         for (name, server) in [
             (&b"\x04blog\x06consul"[..], "10.0.4.10"),
@@ -363,15 +363,15 @@ mod tests {
     fn an_answer_has_the_question_in_it() {
         let question = b"\x01\x02\x01\0\0\x01\0\0\0\0\0\0\x01a\0\0\x01\0\x01".to_vec();
         let mut answer = question.clone();
-        assert!(!answers(&question, &answer));
+        assert!(!is_response_to(&question, &answer));
         answer[2] = 0x81;
-        assert!(answers(&question, &answer));
+        assert!(is_response_to(&question, &answer));
         answer[13] = b'A';
-        assert!(answers(&question, &answer));
+        assert!(is_response_to(&question, &answer));
         answer[13] = b'b';
-        assert!(!answers(&question, &answer));
+        assert!(!is_response_to(&question, &answer));
         answer[0] = 9;
-        assert!(!answers(&question, &answer));
-        assert!(!answers(&question, &answer[..5]));
+        assert!(!is_response_to(&question, &answer));
+        assert!(!is_response_to(&question, &answer[..5]));
     }
 }

@@ -90,9 +90,9 @@ struct Shared {
     forwarder: Forwarder,
 }
 
-impl serve::Answers for Shared {
-    fn judge(&self, question: &[u8], how: Transport, from: IpAddr) -> Verdict {
-        answer::judge(&self.zone().asked_from(from), question, how)
+impl serve::QueryHandler for Shared {
+    fn handle(&self, question: &[u8], how: Transport, from: IpAddr) -> Verdict {
+        answer::handle_query(&self.zone().for_client(from), question, how)
     }
 
     fn forwarder(&self) -> &Forwarder {
@@ -113,7 +113,7 @@ impl DnsServer {
         let Options { addresses, domain, range, upstreams } = options;
         let bad = |source| Error::Domain { domain: domain.clone(), source };
         Name::from_ascii(&domain).map_err(bad)?;
-        let sockets: Vec<_> = addresses.iter().map(|address| sockets(*address)).collect::<Result<_, _>>()?;
+        let sockets: Vec<_> = addresses.iter().map(|address| bind_sockets(*address)).collect::<Result<_, _>>()?;
         let addresses: Vec<_> = sockets.iter().map(|(_, _, at)| *at).collect();
         let zone = RwLock::new(Arc::new(Zone::new(&domain, range)));
         let shared = Arc::new(Shared { zone, forwarder: Forwarder::new(upstreams, addresses.clone()) });
@@ -128,7 +128,7 @@ impl DnsServer {
         self.shared.forwarder.set_domains(&names.domains);
         self.shared.forwarder.set_withheld(&names.withheld);
         let mut zone = self.shared.zone.write().ignore_poison();
-        *zone = Arc::new(zone.with(names));
+        *zone = Arc::new(zone.with_names(names));
     }
 
     /// Where it listens.
@@ -138,14 +138,14 @@ impl DnsServer {
 }
 
 /// Sockets for UDP and TCP at an address that may appear later (`IP_FREEBIND`, ip(7)).
-pub(crate) fn sockets(address: SocketAddr) -> Result<(UdpSocket, TcpListener, SocketAddr), Error> {
+pub(crate) fn bind_sockets(address: SocketAddr) -> Result<(UdpSocket, TcpListener, SocketAddr), Error> {
     let failed = |source: io::Error| Error::Bind { address, source };
     // The kernel picks a port that is free for UDP, and TCP may be using it. Such ports are held, so that none is picked twice.
     let mut unfit = Vec::new();
     loop {
-        let udp = UdpSocket::from(bound(address, SockType::Datagram).map_err(failed)?);
+        let udp = UdpSocket::from(bind_socket(address, SockType::Datagram).map_err(failed)?);
         let chosen = udp.local_addr().map_err(failed)?;
-        match listening(chosen) {
+        match bind_listener(chosen) {
             Ok(tcp) => return Ok((udp, tcp, chosen)),
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && address.port() == 0 && unfit.len() + 1 < PORT_TRIES => {
                 unfit.push(udp);
@@ -155,13 +155,13 @@ pub(crate) fn sockets(address: SocketAddr) -> Result<(UdpSocket, TcpListener, So
     }
 }
 
-fn listening(address: SocketAddr) -> io::Result<TcpListener> {
-    let tcp = bound(address, SockType::Stream)?;
+fn bind_listener(address: SocketAddr) -> io::Result<TcpListener> {
+    let tcp = bind_socket(address, SockType::Stream)?;
     listen(&tcp, Backlog::new(BACKLOG)?)?;
     Ok(tcp.into())
 }
 
-fn bound(address: SocketAddr, kind: SockType) -> io::Result<OwnedFd> {
+fn bind_socket(address: SocketAddr, kind: SockType) -> io::Result<OwnedFd> {
     let family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
     let fd = socket(family, kind, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)?;
     if address.is_ipv4() {
@@ -190,10 +190,10 @@ mod tests {
             std::fs::write("/proc/sys/net/ipv4/ip_local_port_range", "40000 40007").unwrap();
             let any = |port| SocketAddr::from(([0, 0, 0, 0], port));
             let _taken: Vec<_> = (40000..40007).map(|port| TcpListener::bind(any(port)).unwrap()).collect();
-            assert!(matches!(sockets(any(40000)), Err(Error::Bind { address, .. }) if address == any(40000)));
-            let ports = [(); 20].map(|()| sockets(any(0)).unwrap().2.port());
+            assert!(matches!(bind_sockets(any(40000)), Err(Error::Bind { address, .. }) if address == any(40000)));
+            let ports = [(); 20].map(|()| bind_sockets(any(0)).unwrap().2.port());
             let _last = TcpListener::bind(any(40007)).unwrap();
-            assert!(sockets(any(0)).is_err());
+            assert!(bind_sockets(any(0)).is_err());
             ports
         });
         assert_eq!(chosen.join().unwrap(), [40007; 20]);

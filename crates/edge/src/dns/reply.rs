@@ -2,7 +2,7 @@
 
 use super::{
     TTL,
-    question::{HEADER, Question, SAFE_UDP, Transport},
+    question::{HEADER_LEN, Question, SAFE_UDP_LEN, Transport},
 };
 use std::net::IpAddr;
 
@@ -25,18 +25,18 @@ pub mod kind {
 }
 
 /// "There is no such name".
-pub const UNKNOWN: u8 = 3;
+pub const NXDOMAIN: u8 = 3;
 /// "Nobody here answers that".
 const REFUSED: u8 = 5;
 /// The record that says what we know of EDNS.
-const OPTIONS: usize = 11;
+const OPT_RECORD_LEN: usize = 11;
 /// The name that was asked for, as a pointer to where it stands (RFC 1035, 4.1.4).
-const ASKED: [u8; 2] = [0xc0, HEADER as u8];
+const QUESTION_POINTER: [u8; 2] = [0xc0, HEADER_LEN as u8];
 
 /// Whose record it is.
 pub enum Owner<'a> {
     /// The name that was asked for.
-    Asked,
+    Question,
     /// Another.
     Name(&'a str),
 }
@@ -49,7 +49,7 @@ pub enum Section {
     /// Who says that there is nothing.
     Authority,
     /// What would be asked for next.
-    Further,
+    Additional,
 }
 
 /// A reply that is being written.
@@ -63,27 +63,31 @@ pub struct Reply {
 
 impl Reply {
     /// Begins to answer a question; or the whole answer, if there is nothing to be looked for.
-    pub fn begin(question: &Question<'_>, how: Transport) -> Result<Self, Vec<u8>> {
+    pub fn start(question: &Question<'_>, transport: Transport) -> Result<Self, Vec<u8>> {
         let asked = &question.bytes[..question.end];
-        let mut bytes = Vec::with_capacity(SAFE_UDP.into());
+        let mut bytes = Vec::with_capacity(SAFE_UDP_LEN.into());
         bytes.extend(asked);
         // An answer by the authority; "recursion desired" as it was asked; recursion is available.
         bytes[2] = 0x84 | (asked[2] & 0x01);
         bytes[3] = 0x80;
-        bytes[6..HEADER].fill(0);
-        let room = usize::from(question.limit(how)).saturating_sub(if question.edns.is_some() { OPTIONS } else { 0 });
+        bytes[6..HEADER_LEN].fill(0);
+        let room = usize::from(question.max_reply_len(transport)).saturating_sub(if question.edns.is_some() {
+            OPT_RECORD_LEN
+        } else {
+            0
+        });
         let mut reply = Self { bytes, limit: room, counts: [0; 3], edns: question.edns.map(|_| 0) };
         match question.edns {
             // A later version than ours (RFC 6891, 6.1.3).
             Some(edns) if edns.version > 0 => reply.edns = Some(1),
-            _ if question.is_common() => return Ok(reply),
-            _ => reply.code(REFUSED),
+            _ if question.is_internet_class() => return Ok(reply),
+            _ => reply.set_code(REFUSED),
         }
         Err(reply.finish())
     }
 
     /// Says with a code how it went.
-    pub fn code(&mut self, code: u8) {
+    pub fn set_code(&mut self, code: u8) {
         self.bytes[3] = 0x80 | code;
     }
 
@@ -96,8 +100,8 @@ impl Reply {
     pub fn add(&mut self, section: Section, owner: Owner<'_>, kind: u16, data: &[u8]) {
         let begin = self.bytes.len();
         match owner {
-            Owner::Asked => self.bytes.extend(ASKED),
-            Owner::Name(name) => self.bytes.extend(spell(name)),
+            Owner::Question => self.bytes.extend(QUESTION_POINTER),
+            Owner::Name(name) => self.bytes.extend(encode_name(name)),
         }
         self.bytes.extend(kind.to_be_bytes());
         self.bytes.extend([0, 1]);
@@ -124,13 +128,13 @@ impl Reply {
 
     /// Says who speaks for a domain: in the answer, or instead of one.
     pub fn add_authority(&mut self, section: Section, domain: &str) {
-        self.add(section, Owner::Name(domain), kind::SOA, &authority(domain));
+        self.add(section, Owner::Name(domain), kind::SOA, &soa_data(domain));
     }
 
     /// The whole message.
     pub fn finish(mut self) -> Vec<u8> {
         if let Some(high) = self.edns {
-            let size = SAFE_UDP.to_be_bytes();
+            let size = SAFE_UDP_LEN.to_be_bytes();
             self.bytes.extend([0, 0, 41, size[0], size[1], high, 0, 0, 0, 0, 0]);
             self.counts[2] += 1;
         }
@@ -142,7 +146,7 @@ impl Reply {
 }
 
 /// A name as bytes, without pointers. Labels that are too long are cut, which only makes the name unknown.
-pub fn spell(name: &str) -> Vec<u8> {
+pub fn encode_name(name: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(name.len() + 2);
     for label in name.trim_end_matches('.').split('.').filter(|label| !label.is_empty()) {
         let label = &label.as_bytes()[..label.len().min(63)];
@@ -154,18 +158,18 @@ pub fn spell(name: &str) -> Vec<u8> {
 }
 
 /// Where a service is: priority, weight, port, host (RFC 2782).
-pub fn service(weight: u16, port: u16, host: &str) -> Vec<u8> {
-    [1, weight, port].into_iter().flat_map(u16::to_be_bytes).chain(spell(host)).collect()
+pub fn srv_data(weight: u16, port: u16, host: &str) -> Vec<u8> {
+    [1, weight, port].into_iter().flat_map(u16::to_be_bytes).chain(encode_name(host)).collect()
 }
 
 /// Who speaks for a domain. Its last number is how long "does not exist" may be kept (RFC 2308, section 5).
-fn authority(domain: &str) -> Vec<u8> {
-    let names = [spell(&format!("ns.{domain}")), spell(&format!("hostmaster.{domain}"))].concat();
+fn soa_data(domain: &str) -> Vec<u8> {
+    let names = [encode_name(&format!("ns.{domain}")), encode_name(&format!("hostmaster.{domain}"))].concat();
     let numbers = [1, 60, 60, 60, TTL].into_iter().flat_map(u32::to_be_bytes);
     names.into_iter().chain(numbers).collect()
 }
 
 /// Whether somebody who asks for this kind is told records of that.
-pub const fn wants(wanted: u16, kind: u16) -> bool {
+pub const fn matches_type(wanted: u16, kind: u16) -> bool {
     wanted == kind || wanted == kind::ANY
 }

@@ -4,7 +4,7 @@ use super::{
     alias,
     datagrams::Inbox,
     forward::Forwarder,
-    question::{HEADER, Transport, Verdict, refusal},
+    question::{HEADER_LEN, Transport, Verdict, error_reply},
     stream::{read_message, write_message},
 };
 use base::supervise::Scope;
@@ -25,28 +25,33 @@ use tokio::{
 /// TCP connections at once, per address.
 const CONNECTIONS_MAX: usize = 128;
 /// Of these, from one client (RFC 7766, 6.2.2). A further one is closed, so that one container cannot take them all.
-const CONNECTIONS_OF_ONE: usize = 32;
+const CONNECTIONS_PER_CLIENT: usize = 32;
 /// Questions on one connection.
 const QUESTIONS_PER_CONNECTION: usize = 1000;
 /// A connection may be silent for this long (RFC 7766, 6.2.3: "a few seconds").
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause after a socket error, so that a lasting one does not take a processor.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
 /// Who knows what to answer.
-pub trait Answers: Send + Sync + 'static {
+pub trait QueryHandler: Send + Sync + 'static {
     /// Judges a question of a client.
-    fn judge(&self, question: &[u8], how: Transport, from: IpAddr) -> Verdict;
+    fn handle(&self, question: &[u8], how: Transport, from: IpAddr) -> Verdict;
 
     /// Whom others' questions are passed on to.
     fn forwarder(&self) -> &Forwarder;
 
     /// Others have answered a question so.
-    fn heard(&self, _question: &[u8], _reply: &[u8]) {}
+    fn on_forwarded(&self, _question: &[u8], _reply: &[u8]) {}
 }
 
 /// Starts serving one address.
-pub fn start<A: Answers>(udp: std::net::UdpSocket, tcp: std::net::TcpListener, shared: &Arc<A>, scope: &Scope) -> io::Result<()> {
+pub fn start<A: QueryHandler>(
+    udp: std::net::UdpSocket,
+    tcp: std::net::TcpListener,
+    shared: &Arc<A>,
+    scope: &Scope,
+) -> io::Result<()> {
     let udp = Arc::new(UdpSocket::from_std(udp)?);
     let tcp = TcpListener::from_std(tcp)?;
     scope.component("dns over udp", serve_udp(udp, Arc::clone(shared), scope.clone()));
@@ -54,13 +59,15 @@ pub fn start<A: Answers>(udp: std::net::UdpSocket, tcp: std::net::TcpListener, s
     Ok(())
 }
 
-async fn serve_udp<A: Answers>(socket: Arc<UdpSocket>, shared: Arc<A>, scope: Scope) -> Result<(), String> {
+async fn serve_udp<A: QueryHandler>(socket: Arc<UdpSocket>, shared: Arc<A>, scope: Scope) -> Result<(), String> {
     let mut inbox = Inbox::default();
     loop {
-        let judged = inbox.serve(&socket, |question, from| match shared.judge(question, Transport::Udp, from.ip()) {
+        let judged = inbox.serve(&socket, |question, from| match shared.handle(question, Transport::Udp, from.ip()) {
             Verdict::Reply(reply) => Some(reply),
-            Verdict::Forward => forward_udp(Asker { socket: Arc::clone(&socket), address: from }, &shared, question, &scope),
-            Verdict::Alias(reply) => complete_udp(Asker { socket: Arc::clone(&socket), address: from }, &shared, reply, &scope),
+            Verdict::Forward => forward_udp(UdpClient { socket: Arc::clone(&socket), address: from }, &shared, question, &scope),
+            Verdict::Alias(reply) => {
+                complete_udp(UdpClient { socket: Arc::clone(&socket), address: from }, &shared, reply, &scope)
+            }
             Verdict::Ignore => None,
         });
         if let Err(error) = judged.await {
@@ -71,14 +78,14 @@ async fn serve_udp<A: Answers>(socket: Arc<UdpSocket>, shared: Arc<A>, scope: Sc
 }
 
 /// Who asked by UDP, and by which of our sockets.
-struct Asker {
+struct UdpClient {
     socket: Arc<UdpSocket>,
     address: SocketAddr,
 }
 
-impl Asker {
+impl UdpClient {
     /// A reply that cannot be sent is lost, as datagrams are: the client asks again.
-    async fn answer(&self, reply: &[u8]) {
+    async fn send_reply(&self, reply: &[u8]) {
         if let Err(error) = self.socket.send_to(reply, self.address).await {
             tracing::debug!(%error, to = %self.address, "send an answer");
         }
@@ -86,29 +93,29 @@ impl Asker {
 }
 
 /// Has others asked. An answer at once says that nobody can be.
-fn forward_udp<A: Answers>(asker: Asker, shared: &Arc<A>, question: &[u8], scope: &Scope) -> Option<Vec<u8>> {
-    let Some(turn) = shared.forwarder().turn() else { return Some(refusal(question, ResponseCode::ServFail)) };
+fn forward_udp<A: QueryHandler>(client: UdpClient, shared: &Arc<A>, question: &[u8], scope: &Scope) -> Option<Vec<u8>> {
+    let Some(turn) = shared.forwarder().try_acquire() else { return Some(error_reply(question, ResponseCode::ServFail)) };
     let (shared, question) = (Arc::clone(shared), question.to_vec());
     scope.job(async move {
-        let reply = shared.forwarder().ask(&question, Transport::Udp).await;
+        let reply = shared.forwarder().forward(&question, Transport::Udp).await;
         drop(turn);
-        shared.heard(&question, &reply);
-        asker.answer(&reply).await;
+        shared.on_forwarded(&question, &reply);
+        client.send_reply(&reply).await;
     });
     None
 }
 
-fn complete_udp<A: Answers>(asker: Asker, shared: &Arc<A>, reply: Vec<u8>, scope: &Scope) -> Option<Vec<u8>> {
-    let Some(turn) = shared.forwarder().turn() else { return Some(reply) };
+fn complete_udp<A: QueryHandler>(client: UdpClient, shared: &Arc<A>, reply: Vec<u8>, scope: &Scope) -> Option<Vec<u8>> {
+    let Some(turn) = shared.forwarder().try_acquire() else { return Some(reply) };
     let shared = Arc::clone(shared);
     scope.job(async move {
-        asker.answer(&alias::complete(shared.forwarder(), reply, Transport::Udp).await).await;
+        client.send_reply(&alias::complete(shared.forwarder(), reply, Transport::Udp).await).await;
         drop(turn);
     });
     None
 }
 
-async fn serve_tcp<A: Answers>(listener: TcpListener, shared: Arc<A>, scope: Scope) -> Result<(), String> {
+async fn serve_tcp<A: QueryHandler>(listener: TcpListener, shared: Arc<A>, scope: Scope) -> Result<(), String> {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     // Each connection holds a reference to its client's entry.
     let mut clients: HashMap<IpAddr, Arc<()>> = HashMap::new();
@@ -118,13 +125,13 @@ async fn serve_tcp<A: Answers>(listener: TcpListener, shared: Arc<A>, scope: Sco
             Ok((stream, from)) => {
                 clients.retain(|_, entry| Arc::strong_count(entry) > 1);
                 let entry = clients.entry(from.ip()).or_default();
-                if Arc::strong_count(entry) > CONNECTIONS_OF_ONE {
+                if Arc::strong_count(entry) > CONNECTIONS_PER_CLIENT {
                     continue;
                 }
                 let (shared, place) = (Arc::clone(&shared), (place, Arc::clone(entry)));
                 scope.job(async move {
                     // The client went away, or was silent for too long: nobody is left to be told.
-                    let _ = converse(stream, from.ip(), &*shared).await;
+                    let _ = serve_connection(stream, from.ip(), &*shared).await;
                     drop(place);
                 });
             }
@@ -136,23 +143,23 @@ async fn serve_tcp<A: Answers>(listener: TcpListener, shared: Arc<A>, scope: Sco
     }
 }
 
-async fn converse(mut stream: TcpStream, from: IpAddr, shared: &impl Answers) -> io::Result<()> {
+async fn serve_connection(mut stream: TcpStream, from: IpAddr, shared: &impl QueryHandler) -> io::Result<()> {
     for _ in 0..QUESTIONS_PER_CONNECTION {
-        let question = timeout(IDLE, read_message(&mut stream)).await??;
-        if question.len() < HEADER {
+        let question = timeout(IDLE_TIMEOUT, read_message(&mut stream)).await??;
+        if question.len() < HEADER_LEN {
             return Ok(());
         }
-        let verdict = shared.judge(&question, Transport::Tcp, from);
+        let verdict = shared.handle(&question, Transport::Tcp, from);
         let reply = match verdict {
             Verdict::Reply(reply) => reply,
             Verdict::Alias(reply) => alias::complete(shared.forwarder(), reply, Transport::Tcp).await,
             Verdict::Ignore => return Ok(()),
-            Verdict::Forward => match shared.forwarder().turn() {
-                Some(_turn) => shared.forwarder().ask(&question, Transport::Tcp).await,
-                None => refusal(&question, ResponseCode::ServFail),
+            Verdict::Forward => match shared.forwarder().try_acquire() {
+                Some(_turn) => shared.forwarder().forward(&question, Transport::Tcp).await,
+                None => error_reply(&question, ResponseCode::ServFail),
             },
         };
-        timeout(IDLE, write_message(&mut stream, &reply)).await??;
+        timeout(IDLE_TIMEOUT, write_message(&mut stream, &reply)).await??;
     }
     Ok(())
 }

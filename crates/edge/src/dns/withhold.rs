@@ -25,7 +25,7 @@ pub fn remove(reply: &[u8], addresses: &BTreeSet<Ipv4Addr>) -> Option<Vec<u8>> {
     message
         .to_vec()
         .ok()
-        .filter(|bytes| bytes.len() <= reply.len().max(usize::from(super::question::SAFE_UDP.min(message.max_payload()))))
+        .filter(|bytes| bytes.len() <= reply.len().max(usize::from(super::question::SAFE_UDP_LEN.min(message.max_payload()))))
 }
 
 #[cfg(test)]
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_record_goes_with_the_address_of_its_target() {
+    fn an_srv_record_is_removed_with_the_address_of_its_target() {
         let service = |target| Record::from_rdata(name("web.service.consul."), 0, RData::SRV(SRV::new(1, 1, 80, name(target))));
         let services = [service("a.addr.consul."), service("b.addr.consul.")];
         let hosts = [address("a.addr.consul.", 1), address("b.addr.consul.", 2)];

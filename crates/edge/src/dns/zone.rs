@@ -14,7 +14,7 @@ use std::{
 };
 
 /// Counters of turns. Names share them by hash, which is harmless and costs nothing when the table changes.
-const TURNS: usize = 256;
+const ROTATION_COUNTERS: usize = 256;
 
 /// The cluster's names.
 pub struct Zone {
@@ -25,20 +25,20 @@ pub struct Zone {
     names: Option<Arc<NameTable>>,
     /// Made when first asked for.
     reverse: Arc<OnceLock<HashMap<Ipv4Addr, String>>>,
-    turns: Arc<[AtomicU32; TURNS]>,
+    rotations: Arc<[AtomicU32; ROTATION_COUNTERS]>,
     /// The networks that who asks is in; None among them is the cluster's own.
-    asker: Vec<Option<Ipv4Net>>,
+    client_networks: Vec<Option<Ipv4Net>>,
 }
 
 /// Where a name is.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Place<'a> {
+pub enum ZoneLookup<'a> {
     /// In the domain, or an address of the range: these addresses (beginning with the one whose turn it is), or this name.
     Known(Content<'a>),
     /// In the domain or range, but not there.
     Unknown,
     /// Ours, but we have not been told names yet.
-    NotTold,
+    NotReady,
     /// Not ours to answer.
     Elsewhere,
 }
@@ -57,33 +57,33 @@ pub enum Content<'a> {
 impl Zone {
     /// A zone without names.
     pub fn new(domain: &str, range: Ipv4Net) -> Self {
-        let turns = Arc::new([const { AtomicU32::new(0) }; TURNS]);
+        let rotations = Arc::new([const { AtomicU32::new(0) }; ROTATION_COUNTERS]);
         let domain = domain.trim_end_matches('.').to_ascii_lowercase().into();
-        Self { domain, range, names: None, reverse: Arc::default(), turns, asker: vec![None] }
+        Self { domain, range, names: None, reverse: Arc::default(), rotations, client_networks: vec![None] }
     }
 
     /// The same zone with these names.
-    pub fn with(&self, names: Arc<NameTable>) -> Self {
-        let turns = Arc::clone(&self.turns);
+    pub fn with_names(&self, names: Arc<NameTable>) -> Self {
+        let rotations = Arc::clone(&self.rotations);
         Self {
             domain: Arc::clone(&self.domain),
             range: self.range,
             names: Some(names),
             reverse: Arc::default(),
-            turns,
-            asker: vec![None],
+            rotations,
+            client_networks: vec![None],
         }
     }
 
     /// The same zone for who asks from this address.
-    pub fn asked_from(self: Arc<Self>, address: IpAddr) -> Arc<Self> {
+    pub fn for_client(self: Arc<Self>, address: IpAddr) -> Arc<Self> {
         let IpAddr::V4(address) = address.to_canonical() else { return self };
         let Some(table) = self.names.as_ref().filter(|names| !names.networks.is_empty()) else { return self };
         // Whoever has a name is known by all its addresses.
-        let name = self.reverse.get_or_init(|| reverse(table)).get(&address);
+        let name = self.reverse.get_or_init(|| reverse_map(table)).get(&address);
         let own = name.and_then(|name| table.names.get(name)).map_or_else(|| vec![address], |own| own.clone());
-        let asker: Vec<_> = own.iter().map(|own| self.network_of(*own)).collect();
-        if asker == [None] {
+        let client_networks: Vec<_> = own.iter().map(|own| self.network_of(*own)).collect();
+        if client_networks == [None] {
             return self;
         }
         Arc::new(Self {
@@ -91,8 +91,8 @@ impl Zone {
             range: self.range,
             names: self.names.clone(),
             reverse: Arc::clone(&self.reverse),
-            turns: Arc::clone(&self.turns),
-            asker,
+            rotations: Arc::clone(&self.rotations),
+            client_networks,
         })
     }
 
@@ -102,8 +102,8 @@ impl Zone {
     }
 
     /// Which of a name's addresses are told: those in a network that who asks is in, if there are any.
-    pub fn told<'a>(&'a self, addresses: &[Ipv4Addr]) -> impl Fn(&Ipv4Addr) -> bool + 'a {
-        let is_near = |address: &Ipv4Addr| self.asker.contains(&self.network_of(*address));
+    pub fn address_filter<'a>(&'a self, addresses: &[Ipv4Addr]) -> impl Fn(&Ipv4Addr) -> bool + 'a {
+        let is_near = |address: &Ipv4Addr| self.client_networks.contains(&self.network_of(*address));
         let any = addresses.iter().any(is_near);
         move |address| !any || is_near(address)
     }
@@ -114,18 +114,18 @@ impl Zone {
     }
 
     /// Where what is asked for is.
-    pub fn find(&self, question: &Question<'_>) -> Place<'_> {
+    pub fn find(&self, question: &Question<'_>) -> ZoneLookup<'_> {
         let name = &question.name;
         match name.strip_suffix(&*self.domain).map(|rest| (rest, rest.strip_suffix('.'))) {
-            Some(("", _)) => return Place::Known(Content::Apex),
+            Some(("", _)) => return ZoneLookup::Known(Content::Apex),
             Some((_, Some(below))) => return self.find_relative(below),
             _ => {}
         }
         match question.reverse() {
             Some(IpNet::V4(net)) if self.names.iter().flat_map(|table| &table.lans).any(|lan| lan.contains(&net.addr())) => {
                 match self.find_net(net) {
-                    container @ Place::Known(Content::Pointer(_)) => container,
-                    _ => Place::Elsewhere,
+                    container @ ZoneLookup::Known(Content::Pointer(_)) => container,
+                    _ => ZoneLookup::Elsewhere,
                 }
             }
             Some(IpNet::V4(net)) if self.range.contains(&net) || self.network_of(net.addr()).is_some() => self.find_net(net),
@@ -135,26 +135,26 @@ impl Zone {
     }
 
     /// Where a name without dots is that nobody has put the domain behind: there if the cluster has it, else elsewhere.
-    pub fn find_plain(&self, name: &str) -> Place<'_> {
+    pub fn find_single_label(&self, name: &str) -> ZoneLookup<'_> {
         match self.find_relative(name) {
-            known @ Place::Known(_) => known,
-            _ => Place::Elsewhere,
+            known @ ZoneLookup::Known(_) => known,
+            _ => ZoneLookup::Elsewhere,
         }
     }
 
     /// An address's name; a part of the range is there, with nothing under it.
-    fn find_net(&self, net: Ipv4Net) -> Place<'_> {
-        if net.prefix_len() == 32 { self.find_address(net.addr()) } else { Place::Known(Content::Addresses(&[], 0)) }
+    fn find_net(&self, net: Ipv4Net) -> ZoneLookup<'_> {
+        if net.prefix_len() == 32 { self.find_address(net.addr()) } else { ZoneLookup::Known(Content::Addresses(&[], 0)) }
     }
 
     /// The same for IPv6. Only the part of a subnet that containers use is ours.
-    fn find_net6(&self, net: Ipv6Net) -> Place<'_> {
+    fn find_net6(&self, net: Ipv6Net) -> ZoneLookup<'_> {
         let mut networks = self.names.iter().flat_map(|table| &table.ipv6);
         let Some((_, prefix)) = networks.find(|(range, prefix)| prefix.subnet(**range).contains(&net)) else {
-            return Place::Elsewhere;
+            return ZoneLookup::Elsewhere;
         };
         let address = prefix.ipv4(net.addr()).filter(|_| net.prefix_len() == 128);
-        address.map_or(Place::Known(Content::Addresses(&[], 0)), |address| self.find_address(address))
+        address.map_or(ZoneLookup::Known(Content::Addresses(&[], 0)), |address| self.find_address(address))
     }
 
     /// The IPv6 address that goes with an address, if its network has IPv6.
@@ -165,35 +165,35 @@ impl Zone {
 
     /// A host name that leads to servers is ours although its domain is not. So is `wordpress.app`, as Flockport calls a container; all
     /// other names that end so are somebody's on the internet.
-    fn find_host(&self, name: &str) -> Place<'_> {
-        let Some(table) = &self.names else { return Place::Elsewhere };
+    fn find_host(&self, name: &str) -> ZoneLookup<'_> {
+        let Some(table) = &self.names else { return ZoneLookup::Elsewhere };
         match (table.hosts.get(name), name.strip_suffix(".app")) {
-            (Some(addresses), _) => Place::Known(Content::Addresses(addresses, 0)),
+            (Some(addresses), _) => ZoneLookup::Known(Content::Addresses(addresses, 0)),
             (None, Some(container)) if table.names.contains_key(container) => self.find_relative(container),
-            _ => Place::Elsewhere,
+            _ => ZoneLookup::Elsewhere,
         }
     }
 
-    fn find_relative(&self, name: &str) -> Place<'_> {
-        let Some(table) = &self.names else { return Place::NotTold };
+    fn find_relative(&self, name: &str) -> ZoneLookup<'_> {
+        let Some(table) = &self.names else { return ZoneLookup::NotReady };
         // Who was given a name of docker's, as in DB_HOST=my_db, finds it too.
         let plain = || name.contains('_').then(|| table.names.get(&name.replace('_', "-"))).flatten();
-        let Some(addresses) = table.names.get(name).or_else(plain) else { return Place::Unknown };
+        let Some(addresses) = table.names.get(name).or_else(plain) else { return ZoneLookup::Unknown };
         let mut hasher = DefaultHasher::new();
         name.hash(&mut hasher);
-        let turn = self.turns[hasher.finish() as usize % TURNS].fetch_add(1, Ordering::Relaxed);
-        Place::Known(Content::Addresses(addresses, turn as usize % addresses.len().max(1)))
+        let turn = self.rotations[hasher.finish() as usize % ROTATION_COUNTERS].fetch_add(1, Ordering::Relaxed);
+        ZoneLookup::Known(Content::Addresses(addresses, turn as usize % addresses.len().max(1)))
     }
 
-    fn find_address(&self, address: Ipv4Addr) -> Place<'_> {
-        let Some(table) = &self.names else { return Place::NotTold };
-        let names = self.reverse.get_or_init(|| reverse(table));
-        names.get(&address).map_or(Place::Unknown, |name| Place::Known(Content::Pointer(name)))
+    fn find_address(&self, address: Ipv4Addr) -> ZoneLookup<'_> {
+        let Some(table) = &self.names else { return ZoneLookup::NotReady };
+        let names = self.reverse.get_or_init(|| reverse_map(table));
+        names.get(&address).map_or(ZoneLookup::Unknown, |name| ZoneLookup::Known(Content::Pointer(name)))
     }
 }
 
 /// Each address's own name: the one with the fewest addresses, of those the longest (`web-3.web` rather than `web`).
-fn reverse(table: &NameTable) -> HashMap<Ipv4Addr, String> {
+fn reverse_map(table: &NameTable) -> HashMap<Ipv4Addr, String> {
     let mut best: HashMap<Ipv4Addr, (usize, &str)> = HashMap::new();
     for (name, addresses) in &table.names {
         for address in addresses {
@@ -211,8 +211,8 @@ mod tests {
     use super::*;
 
     /// A question for the address of a name.
-    fn asked(name: &str) -> Vec<u8> {
-        [&[0, 9, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0][..], &crate::dns::reply::spell(name), &[0, 1, 0, 1]].concat()
+    fn query(name: &str) -> Vec<u8> {
+        [&[0, 9, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0][..], &crate::dns::reply::encode_name(name), &[0, 1, 0, 1]].concat()
     }
 
     fn table(entries: &[(&str, &[[u8; 4]])]) -> Arc<NameTable> {
@@ -230,14 +230,14 @@ mod tests {
         ]));
         told.hosts.insert("blog.example".to_owned(), vec![Ipv4Addr::new(10, 200, 0, 2)]);
         told.hosts.insert("off.example".to_owned(), Vec::new());
-        zone.with(Arc::new(told))
+        zone.with_names(Arc::new(told))
     }
 
     #[test]
     fn names_are_found_whatever_their_case_and_only_in_the_domain() {
         let zone = zone();
-        let at = |name: &str| match zone.find(&Question::read(&asked(name)).ok().unwrap()) {
-            Place::Known(Content::Addresses(addresses, _)) => format!("{addresses:?}"),
+        let at = |name: &str| match zone.find(&Question::parse(&query(name)).ok().unwrap()) {
+            ZoneLookup::Known(Content::Addresses(addresses, _)) => format!("{addresses:?}"),
             other => format!("{other:?}"),
         };
         for (name, place) in [
@@ -273,25 +273,25 @@ mod tests {
     #[test]
     fn a_name_without_dots_is_the_clusters_if_it_has_it() {
         let zone = zone();
-        let plain = |name: &str| zone.find_plain(name);
-        assert_eq!(plain("c1"), Place::Known(Content::Addresses(&[Ipv4Addr::new(10, 88, 1, 9)], 0)));
-        assert_eq!((plain("c2"), plain("web-1")), (Place::Elsewhere, Place::Elsewhere));
+        let plain = |name: &str| zone.find_single_label(name);
+        assert_eq!(plain("c1"), ZoneLookup::Known(Content::Addresses(&[Ipv4Addr::new(10, 88, 1, 9)], 0)));
+        assert_eq!((plain("c2"), plain("web-1")), (ZoneLookup::Elsewhere, ZoneLookup::Elsewhere));
     }
 
     #[test]
-    fn addresses_take_turns() {
+    fn addresses_rotate_round_robin() {
         let zone = zone();
-        let bytes = asked("web.internal");
-        let turn = || match zone.find(&Question::read(&bytes).ok().unwrap()) {
-            Place::Known(Content::Addresses(_, turn)) => turn,
+        let bytes = query("web.internal");
+        let turn = || match zone.find(&Question::parse(&bytes).ok().unwrap()) {
+            ZoneLookup::Known(Content::Addresses(_, turn)) => turn,
             other => panic!("{other:?}"),
         };
         assert_eq!([turn(), turn(), turn(), turn()], [0, 1, 0, 1]);
     }
 
     #[test]
-    fn before_the_first_table_nothing_is_said_not_to_exist() {
+    fn no_name_is_unknown_before_the_first_table() {
         let zone = Zone::new("internal", "10.88.0.0/16".parse().unwrap());
-        assert_eq!(zone.find(&Question::read(&asked("c1.internal")).ok().unwrap()), Place::NotTold);
+        assert_eq!(zone.find(&Question::parse(&query("c1.internal")).ok().unwrap()), ZoneLookup::NotReady);
     }
 }

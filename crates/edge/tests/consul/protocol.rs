@@ -1,6 +1,6 @@
 //! Consul's HTTP API in detail: parameters, fields, filters, blocking queries and health codes.
 
-use super::{ask, endpoint};
+use super::{endpoint, http_request};
 use base::supervise::Scope;
 use futures_util::future::{join, join_all};
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ impl Response {
 }
 
 async fn send(at: IpAddr, method: &str, path: &str, body: &str) -> Response {
-    let text = ask(at, &format!("{method} /v1/{path}"), body).await;
+    let text = http_request(at, &format!("{method} /v1/{path}"), body).await;
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
     Response { status: head[9..12].parse().unwrap(), head: head.to_owned(), body: body.to_owned() }
 }

@@ -1,7 +1,7 @@
 //! The settings with which the server's apt reaches its mirrors: proxies, logins and certificates.
 
-use super::{command, config_files, limited, output, sources::Source, write};
-use crate::error::{Error, Result, on};
+use super::{command, command_with_timeout, config_files, output, sources::Source, write};
+use crate::error::{Error, Result, io_error};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -41,7 +41,7 @@ impl Access {
         let dump = dump.map_err(|error| Error::request(format!("this server's apt configuration cannot be read: {error}")))?;
         let mut logins: String = sources.iter().filter_map(|source| source.login.as_deref()).collect();
         for path in config_files(apt_dir, "auth.conf", &["conf"]) {
-            logins += &String::from_utf8_lossy(&fs::read(&path).map_err(on("read", &path))?);
+            logins += &String::from_utf8_lossy(&fs::read(&path).map_err(io_error("read", &path))?);
             logins.push('\n');
         }
         Ok(Self { settings: settings(&dump), logins })
@@ -77,7 +77,7 @@ impl Access {
         for (key, program) in programs {
             let scheme = key.split("::").nth(1).unwrap_or("http").to_ascii_lowercase();
             let Some(source) = sources.iter().find(|source| source.uri.starts_with(&format!("{scheme}:"))) else { continue };
-            let answer = output(limited(DETECT_TIMEOUT, network).args([&program, &source.uri])).unwrap_or_default();
+            let answer = output(command_with_timeout(DETECT_TIMEOUT, network).args([&program, &source.uri])).unwrap_or_default();
             let proxy = answer.split_whitespace().next().filter(|proxy| !proxy.contains('"'));
             self.settings.extend(proxy.map(|proxy| (format!("Acquire::{scheme}::Proxy"), proxy.to_owned())));
         }

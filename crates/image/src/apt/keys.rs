@@ -1,7 +1,7 @@
 //! The OpenPGP keys that sign package sources.
 
-use super::{command, config_files, limited, make_dir, output, sources::Source, write};
-use crate::error::{Error, Result, on};
+use super::{command, command_with_timeout, config_files, make_dir, output, sources::Source, write};
+use crate::error::{Error, Result, io_error};
 use sha2::{Digest as _, Sha256};
 use std::{
     fs,
@@ -20,10 +20,10 @@ fn package(distribution: &str) -> &'static str {
 
 /// The keyring that signs a distribution's archive. A server that lacks it, as Ubuntu lacks Debian's, downloads the package from its own
 /// signed sources and unpacks it into `work`. Nothing is installed.
-pub fn of_distribution(distribution: &str, work: &Path, network: Option<&Path>) -> Result<Vec<u8>> {
+pub fn distribution_keyring(distribution: &str, work: &Path, network: Option<&Path>) -> Result<Vec<u8>> {
     let read = |root: &Path| {
         let path = |extension| root.join(format!("usr/share/keyrings/{distribution}-archive-keyring.{extension}"));
-        fs::read(path("gpg")).or_else(|_| fs::read(path("pgp"))).map_err(on("read", &path("gpg")))
+        fs::read(path("gpg")).or_else(|_| fs::read(path("pgp"))).map_err(io_error("read", &path("gpg")))
     };
     let package = package(distribution);
     read(Path::new("/")).or_else(|_| unpack(package, work, network).and_then(|()| read(work))).map_err(|error| {
@@ -36,13 +36,13 @@ pub fn of_distribution(distribution: &str, work: &Path, network: Option<&Path>) 
 fn unpack(package: &str, work: &Path, network: Option<&Path>) -> Result<()> {
     make_dir(work)?;
     let download = ["apt-get", "download", "-qq", "-o", "APT::Sandbox::User=root", package];
-    output(limited(DOWNLOAD_TIMEOUT, network).args(download).current_dir(work))?;
-    let files: Vec<PathBuf> = fs::read_dir(work).map_err(on("list", work))?.flatten().map(|entry| entry.path()).collect();
+    output(command_with_timeout(DOWNLOAD_TIMEOUT, network).args(download).current_dir(work))?;
+    let files: Vec<PathBuf> = fs::read_dir(work).map_err(io_error("list", work))?.flatten().map(|entry| entry.path()).collect();
     files.iter().try_for_each(|file| output(command("dpkg-deb", None).arg("--extract").arg(file).arg(work)).map(drop))
 }
 
 /// The keyrings with which the server's apt verifies a source: those in its `signed-by`, or else all that apt trusts.
-pub fn of_source(source: &Source, apt_dir: &Path) -> Vec<Vec<u8>> {
+pub fn source_keyrings(source: &Source, apt_dir: &Path) -> Vec<Vec<u8>> {
     let signed_by = source.signed_by.as_deref().unwrap_or_default();
     if signed_by.starts_with(ARMOR) {
         return vec![format!("{signed_by}\n").into_bytes()];

@@ -1,7 +1,7 @@
 //! Runs apt on each candidate source, in a directory of its own, to learn what the source is.
 
 use super::{
-    keys, limited, make_dir, output,
+    command_with_timeout, keys, make_dir, output,
     select::{Checked, Verdict},
     sources::Source,
     write,
@@ -44,7 +44,7 @@ impl Prober<'_> {
         let verdicts = in_parallel(&candidates, |index, source| match official.get(index) {
             Some(Ok(())) => Ok(Verdict::Official),
             Some(Err(error)) if is_found && (source.derived || !wants_extras) => Ok(Verdict::Unusable(error.to_string())),
-            _ => self.by_own_keys(index, source),
+            _ => self.classify_with_own_keys(index, source),
         });
         let checked = |(source, verdict): (Source, Result<Verdict>)| match verdict {
             Ok(Verdict::Official) => Checked { source: source.strict(), verdict: Verdict::Official },
@@ -56,31 +56,32 @@ impl Prober<'_> {
 
     fn is_official(&self, index: usize, source: &Source) -> Result<()> {
         let keyring = self.keyring.ok_or_else(|| Error::request("the distribution's keys are missing"))?;
-        let config = self.root(&format!("official-{index}"), &source.strict(), &[keyring.to_vec()])?;
+        let config = self.create_apt_root(&format!("official-{index}"), &source.strict(), &[keyring.to_vec()])?;
         output(self.update(&config, RELEASE_TIMEOUT).args(["-o", "Acquire::IndexTargets::deb::Packages::DefaultEnabled=false"]))
             .map(drop)
     }
 
-    fn by_own_keys(&self, index: usize, source: &Source) -> Result<Verdict> {
-        let config = self.root(&format!("own-{index}"), source, &keys::of_source(source, self.apt_dir))?;
+    fn classify_with_own_keys(&self, index: usize, source: &Source) -> Result<Verdict> {
+        let config = self.create_apt_root(&format!("own-{index}"), source, &keys::source_keyrings(source, self.apt_dir))?;
         output(&mut self.update(&config, INDEX_TIMEOUT))?;
         // apt-cache fails when it finds none of the packages.
-        let shown =
-            output(limited(INDEX_TIMEOUT, None).env("APT_CONFIG", config).args(["apt-cache", "show"]).args(BASE_PACKAGES));
+        let shown = output(
+            command_with_timeout(INDEX_TIMEOUT, None).env("APT_CONFIG", config).args(["apt-cache", "show"]).args(BASE_PACKAGES),
+        );
         let shown = shown.unwrap_or_default();
         let has = |package: &&str| shown.lines().any(|line| line.strip_prefix("Package: ") == Some(*package));
         Ok(if BASE_PACKAGES.iter().all(has) { Verdict::PrivateMirror } else { Verdict::ThirdParty })
     }
 
     fn update(&self, config: &Path, seconds: u32) -> Command {
-        let mut command = limited(seconds, self.network);
+        let mut command = command_with_timeout(seconds, self.network);
         command.env("APT_CONFIG", config).args(["apt-get", "update", "-qq", "--error-on=any", "-c"]).arg(self.settings);
         command.args(["-o", "Acquire::Retries=1", "-o", &format!("Acquire::http::Timeout={CONNECTION_TIMEOUT}")]);
         command
     }
 
     /// Makes a directory in which apt knows only this source and these keys. Returns the path of its configuration.
-    fn root(&self, name: &str, source: &Source, keyrings: &[Vec<u8>]) -> Result<PathBuf> {
+    fn create_apt_root(&self, name: &str, source: &Source, keyrings: &[Vec<u8>]) -> Result<PathBuf> {
         let root = self.work.join(name);
         for dir in ["etc/apt/apt.conf.d", "etc/apt/trusted.gpg.d", "var/lib/apt/lists/partial", "var/cache/apt"] {
             make_dir(&root.join(dir))?;

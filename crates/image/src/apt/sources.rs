@@ -1,7 +1,7 @@
 //! Reads apt's sources in both formats of sources.list(5), and derives from them where a release might be.
 
 use super::config_files;
-use crate::error::{Result, on};
+use crate::error::{Result, io_error};
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -80,17 +80,21 @@ pub fn read(apt_dir: &Path) -> Result<Vec<Source>> {
     let mut sources = Vec::new();
     for path in config_files(apt_dir, "sources.list", &["list", "sources"]) {
         let text = text_of(&path)?;
-        sources.extend(if path.extension().is_some_and(|e| e == "sources") { paragraphs(&text) } else { lines(&text) });
+        sources.extend(if path.extension().is_some_and(|e| e == "sources") {
+            parse_paragraphs(&text)
+        } else {
+            parse_lines(&text)
+        });
     }
-    Ok(sources.iter().flat_map(|source| addresses(&source.uri).into_iter().map(move |uri| at(source, &uri))).collect())
+    Ok(sources.iter().flat_map(|source| addresses(&source.uri).into_iter().map(move |uri| with_uri(source, &uri))).collect())
 }
 
 fn text_of(path: &Path) -> Result<String> {
-    if fs::metadata(path).map_err(on("read", path))?.len() > MAX_FILE {
+    if fs::metadata(path).map_err(io_error("read", path))?.len() > MAX_FILE {
         tracing::warn!(path = %path.display(), "a file of package sources is too large and is skipped");
         return Ok(String::new());
     }
-    Ok(String::from_utf8_lossy(&fs::read(path).map_err(on("read", path))?).into_owned())
+    Ok(String::from_utf8_lossy(&fs::read(path).map_err(io_error("read", path))?).into_owned())
 }
 
 fn words(text: &str) -> Vec<String> {
@@ -98,7 +102,7 @@ fn words(text: &str) -> Vec<String> {
 }
 
 /// Parses lines of the form `deb [options] uri suite component…`.
-fn lines(text: &str) -> Vec<Source> {
+fn parse_lines(text: &str) -> Vec<Source> {
     let parse = |line: &str| {
         let rest = line.split('#').next()?.trim().strip_prefix("deb")?.strip_prefix([' ', '\t'])?.trim_start();
         let (options, rest) = rest.strip_prefix('[').map_or(Some(("", rest)), |rest| rest.split_once(']'))?;
@@ -111,7 +115,7 @@ fn lines(text: &str) -> Vec<Source> {
 }
 
 /// Parses the deb822 format.
-fn paragraphs(text: &str) -> Vec<Source> {
+fn parse_paragraphs(text: &str) -> Vec<Source> {
     let text: String = text.lines().filter(|line| !line.starts_with('#')).map(|line| format!("{}\n", line.trim_end())).collect();
     let mut sources = Vec::new();
     for fields in text.split("\n\n").map(fields) {
@@ -167,20 +171,20 @@ fn mirrors(list: &str) -> Vec<String> {
 }
 
 /// The source at this address. The login is split off, and `file:` becomes `copy:`, because dpkg runs in another root.
-fn at(source: &Source, uri: &str) -> Source {
+fn with_uri(source: &Source, uri: &str) -> Source {
     let uri = uri.strip_prefix("file:").map_or(uri.to_owned(), |path| format!("copy:{path}"));
     let split = uri.split_once("://").and_then(|(scheme, rest)| {
         let (login, _) = rest.split('/').next()?.rsplit_once('@')?;
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let uri = format!("{scheme}://{}", rest.get(login.len() + 1..)?);
-        Some((format!("machine {uri} login {} password {}\n", decoded(user), decoded(password)), uri))
+        Some((format!("machine {uri} login {} password {}\n", percent_decode(user), percent_decode(password)), uri))
     });
     let (login, uri) = split.map_or((None, uri), |(login, uri)| (Some(login), uri));
     Source { uri, login, ..source.clone() }
 }
 
 /// Undoes percent-encoding.
-fn decoded(text: &str) -> String {
+fn percent_decode(text: &str) -> String {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
@@ -235,7 +239,7 @@ mod tests {
         let text = "# ours\nTypes: deb deb-src\nURIs: http://mirror.test/debian\nSuites: bookworm bookworm-updates bookworm-backports\n\
             Components: main\nSigned-By:\n -----BEGIN\n .\n x\n\n\nTypes: deb\nURIs: http://mirror.test/security\n\
             Suites: bookworm-security\nComponents: main\nEnabled: no\n\nTypes: deb\nURIs: http://tools.test\nSuites: jammy\nComponents: stable\n";
-        let sources = paragraphs(text);
+        let sources = parse_paragraphs(text);
         assert_eq!(sources.len(), 4);
         assert_eq!(sources[0].signed_by.as_deref(), Some("-----BEGIN\n\nx"));
         let wanted = "deb http://mirror.test/debian bookworm main\ndeb http://mirror.test/debian bookworm-updates main\n";
@@ -249,7 +253,7 @@ mod tests {
             deb http://mirror.test/debian/ bookworm contrib\ndeb [arch=s390x] http://ports.test/ bookworm main\n\
             deb http://db.test/apt trixie-pgdg main\ndeb [ trusted=yes ] copy:/srv/packages ./\n";
         assert_eq!(
-            candidate_lines(&lines(text)),
+            candidate_lines(&parse_lines(text)),
             "deb http://mirror.test/debian bookworm main contrib\ndeb [trusted=yes] copy:/srv/packages ./\n\
              deb http://new.test/debian bookworm main\ndeb http://new.test/s bookworm-security main\n"
         );

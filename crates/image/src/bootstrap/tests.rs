@@ -44,7 +44,7 @@ fn arguments_are_a_vector() {
 }
 
 #[test]
-fn what_describes_this_machine_is_left_out() {
+fn host_specific_files_are_excluded() {
     let mut builder = Builder::new(Vec::new());
     let content = vec![9u8; 1000];
     for name in ["./etc/hostname", "./etc/hosts", "./dev/null", "./var/lib/apt/lists/x", "./usr/bin/true", "./tmp/x"] {

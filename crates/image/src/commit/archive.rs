@@ -1,8 +1,8 @@
 //! Archives that builds add, in every form that Dockerfiles may: unpacked by the confined process, which is given plain tar.
 
 use crate::{
-    compression::{Compression, Decoder, bounded, read_full},
-    error::{Error, Result, on},
+    compression::{Compression, Decoder, check_unpacked_size, read_full},
+    error::{Error, Result, io_error},
     helper::Helper,
     store::ContentStore,
     tarball::Walker,
@@ -15,40 +15,40 @@ use std::{
 };
 
 /// Bytes handed on at once.
-const PIECE: usize = 256 << 10;
+const BUFFER_BYTES: usize = 256 << 10;
 /// Most memory that unpacking xz may take, in KiB: `xz -9` needs 65 MiB.
-const XZ_MEMORY: u32 = 128 << 10;
+const MAX_XZ_MEMORY_KIB: u32 = 128 << 10;
 
 /// Whether a file is an archive: its first header must be one.
 pub fn is_archive(file: &mut dyn Read) -> bool {
     let read = Cell::new(0);
-    let Ok(plain) = plain(file, &read, "the file") else { return false };
+    let Ok(plain) = decompress(file, &read, "the file") else { return false };
     matches!(Walker::new(plain).advance(), Ok(Some(_)))
 }
 
 /// The archive as it was before it was compressed; `count` is what has been read of it so far.
-fn plain<'a>(archive: &'a mut dyn Read, count: &'a Cell<u64>, what: &str) -> Result<Box<dyn Read + 'a>> {
-    let mut raw = BufReader::with_capacity(PIECE, Counted { inner: archive, count });
-    let head = raw.fill_buf().map_err(|error| Error::Elsewhere(format!("reading {what}: {error}")))?;
+fn decompress<'a>(archive: &'a mut dyn Read, count: &'a Cell<u64>, what: &str) -> Result<Box<dyn Read + 'a>> {
+    let mut raw = BufReader::with_capacity(BUFFER_BYTES, CountingReader { inner: archive, count });
+    let head = raw.fill_buf().map_err(|error| Error::Remote(format!("reading {what}: {error}")))?;
     if head.starts_with(b"\xfd7zXZ\0") {
-        return Ok(Box::new(lzma_rust2::XzReader::new_mem_limit(raw, true, XZ_MEMORY)));
+        return Ok(Box::new(lzma_rust2::XzReader::new_mem_limit(raw, true, MAX_XZ_MEMORY_KIB)));
     }
     if head.starts_with(b"BZh") {
         return Ok(Box::new(bzip2::bufread::MultiBzDecoder::new(raw)));
     }
     let compression = Compression::sniff(head)?;
-    Ok(Box::new(Decoder::new(raw, compression).map_err(on("read", Path::new(what)))?))
+    Ok(Box::new(Decoder::new(raw, compression).map_err(io_error("read", Path::new(what)))?))
 }
 
 /// Unpacks an archive into a directory.
 pub fn unpack(store: &ContentStore, archive: &mut dyn Read, into: &Path, what: &str) -> Result<()> {
     let silent = |_| {};
-    let work = store.work(&silent)?;
-    let (limit, by_disk) = work.room()?;
+    let work = store.start_work(&silent)?;
+    let (limit, by_disk) = work.unpack_limit()?;
     let count = Cell::new(0);
-    let mut plain = plain(archive, &count, what)?;
+    let mut plain = decompress(archive, &count, what)?;
     let mut helper = Helper::start(work.unpack_command(), into, limit)?;
-    let (mut piece, mut unpacked) = (vec![0; PIECE], 0u64);
+    let (mut piece, mut unpacked) = (vec![0; BUFFER_BYTES], 0u64);
     loop {
         let n = match read_full(&mut plain, &mut piece) {
             Ok(0) => break,
@@ -56,7 +56,7 @@ pub fn unpack(store: &ContentStore, archive: &mut dyn Read, into: &Path, what: &
             Err(error) => return Err(Error::content(format!("{what} cannot be read to its end: {error}"))),
         };
         unpacked += n as u64;
-        bounded(unpacked, count.get(), u64::MAX)?;
+        check_unpacked_size(unpacked, count.get(), u64::MAX)?;
         if !helper.feed(piece.get(..n).unwrap_or_default())? {
             break;
         }
@@ -73,12 +73,12 @@ pub fn unpack(store: &ContentStore, archive: &mut dyn Read, into: &Path, what: &
 }
 
 /// Counts what is read.
-struct Counted<'a> {
+struct CountingReader<'a> {
     inner: &'a mut dyn Read,
     count: &'a Cell<u64>,
 }
 
-impl Read for Counted<'_> {
+impl Read for CountingReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let n = self.inner.read(into)?;
         self.count.set(self.count.get() + n as u64);
@@ -99,12 +99,12 @@ mod tests {
         tar.into_inner().unwrap()
     }
 
-    fn is(mut bytes: &[u8]) -> bool {
+    fn is_tar(mut bytes: &[u8]) -> bool {
         is_archive(&mut bytes)
     }
 
     #[test]
-    fn archives_are_told_from_other_files_in_every_form() {
+    fn archives_are_detected_in_every_compression_format() {
         let plain = archive();
         let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         gzip.write_all(&plain).unwrap();
@@ -112,12 +112,12 @@ mod tests {
         bzip2.write_all(&plain).unwrap();
         let forms = [plain.clone(), gzip.finish().unwrap(), bzip2.finish().unwrap(), zstd::encode_all(&plain[..], 1).unwrap()];
         for (index, form) in forms.iter().enumerate() {
-            assert!(is(form), "form {index}");
+            assert!(is_tar(form), "form {index}");
         }
         let mut text = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         text.write_all(b"no archive").unwrap();
         for other in [&b""[..], b"text", b"BZh9 and more", b"\xfd7zXZ\0", b"PK\x03\x04", &text.finish().unwrap(), &[0; 2048]] {
-            assert!(!is(other), "{}", other.escape_ascii());
+            assert!(!is_tar(other), "{}", other.escape_ascii());
         }
     }
 }

@@ -1,9 +1,9 @@
 //! What a container changed of its image's files: its writable layer beside the layers below. Only names are looked at, not content.
 
-use super::walk::{DEEPEST, OPEN, names};
+use super::walk::{MAX_DEPTH, OPEN_FLAGS, sorted_names};
 use crate::{
     digest::Digest,
-    error::{Error, Result, on},
+    error::{Error, Result, io_error},
     helper,
     store::ContentStore,
 };
@@ -28,27 +28,27 @@ use std::{
     },
     path::{Path, PathBuf},
 };
-use tarball::attributes::{self, Ids};
+use tarball::attributes::{self, IdMap};
 
 /// The changes, those of a directory behind it. Names that are `ours` are left out, with all below them.
-pub fn changes(store: &ContentStore, base: &Digest, upper: &Upper, ours: &[PathBuf]) -> Result<Vec<FileChange>> {
+pub fn changes(store: &ContentStore, base: &Digest, upper: &Upper, excluded: &[PathBuf]) -> Result<Vec<FileChange>> {
     let marker = store.marker(base).ok_or_else(|| Error::request(format!("{base} is not in this server's image store")))?;
     let root = match File::open(&upper.path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        opened => opened.map_err(on("open", &upper.path))?,
+        opened => opened.map_err(io_error("open", &upper.path))?,
     };
-    let layers = store.local(&marker).layers.into_iter().rev().collect();
-    let ids = upper.ids.map(|range| Ids { first: range.first, count: range.count });
-    let mut look = Look { ids, ours, found: Vec::new() };
-    look.directory(root.as_fd(), &Lower(layers), Path::new("/"), 0)?;
-    Ok(look.found)
+    let layers = store.local_image(&marker).layers.into_iter().rev().collect();
+    let ids = upper.ids.map(|range| IdMap { first: range.first, count: range.count });
+    let mut diff = Diff { ids, excluded, found: Vec::new() };
+    diff.visit_directory(root.as_fd(), &Lower(layers), Path::new("/"), 0)?;
+    Ok(diff.found)
 }
 
 /// One directory as it is in each layer of the image, highest first, as far down as it shows.
 struct Lower(Vec<PathBuf>);
 
 /// What the image has under a name.
-enum Before {
+enum LowerEntry {
     Nothing,
     Directory(Lower),
     Other,
@@ -56,12 +56,12 @@ enum Before {
 
 impl Lower {
     /// No link is followed: a layer's directory is one all the way down.
-    fn find(&self, name: &OsStr) -> Result<Before> {
+    fn find(&self, name: &OsStr) -> Result<LowerEntry> {
         let mut found = Vec::new();
         for path in self.0.iter().map(|layer| layer.join(name)) {
             match fs::symlink_metadata(&path) {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
-                Err(error) => return Err(on("look at", &path)(error)),
+                Err(error) => return Err(io_error("look at", &path)(error)),
                 Ok(there) if there.is_dir() => {
                     let hides = helper::is_opaque(&path);
                     found.push(path);
@@ -69,27 +69,27 @@ impl Lower {
                         break;
                     }
                 }
-                Ok(there) if found.is_empty() && !is_whiteout(&there) => return Ok(Before::Other),
+                Ok(there) if found.is_empty() && !is_whiteout(&there) => return Ok(LowerEntry::Other),
                 Ok(_) => break,
             }
         }
-        Ok(if found.is_empty() { Before::Nothing } else { Before::Directory(Self(found)) })
+        Ok(if found.is_empty() { LowerEntry::Nothing } else { LowerEntry::Directory(Self(found)) })
     }
 
     fn names(&self) -> Result<BTreeSet<OsString>> {
         let mut all = BTreeSet::new();
         for layer in &self.0 {
-            for entry in fs::read_dir(layer).map_err(on("list", layer))? {
-                all.insert(entry.map_err(on("list", layer))?.file_name());
+            for entry in fs::read_dir(layer).map_err(io_error("list", layer))? {
+                all.insert(entry.map_err(io_error("list", layer))?.file_name());
             }
         }
         Ok(all)
     }
 
     /// Whether the directory was only copied up, for something in it.
-    fn is_like(&self, now: &FileStat, ids: Option<Ids>) -> bool {
+    fn has_same_attributes(&self, now: &FileStat, ids: Option<IdMap>) -> bool {
         let before = self.0.first().and_then(|path| fs::symlink_metadata(path).ok());
-        let owner = (attributes::id(now.st_uid, ids), attributes::id(now.st_gid, ids));
+        let owner = (attributes::container_id(now.st_uid, ids), attributes::container_id(now.st_gid, ids));
         before.is_some_and(|before| before.mode() == now.st_mode && (before.uid(), before.gid()) == owner)
     }
 }
@@ -98,73 +98,74 @@ fn is_whiteout(there: &Metadata) -> bool {
     there.file_type().is_char_device() && there.rdev() == 0
 }
 
-struct Look<'a> {
-    ids: Option<Ids>,
-    ours: &'a [PathBuf],
+struct Diff<'a> {
+    ids: Option<IdMap>,
+    excluded: &'a [PathBuf],
     found: Vec<FileChange>,
 }
 
-impl Look<'_> {
-    fn directory(&mut self, dir: BorrowedFd<'_>, lower: &Lower, path: &Path, depth: usize) -> Result<()> {
-        if depth > DEEPEST {
+impl Diff<'_> {
+    fn visit_directory(&mut self, dir: BorrowedFd<'_>, lower: &Lower, path: &Path, depth: usize) -> Result<()> {
+        if depth > MAX_DEPTH {
             let shown = path.display();
-            return Err(Error::request(format!("the container has directories more than {DEEPEST} deep at {shown}")));
+            return Err(Error::request(format!("the container has directories more than {MAX_DEPTH} deep at {shown}")));
         }
-        for name in names(dir).map_err(failed(path))? {
+        for name in sorted_names(dir).map_err(read_error(path))? {
             let name = OsString::from_vec(name);
             let path = path.join(&name);
-            if !self.ours.contains(&path) {
-                self.entry(dir, lower.find(&name)?, &path, depth)?;
+            if !self.excluded.contains(&path) {
+                self.visit_entry(dir, lower.find(&name)?, &path, depth)?;
             }
         }
         Ok(())
     }
 
     /// What has the last name of the path, in an open directory.
-    fn entry(&mut self, dir: BorrowedFd<'_>, before: Before, path: &Path, depth: usize) -> Result<()> {
+    fn visit_entry(&mut self, dir: BorrowedFd<'_>, before: LowerEntry, path: &Path, depth: usize) -> Result<()> {
         let name = path.file_name().unwrap_or_default();
         let stat = match fstatat(dir, name, AtFlags::AT_SYMLINK_NOFOLLOW) {
             Err(Errno::ENOENT) => return Ok(()),
-            stat => stat.map_err(|error| failed(path)(error.into()))?,
+            stat => stat.map_err(|error| read_error(path)(error.into()))?,
         };
-        let was = !matches!(before, Before::Nothing);
-        let opened = open(dir, name, &stat).map_err(failed(path))?;
-        let found = opened.as_ref().map(|opened| attributes::read(opened.as_fd(), self.ids)).transpose().map_err(failed(path))?;
+        let was = !matches!(before, LowerEntry::Nothing);
+        let opened = open(dir, name, &stat).map_err(read_error(path))?;
+        let found =
+            opened.as_ref().map(|opened| attributes::read(opened.as_fd(), self.ids)).transpose().map_err(read_error(path))?;
         let found = found.unwrap_or_default();
         if found.whiteout || kind(&stat) == SFlag::S_IFCHR && stat.st_rdev == 0 {
             if was {
-                self.tell(path, ChangeKind::Deleted);
+                self.record(path, ChangeKind::Deleted);
             }
             return Ok(());
         }
-        self.tell(path, if was { ChangeKind::Changed } else { ChangeKind::Added });
+        self.record(path, if was { ChangeKind::Changed } else { ChangeKind::Added });
         let Some(opened) = opened.filter(|_| kind(&stat) == SFlag::S_IFDIR) else { return Ok(()) };
-        let told = self.found.len();
-        let Before::Directory(lower) = before else {
-            return self.directory(opened.as_fd(), &Lower(Vec::new()), path, depth + 1);
+        let count_before = self.found.len();
+        let LowerEntry::Directory(lower) = before else {
+            return self.visit_directory(opened.as_fd(), &Lower(Vec::new()), path, depth + 1);
         };
-        self.directory(opened.as_fd(), &lower, path, depth + 1)?;
+        self.visit_directory(opened.as_fd(), &lower, path, depth + 1)?;
         if found.opaque {
-            self.hidden(opened.as_fd(), &lower, path)?;
+            self.record_hidden_entries(opened.as_fd(), &lower, path)?;
         }
-        if self.found.len() == told && lower.is_like(&stat, self.ids) {
+        if self.found.len() == count_before && lower.has_same_attributes(&stat, self.ids) {
             self.found.pop();
         }
         Ok(())
     }
 
     /// What the image has in a directory that was removed and made anew.
-    fn hidden(&mut self, dir: BorrowedFd<'_>, lower: &Lower, path: &Path) -> Result<()> {
+    fn record_hidden_entries(&mut self, dir: BorrowedFd<'_>, lower: &Lower, path: &Path) -> Result<()> {
         for name in lower.names()? {
             let gone = fstatat(dir, name.as_os_str(), AtFlags::AT_SYMLINK_NOFOLLOW) == Err(Errno::ENOENT);
-            if gone && !matches!(lower.find(&name)?, Before::Nothing) {
-                self.tell(&path.join(&name), ChangeKind::Deleted);
+            if gone && !matches!(lower.find(&name)?, LowerEntry::Nothing) {
+                self.record(&path.join(&name), ChangeKind::Deleted);
             }
         }
         Ok(())
     }
 
-    fn tell(&mut self, path: &Path, kind: ChangeKind) {
+    fn record(&mut self, path: &Path, kind: ChangeKind) {
         self.found.push(FileChange { path: path.to_string_lossy().into_owned(), kind });
     }
 }
@@ -176,7 +177,7 @@ fn open(dir: BorrowedFd<'_>, name: &OsStr, stat: &FileStat) -> io::Result<Option
         SFlag::S_IFREG if stat.st_size == 0 => OFlag::empty(),
         _ => return Ok(None),
     };
-    match openat(dir, name, OPEN | flags, Mode::empty()) {
+    match openat(dir, name, OPEN_FLAGS | flags, Mode::empty()) {
         Ok(opened) => Ok(Some(opened)),
         Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP | Errno::ENXIO) => Ok(None),
         Err(error) => Err(error.into()),
@@ -187,7 +188,7 @@ fn kind(stat: &FileStat) -> SFlag {
     SFlag::from_bits_truncate(stat.st_mode) & SFlag::S_IFMT
 }
 
-fn failed(path: &Path) -> impl Fn(io::Error) -> Error {
+fn read_error(path: &Path) -> impl Fn(io::Error) -> Error {
     let what = format!("cannot read {} of the container", path.display());
     move |source| Error::Io { what: what.clone(), source }
 }

@@ -14,34 +14,34 @@ use serde_json::{Map, Value, json};
 type Object = Map<String, Value>;
 
 /// The configuration with one more layer, if there is one, and with the changes. None: it is the base's own.
-pub fn changed(base: &[u8], layer: Option<&Digest>, change: &ConfigChange) -> Result<Option<Vec<u8>>> {
+pub fn apply_changes(base: &[u8], layer: Option<&Digest>, change: &ConfigChange) -> Result<Option<Vec<u8>>> {
     let before: Object = manifest::parse(base, "the base's configuration")?;
     let mut config = before.clone();
     let execution = object(&mut config, "config")?;
     if let Some(new) = &change.execution {
         replace(execution, new);
     }
-    label(execution, change)?;
+    update_labels(execution, change)?;
     let layers = list(object(&mut config, "rootfs")?, "diff_ids")?;
     let below = layers.len();
     layers.extend(layer.map(|digest| json!(digest)));
-    history(&mut config, &change.history, below, layer.is_some())?;
+    append_history(&mut config, &change.history, below, layer.is_some())?;
     if let Some(created) = change.history.last().and_then(|line| line.created) {
         config.insert("created".to_owned(), json!(created.to_string()));
     }
     if config == before { Ok(None) } else { manifest::write(&config).map(Some) }
 }
 
-fn object<'a>(of: &'a mut Object, key: &str) -> Result<&'a mut Object> {
-    let value = of.entry(key).or_insert(Value::Null);
+fn object<'a>(parent: &'a mut Object, key: &str) -> Result<&'a mut Object> {
+    let value = parent.entry(key).or_insert(Value::Null);
     if value.is_null() {
         *value = json!({});
     }
     value.as_object_mut().ok_or_else(|| malformed(key))
 }
 
-fn list<'a>(of: &'a mut Object, key: &str) -> Result<&'a mut Vec<Value>> {
-    let value = of.entry(key).or_insert(Value::Null);
+fn list<'a>(parent: &'a mut Object, key: &str) -> Result<&'a mut Vec<Value>> {
+    let value = parent.entry(key).or_insert(Value::Null);
     if value.is_null() {
         *value = json!([]);
     }
@@ -81,7 +81,7 @@ fn replace(execution: &mut Object, new: &ImageConfig) {
 }
 
 /// Adds labels, and takes off those that say how the base came to be.
-fn label(execution: &mut Object, change: &ConfigChange) -> Result<()> {
+fn update_labels(execution: &mut Object, change: &ConfigChange) -> Result<()> {
     let labels = object(execution, "Labels")?;
     labels.retain(|key, _| !ORIGIN_LABELS.contains(&key.as_str()));
     labels.extend(change.labels.iter().map(|(key, value)| (key.clone(), json!(value))));
@@ -93,15 +93,15 @@ fn label(execution: &mut Object, change: &ConfigChange) -> Result<()> {
 
 /// Appends lines about what may be one more layer on so many `below`. Readers count those that are not empty against the layers, so
 /// a base that has none gets some.
-fn history(config: &mut Object, lines: &[HistoryLine], below: usize, layer: bool) -> Result<()> {
+fn append_history(config: &mut Object, lines: &[HistoryLine], below: usize, layer: bool) -> Result<()> {
     if lines.is_empty() && !layer {
         return Ok(());
     }
     let invented = [HistoryLine { created_by: "roost commit".to_owned(), ..HistoryLine::default() }];
     let lines = if lines.is_empty() { &invented[..] } else { lines };
     let history = list(config, "history")?;
-    let told = history.iter().filter(|line| line["empty_layer"] != json!(true)).count();
-    for _ in told..below {
+    let non_empty = history.iter().filter(|line| line["empty_layer"] != json!(true)).count();
+    for _ in non_empty..below {
         history.insert(0, json!({"comment": "before"}));
     }
     let last = lines.len().saturating_sub(1);
@@ -134,16 +134,16 @@ mod tests {
         "Healthcheck":{"Test":["CMD","x"]},"Labels":{"roost.commit":"old","kept":"1"}},"os":"linux",
         "rootfs":{"type":"layers","diff_ids":["sha256:aa"]}}"#;
 
-    fn made(layer: Option<&Digest>, change: &ConfigChange) -> Value {
-        let bytes = changed(BASE, layer, change).unwrap().unwrap_or_else(|| BASE.to_vec());
+    fn new_config(layer: Option<&Digest>, change: &ConfigChange) -> Value {
+        let bytes = apply_changes(BASE, layer, change).unwrap().unwrap_or_else(|| BASE.to_vec());
         serde_json::from_slice(&bytes).unwrap()
     }
 
     #[test]
-    fn what_is_not_changed_stays_and_origins_are_not_inherited() {
-        let layer = Digest::of(b"layer");
+    fn unchanged_fields_are_preserved_and_origin_labels_are_dropped() {
+        let layer = Digest::compute(b"layer");
         let change = ConfigChange { labels: [(COMMIT_LABEL.to_owned(), "c1".to_owned())].into(), ..ConfigChange::default() };
-        let made = made(Some(&layer), &change);
+        let made = new_config(Some(&layer), &change);
         assert_eq!(made["author"], "somebody");
         assert_eq!(made["config"]["Cmd"], json!(["/bin/run"]));
         assert_eq!(made["config"]["Labels"], json!({"kept": "1", "roost.commit": "c1"}));
@@ -152,14 +152,14 @@ mod tests {
     }
 
     #[test]
-    fn an_execution_replaces_all_we_know_of_it() {
+    fn execution_replaces_all_modelled_settings() {
         let execution = ImageConfig {
             kind: ContainerKind::System,
             entrypoint: vec!["/sbin/init".to_owned()],
             exposed: vec!["80/tcp".to_owned()],
             ..ImageConfig::default()
         };
-        let made = made(None, &ConfigChange { execution: Some(execution), ..ConfigChange::default() });
+        let made = new_config(None, &ConfigChange { execution: Some(execution), ..ConfigChange::default() });
         let config = &made["config"];
         assert_eq!(config["Entrypoint"], json!(["/sbin/init"]));
         assert_eq!(config["ExposedPorts"], json!({"80/tcp": {}}));
@@ -169,14 +169,14 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_history_are_as_many_as_layers() {
+    fn non_empty_history_entries_match_the_layers() {
         let line = |by: &str| HistoryLine { created_by: by.to_owned(), ..HistoryLine::default() };
-        let layer = Digest::of(b"layer");
+        let layer = Digest::compute(b"layer");
         let change = ConfigChange { history: vec![line("ENV A=2"), line("RUN x")], ..ConfigChange::default() };
-        let full = made(Some(&layer), &change);
+        let full = new_config(Some(&layer), &change);
         assert_eq!(full["history"][1], json!({"created_by": "ENV A=2", "empty_layer": true}));
         assert_eq!(full["history"][2], json!({"created_by": "RUN x"}));
-        assert_eq!(made(None, &change)["history"][2], json!({"created_by": "RUN x", "empty_layer": true}));
-        assert!(made(None, &ConfigChange::default())["history"].is_null(), "nothing happened");
+        assert_eq!(new_config(None, &change)["history"][2], json!({"created_by": "RUN x", "empty_layer": true}));
+        assert!(new_config(None, &ConfigChange::default())["history"].is_null(), "nothing happened");
     }
 }

@@ -1,12 +1,12 @@
 //! Images layer by layer, for builds.
 
-use super::{described, kept, read};
+use super::{import_upper, layer_descriptors, pin_layers};
 use crate::{
     digest::Digest,
     error::{Error, Result},
     manifest::{self, Configuration, Execution, MAX_LAYERS, RootFs},
     marker::Marker,
-    store::{ContentStore, Part, Work, describe},
+    store::{ContentStore, Part, Work, layer_descriptor},
 };
 use api::image::LocalImage;
 use driver::image::Upper;
@@ -15,17 +15,17 @@ use driver::image::Upper;
 pub fn stack(work: &Work<'_>, below: Option<&Digest>, upper: &Upper) -> Result<LocalImage> {
     let (mut parts, mut layers, mut diff_ids) = (Vec::new(), Vec::new(), Vec::new());
     if let Some(below) = below {
-        let marker = known(work.store, below)?;
-        parts = kept(work, &marker)?;
-        layers = described(work.store, below)?;
+        let marker = require_marker(work.store, below)?;
+        parts = pin_layers(work, &marker)?;
+        layers = layer_descriptors(work.store, below)?;
         diff_ids.extend(marker.layers.iter().map(|layer| layer.diff_id.clone()));
     }
     if layers.len() >= MAX_LAYERS {
         return Err(Error::request(format!("an image has {MAX_LAYERS} layers at most, and this would be one more")));
     }
-    let layer = read(work, upper)?;
+    let layer = import_upper(work, upper)?;
     diff_ids.push(layer.diff_id.clone());
-    layers.push(describe(layer.compression, &layer.digest, layer.size));
+    layers.push(layer_descriptor(layer.compression, &layer.digest, layer.size));
     parts.push(Part::New(Box::new(layer)));
     let configuration = Configuration {
         architecture: manifest::architecture().to_owned(),
@@ -38,15 +38,15 @@ pub fn stack(work: &Work<'_>, below: Option<&Digest>, upper: &Upper) -> Result<L
 
 /// The same layers, another configuration.
 pub fn configure(work: &Work<'_>, image: &Digest, configuration: &[u8]) -> Result<LocalImage> {
-    let marker = known(work.store, image)?;
-    let parts = kept(work, &marker)?;
+    let marker = require_marker(work.store, image)?;
+    let parts = pin_layers(work, &marker)?;
     let named = Configuration::parse(configuration, parts.len())?.rootfs.diff_ids;
     if !named.iter().eq(marker.layers.iter().map(|layer| &layer.diff_id)) {
         return Err(Error::content(format!("the configuration names other layers than {image} has")));
     }
-    work.compose(configuration, described(work.store, image)?, parts)
+    work.compose(configuration, layer_descriptors(work.store, image)?, parts)
 }
 
-fn known(store: &ContentStore, image: &Digest) -> Result<Marker> {
+fn require_marker(store: &ContentStore, image: &Digest) -> Result<Marker> {
     store.marker(image).ok_or_else(|| Error::request(format!("{image} is not in this server's image store")))
 }

@@ -12,11 +12,11 @@ mod walk;
 
 use crate::{
     digest::Digest,
-    error::{Error, Result, on},
-    layer::{self, Keep, Wanted},
+    error::{Error, Result, io_error},
+    layer::{self, BlobMode, Expected},
     manifest::{Descriptor, Document, MAX_CONFIG, MAX_LAYERS, MAX_MANIFEST},
     marker::Marker,
-    store::{ContentStore, Layer, Part, Work, describe},
+    store::{ContentStore, Layer, Part, Work, layer_descriptor},
 };
 use api::image::{ConfigChange, ImageProgress, LocalImage};
 use driver::image::{Progress, Upper};
@@ -27,50 +27,50 @@ use std::{
 };
 
 /// Bytes handed to the reading side at once.
-const PIECE: usize = 256 << 10;
+const BUFFER_BYTES: usize = 256 << 10;
 /// What the changes are called in messages and progress.
-const WHAT: &str = "what the container changed";
+const LAYER_DESCRIPTION: &str = "what the container changed";
 
 /// Makes the image.
 pub fn commit(work: &Work<'_>, base: &Digest, upper: Option<&Upper>, change: &ConfigChange) -> Result<LocalImage> {
     let store = work.store;
     let marker = store.marker(base).ok_or_else(|| Error::request(format!("{base} is not in this server's image store")))?;
-    let mut parts = kept(work, &marker)?;
-    let mut layers = described(store, base)?;
+    let mut parts = pin_layers(work, &marker)?;
+    let mut layers = layer_descriptors(store, base)?;
     let changed = match upper {
-        Some(upper) if !is_empty(&upper.path)? => Some(read(work, upper)?),
+        Some(upper) if !is_empty(&upper.path)? => Some(import_upper(work, upper)?),
         _ => None,
     };
-    let before = blob(store, &marker.configuration, MAX_CONFIG)?;
-    let Some(config) = config::changed(&before, changed.as_ref().map(|layer| &layer.diff_id), change)? else {
-        return Ok(store.local(&marker));
+    let before = read_blob(store, &marker.configuration, MAX_CONFIG)?;
+    let Some(config) = config::apply_changes(&before, changed.as_ref().map(|layer| &layer.diff_id), change)? else {
+        return Ok(store.local_image(&marker));
     };
     if let Some(layer) = changed {
         if layers.len() >= MAX_LAYERS {
             return Err(Error::request(format!("{base} has {MAX_LAYERS} layers, the most an image can have")));
         }
-        layers.push(describe(layer.compression, &layer.digest, layer.size));
+        layers.push(layer_descriptor(layer.compression, &layer.digest, layer.size));
         parts.push(Part::New(Box::new(layer)));
     }
     work.compose(&config, layers, parts)
 }
 
 /// The base's layers, which then stay until the work ends.
-fn kept(work: &Work<'_>, marker: &Marker) -> Result<Vec<Part>> {
-    let present = marker.layers.iter().map(|l| work.present(&l.digest, &l.diff_id).map(Part::Present));
-    let gone = || Error::Elsewhere(format!("{} was just removed from this server's image store", marker.manifest));
+fn pin_layers(work: &Work<'_>, marker: &Marker) -> Result<Vec<Part>> {
+    let present = marker.layers.iter().map(|l| work.pin_layer(&l.digest, &l.diff_id).map(Part::Present));
+    let gone = || Error::Remote(format!("{} was just removed from this server's image store", marker.manifest));
     present.collect::<Option<_>>().ok_or_else(gone)
 }
 
 /// The base's layers as its manifest describes them, in OCI's words.
-fn described(store: &ContentStore, base: &Digest) -> Result<Vec<Descriptor>> {
+fn layer_descriptors(store: &ContentStore, base: &Digest) -> Result<Vec<Descriptor>> {
     let what = format!("the manifest {base}");
-    let manifest = Document::parse(&blob(store, base, MAX_MANIFEST)?, &what)?.manifest(&what)?;
-    Ok(manifest.layers.into_iter().map(oci).collect())
+    let manifest = Document::parse(&read_blob(store, base, MAX_MANIFEST)?, &what)?.manifest(&what)?;
+    Ok(manifest.layers.into_iter().map(with_oci_media_type).collect())
 }
 
 /// Docker's names of the same forms.
-fn oci(mut layer: Descriptor) -> Descriptor {
+fn with_oci_media_type(mut layer: Descriptor) -> Descriptor {
     if let Some(form) = layer.media_type.strip_prefix("application/vnd.docker.image.rootfs.diff.tar") {
         layer.media_type = match form {
             "" => "application/vnd.oci.image.layer.v1.tar".to_owned(),
@@ -80,34 +80,42 @@ fn oci(mut layer: Descriptor) -> Descriptor {
     layer
 }
 
-fn blob(store: &ContentStore, digest: &Digest, most: u64) -> Result<Vec<u8>> {
+fn read_blob(store: &ContentStore, digest: &Digest, limit: u64) -> Result<Vec<u8>> {
     let path = store.layout().blob(digest);
     let mut bytes = Vec::new();
-    let read = File::open(&path).and_then(|file| file.take(most).read_to_end(&mut bytes));
-    read.map_err(on("read", &path)).map(|_| bytes)
+    let read = File::open(&path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
+    read.map_err(io_error("read", &path)).map(|_| bytes)
 }
 
 fn is_empty(dir: &Path) -> Result<bool> {
     match fs::read_dir(dir) {
         Ok(mut entries) => Ok(entries.next().is_none()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
-        Err(error) => Err(on("list", dir)(error)),
+        Err(error) => Err(io_error("list", dir)(error)),
     }
 }
 
 /// Takes the writable layer in: a thread writes it as an archive, this one reads that.
-fn read(work: &Work<'_>, upper: &Upper) -> Result<Layer> {
-    let root = File::open(&upper.path).map_err(on("open", &upper.path))?;
+fn import_upper(work: &Work<'_>, upper: &Upper) -> Result<Layer> {
+    let root = File::open(&upper.path).map_err(io_error("open", &upper.path))?;
     let (archive, into) = io::pipe().map_err(|source| Error::Io { what: "cannot make a pipe".to_owned(), source })?;
     let (written, taken) = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| walk::archive(&root, upper.ids, BufWriter::with_capacity(PIECE, into)));
-        let taken = layer::take_in(work, archive, &Wanted { what: WHAT, ..Wanted::default() }, Keep::Compressed);
-        let crashed = || Error::Io { what: format!("reading {WHAT}"), source: io::Error::other("the reading thread panicked") };
+        let writer = scope.spawn(|| walk::write_archive(&root, upper.ids, BufWriter::with_capacity(BUFFER_BYTES, into)));
+        let taken = layer::import_layer(
+            work,
+            archive,
+            &Expected { what: LAYER_DESCRIPTION, ..Expected::default() },
+            BlobMode::Compressed,
+        );
+        let crashed = || Error::Io {
+            what: format!("reading {LAYER_DESCRIPTION}"),
+            source: io::Error::other("the reading thread panicked"),
+        };
         (writer.join().unwrap_or_else(|_| Err(crashed())), taken)
     });
     match (written, taken) {
         (Ok(left_out), Ok(layer)) => {
-            tell(work.progress, left_out);
+            report_skipped(work.progress, left_out);
             Ok(layer)
         }
         // The writer could not go on because nobody read: why not is the reason for both.
@@ -116,7 +124,7 @@ fn read(work: &Work<'_>, upper: &Upper) -> Result<Layer> {
     }
 }
 
-fn tell(progress: Progress<'_>, left_out: u64) {
+fn report_skipped(progress: Progress<'_>, left_out: u64) {
     if left_out > 0 {
         let message = format!("{left_out} sockets, device nodes and reserved names were left out");
         progress(ImageProgress::Working { message });

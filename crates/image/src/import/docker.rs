@@ -1,22 +1,22 @@
 //! A docker archive (`docker save`): manifest.json names a configuration and layers, uncompressed as a rule.
 
-use super::{Most, spool::Files};
+use super::{ImageLimit, spool::Files};
 use crate::{
     compression::{Compression, read_full},
-    error::{Error, Result, on},
+    error::{Error, Result, io_error},
     fetch,
-    layer::{self, Keep, Wanted},
+    layer::{self, BlobMode, Expected},
     manifest::{self, Configuration, MAX_CONFIG, MAX_LAYERS, MAX_MANIFEST},
-    store::{Layer, Part, Work, describe},
+    store::{Layer, Part, Work, layer_descriptor},
 };
 use api::image::LocalImage;
-use driver::image::Loaded;
+use driver::image::LoadedImage;
 use serde::Deserialize;
 use std::{fs::File, path::Path};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Saved {
+struct ManifestEntry {
     config: String,
     #[serde(default, deserialize_with = "manifest::nullable")]
     layers: Vec<String>,
@@ -26,23 +26,26 @@ struct Saved {
 }
 
 /// The images of this archive.
-pub fn images(work: &Work<'_>, files: &Files<'_>, manifest: &Path, most: Most) -> Result<Vec<Loaded>> {
+pub fn import_images(work: &Work<'_>, files: &Files<'_>, manifest: &Path, limit: ImageLimit) -> Result<Vec<LoadedImage>> {
     let what = files.what;
     let named = format!("manifest.json of {what}");
-    let saved: Vec<Saved> = manifest::parse(&Files::read(manifest, MAX_MANIFEST, &named)?, &named)?;
+    let saved: Vec<ManifestEntry> = manifest::parse(&Files::read(manifest, MAX_MANIFEST, &named)?, &named)?;
     // Some tools write an image once for each of its names.
-    let mut images: Vec<Saved> = Vec::new();
+    let mut images: Vec<ManifestEntry> = Vec::new();
     for one in saved {
         match images.iter_mut().find(|known| known.config == one.config && known.layers == one.layers) {
             Some(known) => known.repo_tags.extend(one.repo_tags),
             None => images.push(one),
         }
     }
-    most.allows(images.len(), what)?;
-    images.into_iter().map(|saved| Ok(Loaded { image: image(work, files, &saved)?, names: saved.repo_tags })).collect()
+    limit.check(images.len(), what)?;
+    images
+        .into_iter()
+        .map(|saved| Ok(LoadedImage { image: import_image(work, files, &saved)?, names: saved.repo_tags }))
+        .collect()
 }
 
-fn image(work: &Work<'_>, files: &Files<'_>, saved: &Saved) -> Result<LocalImage> {
+fn import_image(work: &Work<'_>, files: &Files<'_>, saved: &ManifestEntry) -> Result<LocalImage> {
     let what = files.what;
     if saved.layers.is_empty() || saved.layers.len() > MAX_LAYERS {
         return Err(Error::content(format!("{what} has {} layers: 1 to {MAX_LAYERS} are supported", saved.layers.len())));
@@ -50,26 +53,26 @@ fn image(work: &Work<'_>, files: &Files<'_>, saved: &Saved) -> Result<LocalImage
     let find = |name: &str| files.get(name).ok_or_else(|| Error::content(format!("{what} is incomplete: it lacks {name}")));
     let config = Files::read(find(&saved.config)?, MAX_CONFIG, &format!("the configuration in {what}"))?;
     let configuration = Configuration::parse(&config, saved.layers.len())?;
-    configuration.fits(what)?;
+    configuration.check_platform(what)?;
     let diff_ids = configuration.rootfs.diff_ids;
     let paths = saved.layers.iter().map(|name| find(name)).collect::<Result<Vec<_>>>()?;
     let jobs: Vec<_> = paths.into_iter().zip(&saved.layers).zip(&diff_ids).collect();
-    let layers = fetch::each(&jobs, work, |((path, name), diff_id)| {
+    let layers = fetch::run_parallel(&jobs, work, |((path, name), diff_id)| {
         let named = format!("layer {name} of {what}");
-        take_in(work, path, &Wanted { what: &named, diff_id: Some(*diff_id), ..Wanted::default() })
+        import_layer(work, path, &Expected { what: &named, diff_id: Some(*diff_id), ..Expected::default() })
     })?;
-    let described = layers.iter().map(|l| describe(l.compression, &l.digest, l.size)).collect();
+    let described = layers.iter().map(|l| layer_descriptor(l.compression, &l.digest, l.size)).collect();
     work.compose(&config, described, layers.into_iter().map(|l| Part::New(Box::new(l))).collect())
 }
 
-fn take_in(work: &Work<'_>, path: &Path, wanted: &Wanted<'_>) -> Result<Layer> {
+fn import_layer(work: &Work<'_>, path: &Path, wanted: &Expected<'_>) -> Result<Layer> {
     let mut head = [0; 8];
-    let read = File::open(path).and_then(|mut file| read_full(&mut file, &mut head)).map_err(on("read", path))?;
-    let file = File::open(path).map_err(on("open", path))?;
+    let read = File::open(path).and_then(|mut file| read_full(&mut file, &mut head)).map_err(io_error("read", path))?;
+    let file = File::open(path).map_err(io_error("open", path))?;
     let keep = match Compression::sniff(head.get(..read).unwrap_or_default())? {
-        Compression::Plain => Keep::Compressed,
+        Compression::Plain => BlobMode::Compressed,
         // Copied rather than moved: a layer may occur twice.
-        _ => Keep::AsItCame,
+        _ => BlobMode::Verbatim,
     };
-    layer::take_in(work, file, wanted, keep)
+    layer::import_layer(work, file, wanted, keep)
 }

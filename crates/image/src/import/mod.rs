@@ -9,27 +9,27 @@ use crate::{
     compression::{Compression, Decoder, read_full},
     digest::Digest,
     error::{Error, Result},
-    layer::Keep,
+    layer::BlobMode,
     name,
     store::{ContentStore, Work},
     tarball::{TarError, Walker},
 };
 use api::image::{ImageProgress, LocalImage, normalise};
-use driver::image::{Loaded, Progress};
+use driver::image::{LoadedImage, Progress};
 use std::io::{BufReader, Cursor, Read};
 
 /// Bytes looked at to tell forms apart: enough for the first entry of any archive, however compressed.
-const PEEK: usize = 256 << 10;
+const PEEK_BYTES: usize = 256 << 10;
 
 /// Takes in an archive of one image.
 pub fn import(store: &ContentStore, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<LocalImage> {
-    let mut all = take_in(&store.work(progress)?, archive, name, Most::One)?;
+    let mut all = import_archive(&store.start_work(progress)?, archive, name, ImageLimit::One)?;
     all.pop().map(|one| one.image).ok_or_else(|| Error::content(format!("{name} holds no image")))
 }
 
 /// Takes in every image of an archive. One without a name gets `name`.
-pub fn load(store: &ContentStore, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<Loaded>> {
-    let mut all = take_in(&store.work(progress)?, archive, name, Most::All)?;
+pub fn load(store: &ContentStore, archive: &mut dyn Read, name: &str, progress: Progress<'_>) -> Result<Vec<LoadedImage>> {
+    let mut all = import_archive(&store.start_work(progress)?, archive, name, ImageLimit::All)?;
     let single = all.len() == 1;
     for one in &mut all {
         one.names = one.names.iter().filter_map(|name| normalise(name).ok()).collect();
@@ -43,13 +43,13 @@ pub fn load(store: &ContentStore, archive: &mut dyn Read, name: &str, progress: 
 
 /// How many images of an archive are taken.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Most {
+enum ImageLimit {
     One,
     All,
 }
 
-impl Most {
-    fn allows(self, found: usize, what: &str) -> Result<()> {
+impl ImageLimit {
+    fn check(self, found: usize, what: &str) -> Result<()> {
         if found < 2 || self == Self::All {
             return Ok(());
         }
@@ -57,28 +57,28 @@ impl Most {
     }
 }
 
-fn take_in(work: &Work<'_>, archive: &mut dyn Read, name: &str, most: Most) -> Result<Vec<Loaded>> {
-    let mut head = vec![0; PEEK];
-    let read = read_full(archive, &mut head).map_err(|e| Error::Elsewhere(format!("cannot read {name}: {e}")))?;
+fn import_archive(work: &Work<'_>, archive: &mut dyn Read, name: &str, limit: ImageLimit) -> Result<Vec<LoadedImage>> {
+    let mut head = vec![0; PEEK_BYTES];
+    let read = read_full(archive, &mut head).map_err(|e| Error::Remote(format!("cannot read {name}: {e}")))?;
     head.truncate(read);
     if head.is_empty() {
         return Err(Error::content(format!("{name} is empty")));
     }
     let compression = Compression::sniff(&head)?;
-    let is_layout = looks_like_layout(&head, compression, name)?;
+    let is_layout = has_layout_entry(&head, compression, name)?;
     let input = Cursor::new(head).chain(archive);
     if !is_layout {
         (work.progress)(ImageProgress::Working { message: format!("unpacking {name}") });
-        let keep = if compression == Compression::Plain { Keep::Compressed } else { Keep::AsItCame };
-        let layer = root::layer(work, input, name, keep)?;
-        return Ok(vec![Loaded { names: Vec::new(), image: root::finish(work, layer, &[])? }]);
+        let keep = if compression == Compression::Plain { BlobMode::Compressed } else { BlobMode::Verbatim };
+        let layer = root::import_layer(work, input, name, keep)?;
+        return Ok(vec![LoadedImage { names: Vec::new(), image: root::create_image(work, layer, &[])? }]);
     }
-    let input = BufReader::with_capacity(PEEK, input);
+    let input = BufReader::with_capacity(PEEK_BYTES, input);
     let decoder = Decoder::new(input, compression).map_err(|e| Error::content(format!("{name}: {e}")))?;
     let files = spool::spool(work, decoder, name)?;
     match (files.get("index.json"), files.get("manifest.json")) {
-        (Some(index), _) => oci::images(work, &files, index, most),
-        (None, Some(manifest)) => docker::images(work, &files, manifest, most),
+        (Some(index), _) => oci::import_images(work, &files, index, limit),
+        (None, Some(manifest)) => docker::import_images(work, &files, manifest, limit),
         (None, None) => {
             Err(Error::content(format!("{name} has neither index.json (OCI layout) nor manifest.json (docker archive)")))
         }
@@ -86,7 +86,7 @@ fn take_in(work: &Work<'_>, archive: &mut dyn Read, name: &str, most: Most) -> R
 }
 
 /// Whether the first entry that is not the root is one of an OCI layout or docker archive.
-fn looks_like_layout(head: &[u8], compression: Compression, name: &str) -> Result<bool> {
+fn has_layout_entry(head: &[u8], compression: Compression, name: &str) -> Result<bool> {
     let decoder = Decoder::new(head, compression).map_err(|e| Error::content(format!("{name}: {e}")))?;
     let mut walker = Walker::new(decoder);
     loop {
@@ -94,7 +94,7 @@ fn looks_like_layout(head: &[u8], compression: Compression, name: &str) -> Resul
             Ok(Some(entry)) => {
                 let path = name::clean(&entry.path).map_err(|e| Error::content(format!("{name}: {e}")))?;
                 if !path.is_empty() {
-                    return Ok(of_layout(&path));
+                    return Ok(is_layout_path(&path));
                 }
             }
             Ok(None) => return Err(Error::content(format!("{name} is an archive without files"))),
@@ -107,7 +107,7 @@ fn looks_like_layout(head: &[u8], compression: Compression, name: &str) -> Resul
 }
 
 /// Names that layouts and docker archives begin with and root file systems do not.
-fn of_layout(path: &[u8]) -> bool {
+fn is_layout_path(path: &[u8]) -> bool {
     let text = String::from_utf8_lossy(path);
     let first = text.split('/').next().unwrap_or_default();
     let stem = first.split('.').next().unwrap_or_default();
@@ -121,22 +121,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn first_names_tell_forms_apart() {
+    fn first_entry_identifies_the_format() {
         let hex = "0123456789abcdef".repeat(4);
         for layout in
             ["oci-layout", "blobs", "blobs/sha256", "index.json", &hex, &format!("{hex}.json"), &format!("{hex}/layer.tar")]
         {
-            assert!(of_layout(layout.as_bytes()), "{layout}");
+            assert!(is_layout_path(layout.as_bytes()), "{layout}");
         }
         for root in ["bin", "etc/passwd", "usr", "0123", "sbin/init", "blobs.txt"] {
-            assert!(!of_layout(root.as_bytes()), "{root}");
+            assert!(!is_layout_path(root.as_bytes()), "{root}");
         }
     }
 
     #[test]
-    fn what_is_no_archive_gets_a_sentence() {
+    fn non_archive_gets_a_clear_error() {
         let text = b"hello, world\n".repeat(100);
-        let error = looks_like_layout(&text, Compression::Plain, "notes.txt").unwrap_err().to_string();
+        let error = has_layout_entry(&text, Compression::Plain, "notes.txt").unwrap_err().to_string();
         assert_eq!(error, "notes.txt is no tar archive (nor one compressed by gzip or zstd)");
     }
 }

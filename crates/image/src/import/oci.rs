@@ -1,16 +1,16 @@
 //! An OCI image layout (OCI image specification, layout) from an archive.
 
-use super::{Most, spool::Files};
+use super::{ImageLimit, spool::Files};
 use crate::{
     digest::Digest,
-    error::{Error, Result, on},
+    error::{Error, Result, io_error},
     export::REF_NAME,
-    fetch::{self, Here, Source},
+    fetch::{self, LocalFirst, Source},
     manifest::{self, Descriptor, Document, MAX_MANIFEST},
-    store::{Turn, Work},
+    store::{ImageClaim, Work},
 };
 use api::image::LocalImage;
-use driver::image::Loaded;
+use driver::image::LoadedImage;
 use std::{
     collections::BTreeMap,
     fs::File,
@@ -31,8 +31,8 @@ impl Files<'_> {
 impl Source for Files<'_> {
     fn open(&self, digest: &Digest, offset: u64) -> Result<Box<dyn Read + Send>> {
         let path = self.path(digest)?;
-        let mut file = File::open(path).map_err(on("open", path))?;
-        file.seek(SeekFrom::Start(offset)).map_err(on("read", path))?;
+        let mut file = File::open(path).map_err(io_error("open", path))?;
+        file.seek(SeekFrom::Start(offset)).map_err(io_error("read", path))?;
         Ok(Box::new(file))
     }
 
@@ -42,19 +42,19 @@ impl Source for Files<'_> {
 }
 
 /// The images of this layout, each for this machine.
-pub fn images(work: &Work<'_>, files: &Files<'_>, index: &Path, most: Most) -> Result<Vec<Loaded>> {
+pub fn import_images(work: &Work<'_>, files: &Files<'_>, index: &Path, limit: ImageLimit) -> Result<Vec<LoadedImage>> {
     let named = format!("index.json of {}", files.what);
     let index = Document::parse(&Files::read(index, MAX_MANIFEST, &named)?, &named)?;
-    let listed = listed(&index.manifests, &named)?;
-    most.allows(listed.len(), files.what)?;
-    listed.into_iter().map(|(names, start)| Ok(Loaded { names, image: image(work, files, start)? })).collect()
+    let listed = list_images(&index.manifests, &named)?;
+    limit.check(listed.len(), files.what)?;
+    listed.into_iter().map(|(names, start)| Ok(LoadedImage { names, image: import_image(work, files, start)? })).collect()
 }
 
 /// Which images an index names, by what they are called. One that is there for several kinds of machines is one.
-fn listed(manifests: &[Descriptor], what: &str) -> Result<Vec<(Vec<String>, Descriptor)>> {
+fn list_images(manifests: &[Descriptor], what: &str) -> Result<Vec<(Vec<String>, Descriptor)>> {
     let mut called: BTreeMap<_, Vec<Descriptor>> = BTreeMap::new();
-    let fits = manifests.iter().any(Descriptor::fits);
-    for one in manifests.iter().filter(|one| !one.is_about() && (!fits || one.fits())) {
+    let fits = manifests.iter().any(Descriptor::matches_platform);
+    for one in manifests.iter().filter(|one| !one.is_attestation() && (!fits || one.matches_platform())) {
         let name = name(one);
         // What has neither name nor machine is an image of its own.
         let alone = (name.is_none() && one.platform.is_none()).then(|| one.digest.clone());
@@ -75,20 +75,20 @@ fn listed(manifests: &[Descriptor], what: &str) -> Result<Vec<(Vec<String>, Desc
 }
 
 /// What an image is called, without the registry that everybody means. A bare tag names nothing.
-fn name(of: &Descriptor) -> Option<String> {
-    let named = [IMAGE_NAME, REF_NAME].iter().find_map(|key| of.annotations.get(*key))?;
+fn name(descriptor: &Descriptor) -> Option<String> {
+    let named = [IMAGE_NAME, REF_NAME].iter().find_map(|key| descriptor.annotations.get(*key))?;
     let short = ["docker.io/library/", "docker.io/"].iter().find_map(|registry| named.strip_prefix(registry));
     Some(short.unwrap_or(named).to_owned()).filter(|name| name.contains(['/', ':']))
 }
 
-fn image(work: &Work<'_>, files: &Files<'_>, start: Descriptor) -> Result<LocalImage> {
-    let open = |digest: &Digest| fetch::small(files, digest, MAX_MANIFEST, &format!("a manifest of {}", files.what));
+fn import_image(work: &Work<'_>, files: &Files<'_>, start: Descriptor) -> Result<LocalImage> {
+    let open = |digest: &Digest| fetch::read_verified(files, digest, MAX_MANIFEST, &format!("a manifest of {}", files.what));
     let (digest, bytes) = fetch::resolve(start, &open, &format!("index.json of {}", files.what))?;
-    let _busy = match work.store.turn(&digest) {
-        Turn::Here(image) => return Ok(*image),
-        Turn::Ours(busy) => busy,
+    let _busy = match work.store.claim_image(&digest) {
+        ImageClaim::Stored(image) => return Ok(*image),
+        ImageClaim::Acquired(busy) => busy,
     };
-    fetch::image(work, &bytes, &Here { work, elsewhere: files })
+    fetch::fetch_image(work, &bytes, &LocalFirst { work, fallback: files })
 }
 
 #[cfg(test)]
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn images_are_told_apart_by_what_they_are_called() {
+    fn images_are_grouped_by_name() {
         let one = |byte: char, platform: Option<&str>, named: &[(&str, &str)]| {
             let platform =
                 platform.map(|architecture| format!(r#""platform":{{"architecture":"{architecture}","os":"linux"}},"#));
@@ -110,7 +110,7 @@ mod tests {
             serde_json::from_str::<Descriptor>(&text).unwrap()
         };
         let names = |manifests: &[Descriptor]| -> Vec<Vec<String>> {
-            listed(manifests, "x").unwrap().into_iter().map(|(names, _)| names).collect()
+            list_images(manifests, "x").unwrap().into_iter().map(|(names, _)| names).collect()
         };
         let ours = Some(manifest::architecture());
         let web = (IMAGE_NAME, "docker.io/library/web:1");
@@ -120,6 +120,6 @@ mod tests {
         assert_eq!(names(&[one('a', None, &[web]), one('a', None, &[(REF_NAME, "db:2")])]), [["db:2", "web:1"]]);
         assert_eq!(names(&[one('a', None, &[(REF_NAME, "latest")])]), [Vec::<String>::new()]);
         assert_eq!(names(&[one('a', None, &[]), one('b', None, &[])]).len(), 2);
-        assert!(listed(&[], "x").is_err());
+        assert!(list_images(&[], "x").is_err());
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::{
     compression::read_full,
-    error::{Error, Result, on},
-    layer::tell,
+    error::{Error, Result, io_error},
+    layer::report_progress,
     name,
     store::Work,
     tarball::{Kind, Walker},
@@ -17,7 +17,7 @@ use std::{
 
 /// Most files of a layout or docker archive: some for each of 500 layers.
 const MAX_FILES: usize = 4096;
-const PIECE: usize = 256 << 10;
+const BUFFER_BYTES: usize = 256 << 10;
 const PROGRESS_STEP: u64 = 16 << 20;
 /// Longest chain of links between files followed.
 const MAX_LINKS: usize = 8;
@@ -45,12 +45,12 @@ impl Files<'_> {
     }
 
     /// The content of a small file.
-    pub fn read(path: &Path, most: u64, what: &str) -> Result<Vec<u8>> {
-        let size = fs::metadata(path).map_err(on("read", path))?.len();
-        if size > most {
-            return Err(Error::content(format!("{what} has {size} bytes, at most {most} are taken")));
+    pub fn read(path: &Path, limit: u64, what: &str) -> Result<Vec<u8>> {
+        let size = fs::metadata(path).map_err(io_error("read", path))?.len();
+        if size > limit {
+            return Err(Error::content(format!("{what} has {size} bytes, at most {limit} are taken")));
         }
-        fs::read(path).map_err(on("read", path))
+        fs::read(path).map_err(io_error("read", path))
     }
 }
 
@@ -61,10 +61,10 @@ fn clean(path: &[u8]) -> Result<String> {
 
 /// Writes out every file of the archive. Their names are only remembered: no path is made from them.
 pub fn spool<'a>(work: &Work<'_>, archive: impl Read, what: &'a str) -> Result<Files<'a>> {
-    let (mut left, by_disk) = work.room()?;
+    let (mut left, by_disk) = work.unpack_limit()?;
     let mut walker = Walker::new(archive);
     let mut files = Files { what, files: BTreeMap::new(), links: BTreeMap::new() };
-    let (mut done, mut told) = (0, 0);
+    let (mut done, mut reported) = (0, 0);
     while let Some(entry) = walker.advance().map_err(|e| Error::content(format!("{what}: {e}")))? {
         if files.files.len() + files.links.len() >= MAX_FILES {
             return Err(Error::content(format!("{what} has more than {MAX_FILES} files")));
@@ -81,15 +81,15 @@ pub fn spool<'a>(work: &Work<'_>, archive: impl Read, what: &'a str) -> Result<F
                 left = left.checked_sub(entry.size).ok_or_else(too_much)?;
                 files.files.insert(clean(&entry.path)?, write(work, &mut walker, what)?);
                 done += entry.size;
-                if done >= told + PROGRESS_STEP {
-                    told = done;
-                    tell(work.progress, what, done, 0);
+                if done >= reported + PROGRESS_STEP {
+                    reported = done;
+                    report_progress(work.progress, what, done, 0);
                 }
             }
             _ => return Err(Error::content(format!("{what} holds {}, which is no plain file", entry.path.escape_ascii()))),
         }
     }
-    match walker.marked_end() {
+    match walker.has_end_marker() {
         true => Ok(files),
         false => Err(Error::content(format!("{what}: archive is truncated: its end marker is missing"))),
     }
@@ -120,7 +120,7 @@ fn target(path: &[u8], link: &[u8], kind: Kind) -> Result<String> {
 
 fn write(work: &Work<'_>, data: &mut impl Read, what: &str) -> Result<PathBuf> {
     let (path, mut file) = work.staging.create()?;
-    let mut piece = vec![0; PIECE];
+    let mut piece = vec![0; BUFFER_BYTES];
     loop {
         let read = read_full(data, &mut piece);
         let n = read.map_err(|e| match e.kind() {
@@ -130,7 +130,7 @@ fn write(work: &Work<'_>, data: &mut impl Read, what: &str) -> Result<PathBuf> {
         if n == 0 {
             return Ok(path);
         }
-        file.write_all(piece.get(..n).unwrap_or_default()).map_err(on("write to", &work.staging.dir))?;
+        file.write_all(piece.get(..n).unwrap_or_default()).map_err(io_error("write to", &work.staging.dir))?;
     }
 }
 
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_lead_to_names_inside() {
+    fn links_resolve_only_inside_the_archive() {
         let link = |path: &str, to: &str| target(path.as_bytes(), to.as_bytes(), Kind::Symlink);
         assert_eq!(link("aa/layer.tar", "../bb/layer.tar").unwrap(), "bb/layer.tar");
         assert_eq!(link("aa.tar", "./bb.tar").unwrap(), "bb.tar");

@@ -78,7 +78,7 @@ impl<'a> Authenticator<'a> {
     }
 
     /// Records the challenge of an answer to a request that was sent with `used`. Returns whether another credential can be had.
-    pub fn challenged(&self, reply: &Reply, used: Option<&Credential>) -> bool {
+    pub fn record_challenge(&self, reply: &Reply, used: Option<&Credential>) -> bool {
         let Some(challenge) = reply.headers(WWW_AUTHENTICATE).filter_map(parse).max_by_key(|one| *one != Challenge::Basic) else {
             return false;
         };

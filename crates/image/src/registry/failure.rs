@@ -1,7 +1,7 @@
 //! Classifies failed requests: what the user is told, and whether another attempt can help.
 
 use crate::error::Error;
-use api::error::sentence;
+use api::error::sanitise_message;
 use reqwest::StatusCode;
 use rustls::{AlertDescription, CertificateError};
 use std::{error::Error as StdError, io, time::Duration};
@@ -30,7 +30,7 @@ pub enum Cause {
     /// The peer answered a TLS handshake with something else.
     NotTls,
     /// The peer accepted the connection and sent no answer in time.
-    Silence,
+    NoResponse,
     /// Any other cause.
     Other,
 }
@@ -56,33 +56,33 @@ impl Failure {
     }
 
     /// A connection that broke in the middle of an exchange.
-    pub fn broken(message: String) -> Self {
-        Self::new(Error::Elsewhere(sentence(message)), Retry::Soon)
+    pub fn connection_lost(message: String) -> Self {
+        Self::new(Error::Remote(sanitise_message(message)), Retry::Soon)
     }
 
     /// A peer that is connected and does not go on.
-    pub fn silence(message: String) -> Self {
-        Self { cause: Cause::Silence, ..Self::new(Error::Elsewhere(sentence(message)), Retry::DuringTransfer) }
+    pub fn no_response(message: String) -> Self {
+        Self { cause: Cause::NoResponse, ..Self::new(Error::Remote(sanitise_message(message)), Retry::DuringTransfer) }
     }
 
     /// An answer with an unexpected status. `peer` names its sender, and `wait` comes from its `Retry-After` header.
-    pub fn of_status(peer: &str, status: StatusCode, message: Option<String>, wait: Option<Duration>) -> Self {
+    pub fn from_status(peer: &str, status: StatusCode, message: Option<String>, wait: Option<Duration>) -> Self {
         let reason = status.canonical_reason().map(|reason| format!(" ({reason})")).unwrap_or_default();
         let message = message.map(|message| format!(": {message}")).unwrap_or_default();
-        let text = sentence(format!("{peer} answered with status {}{reason}{message}", status.as_u16()));
+        let text = sanitise_message(format!("{peer} answered with status {}{reason}{message}", status.as_u16()));
         match is_temporary(status) {
-            true => Self::new(Error::Elsewhere(text), wait.map_or(Retry::Soon, Retry::After)),
+            true => Self::new(Error::Remote(text), wait.map_or(Retry::Soon, Retry::After)),
             false => Error::Request(text).into(),
         }
     }
 
     /// A request that got no answer. The message never quotes the URL, whose query may hold a signature.
-    pub fn of_request(peer: &str, error: reqwest::Error) -> Self {
+    pub fn from_request_error(peer: &str, error: reqwest::Error) -> Self {
         let error = error.without_url();
         if let Some(tls) = find::<rustls::Error>(&error) {
-            return Self::of_tls(peer, tls);
+            return Self::from_tls_error(peer, tls);
         }
-        let text = sentence(format!("{peer} does not answer: {}", root_cause(&error)));
+        let text = sanitise_message(format!("{peer} does not answer: {}", root_cause(&error)));
         if error.is_builder() {
             return Error::request(format!("a request to {peer} cannot be made: {}", root_cause(&error))).into();
         }
@@ -90,22 +90,22 @@ impl Failure {
             return Self { cause: Cause::NoAddress, ..Self::new(Error::Unreachable(text), Retry::DuringTransfer) };
         }
         if !error.is_connect() {
-            return Self::broken(text);
+            return Self::connection_lost(text);
         }
         if error.is_timeout() {
             return Self::new(Error::Unreachable(format!("{peer} does not answer")), Retry::DuringTransfer);
         }
         match find::<io::Error>(&error).map(io::Error::kind) {
             // The host is there, and the service is not: a restart looks like this.
-            Some(io::ErrorKind::ConnectionRefused) => Self::new(Error::Elsewhere(text), Retry::DuringTransfer),
-            Some(io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionAborted) => Self::broken(text),
-            Some(io::ErrorKind::UnexpectedEof | io::ErrorKind::BrokenPipe) => Self::broken(text),
+            Some(io::ErrorKind::ConnectionRefused) => Self::new(Error::Remote(text), Retry::DuringTransfer),
+            Some(io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionAborted) => Self::connection_lost(text),
+            Some(io::ErrorKind::UnexpectedEof | io::ErrorKind::BrokenPipe) => Self::connection_lost(text),
             // There is no route, or a proxy refuses the tunnel.
             _ => Self::new(Error::Unreachable(text), Retry::DuringTransfer),
         }
     }
 
-    fn of_tls(peer: &str, error: &rustls::Error) -> Self {
+    fn from_tls_error(peer: &str, error: &rustls::Error) -> Self {
         let text = match error {
             rustls::Error::InvalidMessage(_) => {
                 let error = Error::request(format!("{peer} does not speak TLS: allow plain HTTP with --insecure"));
@@ -124,7 +124,7 @@ impl Failure {
                 )
             }
             rustls::Error::AlertReceived(AlertDescription::InternalError) | rustls::Error::DecryptError => {
-                return Self::broken(format!("TLS with {peer} failed: {error}"));
+                return Self::connection_lost(format!("TLS with {peer} failed: {error}"));
             }
             _ => format!("TLS with {peer} failed: {error}"),
         };

@@ -44,9 +44,9 @@ pub fn range_start(header: &str) -> Option<u64> {
 ///
 /// A registry behind a proxy that ends TLS often names itself with `http://`. Such a target keeps `https://`, so that the request can
 /// carry the login.
-pub fn resolve(asked: &Url, target: &str) -> Option<Url> {
-    let mut url = asked.join(target).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
-    if asked.scheme() == "https" && url.host() == asked.host() && url.port() == asked.port() {
+pub fn resolve(request_url: &Url, target: &str) -> Option<Url> {
+    let mut url = request_url.join(target).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
+    if request_url.scheme() == "https" && url.host() == request_url.host() && url.port() == request_url.port() {
         url.set_scheme("https").ok()?;
     }
     Some(url)

@@ -105,7 +105,7 @@ impl<'a> Registry<'a> {
             let reply = self.manifest_reply(Method::GET, target)?;
             let claimed = reply.header(CONTENT_DIGEST).map(str::to_owned);
             let bytes = reply.bytes(MAX_MANIFEST, "a manifest")?;
-            match claimed.as_deref().into_iter().chain([target]).find(|digest| contradicts(digest, &bytes)) {
+            match claimed.as_deref().into_iter().chain([target]).find(|digest| is_digest_mismatch(digest, &bytes)) {
                 Some(digest) => {
                     let image = &self.reference;
                     Err(Error::content(format!("the manifest of image {image} is damaged: it has another digest than {digest}"))
@@ -127,7 +127,7 @@ impl<'a> Registry<'a> {
 
     fn manifest_reply(&self, method: Method, target: &str) -> Attempt<Reply> {
         let request = Request::new(method, self.url(&format!("manifests/{target}"))?).header(ACCEPT, MANIFEST_TYPES);
-        self.found(self.session.send(&request)?)
+        self.require_found(self.session.send(&request)?)
     }
 
     /// Lists the repository's tags. The list has a further page only if a `Link` header names one.
@@ -153,7 +153,7 @@ impl<'a> Registry<'a> {
     }
 
     fn tag_page(&self, url: &Url) -> Attempt<(TagPage, Option<Url>)> {
-        let reply = self.found(self.session.send(&Request::new(Method::GET, url.clone()))?)?;
+        let reply = self.require_found(self.session.send(&Request::new(Method::GET, url.clone()))?)?;
         let link = reply.headers(LINK).find_map(headers::next_link).map(|link| reply.resolve(link)).transpose()?;
         Ok((manifest::parse(&reply.bytes(PAGE_MAX, "a tag list")?, "the tag list")?, link))
     }
@@ -164,16 +164,16 @@ impl<'a> Registry<'a> {
             let existing = self.session.send(&Request::new(probe_method(attempt), self.url(&format!("blobs/{digest}"))?))?;
             match existing.status() {
                 status if status.is_success() => return Ok(()),
-                status if failure::is_temporary(status) => return Err(self.session.refusal(existing)),
+                status if failure::is_temporary(status) => return Err(self.session.status_failure(existing)),
                 // A lack of rights shows in the next request too, whose answer has a message.
                 _ => drop(existing),
             }
-            let begun = self.accepted(self.session.send(&Request::new(Method::POST, self.url("blobs/uploads/")?))?)?;
+            let begun = self.require_success(self.session.send(&Request::new(Method::POST, self.url("blobs/uploads/")?))?)?;
             let nowhere = || Error::content(format!("registry {} names no location for an upload", self.reference.registry()));
             let mut url = begun.resolve(begun.header(LOCATION).ok_or_else(nowhere)?)?;
             url.query_pairs_mut().append_pair("digest", digest.as_str());
             let request = Request::new(Method::PUT, url).header(CONTENT_TYPE, "application/octet-stream");
-            self.accepted(self.session.send(&Request { body: Body::File(upload), ..request })?).map(drop)
+            self.require_success(self.session.send(&Request { body: Body::File(upload), ..request })?).map(drop)
         })
     }
 
@@ -181,7 +181,7 @@ impl<'a> Registry<'a> {
     pub fn put_manifest(&self, target: &str, bytes: &[u8], media_type: &str) -> Result<()> {
         let request = Request::new(Method::PUT, self.url(&format!("manifests/{target}"))?).header(CONTENT_TYPE, media_type);
         let request = Request { body: Body::Bytes(bytes), ..request };
-        self.session.retry(Schedule::Transfer, |_| self.accepted(self.session.send(&request)?).map(drop))
+        self.session.retry(Schedule::Transfer, |_| self.require_success(self.session.send(&request)?).map(drop))
     }
 
     fn url(&self, path: &str) -> Result<Url> {
@@ -194,17 +194,17 @@ impl<'a> Registry<'a> {
     }
 
     /// As [`Self::accepted`], where status 404 means that the image does not exist.
-    fn found(&self, reply: Reply) -> Attempt<Reply> {
+    fn require_found(&self, reply: Reply) -> Attempt<Reply> {
         match reply.status() {
             StatusCode::NOT_FOUND => {
                 Err(Error::request(format!("no image {} in registry {}", self.image(), self.reference.registry())).into())
             }
-            _ => self.accepted(reply),
+            _ => self.require_success(reply),
         }
     }
 
     /// The reply if it reports success, else the failure that it stands for.
-    fn accepted(&self, reply: Reply) -> Attempt<Reply> {
+    fn require_success(&self, reply: Reply) -> Attempt<Reply> {
         let (registry, image) = (self.reference.registry(), self.image());
         let denied = format!("registry {registry} refuses us {image}: it does not exist there, or needs a login (roost login)");
         match reply.status() {
@@ -216,7 +216,7 @@ impl<'a> Registry<'a> {
                 None => denied,
             })
             .into()),
-            _ => Err(self.session.refusal(reply)),
+            _ => Err(self.session.status_failure(reply)),
         }
     }
 
@@ -233,9 +233,9 @@ impl<'a> Registry<'a> {
             // A registry without support for ranges sends everything again.
             _ => 0,
         };
-        let mut reader = self.accepted(reply)?;
+        let mut reader = self.require_success(reply)?;
         let skipped = io::copy(&mut (&mut reader).take(offset.saturating_sub(start)), &mut io::sink());
-        skipped.map_err(|error| Failure::broken(format!("reading {digest} again: {error}")))?;
+        skipped.map_err(|error| Failure::connection_lost(format!("reading {digest} again: {error}")))?;
         Ok(Box::new(reader))
     }
 }
@@ -256,9 +256,9 @@ const fn probe_method(attempt: usize) -> Method {
 }
 
 /// Whether `digest` is a digest of a known algorithm, and not that of the bytes. A tag contradicts nothing.
-fn contradicts(digest: &str, bytes: &[u8]) -> bool {
+fn is_digest_mismatch(digest: &str, bytes: &[u8]) -> bool {
     match digest.split_once(':') {
-        Some(("sha256", stated)) => !Digest::of(bytes).hex().eq_ignore_ascii_case(stated),
+        Some(("sha256", stated)) => !Digest::compute(bytes).hex().eq_ignore_ascii_case(stated),
         Some(("sha384", stated)) => !hex::encode(sha2::Sha384::digest(bytes)).eq_ignore_ascii_case(stated),
         Some(("sha512", stated)) => !hex::encode(sha2::Sha512::digest(bytes)).eq_ignore_ascii_case(stated),
         _ => false,

@@ -64,8 +64,8 @@ impl Reply {
     pub fn bytes(mut self, limit: u64, what: &str) -> Attempt<Vec<u8>> {
         let mut bytes = Vec::new();
         match (&mut self).take(limit + 1).read_to_end(&mut bytes) {
-            Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(Failure::silence(error.to_string())),
-            Err(error) => Err(Failure::broken(error.to_string())),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(Failure::no_response(error.to_string())),
+            Err(error) => Err(Failure::connection_lost(error.to_string())),
             Ok(read) if read as u64 > limit => {
                 Err(Error::content(format!("{} sent {what} of more than {limit} bytes", self.peer)).into())
             }
@@ -86,7 +86,7 @@ impl Reply {
         let wait =
             self.header(RETRY_AFTER).and_then(|wait| headers::retry_after(wait, self.header(DATE), base::env::now_millis()));
         let (peer, status) = (self.peer.clone(), self.status());
-        Failure::of_status(&peer, status, self.message(secret), wait)
+        Failure::from_status(&peer, status, self.message(secret), wait)
     }
 }
 

@@ -75,7 +75,7 @@ impl<'a> Retrier<'a> {
         self.abandoned.1.notify_all();
         match retry {
             Retry::After(wait) if wait > RETRY_AFTER_MAX => {
-                Error::Elsewhere(format!("{error}; it asks to try again in {} s", wait.as_secs()))
+                Error::Remote(format!("{error}; it asks to try again in {} s", wait.as_secs()))
             }
             _ => error,
         }

@@ -84,7 +84,7 @@ impl<'a> Session<'a> {
         })?;
         let allows_plain = security != Security::Verified || base.scheme() == "http";
         let auth = Authenticator::new(registry, login, scope, allows_plain);
-        auth.challenged(&reply, None);
+        auth.record_challenge(&reply, None);
         Ok(Self { name, base, transport, auth, retrier })
     }
 
@@ -98,7 +98,7 @@ impl<'a> Session<'a> {
     /// Runs attempts by a schedule. The registry has been reached once, so losing the way to it counts as an outage.
     pub fn retry<T>(&self, schedule: Schedule, attempt: impl Fn(usize) -> Attempt<T>) -> Result<T> {
         self.retrier.run(schedule, attempt).map_err(|error| match error {
-            Error::Unreachable(message) => Error::Elsewhere(message),
+            Error::Unreachable(message) => Error::Remote(message),
             error => error,
         })
     }
@@ -112,7 +112,7 @@ impl<'a> Session<'a> {
         let reply = send(credential.as_ref())?;
         // The challenge of another host must not decide where the login goes.
         let is_challenge = reply.status() == StatusCode::UNAUTHORIZED && reply.url().origin() == self.base.origin();
-        if !is_challenge || !self.auth.challenged(&reply, credential.as_ref()) {
+        if !is_challenge || !self.auth.record_challenge(&reply, credential.as_ref()) {
             return Ok(reply);
         }
         drop(reply);
@@ -120,7 +120,7 @@ impl<'a> Session<'a> {
     }
 
     /// The failure that an answer with an unexpected status stands for.
-    pub fn refusal(&self, reply: Reply) -> Failure {
+    pub fn status_failure(&self, reply: Reply) -> Failure {
         reply.into_failure(self.auth.secret())
     }
 
@@ -140,7 +140,7 @@ impl<'a> Session<'a> {
                 status if status.is_success() => Ok(()),
                 StatusCode::UNAUTHORIZED => Err(self.auth.rejection(None)),
                 StatusCode::FORBIDDEN => Err(self.auth.rejection(self.message(reply))),
-                _ => Err(self.refusal(reply)),
+                _ => Err(self.status_failure(reply)),
             }
         })
     }
@@ -169,7 +169,7 @@ fn ping(transport: &Transport, name: &str, host: &str, security: Security) -> At
         |outcome: &Attempt<(Url, Reply)>| outcome.as_ref().is_ok_and(|(_, reply)| reply.status() != StatusCode::BAD_REQUEST);
     let has_cause = |outcome: &Attempt<(Url, Reply)>, cause: Cause| outcome.as_ref().is_err_and(|failure| failure.cause == cause);
     let first = get(if tls_first { "https" } else { "http" });
-    if is_answer(&first) || has_cause(&first, Cause::NoAddress) || (!tls_first && has_cause(&first, Cause::Silence)) {
+    if is_answer(&first) || has_cause(&first, Cause::NoAddress) || (!tls_first && has_cause(&first, Cause::NoResponse)) {
         return first;
     }
     let second = get(if tls_first { "http" } else { "https" });

@@ -1,6 +1,6 @@
 //! Decides which certificates are trusted for a registry, and which client certificate is presented to it.
 
-use crate::error::{Error, Result, on};
+use crate::error::{Error, Result, io_error};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
@@ -55,7 +55,7 @@ fn list(dirs: &[PathBuf]) -> Result<Vec<PathBuf>> {
     for dir in dirs {
         let entries = match fs::read_dir(dir) {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => continue,
-            entries => entries.map_err(on("list", dir))?,
+            entries => entries.map_err(io_error("list", dir))?,
         };
         let mut own: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).filter(|path| path.is_file()).collect();
         own.sort();
@@ -65,7 +65,7 @@ fn list(dirs: &[PathBuf]) -> Result<Vec<PathBuf>> {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {
-    let text = api::text::read(File::open(path).map_err(on("read", path))?, &path.display().to_string());
+    let text = api::text::read(File::open(path).map_err(io_error("read", path))?, &path.display().to_string());
     text.map(String::into_bytes).map_err(|error| Error::request(error.message))
 }
 

@@ -29,7 +29,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(14);
 /// The longest wait for the answer to the first request, as in Docker.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(15);
 /// The longest wait for the head of any other answer, except to an upload.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest wait for a bare TCP connection, which tells a stalled handshake from a host that cannot be reached.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 /// The most redirects that one request follows, as in Go's HTTP client.
@@ -63,7 +63,7 @@ pub struct Request<'a> {
 
 impl Request<'_> {
     pub const fn new(method: Method, url: Url) -> Self {
-        Self { method, url, headers: Vec::new(), body: Body::Empty, timeout: ANSWER_TIMEOUT }
+        Self { method, url, headers: Vec::new(), body: Body::Empty, timeout: RESPONSE_TIMEOUT }
     }
 
     #[must_use]
@@ -145,18 +145,18 @@ impl Transport {
         let builder = prepare(client, request, url, service.credential.filter(|_| is_own));
         let outcome = match &request.body {
             Body::File(upload) => upload.send(builder, &peer).await?,
-            _ => {
-                timeout(request.timeout, builder.send()).await.map_err(|_| Failure::silence(format!("{peer} does not answer")))?
-            }
+            _ => timeout(request.timeout, builder.send())
+                .await
+                .map_err(|_| Failure::no_response(format!("{peer} does not answer")))?,
         };
         let error = match outcome {
             Ok(response) => return Ok(Reply::new(response, peer, self.handle.clone())),
             Err(error) => error,
         };
         if error.is_timeout() && !error.is_dns() && proxy.is_none() && accepts_connections(url).await {
-            return Err(Failure::silence(format!("{peer} does not answer")));
+            return Err(Failure::no_response(format!("{peer} does not answer")));
         }
-        Err(Failure::of_request(&peer, error))
+        Err(Failure::from_request_error(&peer, error))
     }
 
     /// The host and port of the proxy for a URL, without its login.

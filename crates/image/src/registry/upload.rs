@@ -1,7 +1,7 @@
 //! Sends a file as the body of a request, for as long as it makes progress.
 
 use super::failure::{Attempt, Failure};
-use crate::error::{Error, on};
+use crate::error::{Error, io_error};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use reqwest::{RequestBuilder, Response, header::CONTENT_LENGTH};
@@ -17,7 +17,7 @@ use std::{
 };
 
 /// The bytes that are read from the file at a time.
-const PIECE: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 /// How often progress is checked and reported.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The most bytes that socket buffers are assumed to hold when the last piece has been read.
@@ -43,9 +43,9 @@ impl Upload<'_> {
     /// Sends the request with the file, from its beginning. The outer error says that the upload stalled or was cancelled.
     pub(super) async fn send(&self, request: RequestBuilder, peer: &str) -> Attempt<reqwest::Result<Response>> {
         let sent = Arc::new(AtomicU64::new(0));
-        let file = File::open(self.path).map_err(on("open", self.path))?;
+        let file = File::open(self.path).map_err(io_error("open", self.path))?;
         let response =
-            request.header(CONTENT_LENGTH, self.size).body(reqwest::Body::wrap_stream(pieces(file, Arc::clone(&sent)))).send();
+            request.header(CONTENT_LENGTH, self.size).body(reqwest::Body::wrap_stream(chunks(file, Arc::clone(&sent)))).send();
         tokio::pin!(response);
         let (mut known, mut since) = (0, base::env::instant());
         loop {
@@ -56,14 +56,14 @@ impl Upload<'_> {
                 return Ok(response);
             }
             if !goes_on {
-                return Err(Error::Elsewhere("an upload was given up because another one failed".to_owned()).into());
+                return Err(Error::Remote("an upload was given up because another one failed".to_owned()).into());
             }
             if now != known {
                 (known, since) = (now, base::env::instant());
             }
             let limit = self.idle_limit(now);
             if since.elapsed() > limit {
-                return Err(Failure::silence(format!("an upload to {peer} made no progress for {} s", limit.as_secs())));
+                return Err(Failure::no_response(format!("an upload to {peer} made no progress for {} s", limit.as_secs())));
             }
         }
     }
@@ -78,9 +78,9 @@ impl Upload<'_> {
 }
 
 /// The file's content. `sent` counts the bytes that the connection has taken.
-fn pieces(mut file: File, sent: Arc<AtomicU64>) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
+fn chunks(mut file: File, sent: Arc<AtomicU64>) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
     stream::iter(std::iter::from_fn(move || {
-        let mut piece = vec![0; PIECE];
+        let mut piece = vec![0; CHUNK_BYTES];
         let read = file.read(&mut piece).map(|length| {
             piece.truncate(length);
             sent.fetch_add(length as u64, Ordering::Relaxed);

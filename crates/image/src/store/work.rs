@@ -4,11 +4,11 @@ use super::ContentStore;
 use crate::{
     compression::Compression,
     digest::Digest,
-    error::{Error, Result, on},
+    error::{Error, Result, io_error},
     helper,
     layout::Staging,
     manifest::{self, Configuration, Descriptor, Document},
-    marker::{MarkedLayer, Marker, this_boot},
+    marker::{MarkedLayer, Marker, boot_id},
     unpack::Summary,
 };
 use api::image::LocalImage;
@@ -25,16 +25,16 @@ use std::{
 };
 
 /// Whose turn it is to make an image be here.
-pub(crate) enum Turn<'a> {
+pub(crate) enum ImageClaim<'a> {
     /// Nobody's: it is.
-    Here(Box<LocalImage>),
+    Stored(Box<LocalImage>),
     /// The caller's, while this lives.
-    Ours(Busy<'a>),
+    Acquired(ClaimGuard<'a>),
 }
 
 /// What somebody has the right to make. A configuration may claim any digest for a layer, that of a manifest too: these are two things.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Making {
+pub(super) enum ClaimKey {
     /// With this manifest.
     Image(Digest),
     /// That unpacks to this.
@@ -42,15 +42,15 @@ pub(super) enum Making {
 }
 
 /// The right to make one image, or to take in one layer.
-pub(crate) struct Busy<'a> {
+pub(crate) struct ClaimGuard<'a> {
     pub(super) store: &'a ContentStore,
-    pub(super) making: Making,
+    pub(super) key: ClaimKey,
 }
 
-impl Drop for Busy<'_> {
+impl Drop for ClaimGuard<'_> {
     fn drop(&mut self) {
-        self.store.state().busy.remove(&self.making);
-        self.store.free.notify_all();
+        self.store.state().claims.remove(&self.key);
+        self.store.claim_released.notify_all();
     }
 }
 
@@ -135,9 +135,9 @@ impl<'a> Work<'a> {
     }
 
     /// Most bytes a layer may unpack to now, and whether the disk, rather than the option, is what limits it.
-    pub(crate) fn room(&self) -> Result<(u64, bool)> {
+    pub(crate) fn unpack_limit(&self) -> Result<(u64, bool)> {
         let dir = &self.store.layout.dir;
-        let stat = nix::sys::statvfs::statvfs(dir).map_err(|e| on("ask for the free space of", dir)(e.into()))?;
+        let stat = nix::sys::statvfs::statvfs(dir).map_err(|e| io_error("ask for the free space of", dir)(e.into()))?;
         let free = stat.blocks_available().saturating_mul(stat.fragment_size());
         let most = self.store.options.max_unpacked.0;
         Ok(if free < most { (free, true) } else { (most, false) })
@@ -148,7 +148,7 @@ impl<'a> Work<'a> {
     }
 
     /// The layer, if blob and content are both here and belong together; they then stay at least until this work ends.
-    pub(crate) fn present(&self, blob: &Digest, diff_id: &Digest) -> Option<MarkedLayer> {
+    pub(crate) fn pin_layer(&self, blob: &Digest, diff_id: &Digest) -> Option<MarkedLayer> {
         let layout = &self.store.layout;
         let mut state = self.store.state();
         let size = fs::metadata(layout.blob(blob)).ok()?.len();
@@ -165,7 +165,7 @@ impl<'a> Work<'a> {
     }
 
     /// The file of a blob that is in the store; it then stays at least until this work ends.
-    pub(crate) fn blob(&self, blob: &Digest) -> Option<PathBuf> {
+    pub(crate) fn pin_blob(&self, blob: &Digest) -> Option<PathBuf> {
         let mut state = self.store.state();
         let path = self.store.layout.blob(blob);
         path.is_file().then(|| {
@@ -177,12 +177,12 @@ impl<'a> Work<'a> {
 
     /// Writes configuration and manifest for these layers and commits the image.
     pub(crate) fn compose(&self, config: &[u8], described: Vec<Descriptor>, parts: Vec<Part>) -> Result<LocalImage> {
-        let descriptor = Descriptor::new(manifest::CONFIG_TYPE, Digest::of(config), config.len() as u64);
+        let descriptor = Descriptor::new(manifest::CONFIG_TYPE, Digest::compute(config), config.len() as u64);
         let manifest = Document::write(descriptor, described)?;
-        let digest = Digest::of(&manifest);
-        match self.store.turn(&digest) {
-            Turn::Here(image) => Ok(*image),
-            Turn::Ours(_busy) => self.commit(&manifest, config, parts),
+        let digest = Digest::compute(&manifest);
+        match self.store.claim_image(&digest) {
+            ImageClaim::Stored(image) => Ok(*image),
+            ImageClaim::Acquired(_busy) => self.commit(&manifest, config, parts),
         }
     }
 
@@ -191,10 +191,10 @@ impl<'a> Work<'a> {
         let layout = &self.store.layout;
         let summary = Configuration::parse(config, parts.len())?.summary();
         let layers: Vec<MarkedLayer> = parts.iter().map(Part::marked).collect();
-        let mut marker = Marker::new(Digest::of(manifest), Digest::of(config), layers, summary);
+        let mut marker = Marker::new(Digest::compute(manifest), Digest::compute(config), layers, summary);
         let mut moves = vec![
-            (self.staging.quick_file(manifest)?, layout.blob(&marker.manifest)),
-            (self.staging.quick_file(config)?, layout.blob(&marker.configuration)),
+            (self.staging.write_unsynced(manifest)?, layout.blob(&marker.manifest)),
+            (self.staging.write_unsynced(config)?, layout.blob(&marker.configuration)),
         ];
         for part in parts {
             if let Part::New(layer) = part {
@@ -205,22 +205,22 @@ impl<'a> Work<'a> {
         let mut state = self.store.state();
         for (from, to) in moves {
             if !to.exists() {
-                fs::rename(&from, &to).map_err(on("put in place", &to))?;
+                fs::rename(&from, &to).map_err(io_error("put in place", &to))?;
             }
         }
         let opaque = |l: &MarkedLayer| helper::is_opaque(&layout.layer(&l.diff_id).join("fs"));
         marker.lowest = marker.layers.iter().rposition(opaque).unwrap_or_default();
-        marker.boot = Some(this_boot());
+        marker.boot = Some(boot_id());
         marker.write(layout, &self.staging)?;
-        let image = self.store.local(&marker);
+        let image = self.store.local_image(&marker);
         state.images.insert(marker.manifest.clone(), marker.clone());
         drop(state);
-        self.store.settle(marker);
+        self.store.flush_in_background(marker);
         Ok(image)
     }
 }
 
 /// A layer of our own making, for a manifest.
-pub(crate) fn describe(compression: Compression, digest: &Digest, size: u64) -> Descriptor {
+pub(crate) fn layer_descriptor(compression: Compression, digest: &Digest, size: u64) -> Descriptor {
     Descriptor::new(compression.layer_type(), digest.clone(), size)
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Failure, Summary,
-    place::{Places, failed, kind, look, os, remove},
+    place::{Directories, entry_error, kind, os_str, remove, stat_entry},
 };
 use crate::{
     name::{self, Role},
@@ -28,11 +28,11 @@ use std::{
 /// Most entries of one layer. A whole distribution has about 500,000.
 const MAX_ENTRIES: u64 = 2_000_000;
 /// Names of an init, any of which makes a tree a whole system.
-const INITS: [&[u8]; 5] = [b"sbin/init", b"usr/sbin/init", b"bin/init", b"lib/systemd/systemd", b"usr/lib/systemd/systemd"];
+const INIT_PATHS: [&[u8]; 5] = [b"sbin/init", b"usr/sbin/init", b"bin/init", b"lib/systemd/systemd", b"usr/lib/systemd/systemd"];
 /// Programs with hundreds of names, an init's among them, which says nothing about what is to be run...
-const MANY_NAMED: [&[u8]; 2] = [b"busybox", b"toybox"];
+const MULTI_CALL_BINARIES: [&[u8]; 2] = [b"busybox", b"toybox"];
 /// ...unless there is something that such an init starts: OpenRC, or what busybox's init runs by itself.
-const STARTED: [&[u8]; 3] = [b"sbin/openrc", b"usr/sbin/openrc", b"etc/init.d/rcS"];
+const INIT_SCRIPTS: [&[u8]; 3] = [b"sbin/openrc", b"usr/sbin/openrc", b"etc/init.d/rcS"];
 /// Character devices every container is given by its runtime (OCI runtime specification, "Default Devices", and the
 /// console): an archive of a root file system may list them, and they are passed over. No other device is taken.
 const STANDARD_DEVICES: [(&[u8], (u32, u32)); 8] = [
@@ -47,28 +47,28 @@ const STANDARD_DEVICES: [(&[u8], (u32, u32)); 8] = [
 ];
 
 struct Extraction {
-    places: Places,
+    dirs: Directories,
     /// Bytes that may still be unpacked.
-    left: u64,
+    remaining_bytes: u64,
     summary: Summary,
     /// There is an init that is but a name of busybox, and something for it to start.
     applet: (bool, bool),
     opaque: BTreeSet<Vec<u8>>,
     /// Times of directories, set last: making what is in them changes them. And their attributes, which what is made in them
     /// would inherit.
-    later: Vec<Later>,
+    deferred: Vec<DeferredMetadata>,
     buffer: Vec<u8>,
 }
 
 /// What is left to do about a directory.
-struct Later {
+struct DeferredMetadata {
     path: Vec<u8>,
     mtime: Time,
     xattrs: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-impl Later {
-    fn of(path: &[u8], entry: &Entry) -> Self {
+impl DeferredMetadata {
+    fn new(path: &[u8], entry: &Entry) -> Self {
         Self { path: path.to_vec(), mtime: entry.mtime, xattrs: entry.xattrs.clone() }
     }
 }
@@ -77,12 +77,12 @@ impl Later {
 pub fn extract(input: impl Read, limit: u64) -> Result<Summary, Failure> {
     let mut walker = Walker::new(input);
     let mut work = Extraction {
-        places: Places::new()?,
-        left: limit,
+        dirs: Directories::new()?,
+        remaining_bytes: limit,
         summary: Summary::default(),
         applet: (false, false),
         opaque: BTreeSet::new(),
-        later: Vec::new(),
+        deferred: Vec::new(),
         buffer: vec![0; 256 << 10],
     };
     while let Some(entry) = walker.advance()? {
@@ -90,57 +90,57 @@ pub fn extract(input: impl Read, limit: u64) -> Result<Summary, Failure> {
         if work.summary.entries > MAX_ENTRIES {
             return Err(Failure::Refused(format!("the archive has more than {MAX_ENTRIES} entries")));
         }
-        work.entry(&entry, &mut walker)?;
+        work.extract_entry(&entry, &mut walker)?;
     }
-    work.summary.marked_end = walker.marked_end();
+    work.summary.marked_end = walker.has_end_marker();
     // What follows the end marker counts in the digest only.
     io::copy(&mut walker.into_inner(), &mut io::sink()).map_err(|e| Failure::Archive(TarError::Read(e)))?;
     work.finish()
 }
 
 impl Extraction {
-    fn entry(&mut self, entry: &Entry, data: &mut impl Read) -> Result<(), Failure> {
+    fn extract_entry(&mut self, entry: &Entry, data: &mut impl Read) -> Result<(), Failure> {
         let path = name::clean(&entry.path).map_err(Failure::Refused)?;
         let (dir, last) = name::split(&path);
         if path.is_empty() {
-            return self.root(entry);
+            return self.extract_root(entry);
         }
         match name::role(last).map_err(Failure::Refused)? {
             Role::Ordinary => {}
             Role::Bookkeeping => return Ok(()),
             Role::Opaque => {
-                self.places.directory(dir)?;
+                self.dirs.directory(dir)?;
                 self.opaque.insert(dir.to_vec());
                 return Ok(());
             }
-            Role::Whiteout(hidden) => return self.whiteout(dir, hidden),
+            Role::Whiteout(hidden) => return self.create_whiteout(dir, hidden),
         }
         if matches!(entry.kind, Kind::Character | Kind::Block) {
-            return self.device(entry, &path);
+            return self.extract_device(entry, &path);
         }
-        self.make_room(entry, &path)?;
-        self.make(entry, &path, data)?;
-        self.note_init(&path, entry);
+        self.remove_existing(entry, &path)?;
+        self.create_entry(entry, &path, data)?;
+        self.detect_init(&path, entry);
         Ok(())
     }
 
-    fn root(&mut self, entry: &Entry) -> Result<(), Failure> {
+    fn extract_root(&mut self, entry: &Entry) -> Result<(), Failure> {
         if entry.kind != Kind::Directory {
             return Err(Failure::Refused("the archive's root is no directory".to_owned()));
         }
-        attributes(self.places.root(), b".", entry)?;
-        self.later.push(Later::of(b"", entry));
+        set_metadata(self.dirs.root(), b".", entry)?;
+        self.deferred.push(DeferredMetadata::new(b"", entry));
         Ok(())
     }
 
     /// Hides a name of lower layers. What this layer itself has under that name stays (OCI image specification, layer:
     /// whiteouts apply to lower layers only).
-    fn whiteout(&mut self, dir: &[u8], hidden: &[u8]) -> Result<(), Failure> {
-        let parent = self.places.directory(dir)?;
-        match look(parent, hidden)? {
+    fn create_whiteout(&mut self, dir: &[u8], hidden: &[u8]) -> Result<(), Failure> {
+        let parent = self.dirs.directory(dir)?;
+        match stat_entry(parent, hidden)? {
             None => {
                 let device = nix::sys::stat::makedev(0, 0);
-                mknodat(parent, os(hidden), SFlag::S_IFCHR, Mode::empty(), device).map_err(failed("hide", hidden))
+                mknodat(parent, os_str(hidden), SFlag::S_IFCHR, Mode::empty(), device).map_err(entry_error("hide", hidden))
             }
             Some(stat) if kind(&stat) == SFlag::S_IFDIR => {
                 self.opaque.insert(join(dir, hidden));
@@ -150,7 +150,7 @@ impl Extraction {
         }
     }
 
-    fn device(&mut self, entry: &Entry, path: &[u8]) -> Result<(), Failure> {
+    fn extract_device(&mut self, entry: &Entry, path: &[u8]) -> Result<(), Failure> {
         if entry.kind == Kind::Character
             && STANDARD_DEVICES.iter().any(|(known, device)| *known == path && *device == entry.device)
         {
@@ -158,7 +158,7 @@ impl Extraction {
         }
         if entry.kind == Kind::Character && entry.device == (0, 0) {
             let (dir, last) = name::split(path);
-            return self.whiteout(dir, last);
+            return self.create_whiteout(dir, last);
         }
         let (major, minor) = entry.device;
         let shown = path.escape_ascii();
@@ -168,104 +168,105 @@ impl Extraction {
     }
 
     /// Clears the name of what an earlier entry, or a whiteout, left there. A directory over a directory stays.
-    fn make_room(&mut self, entry: &Entry, path: &[u8]) -> Result<(), Failure> {
+    fn remove_existing(&mut self, entry: &Entry, path: &[u8]) -> Result<(), Failure> {
         let (dir, last) = name::split(path);
-        let parent = self.places.directory(dir)?;
-        let Some(stat) = look(parent, last)? else { return Ok(()) };
+        let parent = self.dirs.directory(dir)?;
+        let Some(stat) = stat_entry(parent, last)? else { return Ok(()) };
         let was = kind(&stat);
         if was == SFlag::S_IFDIR && entry.kind == Kind::Directory {
             return Ok(());
         }
         remove(parent, last)?;
-        self.places.forget();
+        self.dirs.invalidate_cache();
         if was == SFlag::S_IFCHR && entry.kind == Kind::Directory {
             self.opaque.insert(path.to_vec());
         }
         Ok(())
     }
 
-    fn make(&mut self, entry: &Entry, path: &[u8], data: &mut impl Read) -> Result<(), Failure> {
+    fn create_entry(&mut self, entry: &Entry, path: &[u8], data: &mut impl Read) -> Result<(), Failure> {
         let (dir, last) = name::split(path);
         match entry.kind {
-            Kind::File => return self.file(entry, path, data),
-            Kind::Hardlink => return self.hard_link(entry, path),
+            Kind::File => return self.create_file(entry, path, data),
+            Kind::Hardlink => return self.create_hard_link(entry, path),
             Kind::Directory => {
-                let parent = self.places.directory(dir)?;
-                match mkdirat(parent, os(last), Mode::from_bits_truncate(0o700)) {
+                let parent = self.dirs.directory(dir)?;
+                match mkdirat(parent, os_str(last), Mode::from_bits_truncate(0o700)) {
                     Ok(()) | Err(nix::Error::EEXIST) => {}
-                    Err(e) => return Err(failed("make directory", path)(e)),
+                    Err(e) => return Err(entry_error("make directory", path)(e)),
                 }
-                self.later.push(Later::of(path, entry));
+                self.deferred.push(DeferredMetadata::new(path, entry));
             }
             Kind::Symlink => {
                 if entry.link.is_empty() || entry.link.contains(&0) {
                     return Err(Failure::Refused(format!("the symbolic link {} has no usable target", path.escape_ascii())));
                 }
-                let parent = self.places.directory(dir)?;
-                symlinkat(os(&entry.link), parent, os(last)).map_err(failed("make symbolic link", path))?;
+                let parent = self.dirs.directory(dir)?;
+                symlinkat(os_str(&entry.link), parent, os_str(last)).map_err(entry_error("make symbolic link", path))?;
             }
             Kind::Fifo | Kind::Character | Kind::Block => {
-                let parent = self.places.directory(dir)?;
-                mknodat(parent, os(last), SFlag::S_IFIFO, Mode::from_bits_truncate(0o600), 0)
-                    .map_err(failed("make pipe", path))?;
+                let parent = self.dirs.directory(dir)?;
+                mknodat(parent, os_str(last), SFlag::S_IFIFO, Mode::from_bits_truncate(0o600), 0)
+                    .map_err(entry_error("make pipe", path))?;
             }
         }
-        let parent = self.places.directory(dir)?;
-        attributes(parent, last, entry)?;
+        let parent = self.dirs.directory(dir)?;
+        set_metadata(parent, last, entry)?;
         if entry.kind == Kind::Directory { Ok(()) } else { set_time(parent, last, entry.mtime) }
     }
 
-    fn file(&mut self, entry: &Entry, path: &[u8], data: &mut impl Read) -> Result<(), Failure> {
+    fn create_file(&mut self, entry: &Entry, path: &[u8], data: &mut impl Read) -> Result<(), Failure> {
         let shown = path.escape_ascii();
-        let left = self.left.checked_sub(entry.size);
-        self.left = left.ok_or_else(|| Failure::Limit(shown.to_string()))?;
+        let left = self.remaining_bytes.checked_sub(entry.size);
+        self.remaining_bytes = left.ok_or_else(|| Failure::Limit(shown.to_string()))?;
         let (dir, last) = name::split(path);
         let mut buffer = std::mem::take(&mut self.buffer);
-        let parent = self.places.directory(dir)?;
+        let parent = self.dirs.directory(dir)?;
         let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let opened = openat(parent, os(last), flags, Mode::from_bits_truncate(0o600)).map_err(failed("make file", path))?;
-        fill(&mut File::from(opened), entry, data, &mut buffer)?;
-        attributes(parent, last, entry)?;
+        let opened =
+            openat(parent, os_str(last), flags, Mode::from_bits_truncate(0o600)).map_err(entry_error("make file", path))?;
+        write_contents(&mut File::from(opened), entry, data, &mut buffer)?;
+        set_metadata(parent, last, entry)?;
         set_time(parent, last, entry.mtime)?;
         self.buffer = buffer;
         Ok(())
     }
 
-    fn hard_link(&mut self, entry: &Entry, path: &[u8]) -> Result<(), Failure> {
+    fn create_hard_link(&mut self, entry: &Entry, path: &[u8]) -> Result<(), Failure> {
         let target = name::clean(&entry.link).map_err(Failure::Refused)?;
         let (target_dir, target_last) = name::split(&target);
-        let from = self.places.directory(target_dir)?;
+        let from = self.dirs.directory(target_dir)?;
         let is_file =
-            look(from, target_last)?.is_some_and(|s| matches!(kind(&s), SFlag::S_IFREG | SFlag::S_IFLNK | SFlag::S_IFIFO));
+            stat_entry(from, target_last)?.is_some_and(|s| matches!(kind(&s), SFlag::S_IFREG | SFlag::S_IFLNK | SFlag::S_IFIFO));
         if target.is_empty() || !is_file {
             let (shown, to) = (path.escape_ascii(), target.escape_ascii());
             return Err(Failure::Refused(format!("the hard link {shown} leads to {to}, which is no file of the archive")));
         }
         let from = from.try_clone_to_owned().map_err(|source| Failure::Call { what: "link".to_owned(), source })?;
         let (dir, last) = name::split(path);
-        let parent = self.places.directory(dir)?;
-        linkat(&from, os(target_last), parent, os(last), AtFlags::empty()).map_err(failed("make hard link", path))
+        let parent = self.dirs.directory(dir)?;
+        linkat(&from, os_str(target_last), parent, os_str(last), AtFlags::empty()).map_err(entry_error("make hard link", path))
     }
 
-    fn note_init(&mut self, path: &[u8], entry: &Entry) {
+    fn detect_init(&mut self, path: &[u8], entry: &Entry) {
         if !matches!(entry.kind, Kind::File | Kind::Symlink | Kind::Hardlink) {
             return;
         }
-        self.applet.1 |= STARTED.contains(&path);
-        if INITS.contains(&path) {
-            let applet = entry.kind != Kind::File && MANY_NAMED.contains(&name::split(&entry.link).1);
+        self.applet.1 |= INIT_SCRIPTS.contains(&path);
+        if INIT_PATHS.contains(&path) {
+            let applet = entry.kind != Kind::File && MULTI_CALL_BINARIES.contains(&name::split(&entry.link).1);
             if applet { self.applet.0 = true } else { self.summary.init = true }
         }
     }
 
     fn finish(mut self) -> Result<Summary, Failure> {
         self.summary.init |= self.applet == (true, true);
-        while let Some(Later { path, mtime, xattrs }) = self.later.pop() {
+        while let Some(DeferredMetadata { path, mtime, xattrs }) = self.deferred.pop() {
             let (dir, last) = name::split(&path);
             let last = if path.is_empty() { b"." } else { last };
             // A later entry may have taken its place, or that of a directory above.
-            let Some(parent) = self.places.existing(dir) else { continue };
-            if look(parent, last)?.is_some_and(|s| kind(&s) == SFlag::S_IFDIR) {
+            let Some(parent) = self.dirs.existing(dir) else { continue };
+            if stat_entry(parent, last)?.is_some_and(|s| kind(&s) == SFlag::S_IFDIR) {
                 set_attributes(parent, last, &xattrs)?;
                 set_time(parent, last, mtime)?;
             }
@@ -279,7 +280,7 @@ fn join(dir: &[u8], last: &[u8]) -> Vec<u8> {
     if dir.is_empty() { last.to_vec() } else { [dir, b"/", last].concat() }
 }
 
-fn fill(file: &mut File, entry: &Entry, data: &mut impl Read, buffer: &mut [u8]) -> Result<(), Failure> {
+fn write_contents(file: &mut File, entry: &Entry, data: &mut impl Read, buffer: &mut [u8]) -> Result<(), Failure> {
     let call = |source| Failure::Call { what: format!("write {}", entry.path.escape_ascii()), source };
     if entry.pieces.is_empty() && entry.size == entry.stored {
         return copy(file, entry, data, buffer);
@@ -308,19 +309,19 @@ fn copy(file: &mut File, entry: &Entry, data: &mut impl Read, buffer: &mut [u8])
 }
 
 /// Owner, then mode, then attributes with file capabilities among them: each clears the next when changed after it.
-fn attributes(dir: BorrowedFd<'_>, name: &[u8], entry: &Entry) -> Result<(), Failure> {
+fn set_metadata(dir: BorrowedFd<'_>, name: &[u8], entry: &Entry) -> Result<(), Failure> {
     let id = |id: u64| {
         let bad = || Failure::Refused(format!("{} belongs to {id}, which is no user or group", entry.path.escape_ascii()));
         u32::try_from(id).ok().filter(|id| *id != u32::MAX).ok_or_else(bad)
     };
     let (uid, gid) = (Uid::from_raw(id(entry.uid)?), Gid::from_raw(id(entry.gid)?));
     let flags = AtFlags::AT_SYMLINK_NOFOLLOW;
-    fchownat(dir, os(name), Some(uid), Some(gid), flags).map_err(failed("give an owner to", &entry.path))?;
+    fchownat(dir, os_str(name), Some(uid), Some(gid), flags).map_err(entry_error("give an owner to", &entry.path))?;
     if entry.kind == Kind::Symlink {
         return Ok(());
     }
     let mode = Mode::from_bits_truncate(entry.mode);
-    fchmodat(dir, os(name), mode, FchmodatFlags::FollowSymlink).map_err(failed("set the mode of", &entry.path))?;
+    fchmodat(dir, os_str(name), mode, FchmodatFlags::FollowSymlink).map_err(entry_error("set the mode of", &entry.path))?;
     if entry.kind == Kind::File { set_attributes(dir, name, &entry.xattrs) } else { Ok(()) }
 }
 
@@ -331,7 +332,7 @@ fn set_attributes(dir: BorrowedFd<'_>, name: &[u8], xattrs: &[(Vec<u8>, Vec<u8>)
         return Ok(());
     }
     let flags = OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
-    let file = openat(dir, os(name), flags, Mode::empty()).map_err(failed("open", name))?;
+    let file = openat(dir, os_str(name), flags, Mode::empty()).map_err(entry_error("open", name))?;
     for (key, value) in xattrs {
         let bad = || Failure::Refused(format!("{} has an attribute with a zero byte in its name", name.escape_ascii()));
         let key = CString::new(key.as_slice()).map_err(|_| bad())?;
@@ -339,7 +340,7 @@ fn set_attributes(dir: BorrowedFd<'_>, name: &[u8], xattrs: &[(Vec<u8>, Vec<u8>)
         let done = unsafe { libc::fsetxattr(file.as_raw_fd(), key.as_ptr(), value.as_ptr().cast(), value.len(), 0) };
         match Errno::result(done) {
             Ok(_) | Err(Errno::ENOTSUP) => {}
-            Err(error) => return Err(failed("set the attributes of", name)(error)),
+            Err(error) => return Err(entry_error("set the attributes of", name)(error)),
         }
     }
     Ok(())
@@ -347,5 +348,5 @@ fn set_attributes(dir: BorrowedFd<'_>, name: &[u8], xattrs: &[(Vec<u8>, Vec<u8>)
 
 fn set_time(dir: BorrowedFd<'_>, name: &[u8], time: Time) -> Result<(), Failure> {
     let time = TimeSpec::from(time);
-    utimensat(dir, os(name), &time, &time, UtimensatFlags::NoFollowSymlink).map_err(failed("set the time of", name))
+    utimensat(dir, os_str(name), &time, &time, UtimensatFlags::NoFollowSymlink).map_err(entry_error("set the time of", name))
 }

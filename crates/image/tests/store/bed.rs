@@ -16,7 +16,7 @@ use std::{
 use tar::{Builder, EntryType, Header};
 use tempfile::TempDir;
 
-pub struct Bed {
+pub struct TestStore {
     pub store: ContentStore,
     pub dir: TempDir,
 }
@@ -25,24 +25,24 @@ pub fn options(dir: &Path) -> Options {
     Options::new(dir, vec![env!("CARGO_BIN_EXE_image-unpack").into()])
 }
 
-pub fn bed() -> Bed {
+pub fn test_store() -> TestStore {
     let dir = tempfile::tempdir().unwrap();
-    Bed { store: ContentStore::open(options(&dir.path().join("images"))).unwrap(), dir }
+    TestStore { store: ContentStore::open(options(&dir.path().join("images"))).unwrap(), dir }
 }
 
-pub fn quiet(_: ImageProgress) {}
+pub fn no_progress(_: ImageProgress) {}
 
-impl Bed {
+impl TestStore {
     pub fn root(&self) -> PathBuf {
         self.dir.path().join("images")
     }
 
     pub fn import(&self, bytes: &[u8]) -> Result<LocalImage, String> {
-        self.store.import(&mut &bytes[..], "the archive", &quiet).map_err(|e| e.message)
+        self.store.import(&mut &bytes[..], "the archive", &no_progress).map_err(|e| e.message)
     }
 
     /// Waits until every image is on the disk for good.
-    pub fn settled(&self) {
+    pub fn wait_until_flushed(&self) {
         let marked = |entry: fs::DirEntry| fs::read_to_string(entry.path()).is_ok_and(|text| text.contains("\"boot\""));
         for _ in 0..1000 {
             let staged = fs::read_dir(self.root().join("staging")).unwrap().count();
@@ -56,7 +56,7 @@ impl Bed {
 
     /// Everything below the store, apart from empty directories: what a failed call must not have changed.
     pub fn files(&self) -> BTreeSet<PathBuf> {
-        self.settled();
+        self.wait_until_flushed();
         let mut found = BTreeSet::new();
         walk(&self.root(), &mut found);
         found
@@ -149,14 +149,14 @@ impl Tar {
         self
     }
 
-    pub fn done(self) -> Vec<u8> {
+    pub fn finish(self) -> Vec<u8> {
         self.0.into_inner().unwrap()
     }
 }
 
 /// A small root file system: a program and a file.
 pub fn small_root() -> Vec<u8> {
-    Tar::new().dir("bin/").file("bin/sh", b"#!shell").dir("etc/").file("etc/motd", b"hello").done()
+    Tar::new().dir("bin/").file("bin/sh", b"#!shell").dir("etc/").file("etc/motd", b"hello").finish()
 }
 
 /// A manifest, its configuration and layers, as blobs by digest.
@@ -174,10 +174,10 @@ impl Blobs {
     pub fn image(&mut self, layers: &[Vec<u8>]) -> String {
         let diff_ids: Vec<_> = layers.iter().map(|l| sha(l)).collect();
         let blobs: Vec<_> = layers.iter().map(|l| gzip(l)).collect();
-        self.image_of(&blobs, &diff_ids)
+        self.image_from_blobs(&blobs, &diff_ids)
     }
 
-    pub fn image_of(&mut self, blobs: &[Vec<u8>], diff_ids: &[String]) -> String {
+    pub fn image_from_blobs(&mut self, blobs: &[Vec<u8>], diff_ids: &[String]) -> String {
         let config = serde_json::json!({
             "architecture": "amd64", "os": "linux",
             "config": {"Env": ["A=1"], "Cmd": ["/bin/run"], "Entrypoint": null, "ExposedPorts": {"80/tcp": {}}, "WorkingDir": "/srv"},
@@ -208,7 +208,7 @@ impl Blobs {
         }
         tar.file("index.json", &serde_json::to_vec(&index).unwrap())
             .file("oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#)
-            .done()
+            .finish()
     }
 }
 
@@ -240,7 +240,7 @@ pub fn xattr(path: &Path, name: &str) -> Option<Vec<u8>> {
 }
 
 /// Runs a tool to its end.
-pub fn tool(program: &str, args: &[&str]) -> String {
+pub fn run_tool(program: &str, args: &[&str]) -> String {
     let output = Command::new(program).args(args).output().unwrap_or_else(|e| panic!("{program}: {e}"));
     assert!(output.status.success(), "{program} {args:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()

@@ -30,7 +30,7 @@ const BASE_SYSTEM: [&str; 4] = ["apt", "base-files", "dpkg", "sed"];
 
 /// Writes an unsigned repository that lists these packages.
 fn repository(root: &Path, suite: &str, packages: &[&str]) {
-    let architecture = tool("dpkg", &["--print-architecture"]);
+    let architecture = run_tool("dpkg", &["--print-architecture"]);
     let dir = root.join(format!("dists/{suite}/main/binary-{}", architecture.trim()));
     let entry = |name: &&str| format!("Package: {name}\nVersion: 1\nArchitecture: all\nFilename: {name}.deb\nSize: 1\n\n");
     fs::create_dir_all(&dir).unwrap();
@@ -48,7 +48,7 @@ fn with_script_in(script: &str, network: Option<PathBuf>) -> (ContentStore, Temp
     let at = |name: &str| dir.path().join(name);
     fs::write(
         at("root.tar"),
-        Tar::new().dir("bin/").file("bin/sh", b"x").file("etc/hostname", b"secret").file("sbin/init", b"x").done(),
+        Tar::new().dir("bin/").file("bin/sh", b"x").file("etc/hostname", b"secret").file("sbin/init", b"x").finish(),
     )
     .unwrap();
     fs::write(at("make"), format!("#!/bin/sh\ncd {}\n{script}\n", dir.path().display())).unwrap();
@@ -74,7 +74,7 @@ fn a_base_system_is_made_in_the_network_that_is_given() {
     }
     let theirs = fs::read_link(&network).unwrap();
     let (store, dir) = with_script_in("readlink /proc/self/ns/net > where; cat root.tar", Some(network));
-    let made = store.bootstrap(&request("bookworm", &[], &[]), &quiet);
+    let made = store.bootstrap(&request("bookworm", &[], &[]), &no_progress);
     drop(other.stdin.take());
     other.wait().unwrap();
     made.unwrap();
@@ -97,24 +97,24 @@ fn leftovers(dir: &TempDir) -> Vec<PathBuf> {
 }
 
 #[test]
-fn the_archive_is_taken_in_as_it_is_written_and_progress_told() {
+fn the_archive_is_imported_as_a_stream_and_progress_is_reported() {
     let (store, dir) =
         with_script("printf '%s\\n' \"$@\" > args; echo 'I: running apt-get' >&2; mkdir $TMPDIR/work; cat root.tar");
-    let told = Mutex::new(Vec::new());
-    let tell = |p: ImageProgress| {
+    let messages = Mutex::new(Vec::new());
+    let record = |p: ImageProgress| {
         if let ImageProgress::Working { message } = p {
-            told.lock().unwrap().push(message);
+            messages.lock().unwrap().push(message);
         }
     };
-    let image = store.bootstrap(&request("bookworm", &["nginx-light"], &[]), &tell).unwrap();
+    let image = store.bootstrap(&request("bookworm", &["nginx-light"], &[]), &record).unwrap();
     assert_eq!(image.config.kind, ContainerKind::System, "an init is there");
     assert!(top(&image, "bin/sh").exists() && !top(&image, "etc/hostname").exists());
-    assert!(told.lock().unwrap().contains(&"running apt-get".to_owned()));
+    assert!(messages.lock().unwrap().contains(&"running apt-get".to_owned()));
     let args = fs::read_to_string(dir.path().join("args")).unwrap();
     let system = "systemd-sysv,dbus,iproute2,iputils-ping,netbase,procps";
     assert!(args.contains(&format!("--include=nginx-light,{system}\nbookworm\n-\n/")), "a system without a command: {args}");
     assert_eq!(leftovers(&dir), Vec::<PathBuf>::new());
-    let app = store.bootstrap(&request("bookworm", &[], &["nginx", "-g", "daemon off;"]), &quiet).unwrap();
+    let app = store.bootstrap(&request("bookworm", &[], &["nginx", "-g", "daemon off;"]), &no_progress).unwrap();
     assert_eq!(
         (app.config.kind, &app.config.command[..]),
         (ContainerKind::App, &["nginx".to_owned(), "-g".to_owned(), "daemon off;".to_owned()][..])
@@ -122,7 +122,7 @@ fn the_archive_is_taken_in_as_it_is_written_and_progress_told() {
     assert_eq!(app.layers, image.layers, "one content, one layer");
     let args = fs::read_to_string(dir.path().join("args")).unwrap();
     assert!(!args.contains("--include"), "nothing but the program is asked for: {args}");
-    store.bootstrap(&request("bookworm", &["sysvinit-core"], &[]), &quiet).unwrap();
+    store.bootstrap(&request("bookworm", &["sysvinit-core"], &[]), &no_progress).unwrap();
     let args = fs::read_to_string(dir.path().join("args")).unwrap();
     assert!(args.contains("--include=sysvinit-core,iproute2,iputils-ping,netbase,procps\n"), "one init is enough: {args}");
 }
@@ -146,9 +146,9 @@ fn the_mirror_of_another_release_is_used_and_a_third_party_only_for_named_packag
     let line = |place: &str, suite: &str| format!("deb [trusted=yes] copy:{root}/{place} {suite} main\n");
     let archive = line("mirror", "bookworm") + &line("mirror", "bookworm-updates");
 
-    store.bootstrap(&request("bookworm", &[], &["/bin/sh"]), &quiet).unwrap();
+    store.bootstrap(&request("bookworm", &[], &["/bin/sh"]), &no_progress).unwrap();
     assert_eq!((read("sources"), read("extras")), (archive.clone(), String::new()));
-    store.bootstrap(&request("bookworm", &["mariadb-server"], &["/bin/sh"]), &quiet).unwrap();
+    store.bootstrap(&request("bookworm", &["mariadb-server"], &["/bin/sh"]), &no_progress).unwrap();
     assert_eq!((read("sources"), read("extras")), (archive, line("vendor", "bookworm")));
 }
 
@@ -165,30 +165,30 @@ fn without_a_mirror_mmdebstrap_chooses_its_own() {
         format!("{vendor}deb [trusted=yes] file:{root}/ubuntu noble main\ndeb file:{root}/mirror bookworm main\n"),
     ] {
         fs::write(dir.path().join("apt/sources.list"), &sources).unwrap();
-        store.bootstrap(&request("bookworm", &[], &[]), &quiet).unwrap();
+        store.bootstrap(&request("bookworm", &[], &[]), &no_progress).unwrap();
         let args = fs::read_to_string(dir.path().join("args")).unwrap();
         assert!(args.ends_with("\nbookworm\n-\n"), "{sources}: {args}");
     }
 }
 
 #[test]
-fn failures_are_told_in_the_programs_own_words() {
+fn failures_quote_the_error_of_mmdebstrap() {
     let (store, dir) = with_script("echo 'E: Unable to locate package nginx-lite' >&2; head -c 1000 root.tar; exit 2");
-    let error = store.bootstrap(&request("bookworm", &[], &[]), &quiet).unwrap_err().message;
+    let error = store.bootstrap(&request("bookworm", &[], &[]), &no_progress).unwrap_err().message;
     assert!(error.contains("could not make debian/bookworm") && error.contains("Unable to locate package nginx-lite"), "{error}");
     assert_eq!((store.list().unwrap().len(), leftovers(&dir).len()), (0, 0));
-    let error = store.bootstrap(&request("trixie", &[], &[]), &quiet).unwrap_err();
+    let error = store.bootstrap(&request("trixie", &[], &[]), &no_progress).unwrap_err();
     let says = ["could not make debian/trixie", "default mirror", "none of this server's apt sources serves trixie"];
     assert!(says.iter().all(|words| error.message.contains(words)), "{error}");
-    assert!(store.bootstrap(&request("bookworm", &["a;b"], &[]), &quiet).is_err());
+    assert!(store.bootstrap(&request("bookworm", &["a;b"], &[]), &no_progress).is_err());
 }
 
 #[test]
-fn an_archive_that_is_not_taken_ends_the_program_too() {
+fn a_rejected_archive_kills_mmdebstrap() {
     let (store, dir) =
         with_script("cat root.tar | head -c 2048; head -c 2000000 /dev/zero | tr '\\0' x; echo $$ > pid; exec sleep 300");
     let begun = base::env::instant();
-    let error = store.bootstrap(&request("bookworm", &[], &[]), &quiet).unwrap_err();
+    let error = store.bootstrap(&request("bookworm", &[], &[]), &no_progress).unwrap_err();
     assert!(begun.elapsed().as_secs() < 60, "it must not wait for the program: {error}");
     // What the kernel was told to kill is gone in a moment.
     let inside = || {
@@ -214,5 +214,5 @@ fn a_real_base_system() {
         assert!(!top(&image, absent).exists(), "{absent}");
     }
     let layer = top(&image, "");
-    assert_eq!(tool("chroot", &[layer.to_str().unwrap(), "/usr/sbin/nginx", "-V"]), "");
+    assert_eq!(run_tool("chroot", &[layer.to_str().unwrap(), "/usr/sbin/nginx", "-V"]), "");
 }

@@ -21,7 +21,7 @@ struct Proxy {
 
 impl Proxy {
     /// The threads end with the process: they only wait for connections.
-    fn before(registry: &str, cut_after: u64) -> Self {
+    fn start(registry: &str, cut_after: u64) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let proxy = Self { address: listener.local_addr().unwrap().to_string(), passed: Arc::default(), cuts: Arc::default() };
         let (registry, passed, cuts) = (registry.to_owned(), Arc::clone(&proxy.passed), Arc::clone(&proxy.cuts));
@@ -58,17 +58,17 @@ fn relay((mut from, mut to): (TcpStream, TcpStream), cut_after: u64, (passed, cu
 }
 
 #[test]
-fn a_pull_that_is_cut_goes_on_where_it_was() {
+fn an_interrupted_pull_resumes_at_its_offset() {
     /// Two layers that do not compress.
     const LAYER: usize = 24 << 20;
     let registry = Registry::start();
     let noise = || -> Vec<u8> { std::iter::repeat_with(base::env::random_bytes::<1024>).take(LAYER / 1024).flatten().collect() };
-    let layers: Vec<_> = ["one", "two"].iter().map(|name| Tar::new().file(name, &noise()).done()).collect();
+    let layers: Vec<_> = ["one", "two"].iter().map(|name| Tar::new().file(name, &noise()).finish()).collect();
     let digest = registry.push("web:1", &layers);
-    let proxy = Proxy::before(&registry.address, 3 << 20);
-    let bed = bed();
-    let request = PullRequest::of(&format!("{}/web:1", proxy.address));
-    let image = bed.store.pull(&request, &quiet).unwrap();
+    let proxy = Proxy::start(&registry.address, 3 << 20);
+    let store = test_store();
+    let request = PullRequest::new(&format!("{}/web:1", proxy.address));
+    let image = store.store.pull(&request, &no_progress).unwrap();
     assert_eq!(image.digest, digest);
     let (passed, cuts) = (proxy.passed.load(Ordering::Relaxed), proxy.cuts.load(Ordering::Relaxed));
     // Sixteen pieces of three megabytes each; had it begun anew each time it would never have come to an end.

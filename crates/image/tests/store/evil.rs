@@ -11,128 +11,128 @@ use std::{
 use tar::EntryType;
 
 /// The sentence an archive is refused with; nothing may be left of it.
-fn refused(bytes: &[u8]) -> String {
-    let bed = bed();
-    let before = bed.files();
-    let error = bed.import(bytes).expect_err("must be refused");
-    assert_eq!(bed.files(), before, "something was left: {error}");
-    assert_eq!(bed.store.list().unwrap(), []);
+fn import_error(bytes: &[u8]) -> String {
+    let store = test_store();
+    let before = store.files();
+    let error = store.import(bytes).expect_err("must be refused");
+    assert_eq!(store.files(), before, "something was left: {error}");
+    assert_eq!(store.store.list().unwrap(), []);
     error
 }
 
 #[test]
-fn names_that_climb_out() {
-    let error = refused(&Tar::new().file("ok", b"").file("../../../evil", b"x").done());
+fn names_that_escape_are_rejected() {
+    let error = import_error(&Tar::new().file("ok", b"").file("../../../evil", b"x").finish());
     assert!(error.contains("climbs out of the archive with '..'") && error.contains("../../../evil"), "{error}");
-    assert!(refused(&Tar::new().file("a/../../b", b"").done()).contains("climbs out"));
-    assert!(refused(&Tar::new().pax("path", b"x\0y").file("x", b"").done()).contains("zero byte"));
-    assert!(refused(&Tar::new().file("etc/.wh...", b"").done()).contains("hides nothing"));
+    assert!(import_error(&Tar::new().file("a/../../b", b"").finish()).contains("climbs out"));
+    assert!(import_error(&Tar::new().pax("path", b"x\0y").file("x", b"").finish()).contains("zero byte"));
+    assert!(import_error(&Tar::new().file("etc/.wh...", b"").finish()).contains("hides nothing"));
 }
 
 #[test]
-fn links_that_climb_out_when_followed() {
+fn links_that_escape_are_rejected() {
     let out = tempfile::tempdir().unwrap();
     let target = out.path().to_str().unwrap();
     for link in [target, "/", "../..", "x/../../.."] {
-        let error = refused(&Tar::new().dir("x/").symlink("out", link).file("out/evil", b"x").done());
+        let error = import_error(&Tar::new().dir("x/").symlink("out", link).file("out/evil", b"x").finish());
         assert!(error.contains("climbs out through a symbolic link") && error.contains("out"), "{link}: {error}");
     }
     assert!(!out.path().join("evil").exists());
-    let error = refused(&Tar::new().symlink("out", target).hard("grab", "out/passwd").done());
+    let error = import_error(&Tar::new().symlink("out", target).hard("grab", "out/passwd").finish());
     assert!(error.contains("climbs out"), "{error}");
-    let error = refused(&Tar::new().hard("grab", "/etc/passwd").done());
+    let error = import_error(&Tar::new().hard("grab", "/etc/passwd").finish());
     assert!(error.contains("no file of the archive"), "{error}");
-    let error = refused(&Tar::new().hard("grab", "../../etc/passwd").done());
+    let error = import_error(&Tar::new().hard("grab", "../../etc/passwd").finish());
     assert!(error.contains("climbs out"), "{error}");
-    assert!(refused(&Tar::new().symlink("a", "b").symlink("b", "a").file("a/x", b"").done()).contains("circle"));
-    assert!(refused(&Tar::new().file("a", b"").file("a/x", b"").done()).contains("no directory"));
+    assert!(import_error(&Tar::new().symlink("a", "b").symlink("b", "a").file("a/x", b"").finish()).contains("circle"));
+    assert!(import_error(&Tar::new().file("a", b"").file("a/x", b"").finish()).contains("no directory"));
     // A link is replaced, never written through.
-    let bed = bed();
+    let store = test_store();
     fs::write(out.path().join("kept"), "kept").unwrap();
-    let image = bed.import(&Tar::new().symlink("f", &format!("{target}/kept")).file("f", b"new").done()).unwrap();
+    let image = store.import(&Tar::new().symlink("f", &format!("{target}/kept")).file("f", b"new").finish()).unwrap();
     assert_eq!(fs::read(top(&image, "f")).unwrap(), b"new");
     assert_eq!(fs::read(out.path().join("kept")).unwrap(), b"kept");
 }
 
 #[test]
 fn device_nodes() {
-    let error = refused(&Tar::new().device(EntryType::Block, "disk", 8, 0).done());
+    let error = import_error(&Tar::new().device(EntryType::Block, "disk", 8, 0).finish());
     assert!(error.contains("device node disk (8, 0)"), "{error}");
-    assert!(refused(&Tar::new().device(EntryType::Char, "dev/mem", 1, 1).done()).contains("dev/mem"));
-    assert!(refused(&Tar::new().device(EntryType::Char, "dev/null", 1, 1).done()).contains("dev/null"));
+    assert!(import_error(&Tar::new().device(EntryType::Char, "dev/mem", 1, 1).finish()).contains("dev/mem"));
+    assert!(import_error(&Tar::new().device(EntryType::Char, "dev/null", 1, 1).finish()).contains("dev/null"));
     // Those every container has are passed over, not made.
-    let bed = bed();
-    let image = bed.import(&Tar::new().dir("dev/").device(EntryType::Char, "dev/null", 1, 3).file("x", b"").done()).unwrap();
+    let store = test_store();
+    let image = store.import(&Tar::new().dir("dev/").device(EntryType::Char, "dev/null", 1, 3).file("x", b"").finish()).unwrap();
     assert!(!top(&image, "dev/null").exists());
 }
 
 #[test]
-fn owners_that_are_none() {
-    assert!(refused(&Tar::new().pax("uid", b"4294967295").file("x", b"").done()).contains("no user or group"));
+fn invalid_owners_are_rejected() {
+    assert!(import_error(&Tar::new().pax("uid", b"4294967295").file("x", b"").finish()).contains("no user or group"));
 }
 
 #[test]
 fn truncated_at_any_place() {
-    let tar = Tar::new().dir("etc/").file("etc/a", &[7; 3000]).file("etc/b", &[8; 100]).done();
+    let tar = Tar::new().dir("etc/").file("etc/a", &[7; 3000]).file("etc/b", &[8; 100]).finish();
     for cut in [700, 1024, 1600, 4096, tar.len() - 1024] {
         for bytes in [tar[..cut].to_vec(), gzip(&tar[..cut])] {
-            let error = refused(&bytes);
+            let error = import_error(&bytes);
             assert!(error.contains("archive is truncated"), "{cut}: {error}");
         }
     }
     let zipped = gzip(&tar);
-    assert!(refused(&zipped[..zipped.len() - 9]).contains("truncated"));
+    assert!(import_error(&zipped[..zipped.len() - 9]).contains("truncated"));
     let mut blobs = Blobs::default();
     let digest = blobs.image(&[small_root()]);
     let layout = blobs.layout(&digest);
-    assert!(refused(&layout[..layout.len() / 2]).contains("truncated"));
-    assert_eq!(refused(b""), "the archive is empty");
-    assert!(refused(b"just some text").contains("truncated") || refused(b"just some text").contains("no tar archive"));
-    assert!(refused(&[b'x'; 2000]).contains("is no tar archive"));
+    assert!(import_error(&layout[..layout.len() / 2]).contains("truncated"));
+    assert_eq!(import_error(b""), "the archive is empty");
+    assert!(import_error(b"just some text").contains("truncated") || import_error(b"just some text").contains("no tar archive"));
+    assert!(import_error(&[b'x'; 2000]).contains("is no tar archive"));
 }
 
 #[test]
-fn content_that_is_not_what_its_digest_says() {
+fn a_wrong_digest_is_rejected() {
     let mut blobs = Blobs::default();
     let digest = blobs.image(&[small_root()]);
     let keys: Vec<_> = blobs.0.keys().cloned().collect();
     for key in keys {
-        let bed = bed();
-        let before = bed.files();
+        let store = test_store();
+        let before = store.files();
         let mut bad = blobs.clone();
         let bytes = bad.0.get_mut(&key).unwrap();
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
-        let error = bed.store.ensure(&digest, &bad, &quiet).unwrap_err();
+        let error = store.store.ensure(&digest, &bad, &no_progress).unwrap_err();
         assert!(error.message.contains("is damaged") && error.message.contains(&key), "{error}");
         assert!(!error.retryable);
-        assert_eq!(bed.files(), before);
-        let shorter = bed.import(&bad.layout(&digest)).unwrap_err();
+        assert_eq!(store.files(), before);
+        let shorter = store.import(&bad.layout(&digest)).unwrap_err();
         assert!(shorter.contains("damaged"), "{shorter}");
     }
 }
 
 #[test]
-fn a_layer_that_is_not_what_the_configuration_says() {
+fn a_wrong_diff_id_is_rejected() {
     let mut blobs = Blobs::default();
-    let digest = blobs.image_of(&[gzip(&small_root())], &[sha(b"something else")]);
-    let bed = bed();
-    let error = bed.store.ensure(&digest, &blobs, &quiet).unwrap_err();
+    let digest = blobs.image_from_blobs(&[gzip(&small_root())], &[sha(b"something else")]);
+    let store = test_store();
+    let error = store.store.ensure(&digest, &blobs, &no_progress).unwrap_err();
     assert!(error.message.contains("not what the image's configuration says"), "{error}");
-    let error = refused(&blobs.layout(&digest));
+    let error = import_error(&blobs.layout(&digest));
     assert!(error.contains("not what the image's configuration says"), "{error}");
-    let none = blobs.image_of(&[gzip(&small_root())], &[]);
-    assert!(refused(&blobs.layout(&none)).contains("names 0 layers, its manifest 1"));
+    let none = blobs.image_from_blobs(&[gzip(&small_root())], &[]);
+    assert!(import_error(&blobs.layout(&none)).contains("names 0 layers, its manifest 1"));
 }
 
 #[test]
-fn what_unpacks_to_too_much() {
+fn oversized_archives_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let mut options = options(&dir.path().join("images"));
     options.max_unpacked = api::Bytes(1 << 20);
     let store = image::ContentStore::open(options).unwrap();
-    let import = |bytes: &[u8]| store.import(&mut &bytes[..], "big", &quiet).unwrap_err().message;
-    let error = import(&gzip(&Tar::new().file("zeros", &vec![0; 2 << 20]).done()));
+    let import = |bytes: &[u8]| store.import(&mut &bytes[..], "big", &no_progress).unwrap_err().message;
+    let error = import(&gzip(&Tar::new().file("zeros", &vec![0; 2 << 20]).finish()));
     assert!(error.contains("more than is allowed: zeros is too much"), "{error}");
     // A file that claims a petabyte and brings nothing.
     let mut header = tar::Header::new_gnu();
@@ -173,12 +173,12 @@ fn a_decompression_bomb() {
         encoder.finish().unwrap()
     };
     assert!(bomb.len() < 1 << 20);
-    let error = refused(&bomb);
+    let error = import_error(&bomb);
     assert!(error.contains("decompression bomb"), "{error}");
 }
 
 #[test]
-fn the_helper_has_given_up_what_it_does_not_need() {
+fn the_helper_is_confined() {
     let dir = tempfile::tempdir().unwrap();
     let mut helper = Command::new(env!("CARGO_BIN_EXE_image-unpack"))
         .arg(dir.path())
@@ -187,7 +187,7 @@ fn the_helper_has_given_up_what_it_does_not_need() {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let tar = Tar::new().dir("seen/").done();
+    let tar = Tar::new().dir("seen/").finish();
     let mut input = helper.stdin.take().unwrap();
     input.write_all(&tar[..512]).unwrap();
     let begun = (0..200).any(|_| {

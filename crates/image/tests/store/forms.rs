@@ -12,27 +12,27 @@ use tar::EntryType;
 
 #[test]
 fn a_root_file_system_becomes_one_layer_plain_or_compressed() {
-    let bed = bed();
-    let plain = bed.import(&small_root()).unwrap();
+    let store = test_store();
+    let plain = store.import(&small_root()).unwrap();
     assert_eq!(fs::read(top(&plain, "etc/motd")).unwrap(), b"hello");
     assert_eq!((plain.config.kind, &plain.config.command[..]), (ContainerKind::App, &["/bin/sh".to_owned()][..]));
     assert!(plain.config.env[0].starts_with("PATH="), "{:?}", plain.config.env);
-    assert_eq!(bed.import(&small_root()).unwrap(), plain, "same input, same digest");
-    let zipped = bed.import(&gzip(&small_root())).unwrap();
-    let zstd = bed.import(&zstd::encode_all(&small_root()[..], 3).unwrap()).unwrap();
+    assert_eq!(store.import(&small_root()).unwrap(), plain, "same input, same digest");
+    let zipped = store.import(&gzip(&small_root())).unwrap();
+    let zstd = store.import(&zstd::encode_all(&small_root()[..], 3).unwrap()).unwrap();
     assert_eq!((&zipped.layers, &zstd.layers), (&plain.layers, &plain.layers), "one content, one directory");
-    assert_eq!(bed.store.list().unwrap().len(), 3 - usize::from(zstd.digest == plain.digest));
-    assert_eq!(crate::bed::bed().import(&small_root()).unwrap().digest, plain.digest, "on another server too");
+    assert_eq!(store.store.list().unwrap().len(), 3 - usize::from(zstd.digest == plain.digest));
+    assert_eq!(crate::bed::test_store().import(&small_root()).unwrap().digest, plain.digest, "on another server too");
 }
 
 #[test]
 fn a_root_with_an_init_is_a_system() {
     for init in ["sbin/init", "lib/systemd/systemd", "bin/init"] {
-        let bed = bed();
-        let image = bed.import(&Tar::new().file("etc/x", b"").symlink(&format!("./{init}"), "/lib/x").done()).unwrap();
+        let store = test_store();
+        let image = store.import(&Tar::new().file("etc/x", b"").symlink(&format!("./{init}"), "/lib/x").finish()).unwrap();
         assert_eq!((image.config.kind, image.config.command.len()), (ContainerKind::System, 0), "{init}");
-        let other = crate::bed::bed();
-        let there = other.store.ensure(&image.digest, &Peer(&bed.store), &quiet).unwrap();
+        let other = crate::bed::test_store();
+        let there = other.store.ensure(&image.digest, &Peer(&store.store), &no_progress).unwrap();
         assert_eq!(there.config.kind, ContainerKind::System, "and stays one on another server");
     }
 }
@@ -48,7 +48,7 @@ fn a_root_with_all_names_of_busybox_is_no_system() {
         (applets().file("etc/init.d/rcS", b""), ContainerKind::System),
         (applets().file("sbin/init", b"elf"), ContainerKind::System),
     ] {
-        assert_eq!(bed().import(&tar.done()).unwrap().config.kind, kind);
+        assert_eq!(test_store().import(&tar.finish()).unwrap().config.kind, kind);
     }
 }
 
@@ -61,7 +61,7 @@ fn an_image_has_several_names_in_an_archive() {
         |tag: &str| serde_json::json!({"digest": digest, "size": 1, "annotations": {"org.opencontainers.image.ref.name": tag}});
     let index = serde_json::json!({"schemaVersion": 2, "manifests": [named("1.2"), named("latest"), named("stable")]});
     let nested = blobs.add(&serde_json::to_vec(&index).unwrap());
-    assert_eq!(bed().import(&blobs.layout(&nested)).unwrap().digest, digest);
+    assert_eq!(test_store().import(&blobs.layout(&nested)).unwrap().digest, digest);
     let config =
         serde_json::json!({"architecture": "amd64", "os": "linux", "rootfs": {"type": "layers", "diff_ids": [sha(&root)]}});
     let saved = |tag: &str| serde_json::json!({"Config": "c.json", "RepoTags": [tag], "Layers": ["layer.tar"]});
@@ -70,7 +70,7 @@ fn an_image_has_several_names_in_an_archive() {
         .file("manifest.json", &serde_json::to_vec(&manifest).unwrap())
         .file("c.json", &serde_json::to_vec(&config).unwrap())
         .file("layer.tar", &root);
-    assert_eq!(fs::read(top(&bed().import(&tar.done()).unwrap(), "etc/motd")).unwrap(), b"hello");
+    assert_eq!(fs::read(top(&test_store().import(&tar.finish()).unwrap(), "etc/motd")).unwrap(), b"hello");
 }
 
 #[test]
@@ -90,9 +90,9 @@ fn owners_modes_times_links_and_capabilities_are_kept() {
         .file("usr/plain", b"plain")
         .pax("mtime", b"1500000000.25")
         .file("usr/late", b"")
-        .done();
-    let bed = bed();
-    let image = bed.import(&tar).unwrap();
+        .finish();
+    let store = test_store();
+    let image = store.import(&tar).unwrap();
     let meta = |name: &str| fs::symlink_metadata(top(&image, name)).unwrap();
     let su = meta("usr/su");
     assert_eq!((su.mode() & 0o7777, su.uid(), su.gid(), su.mtime()), (0o4755, 1234, 5678, 1_600_000_000));
@@ -107,8 +107,8 @@ fn owners_modes_times_links_and_capabilities_are_kept() {
 }
 
 #[test]
-fn whiteouts_become_what_overlay_understands() {
-    let lower = Tar::new().dir("etc/").file("etc/old", b"old").file("etc/keep", b"keep").dir("srv/").file("srv/a", b"a").done();
+fn whiteouts_are_converted_for_overlayfs() {
+    let lower = Tar::new().dir("etc/").file("etc/old", b"old").file("etc/keep", b"keep").dir("srv/").file("srv/a", b"a").finish();
     let upper = Tar::new()
         .dir("etc/")
         .file("etc/.wh.old", b"")
@@ -116,18 +116,18 @@ fn whiteouts_become_what_overlay_understands() {
         .file("srv/.wh..wh..opq", b"")
         .file("srv/b", b"b")
         .file(".wh..wh.plnk", b"")
-        .done();
+        .finish();
     let mut blobs = Blobs::default();
     let digest = blobs.image(&[lower, upper]);
-    let bed = bed();
-    let image = bed.store.ensure(&digest, &blobs, &quiet).unwrap();
+    let store = test_store();
+    let image = store.store.ensure(&digest, &blobs, &no_progress).unwrap();
     let old = fs::symlink_metadata(top(&image, "etc/old")).unwrap();
     assert!(old.file_type().is_char_device() && old.rdev() == 0);
     assert_eq!(xattr(&top(&image, "srv"), "trusted.overlay.opaque").unwrap(), b"y");
     assert_eq!(xattr(&top(&image, "etc"), "trusted.overlay.opaque"), None);
     assert!(!top(&image, ".wh..wh.plnk").exists());
     // The kernel has the last word.
-    let overlay = Overlay::mount(&image.layers, bed.dir.path());
+    let overlay = Overlay::mount(&image.layers, store.dir.path());
     let names = |dir: &str| {
         let mut names: Vec<_> =
             fs::read_dir(overlay.0.join(dir)).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
@@ -144,7 +144,7 @@ impl Overlay {
         let at = dir.join("merged");
         fs::create_dir(&at).unwrap();
         let lower: Vec<_> = layers.iter().rev().map(|l| l.to_str().unwrap()).collect();
-        tool("mount", &["-t", "overlay", "overlay", "-o", &format!("ro,lowerdir={}", lower.join(":")), at.to_str().unwrap()]);
+        run_tool("mount", &["-t", "overlay", "overlay", "-o", &format!("ro,lowerdir={}", lower.join(":")), at.to_str().unwrap()]);
         Self(at)
     }
 }
@@ -167,8 +167,8 @@ fn a_whiteout_hides_lower_layers_only() {
         .file("c/x", b"x")
         .dir("d/")
         .file(".wh.d", b"")
-        .done();
-    let image = bed().import_kept(&tar);
+        .finish();
+    let image = test_store().import_and_keep_store(&tar);
     for name in ["a", "b"] {
         assert_eq!(fs::read(top(&image.1, name)).unwrap(), b"new", "{name}");
     }
@@ -177,8 +177,8 @@ fn a_whiteout_hides_lower_layers_only() {
     }
 }
 
-impl Bed {
-    fn import_kept(self, tar: &[u8]) -> (Self, api::image::LocalImage) {
+impl TestStore {
+    fn import_and_keep_store(self, tar: &[u8]) -> (Self, api::image::LocalImage) {
         let image = self.import(tar).unwrap();
         (self, image)
     }
@@ -186,7 +186,8 @@ impl Bed {
 
 #[test]
 fn parents_an_archive_left_out_get_sensible_modes() {
-    let (_bed, image) = bed().import_kept(&Tar::new().file("tmp/x", b"").file("root/.profile", b"").file("opt/a/b", b"").done());
+    let (_bed, image) = test_store()
+        .import_and_keep_store(&Tar::new().file("tmp/x", b"").file("root/.profile", b"").file("opt/a/b", b"").finish());
     let mode = |name: &str| fs::metadata(top(&image, name)).unwrap().mode() & 0o7777;
     assert_eq!((mode("tmp"), mode("root"), mode("opt/a")), (0o1777, 0o700, 0o755));
     assert_eq!(mode("."), 0o755);
@@ -194,18 +195,18 @@ fn parents_an_archive_left_out_get_sensible_modes() {
 
 #[test]
 fn links_that_stay_inside_may_be_walked_through() {
-    let tar = Tar::new().dir("usr/").dir("usr/lib/").symlink("lib", "usr/lib").file("lib/libc.so", b"elf").done();
-    let (_bed, image) = bed().import_kept(&tar);
+    let tar = Tar::new().dir("usr/").dir("usr/lib/").symlink("lib", "usr/lib").file("lib/libc.so", b"elf").finish();
+    let (_bed, image) = test_store().import_and_keep_store(&tar);
     assert_eq!(fs::read(top(&image, "usr/lib/libc.so")).unwrap(), b"elf");
 }
 
 #[test]
 fn an_oci_layout_nested_indexes_included() {
     let mut blobs = Blobs::default();
-    let digest = blobs.image(&[small_root(), Tar::new().file("etc/more", b"more").done()]);
-    let other = blobs.image(&[Tar::new().file("other", b"").done()]);
-    let bed = bed();
-    let image = bed.import(&blobs.layout(&digest)).unwrap();
+    let digest = blobs.image(&[small_root(), Tar::new().file("etc/more", b"more").finish()]);
+    let other = blobs.image(&[Tar::new().file("other", b"").finish()]);
+    let store = test_store();
+    let image = store.import(&blobs.layout(&digest)).unwrap();
     assert_eq!((image.digest.as_str(), image.layers.len()), (digest.as_str(), 2));
     assert_eq!(
         (&image.config.command[..], &image.config.workdir[..], &image.config.exposed[..]),
@@ -220,16 +221,16 @@ fn an_oci_layout_nested_indexes_included() {
     };
     let index = serde_json::json!({"schemaVersion": 2, "manifests": [platform(&other, "s390x"), platform(&digest, here)]});
     let nested = blobs.add(&serde_json::to_vec(&index).unwrap());
-    assert_eq!(crate::bed::bed().import(&gzip(&blobs.layout(&nested))).unwrap().digest, digest);
+    assert_eq!(crate::bed::test_store().import(&gzip(&blobs.layout(&nested))).unwrap().digest, digest);
     let index = serde_json::json!({"schemaVersion": 2, "manifests": [platform(&other, "s390x")]});
     let foreign = blobs.add(&serde_json::to_vec(&index).unwrap());
-    let error = crate::bed::bed().import(&blobs.layout(&foreign)).unwrap_err();
+    let error = crate::bed::test_store().import(&blobs.layout(&foreign)).unwrap_err();
     assert!(error.contains("only for s390x"), "{error}");
 }
 
 #[test]
 fn a_docker_archive_old_links_included() {
-    let (base, more) = (small_root(), Tar::new().file("etc/more", b"more").done());
+    let (base, more) = (small_root(), Tar::new().file("etc/more", b"more").finish());
     let config = serde_json::json!({
         "architecture": "amd64", "os": "linux", "config": {"Cmd": ["/bin/more"]},
         "rootfs": {"type": "layers", "diff_ids": [sha(&base), sha(&more), sha(&base)]},
@@ -245,33 +246,33 @@ fn a_docker_archive_old_links_included() {
         .symlink(&format!("{b}/layer.tar"), &format!("../{a}/layer.tar"))
         .file(&format!("{id}.json"), &config)
         .file("manifest.json", &serde_json::to_vec(&manifest).unwrap())
-        .done();
-    let bed = bed();
-    let image = bed.import(&tar).unwrap();
+        .finish();
+    let store = test_store();
+    let image = store.import(&tar).unwrap();
     assert_eq!(image.config.command, ["/bin/more"]);
     assert_eq!(image.layers.len(), 2, "a layer that occurs twice is overlaid once, where it occurs last");
     assert_eq!(fs::read(image.layers[0].join("etc/more")).unwrap(), b"more");
-    assert_eq!(crate::bed::bed().import(&tar).unwrap().digest, image.digest);
+    assert_eq!(crate::bed::test_store().import(&tar).unwrap().digest, image.digest);
 }
 
 #[test]
-fn what_other_tools_write() {
-    let bed = bed();
-    let at = |name: &str| bed.dir.path().join(name).to_str().unwrap().to_owned();
+fn archives_from_umoci_and_skopeo_are_imported() {
+    let store = test_store();
+    let at = |name: &str| store.dir.path().join(name).to_str().unwrap().to_owned();
     let root = at("root");
     fs::create_dir_all(format!("{root}/etc")).unwrap();
     fs::write(format!("{root}/etc/motd"), "made by another tool").unwrap();
-    tool("umoci", &["init", "--layout", &at("layout")]);
-    tool("umoci", &["new", "--image", &format!("{}:1", at("layout"))]);
-    tool("umoci", &["insert", "--image", &format!("{}:1", at("layout")), &format!("{root}/etc"), "/etc"]);
-    tool("umoci", &["config", "--image", &format!("{}:1", at("layout")), "--config.cmd", "/bin/x", "--no-history"]);
-    let copy = |to: &str| tool("skopeo", &["--insecure-policy", "copy", "--quiet", &format!("oci:{}:1", at("layout")), to]);
+    run_tool("umoci", &["init", "--layout", &at("layout")]);
+    run_tool("umoci", &["new", "--image", &format!("{}:1", at("layout"))]);
+    run_tool("umoci", &["insert", "--image", &format!("{}:1", at("layout")), &format!("{root}/etc"), "/etc"]);
+    run_tool("umoci", &["config", "--image", &format!("{}:1", at("layout")), "--config.cmd", "/bin/x", "--no-history"]);
+    let copy = |to: &str| run_tool("skopeo", &["--insecure-policy", "copy", "--quiet", &format!("oci:{}:1", at("layout")), to]);
     copy(&format!("oci-archive:{}:1", at("oci.tar")));
     copy(&format!("docker-archive:{}:web:1", at("docker.tar")));
-    let oci = bed.import(&fs::read(at("oci.tar")).unwrap()).unwrap();
-    let docker = bed.import(&fs::read(at("docker.tar")).unwrap()).unwrap();
+    let oci = store.import(&fs::read(at("oci.tar")).unwrap()).unwrap();
+    let docker = store.import(&fs::read(at("docker.tar")).unwrap()).unwrap();
     assert_eq!((&oci.layers, &oci.config.command), (&docker.layers, &docker.config.command));
     assert_eq!(fs::read_to_string(top(&oci, "etc/motd")).unwrap(), "made by another tool");
-    let told = tool("skopeo", &["inspect", "--format", "{{.Digest}}", &format!("oci-archive:{}", at("oci.tar"))]);
+    let told = run_tool("skopeo", &["inspect", "--format", "{{.Digest}}", &format!("oci-archive:{}", at("oci.tar"))]);
     assert_eq!(told.trim(), oci.digest);
 }

@@ -13,9 +13,9 @@ use std::{
 
 #[test]
 fn a_copy_from_another_server_is_the_same_and_is_found_again() {
-    let (first, second) = (bed(), bed());
+    let (first, second) = (test_store(), test_store());
     let image = first.import(&small_root()).unwrap();
-    let copy = second.store.ensure(&image.digest, &Peer(&first.store), &quiet).unwrap();
+    let copy = second.store.ensure(&image.digest, &Peer(&first.store), &no_progress).unwrap();
     assert_eq!((&copy.digest, &copy.config, copy.size), (&image.digest, &image.config, image.size));
     assert_eq!(fs::read(top(&copy, "etc/motd")).unwrap(), b"hello");
     assert_eq!(second.store.find(&image.digest).unwrap(), Some(copy.clone()));
@@ -44,28 +44,28 @@ impl BlobSource for Counting<'_> {
 #[test]
 fn ten_calls_at_once_fetch_once() {
     let mut blobs = Blobs::default();
-    let digest = blobs.image(&[small_root(), Tar::new().file("a", b"a").done(), Tar::new().file("b", b"b").done()]);
+    let digest = blobs.image(&[small_root(), Tar::new().file("a", b"a").finish(), Tar::new().file("b", b"b").finish()]);
     let source = Counting { blobs: &blobs, opened: AtomicUsize::new(0) };
-    let bed = bed();
+    let store = test_store();
     std::thread::scope(|scope| {
         for _ in 0..10 {
-            scope.spawn(|| assert_eq!(bed.store.ensure(&digest, &source, &quiet).unwrap().layers.len(), 3));
+            scope.spawn(|| assert_eq!(store.store.ensure(&digest, &source, &no_progress).unwrap().layers.len(), 3));
         }
     });
     assert_eq!(source.opened.load(Ordering::Relaxed), 5, "a manifest, a configuration, three layers");
 }
 
 #[test]
-fn images_that_come_at_once_bring_a_layer_that_they_share_once() {
+fn concurrent_fetches_download_a_shared_layer_once() {
     let mut blobs = Blobs::default();
-    let (upper, lower) = (|name: &str| Tar::new().file(name, b"x").done(), small_root);
+    let (upper, lower) = (|name: &str| Tar::new().file(name, b"x").finish(), small_root);
     let images: Vec<String> = (0..6).map(|n| blobs.image(&[lower(), upper(&format!("own{n}"))])).collect();
     let turned = blobs.image(&[upper("own0"), lower()]);
     let source = Counting { blobs: &blobs, opened: AtomicUsize::new(0) };
-    let bed = bed();
+    let store = test_store();
     std::thread::scope(|scope| {
         for digest in images.iter().chain([&turned]) {
-            scope.spawn(|| assert_eq!(bed.store.ensure(digest, &source, &quiet).unwrap().layers.len(), 2));
+            scope.spawn(|| assert_eq!(store.store.ensure(digest, &source, &no_progress).unwrap().layers.len(), 2));
         }
     });
     assert_eq!(source.opened.load(Ordering::Relaxed), 7 * 2 + 7, "manifests and configurations, one shared and six own layers");
@@ -75,12 +75,12 @@ fn images_that_come_at_once_bring_a_layer_that_they_share_once() {
 fn only_what_is_missing_is_fetched() {
     let mut blobs = Blobs::default();
     let base = blobs.image(&[small_root()]);
-    let more = blobs.image(&[small_root(), Tar::new().file("a", b"a").done()]);
+    let more = blobs.image(&[small_root(), Tar::new().file("a", b"a").finish()]);
     let source = Counting { blobs: &blobs, opened: AtomicUsize::new(0) };
-    let bed = bed();
-    bed.store.ensure(&base, &source, &quiet).unwrap();
+    let store = test_store();
+    store.store.ensure(&base, &source, &no_progress).unwrap();
     let before = source.opened.load(Ordering::Relaxed);
-    bed.store.ensure(&more, &source, &quiet).unwrap();
+    store.store.ensure(&more, &source, &no_progress).unwrap();
     assert_eq!(source.opened.load(Ordering::Relaxed) - before, 3, "manifest, configuration, the new layer");
 }
 
@@ -90,9 +90,9 @@ struct Flaky<'a> {
     breaks: AtomicUsize,
 }
 
-struct Cut<R>(R, usize);
+struct TruncatedReader<R>(R, usize);
 
-impl<R: Read> Read for Cut<R> {
+impl<R: Read> Read for TruncatedReader<R> {
     fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
         if self.1 == 0 {
             return Err(std::io::ErrorKind::ConnectionReset.into());
@@ -109,7 +109,7 @@ impl BlobSource for Flaky<'_> {
         let reader = self.blobs.open(image, digest)?;
         let size = self.blobs.0[digest].len();
         if size > 10_000 && self.breaks.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok() {
-            return Ok(Box::new(Cut(reader, size / 2)));
+            return Ok(Box::new(TruncatedReader(reader, size / 2)));
         }
         Ok(reader)
     }
@@ -126,26 +126,26 @@ fn noise(bytes: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_transfer_that_breaks_off_is_taken_up_again_but_not_for_ever() {
+fn an_interrupted_transfer_is_resumed_a_limited_number_of_times() {
     let mut blobs = Blobs::default();
-    let digest = blobs.image(&[Tar::new().file("noise", &noise(100_000)).done()]);
-    let bed = bed();
+    let digest = blobs.image(&[Tar::new().file("noise", &noise(100_000)).finish()]);
+    let store = test_store();
     let source = Flaky { blobs: &blobs, breaks: AtomicUsize::new(2) };
-    let image = bed.store.ensure(&digest, &source, &quiet).unwrap();
+    let image = store.store.ensure(&digest, &source, &no_progress).unwrap();
     assert_eq!(fs::read(top(&image, "noise")).unwrap(), noise(100_000));
-    let other = crate::bed::bed();
+    let other = crate::bed::test_store();
     let source = Flaky { blobs: &blobs, breaks: AtomicUsize::new(usize::MAX) };
-    let error = other.store.ensure(&digest, &source, &quiet).unwrap_err();
+    let error = other.store.ensure(&digest, &source, &no_progress).unwrap_err();
     assert!(error.retryable && error.message.contains("connection reset"), "{error}");
     assert_eq!(other.store.list().unwrap(), []);
 }
 
 #[test]
 fn leftovers_of_a_crash_are_gone_when_the_store_is_opened() {
-    let bed = bed();
-    let image = bed.import(&small_root()).unwrap();
-    let (dir, root) = (bed.root(), bed.root());
-    drop(bed.store);
+    let fixture = test_store();
+    let image = fixture.import(&small_root()).unwrap();
+    let (dir, root) = (fixture.root(), fixture.root());
+    drop(fixture.store);
     let hex = &image.digest[7..];
     fs::create_dir_all(dir.join("staging/9-9/fs/deep")).unwrap();
     fs::write(dir.join("staging/9-9/fs/deep/file"), "half").unwrap();
@@ -172,80 +172,80 @@ fn leftovers_of_a_crash_are_gone_when_the_store_is_opened() {
 
 #[test]
 fn two_processes_cannot_have_one_store() {
-    let bed = bed();
-    let error = ContentStore::open(options(&bed.root())).err().unwrap();
+    let store = test_store();
+    let error = ContentStore::open(options(&store.root())).err().unwrap();
     assert!(error.message.contains("is in use by another process"), "{error}");
 }
 
 #[test]
-fn prune_removes_what_nothing_needs() {
+fn prune_removes_unused_content() {
     let mut blobs = Blobs::default();
-    let both = blobs.image(&[small_root(), Tar::new().file("a", &noise(50_000)).done()]);
+    let both = blobs.image(&[small_root(), Tar::new().file("a", &noise(50_000)).finish()]);
     let base = blobs.image(&[small_root()]);
-    let bed = bed();
-    let image = bed.store.ensure(&both, &blobs, &quiet).unwrap();
-    bed.store.ensure(&base, &blobs, &quiet).unwrap();
-    assert_eq!(bed.store.prune(&[both.clone(), base.clone()]).unwrap().discard().unwrap(), 0);
-    let swept = bed.store.prune(std::slice::from_ref(&base)).unwrap();
-    assert!(!image.layers[1].exists() && bed.store.find(&both).unwrap().is_none(), "out of sight at once");
-    bed.store.ensure(&both, &blobs, &quiet).unwrap();
+    let store = test_store();
+    let image = store.store.ensure(&both, &blobs, &no_progress).unwrap();
+    store.store.ensure(&base, &blobs, &no_progress).unwrap();
+    assert_eq!(store.store.prune(&[both.clone(), base.clone()]).unwrap().discard().unwrap(), 0);
+    let swept = store.store.prune(std::slice::from_ref(&base)).unwrap();
+    assert!(!image.layers[1].exists() && store.store.find(&both).unwrap().is_none(), "out of sight at once");
+    store.store.ensure(&both, &blobs, &no_progress).unwrap();
     let freed = swept.discard().unwrap();
     assert!((100_000..200_000).contains(&freed), "a layer, unpacked and not: {freed}");
     assert!(image.layers[1].exists(), "what came meanwhile stays");
-    bed.store.prune(std::slice::from_ref(&base)).unwrap().discard().unwrap();
+    store.store.prune(std::slice::from_ref(&base)).unwrap().discard().unwrap();
     assert!(!image.layers[1].exists() && image.layers[0].exists());
-    assert_eq!(bed.store.list().unwrap().iter().map(|i| &i.digest).collect::<Vec<_>>(), [&base]);
-    bed.store.prune(&[]).unwrap().discard().unwrap();
-    let files: Vec<PathBuf> = bed.files().into_iter().filter(|p| p.is_file()).collect();
-    assert_eq!(files, [bed.root().join("lock")]);
+    assert_eq!(store.store.list().unwrap().iter().map(|i| &i.digest).collect::<Vec<_>>(), [&base]);
+    store.store.prune(&[]).unwrap().discard().unwrap();
+    let files: Vec<PathBuf> = store.files().into_iter().filter(|p| p.is_file()).collect();
+    assert_eq!(files, [store.root().join("lock")]);
 }
 
-struct Tiny(PathBuf);
+struct SmallTmpfs(PathBuf);
 
-impl Tiny {
+impl SmallTmpfs {
     fn mount(at: &Path, size: &str) -> Self {
         fs::create_dir_all(at).unwrap();
-        tool("mount", &["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs", at.to_str().unwrap()]);
+        run_tool("mount", &["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs", at.to_str().unwrap()]);
         Self(at.to_owned())
     }
 }
 
-impl Drop for Tiny {
+impl Drop for SmallTmpfs {
     fn drop(&mut self) {
         let _gone = Command::new("umount").arg("-l").arg(&self.0).status();
     }
 }
 
 #[test]
-fn a_full_disk_gets_a_sentence_and_keeps_nothing() {
+fn a_full_disk_gives_a_clear_error_and_leaves_no_files() {
     let dir = tempfile::tempdir().unwrap();
-    let disk = Tiny::mount(&dir.path().join("disk"), "3m");
+    let disk = SmallTmpfs::mount(&dir.path().join("disk"), "3m");
     let root = disk.0.join("images");
     let store = ContentStore::open(options(&root)).unwrap();
     let used = || nix::sys::statvfs::statvfs(&disk.0).map(|s| s.blocks() - s.blocks_free()).unwrap();
     let before = used();
     let small: Vec<(String, Vec<u8>)> = (0..200).map(|n| (format!("f{n}"), noise(20_000))).collect();
-    let many = small.iter().fold(Tar::new(), |tar, (name, data)| tar.file(name, data)).done();
-    let big = Tar::new().file("big", &noise(4 << 20)).done();
+    let many = small.iter().fold(Tar::new(), |tar, (name, data)| tar.file(name, data)).finish();
+    let big = Tar::new().file("big", &noise(4 << 20)).finish();
     let mut blobs = Blobs::default();
     let digest = blobs.image(std::slice::from_ref(&big));
     let layout = blobs.layout(&digest);
     for (what, bytes) in [("many", many), ("big", big), ("layout", layout)] {
-        let error = store.import(&mut &bytes[..], what, &quiet).unwrap_err();
+        let error = store.import(&mut &bytes[..], what, &no_progress).unwrap_err();
         assert_eq!(error.message, format!("no space left on the file system of {}", root.display()), "{what}");
         assert!(error.retryable);
         assert_eq!(used(), before, "{what}");
     }
-    let error = store.ensure(&digest, &blobs, &quiet).unwrap_err();
+    let error = store.ensure(&digest, &blobs, &no_progress).unwrap_err();
     assert!(error.message.starts_with("no space left"), "{error}");
     assert_eq!(used(), before);
-    assert_eq!(store.import(&mut &small_root()[..], "small", &quiet).unwrap().layers.len(), 1, "it still works");
+    assert_eq!(store.import(&mut &small_root()[..], "small", &no_progress).unwrap().layers.len(), 1, "it still works");
 }
 
 #[test]
-fn a_store_opens_on_a_full_disk_as_often_as_it_has_to() {
+fn a_store_opens_repeatedly_on_a_full_disk() {
     let dir = tempfile::tempdir().unwrap();
-    let disk = Tiny::mount(&dir.path().join("disk"), "3m,nr_inodes=60");
+    let disk = SmallTmpfs::mount(&dir.path().join("disk"), "3m,nr_inodes=60");
     let root = disk.0.join("images");
     let fill = |round: u32| (0..).take_while(|n| fs::write(disk.0.join(format!("{round}-{n}")), "").is_ok()).count();
     let open = || drop(ContentStore::open(options(&root)).unwrap());
@@ -262,12 +262,12 @@ fn a_store_opens_on_a_full_disk_as_often_as_it_has_to() {
 }
 
 /// So many bytes of an archive with one file, made while they are read.
-struct Endless {
+struct GeneratedArchive {
     head: Vec<u8>,
     left: usize,
 }
 
-impl Read for Endless {
+impl Read for GeneratedArchive {
     fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
         if !self.head.is_empty() {
             let n = self.head.len().min(into.len());
@@ -300,10 +300,10 @@ fn memory_does_not_grow_with_the_archive() {
     header.set_mode(0o644);
     header.set_cksum();
     let size = usize::try_from(size).unwrap();
-    let mut archive = Endless { head: header.as_bytes().to_vec(), left: size + 1024 };
-    let bed = bed();
+    let mut archive = GeneratedArchive { head: header.as_bytes().to_vec(), left: size + 1024 };
+    let store = test_store();
     let before = peak_kib();
-    let image = bed.store.import(&mut archive, "big", &quiet).unwrap();
+    let image = store.store.import(&mut archive, "big", &no_progress).unwrap();
     assert_eq!(fs::metadata(top(&image, "big")).unwrap().len(), size as u64);
     let grown = peak_kib().saturating_sub(before);
     assert!(grown < 32 << 10, "{grown} KiB for an archive of 160 MiB");

@@ -1,6 +1,6 @@
 //! An HTTP server on loopback whose answers a test writes, with a registry's ordinary behaviour to fall back on.
 
-use crate::bed::{Bed, Blobs, options, sha, small_root};
+use crate::bed::{Blobs, TestStore, options, sha, small_root};
 use api::view::{PullRequest, PushRequest};
 use image::{ContentStore, RegistryOptions};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -37,7 +37,7 @@ impl Head {
 }
 
 /// The bytes of an answer. The connection is closed after them.
-pub fn answer(status: u16, headers: &[(&str, &str)], body: impl AsRef<[u8]>) -> Vec<u8> {
+pub fn response(status: u16, headers: &[(&str, &str)], body: impl AsRef<[u8]>) -> Vec<u8> {
     let headers: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
     let length = body.as_ref().len();
     let head = format!("HTTP/1.1 {status} Status\r\nconnection: close\r\ncontent-length: {length}\r\n{headers}\r\n");
@@ -46,7 +46,7 @@ pub fn answer(status: u16, headers: &[(&str, &str)], body: impl AsRef<[u8]>) -> 
 
 /// An answer with an error in the specification's format.
 pub fn error(status: u16, headers: &[(&str, &str)], message: &str) -> Vec<u8> {
-    answer(status, headers, serde_json::json!({"errors": [{"code": "UNKNOWN", "message": message}]}).to_string())
+    response(status, headers, serde_json::json!({"errors": [{"code": "UNKNOWN", "message": message}]}).to_string())
 }
 
 /// The image that every mock serves under every name, and the digest of its manifest.
@@ -57,21 +57,21 @@ pub fn image() -> (Blobs, String) {
 }
 
 /// What a healthy registry without authentication answers. It has the blobs of [`image`] except in the repository `empty`.
-pub fn ordinary(head: &Head, body: &mut dyn Read) -> Vec<u8> {
+pub fn default_response(head: &Head, body: &mut dyn Read) -> Vec<u8> {
     let ((blobs, digest), path) = (image(), head.path());
     let mut received = Vec::new();
     let _broken = body.read_to_end(&mut received);
     match head.method.as_str() {
-        "POST" => answer(202, &[("location", "/upload/1?state=a%2Fb")], ""),
-        "PUT" if path.contains("/manifests/") => answer(201, &[], ""),
+        "POST" => response(202, &[("location", "/upload/1?state=a%2Fb")], ""),
+        "PUT" if path.contains("/manifests/") => response(201, &[], ""),
         "PUT" if head.target.ends_with(&format!("?state=a%2Fb&digest={}", sha(&received).replace(':', "%3A"))) => {
-            answer(201, &[], "")
+            response(201, &[], "")
         }
         "PUT" => error(400, &[], "digest invalid"),
-        _ if path.ends_with("/v2/") => answer(200, &[], "{}"),
-        _ if path.contains("/manifests/") => answer(200, &[("docker-content-digest", &digest)], &blobs.0[&digest]),
+        _ if path.ends_with("/v2/") => response(200, &[], "{}"),
+        _ if path.contains("/manifests/") => response(200, &[("docker-content-digest", &digest)], &blobs.0[&digest]),
         _ => match blobs.0.get(path.rsplit('/').next().unwrap()).filter(|_| !path.contains("/empty/")) {
-            Some(blob) => answer(200, &[], blob),
+            Some(blob) => response(200, &[], blob),
             None => error(404, &[], "blob unknown"),
         },
     }
@@ -114,12 +114,12 @@ impl Mock {
     }
 
     /// The requests so far whose target contains a text.
-    pub fn seen(&self, text: &str) -> Vec<Head> {
+    pub fn requests(&self, text: &str) -> Vec<Head> {
         self.seen.lock().unwrap().iter().filter(|head| head.target.contains(text)).cloned().collect()
     }
 
     pub fn pull(&self) -> PullRequest {
-        PullRequest::of(&format!("{}/web:1", self.address))
+        PullRequest::new(&format!("{}/web:1", self.address))
     }
 
     /// A push of an image to the repository `empty`.
@@ -138,7 +138,7 @@ impl Drop for Mock {
 fn exchange(stream: impl Read + Write, handler: &Handler, seen: &Mutex<Vec<Head>>) -> io::Result<()> {
     let mut reader = BufReader::new(stream);
     if !reader.fill_buf()?.first().is_some_and(u8::is_ascii_uppercase) {
-        return reader.get_mut().write_all(&answer(400, &[], "this is not HTTP"));
+        return reader.get_mut().write_all(&response(400, &[], "this is not HTTP"));
     }
     let lines: Vec<String> = (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
     let words: Vec<&str> = lines[0].split(' ').collect();
@@ -151,7 +151,7 @@ fn exchange(stream: impl Read + Write, handler: &Handler, seen: &Mutex<Vec<Head>
         seen.push(head.clone());
     }
     let mut body = (&mut reader).take(head.header("content-length").parse().unwrap_or(0));
-    let bytes = handler(&head, &mut body).unwrap_or_else(|| ordinary(&head, &mut body));
+    let bytes = handler(&head, &mut body).unwrap_or_else(|| default_response(&head, &mut body));
     // Closing a socket with unread bytes would reset it.
     io::copy(&mut body, &mut io::sink())?;
     reader.get_mut().write_all(&bytes)?;
@@ -159,19 +159,19 @@ fn exchange(stream: impl Read + Write, handler: &Handler, seen: &Mutex<Vec<Head>
 }
 
 /// A store with short pauses between retries, and with its `certs.d` in its own directory.
-pub fn quick_bed() -> Bed {
+pub fn fast_retry_store() -> TestStore {
     let dir = tempfile::tempdir().unwrap();
     let registry = RegistryOptions {
         certificate_dirs: vec![dir.path().join("certs.d")],
         first_pause: Duration::from_millis(5),
         upload_stall: Duration::from_secs(2),
     };
-    Bed { store: ContentStore::open(image::Options { registry, ..options(&dir.path().join("images")) }).unwrap(), dir }
+    TestStore { store: ContentStore::open(image::Options { registry, ..options(&dir.path().join("images")) }).unwrap(), dir }
 }
 
 /// A store that has [`image`], and that image's digest.
-pub fn bed_with_image() -> (Bed, String) {
-    let (bed, (blobs, digest)) = (quick_bed(), image());
-    bed.import(&blobs.layout(&digest)).unwrap();
-    (bed, digest)
+pub fn store_with_image() -> (TestStore, String) {
+    let (store, (blobs, digest)) = (fast_retry_store(), image());
+    store.import(&blobs.layout(&digest)).unwrap();
+    (store, digest)
 }

@@ -12,21 +12,21 @@ use std::{io::Read, sync::Mutex, time::Duration};
 fn with_token_service(head: &Head) -> Option<Vec<u8>> {
     let challenge = format!(r#"Bearer realm="http://{}/token",service="mock""#, head.header("host"));
     match head.path() {
-        "/token" => Some(answer(200, &[], r#"{"token":"t"}"#)),
+        "/token" => Some(response(200, &[], r#"{"token":"t"}"#)),
         _ if head.header("authorization") == "Bearer t" => None,
-        _ => Some(answer(401, &[("www-authenticate", &challenge)], "")),
+        _ => Some(response(401, &[("www-authenticate", &challenge)], "")),
     }
 }
 
 #[test]
-fn every_request_of_a_pull_and_a_push_survives_failures_that_pass() {
+fn every_request_of_a_pull_and_a_push_survives_temporary_failures() {
     let mock = Mock::start(|head, _| match head.repeat {
         0 if head.method != "PUT" && head.method != "POST" => Some(error(502, &[], "upstream")),
         0 => Some(Vec::new()),
         _ => None,
     });
-    let (bed, said) = (quick_bed(), Mutex::new(Vec::new()));
-    let pulled = bed.store.pull(&mock.pull(), &|line| said.lock().unwrap().push(line)).unwrap();
+    let (store, said) = (fast_retry_store(), Mutex::new(Vec::new()));
+    let pulled = store.store.pull(&mock.pull(), &|line| said.lock().unwrap().push(line)).unwrap();
     assert_eq!(pulled.digest, image().1);
     let pauses = said
         .lock()
@@ -35,13 +35,13 @@ fn every_request_of_a_pull_and_a_push_survives_failures_that_pass() {
         .filter(|line| matches!(line, ImageProgress::Waiting { message } if message.contains("502")))
         .count();
     assert_eq!(pauses, 4, "one for each of the version check, the manifest, the configuration and the layer");
-    assert_eq!(bed.store.push(&mock.push(&pulled.digest), &quiet).unwrap(), pulled.digest);
-    assert_eq!(mock.seen("/empty/manifests/1").len(), 2);
+    assert_eq!(store.store.push(&mock.push(&pulled.digest), &no_progress).unwrap(), pulled.digest);
+    assert_eq!(mock.requests("/empty/manifests/1").len(), 2);
 }
 
 #[test]
 fn a_lasting_429_or_5xx_is_reported_with_the_registrys_message_on_every_path() {
-    let (bed, digest) = bed_with_image();
+    let (store, digest) = store_with_image();
     for (status, failing) in [(429, "/v2/"), (503, "/token"), (429, "/token"), (500, "/v2/web/"), (429, "/v2/web/")] {
         let mock = Mock::start(move |head, _| match head.path().replace("/empty/", "/web/") {
             path if path == failing || (failing.len() > 6 && path.starts_with(failing)) => {
@@ -51,12 +51,12 @@ fn a_lasting_429_or_5xx_is_reported_with_the_registrys_message_on_every_path() {
         });
         let login = Login { user: "me".to_owned(), password: "hunter2".to_owned() };
         let login = LoginRequest { registry: mock.address.clone(), insecure: false, login, connection: Default::default() };
-        let mut errors = vec![bed.store.pull(&mock.pull(), &quiet).unwrap_err()];
-        assert_eq!(mock.seen("").iter().map(|head| head.repeat).max(), Some(4), "five attempts");
-        errors.push(bed.store.tags(&mock.pull()).unwrap_err());
-        errors.push(bed.store.changed(&mock.pull(), "sha256:0").unwrap_err());
-        errors.push(bed.store.push(&mock.push(&digest), &quiet).unwrap_err());
-        errors.extend((failing != "/v2/web/").then(|| bed.store.login(&login).unwrap_err()));
+        let mut errors = vec![store.store.pull(&mock.pull(), &no_progress).unwrap_err()];
+        assert_eq!(mock.requests("").iter().map(|head| head.repeat).max(), Some(4), "five attempts");
+        errors.push(store.store.tags(&mock.pull()).unwrap_err());
+        errors.push(store.store.changed(&mock.pull(), "sha256:0").unwrap_err());
+        errors.push(store.store.push(&mock.push(&digest), &no_progress).unwrap_err());
+        errors.extend((failing != "/v2/web/").then(|| store.store.login(&login).unwrap_err()));
         for error in errors {
             assert!(error.retryable && error.message.contains(&format!("answered with status {status} (")), "{error}");
             assert!(error.message.ends_with(": come back later"), "{error}");
@@ -73,60 +73,60 @@ fn retry_after_is_waited_for_unless_it_is_long() {
                 .then(|| error(429, &[("retry-after", wait)], "quota used up"))
         })
     };
-    let (bed, began) = (quick_bed(), base::env::instant());
+    let (store, began) = (fast_retry_store(), base::env::instant());
     let brief = limited("2");
-    bed.store.pull(&brief.pull(), &quiet).unwrap();
+    store.store.pull(&brief.pull(), &no_progress).unwrap();
     assert!(began.elapsed() >= Duration::from_secs(2), "{:?}", began.elapsed());
     let long = limited("21600");
-    let error = bed.store.pull(&long.pull(), &quiet).unwrap_err();
+    let error = store.store.pull(&long.pull(), &no_progress).unwrap_err();
     assert!(error.retryable && error.message.ends_with("quota used up; it asks to try again in 21600 s"), "{error}");
-    assert_eq!(long.seen("/manifests/").len(), 1);
+    assert_eq!(long.requests("/manifests/").len(), 1);
 }
 
 #[test]
 fn a_refusal_is_not_repeated_and_keeps_its_message() {
-    let (bed, digest) = bed_with_image();
+    let (store, digest) = store_with_image();
     for status in [400, 403, 413] {
         let mock =
             Mock::start(move |head, _| head.path().contains("/manifests/").then(|| error(status, &[], "the tag is immutable")));
-        let error = bed.store.push(&mock.push(&digest), &quiet).unwrap_err();
+        let error = store.store.push(&mock.push(&digest), &no_progress).unwrap_err();
         assert!(!error.retryable && error.message.ends_with(": the tag is immutable"), "{error}");
-        assert_eq!(mock.seen("/manifests/").len(), 1);
+        assert_eq!(mock.requests("/manifests/").len(), 1);
     }
 }
 
 #[test]
-fn a_download_that_breaks_off_goes_on_where_it_stopped() {
+fn an_interrupted_download_resumes_with_a_range_request() {
     let mock = Mock::start(|head, body| {
         let blob = image().0.0.remove(head.path().strip_prefix("/v2/web/blobs/")?)?;
         let range = format!("bytes {}-{}/{}", blob.len() - 20, blob.len() - 1, blob.len());
         Some(match head.repeat {
             0 => {
-                let whole = ordinary(head, body);
+                let whole = default_response(head, body);
                 whole[..whole.len() - 20].to_vec()
             }
             1 => error(503, &[], "restarting"),
-            _ => answer(206, &[("content-range", &range)], &blob[blob.len() - 20..]),
+            _ => response(206, &[("content-range", &range)], &blob[blob.len() - 20..]),
         })
     });
-    assert_eq!(quick_bed().store.pull(&mock.pull(), &quiet).unwrap().digest, image().1);
-    assert!(mock.seen("/blobs/").iter().all(|head| head.header("range").is_empty() == (head.repeat == 0)));
+    assert_eq!(fast_retry_store().store.pull(&mock.pull(), &no_progress).unwrap().digest, image().1);
+    assert!(mock.requests("/blobs/").iter().all(|head| head.header("range").is_empty() == (head.repeat == 0)));
 }
 
 #[test]
 fn a_mirror_that_is_down_is_asked_only_once() {
     let (mirror, registry) = (Mock::start(|_, _| Some(error(503, &[], "down"))), Mock::start(|_, _| None));
     let request = PullRequest { mirrors: vec![format!("http://{}", mirror.address)], ..registry.pull() };
-    quick_bed().store.pull(&request, &quiet).unwrap();
-    assert_eq!(mirror.seen("").len(), 1);
+    fast_retry_store().store.pull(&request, &no_progress).unwrap();
+    assert_eq!(mirror.requests("").len(), 1);
 }
 
 /// A store with an image whose layer is larger than the socket buffers of both sides, and that image's digest.
-fn bed_with_large_image() -> (Bed, String) {
-    let (bed, mut blobs, layer) = (quick_bed(), Blobs::default(), Tar::new().file("large", &vec![7; 24 << 20]).done());
-    let digest = blobs.image_of(std::slice::from_ref(&layer), &[sha(&layer)]);
-    bed.import(&blobs.layout(&digest)).unwrap();
-    (bed, digest)
+fn store_with_large_image() -> (TestStore, String) {
+    let (store, mut blobs, layer) = (fast_retry_store(), Blobs::default(), Tar::new().file("large", &vec![7; 24 << 20]).finish());
+    let digest = blobs.image_from_blobs(std::slice::from_ref(&layer), &[sha(&layer)]);
+    store.import(&blobs.layout(&digest)).unwrap();
+    (store, digest)
 }
 
 fn is_large(head: &Head) -> bool {
@@ -149,12 +149,12 @@ fn an_upload_lasts_while_it_makes_progress_and_starts_over_when_it_stalls() {
         while (&mut *body).take(1 << 20).read_to_end(&mut received).unwrap() > 0 {
             std::thread::sleep(Duration::from_millis(170));
         }
-        Some(ordinary(head, &mut &received[..]))
+        Some(default_response(head, &mut &received[..]))
     });
-    let ((bed, digest), said) = (bed_with_large_image(), Mutex::new(Vec::new()));
-    assert_eq!(bed.store.push(&mock.push(&digest), &|line| said.lock().unwrap().push(line)).unwrap(), digest);
+    let ((store, digest), said) = (store_with_large_image(), Mutex::new(Vec::new()));
+    assert_eq!(store.store.push(&mock.push(&digest), &|line| said.lock().unwrap().push(line)).unwrap(), digest);
     let said = said.into_inner().unwrap();
     let stalls =
         said.iter().filter(|line| matches!(line, ImageProgress::Waiting { message } if message.contains("no progress for 2 s")));
-    assert_eq!((stalls.count(), mock.seen("/upload/").iter().filter(|head| is_large(head)).count()), (1, 2), "{said:?}");
+    assert_eq!((stalls.count(), mock.requests("/upload/").iter().filter(|head| is_large(head)).count()), (1, 2), "{said:?}");
 }

@@ -14,13 +14,13 @@ fn login(user: &str, password: &str) -> Login {
 
 fn challenge(head: &Head) -> Vec<u8> {
     let challenge = format!(r#"Bearer realm="http://{}/token",service="mock""#, head.header("host"));
-    answer(401, &[("www-authenticate", &challenge)], "")
+    response(401, &[("www-authenticate", &challenge)], "")
 }
 
 #[test]
-fn tag_pages_are_those_that_link_names() {
+fn tag_pages_follow_the_link_header() {
     let mock = Mock::start(|head, _| {
-        let page = |tags: &str, link: &str| Some(answer(200, &[("link", link)], format!(r#"{{"tags":{tags}}}"#)));
+        let page = |tags: &str, link: &str| Some(response(200, &[("link", link)], format!(r#"{{"tags":{tags}}}"#)));
         match head.target.as_str() {
             "/v2/web/tags/list" => page(r#"["z","b"]"#, r#"</v2/web/tags/list?cursor=x%3D>; rel="next""#),
             "/v2/web/tags/list?cursor=x%3D" => page("null", &format!("<http://{}/more>; rel=next", head.header("host"))),
@@ -29,10 +29,10 @@ fn tag_pages_are_those_that_link_names() {
             _ => None,
         }
     });
-    let bed = quick_bed();
-    assert_eq!(bed.store.tags(&mock.pull()).unwrap(), ["z", "b", "a"]);
-    assert_eq!(mock.seen("").len(), 4);
-    let error = bed.store.tags(&PullRequest::of(&format!("{}/circle", mock.address))).unwrap_err();
+    let store = fast_retry_store();
+    assert_eq!(store.store.tags(&mock.pull()).unwrap(), ["z", "b", "a"]);
+    assert_eq!(mock.requests("").len(), 4);
+    let error = store.store.tags(&PullRequest::new(&format!("{}/circle", mock.address))).unwrap_err();
     assert!(error.message.ends_with("do not end"), "{error}");
 }
 
@@ -47,20 +47,20 @@ fn an_identity_token_is_exchanged_by_a_form_and_never_shown() {
         let is_valid =
             ["grant_type=refresh_token", "refresh_token=good%26%2B", "service=mock", "client_id=roost"].into_iter().all(has);
         Some(match is_valid && head.method == "POST" && head.target == "/token" && head.header("authorization").is_empty() {
-            true => answer(200, &[], r#"{"access_token":"access"}"#),
-            false => answer(401, &[], r#"{"error":"invalid_grant","error_description":"stale-token has expired"}"#),
+            true => response(200, &[], r#"{"access_token":"access"}"#),
+            false => response(401, &[], r#"{"error":"invalid_grant","error_description":"stale-token has expired"}"#),
         })
     });
-    let (bed, good) = (quick_bed(), login("<token>", "good&+"));
-    let digest = bed.store.pull(&PullRequest { login: Some(good.clone()), ..mock.pull() }, &quiet).unwrap().digest;
-    bed.store.push(&PushRequest { login: Some(good), ..mock.push(&digest) }, &quiet).unwrap();
+    let (store, good) = (fast_retry_store(), login("<token>", "good&+"));
+    let digest = store.store.pull(&PullRequest { login: Some(good.clone()), ..mock.pull() }, &no_progress).unwrap().digest;
+    store.store.push(&PushRequest { login: Some(good), ..mock.push(&digest) }, &no_progress).unwrap();
     let stale = LoginRequest {
         registry: mock.address.clone(),
         insecure: false,
         login: login("<token>", "stale-token"),
         connection: RegistryConnection::default(),
     };
-    let error = bed.store.login(&stale).unwrap_err();
+    let error = store.store.login(&stale).unwrap_err();
     assert!(error.message.ends_with("rejects the identity token: log in again; it says: *** has expired"), "{error}");
 }
 
@@ -73,7 +73,7 @@ fn a_token_that_expires_during_a_push_is_renewed() {
             // me:hunter2
             assert_eq!(head.header("authorization"), "Basic bWU6aHVudGVyMg==");
             assert!(head.target.contains("scope=repository%3Aempty%3Apull%2Cpush"), "{head:?}");
-            return Some(answer(200, &[], format!(r#"{{"token":"t{current}","expires_in":300}}"#)));
+            return Some(response(200, &[], format!(r#"{{"token":"t{current}","expires_in":300}}"#)));
         }
         // The first upload and the manifest each find their token expired.
         if head.method == "PUT" && head.repeat == 0 {
@@ -81,75 +81,78 @@ fn a_token_that_expires_during_a_push_is_renewed() {
         }
         (head.header("authorization") != format!("Bearer t{}", valid.load(Ordering::SeqCst))).then(|| challenge(head))
     });
-    let (bed, digest) = bed_with_image();
-    bed.store.push(&PushRequest { login: Some(login("me", "hunter2")), ..mock.push(&digest) }, &quiet).unwrap();
-    assert_eq!(mock.seen("/token").len(), 3);
+    let (store, digest) = store_with_image();
+    store.store.push(&PushRequest { login: Some(login("me", "hunter2")), ..mock.push(&digest) }, &no_progress).unwrap();
+    assert_eq!(mock.requests("/token").len(), 3);
 }
 
 #[test]
 fn the_login_does_not_follow_redirects_and_uploads_to_other_hosts() {
     let storage = Mock::start(|head, _| {
         let moved = head.path().strip_prefix("/first")?;
-        Some(answer(302, &[("location", moved)], ""))
+        Some(response(302, &[("location", moved)], ""))
     });
     let address = storage.address.clone();
     let registry = Mock::start(move |head, _| match head.path() {
-        _ if head.header("authorization").is_empty() => Some(answer(401, &[("www-authenticate", r#"Basic realm="x""#)], "")),
-        path if path.contains("/web/blobs/") => Some(answer(307, &[("location", &format!("http://{address}/first{path}"))], "")),
-        "/v2/empty/blobs/uploads/" => Some(answer(202, &[("location", &format!("http://{address}/up?state=a%2Fb"))], "")),
+        _ if head.header("authorization").is_empty() => Some(response(401, &[("www-authenticate", r#"Basic realm="x""#)], "")),
+        path if path.contains("/web/blobs/") => {
+            Some(response(307, &[("location", &format!("http://{address}/first{path}"))], ""))
+        }
+        "/v2/empty/blobs/uploads/" => Some(response(202, &[("location", &format!("http://{address}/up?state=a%2Fb"))], "")),
         _ => None,
     });
-    let (bed, login) = (quick_bed(), Some(login("me", "hunter2")));
-    let digest = bed.store.pull(&PullRequest { login: login.clone(), ..registry.pull() }, &quiet).unwrap().digest;
-    bed.store.push(&PushRequest { login, ..registry.push(&digest) }, &quiet).unwrap();
-    let seen = storage.seen("");
+    let (store, login) = (fast_retry_store(), Some(login("me", "hunter2")));
+    let digest = store.store.pull(&PullRequest { login: login.clone(), ..registry.pull() }, &no_progress).unwrap().digest;
+    store.store.push(&PushRequest { login, ..registry.push(&digest) }, &no_progress).unwrap();
+    let seen = storage.requests("");
     assert!(seen.len() == 6 && seen.iter().all(|head| head.header("authorization").is_empty()), "{seen:?}");
 }
 
 #[test]
 fn a_tag_is_compared_without_a_download_unless_the_registry_states_no_digest() {
-    let (bed, digest) = (quick_bed(), image().1);
+    let (store, digest) = (fast_retry_store(), image().1);
     let mock = Mock::start(|_, _| None);
-    assert_eq!(bed.store.changed(&mock.pull(), &digest).unwrap(), None);
-    assert!(matches!(&mock.seen("/manifests/")[..], [only] if only.method == "HEAD"));
-    let without_head = Mock::start(|head, _| (head.method == "HEAD").then(|| answer(405, &[], "")));
-    assert_eq!(bed.store.changed(&without_head.pull(), &digest).unwrap(), None);
-    assert_eq!(bed.store.changed(&without_head.pull(), "sha256:old").unwrap(), Some(digest));
+    assert_eq!(store.store.changed(&mock.pull(), &digest).unwrap(), None);
+    assert!(matches!(&mock.requests("/manifests/")[..], [only] if only.method == "HEAD"));
+    let without_head = Mock::start(|head, _| (head.method == "HEAD").then(|| response(405, &[], "")));
+    assert_eq!(store.store.changed(&without_head.pull(), &digest).unwrap(), None);
+    assert_eq!(store.store.changed(&without_head.pull(), "sha256:old").unwrap(), Some(digest));
 }
 
 #[test]
 fn a_manifest_with_another_digest_than_the_one_asked_for_is_refused() {
     let mock = Mock::start(|_, _| None);
-    let request = PullRequest::of(&format!("{}/web@{}", mock.address, sha(b"other")));
-    let error = quick_bed().store.pull(&request, &quiet).unwrap_err();
+    let request = PullRequest::new(&format!("{}/web@{}", mock.address, sha(b"other")));
+    let error = fast_retry_store().store.pull(&request, &no_progress).unwrap_err();
     assert!(error.message.contains("is damaged"), "{error}");
 }
 
 #[test]
 fn the_proxy_of_a_registry_gets_all_requests_and_is_named_when_it_refuses() {
-    let proxy = Mock::start(|head, _| (head.method == "CONNECT").then(|| answer(403, &[], "")));
+    let proxy = Mock::start(|head, _| (head.method == "CONNECT").then(|| response(403, &[], "")));
     let connection = RegistryConnection { proxy: Some(format!("http://{}", proxy.address)), ca: None };
     // Nothing listens at this port, so only the proxy can have answered.
-    let request = PullRequest { connection: connection.clone(), ..PullRequest::of("127.0.0.1:1/web:1") };
-    let bed = quick_bed();
-    assert_eq!(bed.store.pull(&request, &quiet).unwrap().digest, image().1);
-    assert_eq!(proxy.seen("http://127.0.0.1:1/v2/").len(), 4);
-    let error = bed.store.pull(&PullRequest { connection, ..PullRequest::of("registry.invalid/web:1") }, &quiet).unwrap_err();
+    let request = PullRequest { connection: connection.clone(), ..PullRequest::new("127.0.0.1:1/web:1") };
+    let store = fast_retry_store();
+    assert_eq!(store.store.pull(&request, &no_progress).unwrap().digest, image().1);
+    assert_eq!(proxy.requests("http://127.0.0.1:1/v2/").len(), 4);
+    let error =
+        store.store.pull(&PullRequest { connection, ..PullRequest::new("registry.invalid/web:1") }, &no_progress).unwrap_err();
     let start = format!("registry registry.invalid (through proxy {}) does not answer", proxy.address);
     assert!(!error.retryable && error.message.starts_with(&start), "{error}");
-    assert_eq!(proxy.seen("registry.invalid:443").len(), 1);
+    assert_eq!(proxy.requests("registry.invalid:443").len(), 1);
 }
 
 #[test]
 fn a_mirror_gets_its_retries_when_the_registry_cannot_be_reached() {
     let proxy = Mock::start(|head, _| match head.method.as_str() {
-        "CONNECT" => Some(answer(403, &[], "")),
+        "CONNECT" => Some(response(403, &[], "")),
         _ => (head.path().ends_with("/v2/") && head.repeat < 3).then(|| error(503, &[], "starting")),
     });
     let request = PullRequest {
         connection: RegistryConnection { proxy: Some(format!("http://{}", proxy.address)), ca: None },
         mirrors: vec!["http://mirror.invalid".to_owned()],
-        ..PullRequest::of("registry.invalid/web:1")
+        ..PullRequest::new("registry.invalid/web:1")
     };
-    assert_eq!(quick_bed().store.pull(&request, &quiet).unwrap().digest, image().1);
+    assert_eq!(fast_retry_store().store.pull(&request, &no_progress).unwrap().digest, image().1);
 }

@@ -63,11 +63,11 @@ impl Registry {
         let mut args = vec!["--insecure-policy", "copy", "--quiet", "--dest-tls-verify=false", "--src-tls-verify=false"];
         args.extend(more);
         args.extend([from, to.as_str()]);
-        tool("skopeo", &args);
+        run_tool("skopeo", &args);
     }
 
     pub fn request(&self, name: &str) -> PullRequest {
-        PullRequest::of(&format!("{}/{name}", self.address))
+        PullRequest::new(&format!("{}/{name}", self.address))
     }
 }
 
@@ -79,22 +79,22 @@ impl Drop for Registry {
 }
 
 #[test]
-fn pulls_and_says_what_is_not_there() {
+fn pulls_images_and_reports_missing_ones() {
     let registry = Registry::start();
-    let layers: Vec<_> = (0..6).map(|n| Tar::new().file(&format!("layer{n}"), &vec![n; 200_000]).done()).collect();
+    let layers: Vec<_> = (0..6).map(|n| Tar::new().file(&format!("layer{n}"), &vec![n; 200_000]).finish()).collect();
     let digest = registry.push("team/web:1", &layers);
-    let bed = bed();
-    let image = bed.store.pull(&registry.request("team/web:1"), &quiet).unwrap();
+    let store = test_store();
+    let image = store.store.pull(&registry.request("team/web:1"), &no_progress).unwrap();
     assert_eq!((image.digest.as_str(), image.layers.len()), (digest.as_str(), 6));
     for (n, layer) in image.layers.iter().enumerate() {
         assert_eq!(fs::read(layer.join(format!("layer{n}"))).unwrap().len(), 200_000);
     }
-    let by_digest = bed.store.pull(&registry.request(&format!("team/web@{digest}")), &quiet).unwrap();
+    let by_digest = store.store.pull(&registry.request(&format!("team/web@{digest}")), &no_progress).unwrap();
     assert_eq!(by_digest, image);
-    let error = bed.store.pull(&registry.request("team/web:2"), &quiet).unwrap_err();
+    let error = store.store.pull(&registry.request("team/web:2"), &no_progress).unwrap_err();
     assert_eq!(error.message, format!("no image team/web:2 in registry {}", registry.address));
     assert!(!error.retryable);
-    let error = bed.store.pull(&registry.request("nobody"), &quiet).unwrap_err();
+    let error = store.store.pull(&registry.request("nobody"), &no_progress).unwrap_err();
     assert_eq!(error.message, format!("no image nobody:latest in registry {}", registry.address));
 }
 
@@ -103,20 +103,20 @@ fn docker_manifests_and_lists_of_several_machines() {
     let registry = Registry::start();
     registry.push("one:1", &[small_root()]);
     registry.copy(&format!("docker://{}/one:1", registry.address), "two:1", &["--format", "v2s2"]);
-    let bed = bed();
+    let store = test_store();
     let (one, two) = (
-        bed.store.pull(&registry.request("one:1"), &quiet).unwrap(),
-        bed.store.pull(&registry.request("two:1"), &quiet).unwrap(),
+        store.store.pull(&registry.request("one:1"), &no_progress).unwrap(),
+        store.store.pull(&registry.request("two:1"), &no_progress).unwrap(),
     );
     assert_eq!(one.layers, two.layers);
     assert_ne!(one.digest, two.digest);
     // A list of two machines' images, as Docker's own tools write it.
-    registry.push("other:1", &[Tar::new().file("other", b"machine").done()]);
+    registry.push("other:1", &[Tar::new().file("other", b"machine").finish()]);
     let mut entries = Vec::new();
     for (from, architecture) in [("other:1", "s390x"), ("one:1", "amd64")] {
         registry.copy(&format!("docker://{}/{from}", registry.address), &format!("list:{architecture}"), &["--format", "v2s2"]);
         let image = format!("docker://{}/list:{architecture}", registry.address);
-        let manifest = tool("skopeo", &["inspect", "--raw", "--tls-verify=false", &image]);
+        let manifest = run_tool("skopeo", &["inspect", "--raw", "--tls-verify=false", &image]);
         entries.push(serde_json::json!({
             "mediaType": "application/vnd.docker.distribution.manifest.v2+json", "digest": sha(manifest.as_bytes()),
             "size": manifest.len(), "platform": {"architecture": architecture, "os": "linux"},
@@ -125,31 +125,31 @@ fn docker_manifests_and_lists_of_several_machines() {
     let kind = "application/vnd.docker.distribution.manifest.list.v2+json";
     let list = serde_json::json!({"schemaVersion": 2, "mediaType": kind, "manifests": entries}).to_string();
     let (header, url) = (format!("content-type: {kind}"), format!("http://{}/v2/list/manifests/1", registry.address));
-    tool("curl", &["-sSf", "--noproxy", "*", "-X", "PUT", "-H", &header, "--data-binary", &list, &url]);
-    let chosen = bed.store.pull(&registry.request("list:1"), &quiet).unwrap();
+    run_tool("curl", &["-sSf", "--noproxy", "*", "-X", "PUT", "-H", &header, "--data-binary", &list, &url]);
+    let chosen = store.store.pull(&registry.request("list:1"), &no_progress).unwrap();
     assert_eq!((&chosen.layers, chosen.index.as_deref()), (&one.layers, Some(&sha(list.as_bytes())[..])));
 }
 
 #[test]
-fn nobody_listens() {
+fn an_unresponsive_registry_fails_quickly() {
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let request = PullRequest::of(&format!("127.0.0.1:{port}/web"));
-    let bed = bed();
-    let error = bed.store.pull(&request, &quiet).unwrap_err();
+    let request = PullRequest::new(&format!("127.0.0.1:{port}/web"));
+    let store = test_store();
+    let error = store.store.pull(&request, &no_progress).unwrap_err();
     assert_eq!(error.message, format!("registry 127.0.0.1:{port} does not answer: connection refused"));
     assert!(error.retryable);
     // One that takes the connection and says nothing is given up as well, and long before a transfer would be.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let registry = silent.local_addr().unwrap();
-    let request = PullRequest::of(&format!("{registry}/web"));
+    let request = PullRequest::new(&format!("{registry}/web"));
     let (began, said) = (base::env::instant(), std::sync::Mutex::new(Vec::new()));
-    let error = bed.store.pull(&request, &|line| said.lock().unwrap().push(line)).unwrap_err();
+    let error = store.store.pull(&request, &|line| said.lock().unwrap().push(line)).unwrap_err();
     assert_eq!(error.message, format!("registry {registry} does not answer"));
     assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
     let said = said.into_inner().unwrap();
     assert!(matches!(&said[..], [ImageProgress::Waiting { message }] if message.contains(&registry.to_string())), "{said:?}");
-    let request = PullRequest::of("not an image");
-    assert!(!bed.store.pull(&request, &quiet).unwrap_err().retryable);
+    let request = PullRequest::new("not an image");
+    assert!(!store.store.pull(&request, &no_progress).unwrap_err().retryable);
 }
 
 #[test]
@@ -167,34 +167,37 @@ fn damage_in_the_registry_is_noticed() {
             fs::write(&path, bytes).unwrap();
         }
     }
-    let bed = bed();
-    let before = bed.files();
-    let error = bed.store.pull(&registry.request("web:1"), &quiet).unwrap_err();
+    let store = test_store();
+    let before = store.files();
+    let error = store.store.pull(&registry.request("web:1"), &no_progress).unwrap_err();
     assert!(error.message.contains("damaged"), "{error}");
-    assert_eq!(bed.files(), before);
+    assert_eq!(store.files(), before);
 }
 
 #[test]
 fn pushes_only_what_is_missing_and_the_digest_stays() {
     let registry = Registry::start();
-    let layers: Vec<_> = (0..3).map(|n| Tar::new().file(&format!("layer{n}"), &vec![n; 2_000_000]).done()).collect();
-    let bed = bed();
+    let layers: Vec<_> = (0..3).map(|n| Tar::new().file(&format!("layer{n}"), &vec![n; 2_000_000]).finish()).collect();
+    let store = test_store();
     let mut blobs = Blobs::default();
     let digest = blobs.image(&layers);
-    let image = bed.import(&blobs.layout(&digest)).unwrap();
+    let image = store.import(&blobs.layout(&digest)).unwrap();
     let to = |name: &str| PushRequest {
         image: image.digest.clone(),
         to: format!("{}/{name}", registry.address),
         ..PushRequest::default()
     };
-    assert_eq!(bed.store.push(&to("out/web:1"), &quiet).unwrap(), digest);
-    assert_eq!(bed.store.push(&to("out/web:2"), &quiet).unwrap(), digest);
-    let told = tool("skopeo", &["inspect", "--tls-verify=false", &format!("docker://{}/out/web:2", registry.address)]);
+    assert_eq!(store.store.push(&to("out/web:1"), &no_progress).unwrap(), digest);
+    assert_eq!(store.store.push(&to("out/web:2"), &no_progress).unwrap(), digest);
+    let told = run_tool("skopeo", &["inspect", "--tls-verify=false", &format!("docker://{}/out/web:2", registry.address)]);
     assert!(told.contains(&digest), "{told}");
-    let other = crate::bed::bed();
-    assert_eq!(other.store.pull(&registry.request("out/web:1"), &quiet).unwrap().digest, digest);
-    let by_digest = bed.store.push(&to(&format!("web@{digest}")), &quiet).unwrap_err();
+    let other = crate::bed::test_store();
+    assert_eq!(other.store.pull(&registry.request("out/web:1"), &no_progress).unwrap().digest, digest);
+    let by_digest = store.store.push(&to(&format!("web@{digest}")), &no_progress).unwrap_err();
     assert!(by_digest.message.ends_with("names a digest: an image is pushed to a tag"), "{by_digest}");
-    let nobody = PushRequest { to: "127.0.0.1:1/web:1".to_owned(), ..to("web:1") };
-    assert_eq!(bed.store.push(&nobody, &quiet).unwrap_err().message, "registry 127.0.0.1:1 does not answer: connection refused");
+    let unreachable = PushRequest { to: "127.0.0.1:1/web:1".to_owned(), ..to("web:1") };
+    assert_eq!(
+        store.store.push(&unreachable, &no_progress).unwrap_err().message,
+        "registry 127.0.0.1:1 does not answer: connection refused"
+    );
 }

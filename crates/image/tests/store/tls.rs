@@ -20,16 +20,16 @@ struct Pki(TempDir);
 impl Pki {
     fn new() -> Self {
         let pki = Self(tempfile::tempdir().unwrap());
-        pki.make("ca", "");
+        pki.create_certificate("ca", "");
         pki
     }
 
     fn run(&self, script: &str) {
-        tool("sh", &["-ec", &format!("cd \"$0\"; {script}"), &self.0.path().display().to_string()]);
+        run_tool("sh", &["-ec", &format!("cd \"$0\"; {script}"), &self.0.path().display().to_string()]);
     }
 
     /// Makes `<name>.crt` and `<name>.key`. Without options, the certificate is self-signed and marked as a CA.
-    fn make(&self, name: &str, options: &str) {
+    fn create_certificate(&self, name: &str, options: &str) {
         self.run(&format!(
             "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} -keyout {name}.key -out {name}.crt {options}"
         ));
@@ -56,81 +56,81 @@ impl Pki {
     }
 
     /// Copies a file into the store's `certs.d` directory of a registry.
-    fn install(&self, file: &str, bed: &Bed, mock: &Mock, name: &str) {
-        let dir = bed.dir.path().join("certs.d").join(&mock.address);
+    fn install(&self, file: &str, store: &TestStore, mock: &Mock, name: &str) {
+        let dir = store.dir.path().join("certs.d").join(&mock.address);
         fs::create_dir_all(&dir).unwrap();
         fs::copy(self.file(file), dir.join(name)).unwrap();
     }
 }
 
-fn refusal(bed: &Bed, mock: &Mock) -> String {
-    let error = bed.store.pull(&mock.pull(), &quiet).unwrap_err();
-    assert!(!error.retryable && mock.seen("").is_empty(), "{error}");
+fn refusal(store: &TestStore, mock: &Mock) -> String {
+    let error = store.store.pull(&mock.pull(), &no_progress).unwrap_err();
+    assert!(!error.retryable && mock.requests("").is_empty(), "{error}");
     error.message
 }
 
 #[test]
 fn a_private_ca_is_trusted_only_for_the_registry_that_it_is_given_for() {
-    let (pki, bed) = (Pki::new(), quick_bed());
-    pki.make("server", &format!("{ISSUED} {LOOPBACK}"));
+    let (pki, store) = (Pki::new(), fast_retry_store());
+    pki.create_certificate("server", &format!("{ISSUED} {LOOPBACK}"));
     let (mock, other) = (pki.registry("server", false), pki.registry("server", false));
-    assert!(refusal(&bed, &mock).contains("self-signed or from an unknown CA"));
-    pki.install("ca.crt", &bed, &mock, "company.crt");
-    let digest = bed.store.pull(&mock.pull(), &quiet).unwrap().digest;
-    bed.store.push(&mock.push(&digest), &quiet).unwrap();
-    assert!(refusal(&bed, &other).contains("unknown CA"));
+    assert!(refusal(&store, &mock).contains("self-signed or from an unknown CA"));
+    pki.install("ca.crt", &store, &mock, "company.crt");
+    let digest = store.store.pull(&mock.pull(), &no_progress).unwrap().digest;
+    store.store.push(&mock.push(&digest), &no_progress).unwrap();
+    assert!(refusal(&store, &other).contains("unknown CA"));
     let connection = RegistryConnection { ca: Some(fs::read_to_string(pki.file("ca.crt")).unwrap()), proxy: None };
-    bed.store.pull(&PullRequest { connection, ..other.pull() }, &quiet).unwrap();
+    store.store.pull(&PullRequest { connection, ..other.pull() }, &no_progress).unwrap();
 }
 
 #[test]
 fn a_self_signed_certificate_is_trusted_while_its_name_and_dates_are_right() {
-    let (pki, bed) = (Pki::new(), quick_bed());
-    pki.make("as-ca", LOOPBACK);
-    pki.make("as-leaf", &format!("{LOOPBACK} -addext basicConstraints=CA:FALSE"));
-    pki.make("misnamed", "-addext subjectAltName=DNS:registry.example");
-    pki.make("expired", LOOPBACK);
+    let (pki, store) = (Pki::new(), fast_retry_store());
+    pki.create_certificate("as-ca", LOOPBACK);
+    pki.create_certificate("as-leaf", &format!("{LOOPBACK} -addext basicConstraints=CA:FALSE"));
+    pki.create_certificate("misnamed", "-addext subjectAltName=DNS:registry.example");
+    pki.create_certificate("expired", LOOPBACK);
     pki.run("openssl x509 -in expired.crt -key expired.key -days 0 -out old.crt; sleep 1; mv old.crt expired.crt");
     for (name, says) in
         [("as-ca", None), ("as-leaf", None), ("misnamed", Some("not valid for name")), ("expired", Some("expired"))]
     {
         let mock = pki.registry(name, false);
-        pki.install(&format!("{name}.crt"), &bed, &mock, "ca.crt");
+        pki.install(&format!("{name}.crt"), &store, &mock, "ca.crt");
         match says {
-            None => drop(bed.store.pull(&mock.pull(), &quiet).unwrap()),
+            None => drop(store.store.pull(&mock.pull(), &no_progress).unwrap()),
             Some(says) => {
-                let message = refusal(&bed, &mock);
+                let message = refusal(&store, &mock);
                 assert!(message.contains(says), "{message}");
             }
         }
     }
     let impostor = pki.registry("as-ca", false);
-    pki.install("as-leaf.crt", &bed, &impostor, "ca.crt");
-    assert!(refusal(&bed, &impostor).contains("self-signed"));
+    pki.install("as-leaf.crt", &store, &impostor, "ca.crt");
+    assert!(refusal(&store, &impostor).contains("self-signed"));
 }
 
 #[test]
 fn insecure_takes_any_certificate_and_falls_back_to_plain_http() {
-    let (pki, bed) = (Pki::new(), quick_bed());
+    let (pki, store) = (Pki::new(), fast_retry_store());
     for mock in [pki.registry("ca", false), Mock::start(|_, _| None)] {
-        let digest = bed.store.pull(&PullRequest { insecure: true, ..mock.pull() }, &quiet).unwrap().digest;
-        bed.store.push(&api::view::PushRequest { insecure: true, ..mock.push(&digest) }, &quiet).unwrap();
-        assert_eq!(mock.seen("/manifests/").len(), 2);
+        let digest = store.store.pull(&PullRequest { insecure: true, ..mock.pull() }, &no_progress).unwrap().digest;
+        store.store.push(&api::view::PushRequest { insecure: true, ..mock.push(&digest) }, &no_progress).unwrap();
+        assert_eq!(mock.requests("/manifests/").len(), 2);
     }
 }
 
 #[test]
 fn a_client_certificate_is_presented_and_unusable_files_are_named() {
-    let (pki, bed) = (Pki::new(), quick_bed());
-    pki.make("server", &format!("{ISSUED} {LOOPBACK}"));
-    pki.make("client", ISSUED);
+    let (pki, store) = (Pki::new(), fast_retry_store());
+    pki.create_certificate("server", &format!("{ISSUED} {LOOPBACK}"));
+    pki.create_certificate("client", ISSUED);
     let mock = pki.registry("server", true);
-    pki.install("ca.key", &bed, &mock, "ca.crt");
-    assert!(refusal(&bed, &mock).ends_with("/ca.crt is not a certificate in PEM format"));
-    pki.install("ca.crt", &bed, &mock, "ca.crt");
-    bed.store.pull(&mock.pull(), &quiet).unwrap_err();
-    pki.install("client.crt", &bed, &mock, "client.cert");
-    assert!(refusal(&bed, &mock).contains("/client.key"));
-    pki.install("client.key", &bed, &mock, "client.key");
-    bed.store.pull(&mock.pull(), &quiet).unwrap();
+    pki.install("ca.key", &store, &mock, "ca.crt");
+    assert!(refusal(&store, &mock).ends_with("/ca.crt is not a certificate in PEM format"));
+    pki.install("ca.crt", &store, &mock, "ca.crt");
+    store.store.pull(&mock.pull(), &no_progress).unwrap_err();
+    pki.install("client.crt", &store, &mock, "client.cert");
+    assert!(refusal(&store, &mock).contains("/client.key"));
+    pki.install("client.key", &store, &mock, "client.key");
+    store.store.pull(&mock.pull(), &no_progress).unwrap();
 }

@@ -1,13 +1,13 @@
 //! A machine that has nothing but a pasted line.
 
-use crate::{API, SOON, add_context, curl, file, laptop, ok, refused, save_ca, streams_work, with_contexts, words};
+use crate::{API, TIMEOUT, add_context, assert_fails, check_streams, curl, file, laptop, ok, save_ca, with_contexts, words};
 use api::view::Token;
 use lab::{Lab, OUTSIDE, binary, eventually, is_long};
 use nix::sys::signal::Signal;
 use std::{fs, os::unix::fs::PermissionsExt as _, time::Duration};
 
 /// A second address of the manager, and the first of the link.
-const FIRST: &str = "10.200.0.99";
+const FIRST_ADDRESS: &str = "10.200.0.99";
 const APP: &str = r#"title = "Page"
 summary = "A page, for tests"
 category = "Test"
@@ -23,86 +23,87 @@ tcp = 80
 "#;
 
 #[test]
-fn one_pasted_line_is_enough_for_every_command() {
+fn a_context_link_is_enough_for_every_command() {
     let lab = Lab::with_tiny(1);
-    lab.inside("s1", &["ip", "address", "add", &format!("{FIRST}/24"), "dev", "eth0"]).run().must(0);
-    let link = ok(&lab, &format!("token create --role admin --link --address {FIRST}"));
+    lab.exec_on("s1", &["ip", "address", "add", &format!("{FIRST_ADDRESS}/24"), "dev", "eth0"]).run().assert_code(0);
+    let link = ok(&lab, &format!("token create --role admin --link --address {FIRST_ADDRESS}"));
     wrong_links_save_nothing(&lab, &link);
-    laptop(&lab, &format!("context add {link}")).run().must(0);
-    assert!(!laptop(&lab, "context show -o json").run().must(0).stdout.contains("\"token\": null"));
-    laptop(&lab, "run -dit --name box tiny /bin/sh").run().must(0);
-    assert_eq!(laptop(&lab, "ls -q").run().must(0).text(), "box");
-    streams_work(&lab, |line| laptop(&lab, line), "box");
-    builds_and_gets(&lab);
+    laptop(&lab, &format!("context add {link}")).run().assert_code(0);
+    assert!(!laptop(&lab, "context show -o json").run().assert_code(0).stdout.contains("\"token\": null"));
+    laptop(&lab, "run -dit --name box tiny /bin/sh").run().assert_code(0);
+    assert_eq!(laptop(&lab, "ls -q").run().assert_code(0).text(), "box");
+    check_streams(&lab, |line| laptop(&lab, line), "box");
+    build_and_get_work_remotely(&lab);
     contexts_are_private_and_survive_parallel_writes(&lab, &link);
     the_second_address_answers(&lab);
-    others_verify_the_certificate(&lab);
+    other_clients_verify_the_certificate(&lab);
     streams_end_with_their_token(&lab);
     only_hash_and_last_use_are_stored(&lab, &link);
     let weaker = ok(&lab, "token create --role read --link");
-    refused(laptop(&lab, "context add").stdin(weaker).run(), 4, "has another token");
+    assert_fails(laptop(&lab, "context add").stdin(weaker).run(), 4, "has another token");
 }
 
 fn wrong_links_save_nothing(lab: &Lab, link: &str) {
     let add = |link: &str| laptop(lab, "context add").stdin(link).run();
     let head = link.rsplit_once('/').unwrap().0;
-    refused(add(&ok(lab, "token create")), 2, "that is not a link");
-    refused(add(head), 2, "the link is damaged");
-    refused(add(&format!("{head}/{}", "0".repeat(64))), 8, "does not belong to the cluster");
-    refused(add(&link.replace("roost_", "roost_0")), 5, "no API token of this cluster");
-    assert_eq!(laptop(lab, "context list -q").run().must(0).text(), "local");
-    assert_eq!(listed(lab, "").api.unwrap().last_used, None);
-    refused(laptop(lab, "--context absent ls").run(), 3, "no context absent");
+    assert_fails(add(&ok(lab, "token create")), 2, "that is not a link");
+    assert_fails(add(head), 2, "the link is damaged");
+    assert_fails(add(&format!("{head}/{}", "0".repeat(64))), 8, "does not belong to the cluster");
+    assert_fails(add(&link.replace("roost_", "roost_0")), 5, "no API token of this cluster");
+    assert_eq!(laptop(lab, "context list -q").run().assert_code(0).text(), "local");
+    assert_eq!(find_token(lab, "").api.unwrap().last_used, None);
+    assert_fails(laptop(lab, "--context absent ls").run(), 3, "no context absent");
 }
 
-fn builds_and_gets(lab: &Lab) {
+fn build_and_get_work_remotely(lab: &Lab) {
     ["source", "upper/roost/apps", "work"].iter().for_each(|folder| fs::create_dir_all(file(lab, folder)).unwrap());
     fs::write(file(lab, "source/Dockerfile"), "FROM tiny\nCOPY page /www/\nRUN echo built >> /www/page\n").unwrap();
     fs::write(file(lab, "source/page"), "sent\n").unwrap();
-    laptop(lab, &format!("build -t test/built:1 {}", file(lab, "source"))).run().must(0);
+    laptop(lab, &format!("build -t test/built:1 {}", file(lab, "source"))).run().assert_code(0);
     fs::write(file(lab, "upper/roost/apps/page.toml"), APP).unwrap();
     let get = r#"mount -t overlay apps -o "lowerdir=/etc,upperdir=$1/upper,workdir=$1/work" /etc && exec "$0" get page"#;
     let argv = ["unshare", "--mount", "sh", "-c", get, &binary().display().to_string(), &file(lab, ".")];
-    with_contexts(lab, lab.inside(OUTSIDE, &argv)).run().must(0);
+    with_contexts(lab, lab.exec_on(OUTSIDE, &argv)).run().assert_code(0);
     assert_eq!(ok(lab, "exec page cat /www/page"), "sent\nbuilt");
 }
 
 fn contexts_are_private_and_survive_parallel_writes(lab: &Lab, link: &str) {
     let adding: Vec<_> = (1..=6).map(|n| laptop(lab, &format!("context add --name c{n} {link}")).start()).collect();
-    adding.into_iter().for_each(|add| drop(add.wait(SOON).must(0)));
-    let list = laptop(lab, "context list -o json").run().must(0).stdout;
-    assert!(list.matches(FIRST).count() == 7 && !list.contains("roost_"), "{list}");
+    adding.into_iter().for_each(|add| drop(add.wait(TIMEOUT).assert_code(0)));
+    let list = laptop(lab, "context list -o json").run().assert_code(0).stdout;
+    assert!(list.matches(FIRST_ADDRESS).count() == 7 && !list.contains("roost_"), "{list}");
     assert_eq!(fs::metadata(file(lab, "config/roost/contexts/c1")).unwrap().permissions().mode() & 0o777, 0o600);
-    laptop(lab, "context use c2").run().must(0);
-    laptop(lab, "context delete c1").run().must(0);
-    refused(laptop(lab, "context use c1").run(), 3, "no context c1");
-    assert_eq!(laptop(lab, "--context c3 run --rm tiny /bin/echo -n hi").run().must(0).stdout, "hi");
-    refused(with_contexts(lab, lab.typed_on("s1", &["down"])).run(), 2, "not on context c2");
+    laptop(lab, "context use c2").run().assert_code(0);
+    laptop(lab, "context delete c1").run().assert_code(0);
+    assert_fails(laptop(lab, "context use c1").run(), 3, "no context c1");
+    assert_eq!(laptop(lab, "--context c3 run --rm tiny /bin/echo -n hi").run().assert_code(0).stdout, "hi");
+    assert_fails(with_contexts(lab, lab.command_on("s1", &["down"])).run(), 2, "not on context c2");
 }
 
 fn the_second_address_answers(lab: &Lab) {
-    let rule = format!("table ip cut {{ chain in {{ type filter hook input priority -10; ip daddr {FIRST} counter drop; }}; }}");
-    lab.inside("s1", &["nft", &rule]).run().must(0);
-    let took = laptop(lab, "ls").run().must(0).took;
+    let rule =
+        format!("table ip cut {{ chain in {{ type filter hook input priority -10; ip daddr {FIRST_ADDRESS} counter drop; }}; }}");
+    lab.exec_on("s1", &["nft", &rule]).run().assert_code(0);
+    let took = laptop(lab, "ls").run().assert_code(0).elapsed;
     eprintln!("ls with the first address cut: {took:?}");
     assert!(!is_long() || took < Duration::from_secs(2), "{took:?}");
-    assert!(!lab.inside("s1", &words("nft list table ip cut")).run().must(0).stdout.contains("packets 0 "));
+    assert!(!lab.exec_on("s1", &words("nft list table ip cut")).run().assert_code(0).stdout.contains("packets 0 "));
 }
 
-fn others_verify_the_certificate(lab: &Lab) {
+fn other_clients_verify_the_certificate(lab: &Lab) {
     save_ca(lab);
     let ca = file(lab, "ca.crt");
     let by_name = ["--resolve", "api.example:7443:10.200.0.1", "https://api.example:7443/metrics"];
-    lab.inside(OUTSIDE, &[&["curl", "--noproxy", "*", "--cacert", &ca][..], &by_name].concat()).run().must(60);
+    lab.exec_on(OUTSIDE, &[&["curl", "--noproxy", "*", "--cacert", &ca][..], &by_name].concat()).run().assert_code(60);
     let token = ok(lab, "token create --role metrics --address api.example --description scraper");
     assert_eq!(curl(lab, &token, &by_name).0, 200);
     assert_eq!(curl(lab, &token, &[&format!("{API}/metrics")]).0, 200);
     // As Python verifies since 3.13.
     let strict = format!("openssl s_client -connect 10.200.0.1:7443 -x509_strict -verify_return_error -CAfile {ca}");
-    lab.inside(OUTSIDE, &words(&strict)).run().must(0);
+    lab.exec_on(OUTSIDE, &words(&strict)).run().assert_code(0);
 }
 
-fn listed(lab: &Lab, description: &str) -> Token {
+fn find_token(lab: &Lab, description: &str) -> Token {
     let all: Vec<Token> = lab.get(&["token", "list"]);
     all.into_iter().find(|token| token.api.as_ref().is_some_and(|api| api.grant.description == description)).unwrap()
 }
@@ -114,21 +115,21 @@ fn streams_end_with_their_token(lab: &Lab) {
     let streams =
         ["logs -f box", "events -f", "exec box sleep 4321"].map(|line| laptop(lab, &format!("--context stolen {line}")).start());
     let sleeps = || lab.processes("s1").iter().any(|process| process.argv == ["sleep", "4321"]);
-    eventually(SOON, "all streams are open", || sleeps() && streams[..2].iter().all(|stream| !stream.stdout().is_empty()));
-    laptop(lab, &format!("--context stolen token revoke {}", listed(lab, "stolen").id)).run().must(0);
+    eventually(TIMEOUT, "all streams are open", || sleeps() && streams[..2].iter().all(|stream| !stream.stdout().is_empty()));
+    laptop(lab, &format!("--context stolen token revoke {}", find_token(lab, "stolen").id)).run().assert_code(0);
     assert_eq!(curl(lab, &token, &[&format!("{API}/v1/jobs")]).0, 401);
-    streams.into_iter().for_each(|stream| assert_ne!(stream.wait(SOON).code, 0));
-    eventually(SOON, "the command has ended", || !sleeps());
-    assert_ne!(expiring.wait(SOON).code, 0);
-    refused(laptop(lab, "--context brief ls").run(), 5, "the token expired at");
+    streams.into_iter().for_each(|stream| assert_ne!(stream.wait(TIMEOUT).code, 0));
+    eventually(TIMEOUT, "the command has ended", || !sleeps());
+    assert_ne!(expiring.wait(TIMEOUT).code, 0);
+    assert_fails(laptop(lab, "--context brief ls").run(), 5, "the token expired at");
 }
 
 fn only_hash_and_last_use_are_stored(lab: &Lab, link: &str) {
-    let manager = lab.own("s1", "manager").unwrap();
+    let manager = lab.roost_process("s1", "manager").unwrap();
     manager.signal(Signal::SIGKILL);
-    eventually(SOON, "the next manager answers", || !manager.alive() && laptop(lab, "version").run().code == 0);
-    assert!(listed(lab, "scraper").api.unwrap().last_used.is_some());
+    eventually(TIMEOUT, "the next manager answers", || !manager.is_alive() && laptop(lab, "version").run().code == 0);
+    assert!(find_token(lab, "scraper").api.unwrap().last_used.is_some());
     let state = ["store.redb", "events", "log"].map(|name| format!("/var/lib/roost/{name}")).join(" ");
-    let found = |text: &str| lab.inside("s1", &words(&format!("grep -rqF {text} {state}"))).run().code;
-    assert_eq!((found(&listed(lab, "").id), found(&link.parse::<api::access::Link>().unwrap().token)), (0, 1));
+    let found = |text: &str| lab.exec_on("s1", &words(&format!("grep -rqF {text} {state}"))).run().code;
+    assert_eq!((found(&find_token(lab, "").id), found(&link.parse::<api::access::Link>().unwrap().token)), (0, 1));
 }

@@ -7,11 +7,11 @@ mod deploy;
 mod inbound;
 mod roles;
 
-use lab::{Lab, OUTSIDE, Output, Typed, Window, eventually, line::words};
+use lab::{Lab, OUTSIDE, Output, TestCommand, Window, eventually, line::words};
 use std::{fs, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 const API: &str = "https://10.200.0.1:7443";
 const REGISTRY: &str = "https://10.200.0.1:7445";
 
@@ -21,8 +21,8 @@ fn ok(lab: &Lab, line: &str) -> String {
 }
 
 #[track_caller]
-fn refused(out: Output, code: i32, says: &str) {
-    assert!(out.code == code && out.stderr.contains(says), "expected {code}: {says}\n{out}");
+fn assert_fails(out: Output, code: i32, message: &str) {
+    assert!(out.code == code && out.stderr.contains(message), "expected {code}: {message}\n{out}");
 }
 
 /// A path in the lab's folder.
@@ -31,18 +31,18 @@ fn file(lab: &Lab, name: &str) -> String {
 }
 
 /// A command in another network namespace, which knows only its saved contexts.
-fn laptop(lab: &Lab, line: &str) -> Typed {
-    with_contexts(lab, lab.typed_on(OUTSIDE, &words(line)))
+fn laptop(lab: &Lab, line: &str) -> TestCommand {
+    with_contexts(lab, lab.command_on(OUTSIDE, &words(line)))
 }
 
-fn with_contexts(lab: &Lab, typed: Typed) -> Typed {
-    typed.env("ROOST_CONTEXT", "").env("XDG_CONFIG_HOME", &file(lab, "config"))
+fn with_contexts(lab: &Lab, command: TestCommand) -> TestCommand {
+    command.env("ROOST_CONTEXT", "").env("XDG_CONFIG_HOME", &file(lab, "config"))
 }
 
 /// Makes a token, and a context of this name for it.
 fn add_context(lab: &Lab, name: &str, flags: &str) -> String {
     let link = ok(lab, &format!("token create --link --description {name} {flags}"));
-    laptop(lab, &format!("context add --name {name}")).stdin(format!("{link}\r\n")).run().must(0);
+    laptop(lab, &format!("context add --name {name}")).stdin(format!("{link}\r\n")).run().assert_code(0);
     link.parse::<api::access::Link>().unwrap().token
 }
 
@@ -56,29 +56,29 @@ fn save_ca(lab: &Lab) {
 fn curl(lab: &Lab, token: &str, args: &[&str]) -> (u16, String) {
     let (ca, header) = (file(lab, "ca.crt"), format!("Authorization: Bearer {token}"));
     let argv = ["curl", "-sS", "--noproxy", "*", "--cacert", &ca, "-H", &header, "-w", "\n%{http_code}"];
-    let out = lab.inside(OUTSIDE, &[&argv, args].concat()).run().must(0);
+    let out = lab.exec_on(OUTSIDE, &[&argv, args].concat()).run().assert_code(0);
     let (body, status) = out.stdout.rsplit_once('\n').unwrap();
     (status.parse().unwrap(), body.to_owned())
 }
 
 /// Tries every kind of stream on a container whose program is a shell.
-fn streams_work(lab: &Lab, roost: impl Fn(&str) -> Typed, name: &str) {
+fn check_streams(lab: &Lab, roost: impl Fn(&str) -> TestCommand, name: &str) {
     let window = || Window { columns: 91, rows: 23 };
     let logs = roost(&format!("logs -f {name}")).start();
-    let mut shell = roost(&format!("exec -it {name} /bin/sh")).at_terminal(window());
-    shell.until_raw();
-    shell.keys("stty size; exit 7\n");
+    let mut shell = roost(&format!("exec -it {name} /bin/sh")).on_terminal(window());
+    shell.wait_until_raw();
+    shell.send_keys("stty size; exit 7\n");
     assert!(shell.wait(7).contains("23 91"));
-    let mut console = roost(&format!("attach {name}")).at_terminal(window());
-    console.until_raw();
-    console.keys("echo said-$((6*7))\n");
-    console.until("said-42");
-    console.keys("\x10\x11");
+    let mut console = roost(&format!("attach {name}")).on_terminal(window());
+    console.wait_until_raw();
+    console.send_keys("echo said-$((6*7))\n");
+    console.wait_for("said-42");
+    console.send_keys("\x10\x11");
     console.wait(0);
-    eventually(SOON, "the log is followed", || logs.stdout().contains("said-42"));
+    eventually(TIMEOUT, "the log is followed", || logs.stdout().contains("said-42"));
     let back = file(lab, &format!("from-{name}"));
-    roost(&format!("cp /bin/busybox {name}:/tmp/large")).run().must(0);
-    roost(&format!("cp {name}:/tmp/large {back}")).run().must(0);
+    roost(&format!("cp /bin/busybox {name}:/tmp/large")).run().assert_code(0);
+    roost(&format!("cp {name}:/tmp/large {back}")).run().assert_code(0);
     assert!(fs::read(back).unwrap() == fs::read("/bin/busybox").unwrap());
-    assert_eq!(roost(&format!("exec -i {name} wc -c")).stdin(vec![0; 3_000_000]).run().must(0).text(), "3000000");
+    assert_eq!(roost(&format!("exec -i {name} wc -c")).stdin(vec![0; 3_000_000]).run().assert_code(0).text(), "3000000");
 }

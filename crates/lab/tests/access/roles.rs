@@ -1,6 +1,6 @@
 //! The table in the documentation against the manager's answers, for every operation that the API describes.
 
-use crate::{API, REGISTRY, add_context, curl, file, laptop, ok, refused, save_ca, words};
+use crate::{API, REGISTRY, add_context, assert_fails, curl, file, laptop, ok, save_ca, words};
 use lab::{Lab, OUTSIDE};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ struct Call {
 }
 
 /// The cells of each verb, in the order of [`ROLES`].
-fn table() -> BTreeMap<&'static str, Vec<&'static str>> {
+fn role_table() -> BTreeMap<&'static str, Vec<&'static str>> {
     let lines = include_str!("../../../../docs/access.md").lines().skip_while(|line| !line.starts_with("| verb |"));
     let rows = lines.skip(2).take_while(|line| line.starts_with('|'));
     let cells = rows.map(|row| row.split('|').map(|cell| cell.trim_matches([' ', '`'])).collect::<Vec<_>>());
@@ -25,7 +25,7 @@ fn table() -> BTreeMap<&'static str, Vec<&'static str>> {
 }
 
 /// Reads name what exists. Changes have no body or name nothing, so that the administrator's leave the cluster as it is.
-fn described(document: &Value) -> Vec<Call> {
+fn api_calls(document: &Value) -> Vec<Call> {
     let mut calls = Vec::new();
     for (path, methods) in document["paths"].as_object().unwrap().iter().filter(|(path, _)| *path != "/v1/join") {
         for (method, operation) in methods.as_object().unwrap() {
@@ -47,7 +47,7 @@ fn described(document: &Value) -> Vec<Call> {
     calls
 }
 
-fn of_registry() -> impl Iterator<Item = Call> {
+fn registry_calls() -> impl Iterator<Item = Call> {
     let rows = [
         ("GET", "", "identify", true),
         ("GET", "_catalog", "list", false),
@@ -68,26 +68,26 @@ fn of_registry() -> impl Iterator<Item = Call> {
 }
 
 /// The status of each call, and all bodies. One curl makes them all.
-fn answers(lab: &Lab, token: &str, calls: &[Call]) -> (Vec<u16>, String) {
+fn send_calls(lab: &Lab, token: &str, calls: &[Call]) -> (Vec<u16>, String) {
     let ca = file(lab, "ca.crt");
     let common = format!("silent\nnoproxy *\nmax-time 30\ncacert {ca}\nheader \"Authorization: Bearer {token}\"");
     let one = |Call { method, url, .. }: &Call| {
         format!("{common}\nrequest {method}\nurl {url}\nwrite-out \"%{{stderr}}%{{http_code}} \"\n")
     };
     let config: Vec<String> = calls.iter().map(one).collect();
-    let out = lab.inside(OUTSIDE, &["curl", "--config", "-"]).stdin(config.join("next\n")).run().must(0);
+    let out = lab.exec_on(OUTSIDE, &["curl", "--config", "-"]).stdin(config.join("next\n")).run().assert_code(0);
     let statuses: Vec<u16> = out.stderr.split_whitespace().map(|status| status.parse().unwrap()).collect();
     assert_eq!(statuses.len(), calls.len());
     (statuses, out.stdout)
 }
 
-fn matrix(lab: &Lab, tokens: &[String]) {
+fn check_role_matrix(lab: &Lab, tokens: &[String]) {
     let document = serde_json::from_str(&curl(lab, &tokens[2], &[&format!("{API}/v1/openapi.json")]).1).unwrap();
-    let (table, calls) = (table(), described(&document).into_iter().chain(of_registry()).collect::<Vec<_>>());
+    let (table, calls) = (role_table(), api_calls(&document).into_iter().chain(registry_calls()).collect::<Vec<_>>());
     assert_eq!(calls.iter().map(|call| call.verb.as_str()).collect::<BTreeSet<_>>(), table.keys().copied().collect());
     let mut wrong = Vec::new();
     for (column, (role, token)) in ROLES.iter().zip(tokens).enumerate() {
-        let (statuses, bodies) = answers(lab, token, &calls);
+        let (statuses, bodies) = send_calls(lab, token, &calls);
         assert_eq!(bodies.contains(CANARY), *role == "admin", "{role}");
         for (Call { method, url, verb, is_own }, status) in calls.iter().zip(statuses) {
             let cell = table[verb.as_str()][column];
@@ -98,12 +98,12 @@ fn matrix(lab: &Lab, tokens: &[String]) {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert!(answers(lab, "roost_0", &calls).0.iter().all(|status| *status == 401));
+    assert!(send_calls(lab, "roost_0", &calls).0.iter().all(|status| *status == 401));
     eprintln!("{} verbs, {} requests for each of {} roles", table.len(), calls.len(), ROLES.len());
 }
 
 /// Schemathesis got a 500 for each of these.
-fn wrong_requests_are_no_server_errors(lab: &Lab, token: &str) {
+fn invalid_requests_do_not_return_500(lab: &Lab, token: &str) {
     let status = |path: &str, more: &[&str]| curl(lab, token, &[more, &[&format!("{API}/v1/{path}")]].concat()).0;
     let exec = r#"{"command": ["true"], "container": "absent"}"#;
     assert_eq!(status("containers/web/archive?path=/&container=absent", &[]), 404);
@@ -120,27 +120,27 @@ fn every_role_may_do_what_the_table_says_and_nothing_else() {
     ok(&lab, &format!("addjob tiny 1 --name web {sleeper}"));
     ok(&lab, "image tag tiny team/web-node:1");
     ok(&lab, &format!("addjob team/web-node:1 1 --name node -v /usr:/host:ro {sleeper}"));
-    for noun in ["config", "secret"] {
-        lab.typed(&[noun, "add", "web", "-"]).stdin(CANARY).run().must(0);
+    for resource in ["config", "secret"] {
+        lab.command(&[resource, "add", "web", "-"]).stdin(CANARY).run().assert_code(0);
     }
     ok(&lab, &format!("addjob tiny 1 --name told --secret web --on-change exec:/{CANARY} {sleeper}"));
     ok(&lab, &format!("addcheck told page http http://x/?key={CANARY} -H Authorization:{CANARY}"));
     ok(&lab, &format!("addcheck told program command /{CANARY}"));
     let tokens = ROLES.map(|role| add_context(&lab, role.split(':').next().unwrap(), &format!("--role {role}")));
     crate::deploy::a_pipeline_deploys_its_own_job(&lab, &tokens[3], &tokens[0]);
-    matrix(&lab, &tokens);
+    check_role_matrix(&lab, &tokens);
     for line in ["ls", "ps", "jobs", "servers", "images", "show web", "inspect web/1", "logs web", "why web", "lb list"] {
-        assert!(!laptop(&lab, &format!("--context read {line}")).run().must(0).stdout.contains(CANARY), "{line}");
+        assert!(!laptop(&lab, &format!("--context read {line}")).run().assert_code(0).stdout.contains(CANARY), "{line}");
     }
-    refused(laptop(&lab, "--context read exec web/1 true").run(), 5, "the role read may not enter containers");
-    wrong_requests_are_no_server_errors(&lab, &tokens[0]);
+    assert_fails(laptop(&lab, "--context read exec web/1 true").run(), 5, "the role read may not enter containers");
+    invalid_requests_do_not_return_500(&lab, &tokens[0]);
     for (flags, says) in [
         ("--role root", "is not a role"),
         ("--role read --expires 0", "cannot last"),
         ("--role admin --repository team/web", "cannot be limited"),
         ("--role deploy:web --repository team/web:1", "is not a repository"),
     ] {
-        refused(lab.roost(&words(&format!("token create {flags}"))), 2, says);
+        assert_fails(lab.roost(&words(&format!("token create {flags}"))), 2, says);
     }
     assert!(lab.ok(&words("token create --role deploy:wbe")).stderr.contains("there is no job wbe yet"));
 }

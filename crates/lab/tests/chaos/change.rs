@@ -1,33 +1,33 @@
 //! One random change of what there is, as somebody would type it.
 
-use crate::model::{Answer, Job, Lone, Model, State};
-use lab::{Dice, Lab};
+use crate::model::{Container, Job, Model, Outcome, State};
+use lab::{Lab, Rng};
 
 /// Jobs that come and go, each with what is special about it: a port of every server, a check.
 const JOBS: [(&str, &str); 4] =
     [("a", ""), ("b", "-p 9001:80 "), ("c", "--health-cmd /bin/true --health-interval 1s "), ("d", "-s spread ")];
 /// Containers that come and go.
-const LONE: [&str; 4] = ["u", "v", "w", "x"];
+const STANDALONE: [&str; 4] = ["u", "v", "w", "x"];
 /// Most instances of a job.
-const MOST: u64 = 4;
+const MAX_INSTANCES: u64 = 4;
 /// A program that is deaf to nothing and never ends by itself.
 const PROGRAM: &str = "-- /bin/sleep 100000";
 
 /// Types one.
-pub fn one(lab: &Lab, model: &mut Model, dice: &mut Dice) {
-    let now = model.look(lab);
-    if dice.below(2) == 0 { job(lab, (model, now), dice) } else { lone(lab, (model, now), dice) }
+pub fn apply_random(lab: &Lab, model: &mut Model, rng: &mut Rng) {
+    let now = model.observe(lab);
+    if rng.next_below(2) == 0 { change_job(lab, (model, now), rng) } else { change_container(lab, (model, now), rng) }
 }
 
-fn mark(model: &mut Model) -> String {
+fn next_mark(model: &mut Model) -> String {
     model.marks += 1;
     format!("m{}", model.marks)
 }
 
-fn job(lab: &Lab, (model, now): (&mut Model, State), dice: &mut Dice) {
-    let (name, special) = dice.of(&JOBS);
-    let (count, mut next, fresh) = (1 + dice.below(MOST), now.clone(), mark(model));
-    let line = match (now.jobs.get(*name), dice.below(4)) {
+fn change_job(lab: &Lab, (model, now): (&mut Model, State), rng: &mut Rng) {
+    let (name, special) = rng.choose(&JOBS);
+    let (count, mut next, fresh) = (1 + rng.next_below(MAX_INSTANCES), now.clone(), next_mark(model));
+    let line = match (now.jobs.get(*name), rng.next_below(4)) {
         (None, _) => {
             next.jobs.insert((*name).to_owned(), Job { count, mark: fresh.clone() });
             format!("addjob tiny {count} --name {name} {special}--env MARK={fresh} --stop-timeout 200ms --detach {PROGRAM}")
@@ -48,40 +48,40 @@ fn job(lab: &Lab, (model, now): (&mut Model, State), dice: &mut Dice) {
     model.change(lab, &line, next);
 }
 
-fn lone(lab: &Lab, (model, now): (&mut Model, State), dice: &mut Dice) {
-    let (name, other) = (*dice.of(&LONE), *dice.of(&LONE));
+fn change_container(lab: &Lab, (model, now): (&mut Model, State), rng: &mut Rng) {
+    let (name, other) = (*rng.choose(&STANDALONE), *rng.choose(&STANDALONE));
     let mut next = now.clone();
-    let Some(lone) = now.lone.get(name) else {
-        let (fresh, pids) = (mark(model), 50);
-        next.lone.insert(name.to_owned(), Lone { mark: fresh.clone(), pids });
+    let Some(lone) = now.containers.get(name) else {
+        let (fresh, pids) = (next_mark(model), 50);
+        next.containers.insert(name.to_owned(), Container { mark: fresh.clone(), pids });
         let line =
             format!("create {name} tiny --restart always --label mark={fresh} --pids {pids} --stop-timeout 200ms {PROGRAM}");
         model.change(lab, &line, next);
-        model.power.insert(fresh, false);
+        model.should_run.insert(fresh, false);
         return;
     };
     let power = |model: &mut Model, word: &str, on: bool| match model.change(lab, &format!("{word} {name} --detach"), now.clone())
     {
-        Answer::Yes => drop(model.power.insert(lone.mark.clone(), on)),
-        Answer::No => {}
-        Answer::Silence => drop(model.power.remove(&lone.mark)),
+        Outcome::Acknowledged => drop(model.should_run.insert(lone.mark.clone(), on)),
+        Outcome::Rejected => {}
+        Outcome::Interrupted => drop(model.should_run.remove(&lone.mark)),
     };
-    match dice.below(8) {
+    match rng.next_below(8) {
         0..=2 => power(model, "start", true),
         3 => power(model, "stop", false),
         4 => power(model, "restart", true),
-        5 if other != name && !now.lone.contains_key(other) => {
-            next.lone.remove(name);
-            next.lone.insert(other.to_owned(), lone.clone());
+        5 if other != name && !now.containers.contains_key(other) => {
+            next.containers.remove(name);
+            next.containers.insert(other.to_owned(), lone.clone());
             model.change(lab, &format!("rename {name} {other}"), next);
         }
         6 => {
-            let pids = 50 + u32::try_from(dice.below(50)).unwrap();
-            next.lone.insert(name.to_owned(), Lone { pids, ..lone.clone() });
+            let pids = 50 + u32::try_from(rng.next_below(50)).unwrap();
+            next.containers.insert(name.to_owned(), Container { pids, ..lone.clone() });
             model.change(lab, &format!("set {name} --pids {pids} --detach"), next);
         }
         _ => {
-            next.lone.remove(name);
+            next.containers.remove(name);
             model.change(lab, &format!("rm -f {name} --detach"), next);
         }
     }

@@ -1,16 +1,16 @@
 //! One random fault at a time, and its end.
 
-use crate::{SOON, log};
+use crate::{TIMEOUT, log};
 use api::server::Liveness;
-use lab::{Dice, Full, Lab, Process, eventually};
+use lab::{FullDisk, Lab, Process, Rng, eventually};
 use nix::sys::signal::Signal;
 use std::time::Duration;
 
 /// Whom faults may hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mood {
+pub enum FaultScope {
     /// Everybody.
-    Wild,
+    All,
     /// The manager, and the agents but that of `s2`, are held and cut off, and not killed: they live to the end.
     Sparing,
 }
@@ -18,110 +18,110 @@ pub enum Mood {
 /// The server that nothing is spared on.
 const VICTIM: &str = "s2";
 /// Longest fault, and longest pause after one, in milliseconds.
-const LONGEST: u64 = 2500;
-const PAUSE: u64 = 700;
+const MAX_FAULT_MILLIS: u64 = 2500;
+const MAX_PAUSE_MILLIS: u64 = 700;
 
-fn wait(dice: &mut Dice, most: u64) {
+fn sleep_randomly(rng: &mut Rng, most: u64) {
     // A random time is what is wanted here.
-    std::thread::sleep(Duration::from_millis(dice.below(most)));
+    std::thread::sleep(Duration::from_millis(rng.next_below(most)));
 }
 
 /// Does something bad, and ends it after a while where it does not end by itself. Meanwhile something may be killed elsewhere.
-pub fn one(lab: &Lab, mood: Mood, dice: &mut Dice) {
+pub fn inject_random(lab: &Lab, scope: FaultScope, rng: &mut Rng) {
     let mut servers = lab.servers();
-    let server = servers.swap_remove(usize::try_from(dice.below(servers.len() as u64)).unwrap());
-    let spares = |server: &str| mood == Mood::Sparing && server != VICTIM;
-    let mut meanwhile = |dice: &mut Dice| {
-        wait(dice, LONGEST / 2);
-        if dice.below(2) == 0 {
-            let other = dice.of(&servers);
-            kill(lab, (other, spares(other)), dice);
+    let server = servers.swap_remove(usize::try_from(rng.next_below(servers.len() as u64)).unwrap());
+    let spares = |server: &str| scope == FaultScope::Sparing && server != VICTIM;
+    let mut meanwhile = |rng: &mut Rng| {
+        sleep_randomly(rng, MAX_FAULT_MILLIS / 2);
+        if rng.next_below(2) == 0 {
+            let other = rng.choose(&servers);
+            kill(lab, (other, spares(other)), rng);
         }
-        wait(dice, LONGEST / 2);
+        sleep_randomly(rng, MAX_FAULT_MILLIS / 2);
     };
-    match dice.below(12) {
-        0..=2 => kill(lab, (&server, spares(&server)), dice),
-        10 | 11 => fill(lab, (&server, spares(&server)), (dice, &mut meanwhile)),
-        3 | 4 => hold(lab, &server, (dice, &mut meanwhile)),
-        5 | 6 => cable(lab, &["cut", &server], (dice, &mut meanwhile)),
-        7 => cable(lab, &["slow", &server, "--delay", "100ms", "--loss", "5"], (dice, &mut meanwhile)),
-        _ if spares(&server) => hold(lab, &server, (dice, &mut meanwhile)),
+    match rng.next_below(12) {
+        0..=2 => kill(lab, (&server, spares(&server)), rng),
+        10 | 11 => fill_disk(lab, (&server, spares(&server)), (rng, &mut meanwhile)),
+        3 | 4 => pause_process(lab, &server, (rng, &mut meanwhile)),
+        5 | 6 => disrupt_network(lab, &["cut", &server], (rng, &mut meanwhile)),
+        7 => disrupt_network(lab, &["slow", &server, "--delay", "100ms", "--loss", "5"], (rng, &mut meanwhile)),
+        _ if spares(&server) => pause_process(lab, &server, (rng, &mut meanwhile)),
         _ => {
             log(&format!("fault: {server} is off"));
-            lab.sandbox(&["kill", &server]).run().must(0);
-            meanwhile(dice);
-            lab.sandbox(&["start", &server]).run().must(0);
+            lab.sandbox(&["kill", &server]).run().assert_code(0);
+            meanwhile(rng);
+            lab.sandbox(&["start", &server]).run().assert_code(0);
             log(&format!("end: {server} is on"));
         }
     }
-    wait(dice, PAUSE);
+    sleep_randomly(rng, MAX_PAUSE_MILLIS);
 }
 
 /// What happens while a fault lasts.
-type Meanwhile<'a> = &'a mut dyn FnMut(&mut Dice);
+type DuringFault<'a> = &'a mut dyn FnMut(&mut Rng);
 
 /// A process of Roost's on a server: one of its parts, or what keeps a pod.
-fn pick(lab: &Lab, server: &str, (words, dice): (&[&str], &mut Dice)) -> Option<(String, Process)> {
-    let word = *dice.of(words);
+fn pick_process(lab: &Lab, server: &str, (words, rng): (&[&str], &mut Rng)) -> Option<(String, Process)> {
+    let word = *rng.choose(words);
     let all: Vec<_> = lab.processes(server).into_iter().filter(|process| process.is_roost(word)).collect();
-    let one = (!all.is_empty()).then(|| dice.of(&all).clone())?;
+    let one = (!all.is_empty()).then(|| rng.choose(&all).clone())?;
     Some((format!("{word} {} of {server}", one.pid), one))
 }
 
-fn kill(lab: &Lab, (server, spared): (&str, bool), dice: &mut Dice) {
+fn kill(lab: &Lab, (server, spared): (&str, bool), rng: &mut Rng) {
     let words: &[&str] = if spared { &["shim"] } else { &["manager", "agent", "daemon", "shim", "shim"] };
-    let Some((name, process)) = pick(lab, server, (words, dice)) else { return };
+    let Some((name, process)) = pick_process(lab, server, (words, rng)) else { return };
     log(&format!("fault: {name} is killed"));
     process.try_signal(Signal::SIGKILL);
     if name.starts_with("daemon") {
-        wait(dice, PAUSE);
-        revive(lab, server);
+        sleep_randomly(rng, MAX_PAUSE_MILLIS);
+        restart_daemon(lab, server);
     }
 }
 
 /// Starts the daemon again, as a machine's own supervisor would.
-fn revive(lab: &Lab, server: &str) {
-    if lab.own(server, "daemon").is_none() {
-        lab.typed_on(server, &["up", "-d"]).run();
+fn restart_daemon(lab: &Lab, server: &str) {
+    if lab.roost_process(server, "daemon").is_none() {
+        lab.command_on(server, &["up", "-d"]).run();
     }
 }
 
-fn hold(lab: &Lab, server: &str, (dice, meanwhile): (&mut Dice, Meanwhile<'_>)) {
-    let Some((name, process)) = pick(lab, server, (&["manager", "agent", "daemon", "shim"], dice)) else { return };
+fn pause_process(lab: &Lab, server: &str, (rng, meanwhile): (&mut Rng, DuringFault<'_>)) {
+    let Some((name, process)) = pick_process(lab, server, (&["manager", "agent", "daemon", "shim"], rng)) else { return };
     log(&format!("fault: {name} is held"));
     process.try_signal(Signal::SIGSTOP);
-    meanwhile(dice);
+    meanwhile(rng);
     process.try_signal(Signal::SIGCONT);
     log(&format!("end: {name} goes on"));
 }
 
 /// Nothing more can be written on a server. Half the time something dies there and has to begin again without room.
-fn fill(lab: &Lab, (server, spared): (&str, bool), (dice, meanwhile): (&mut Dice, Meanwhile<'_>)) {
+fn fill_disk(lab: &Lab, (server, spared): (&str, bool), (rng, meanwhile): (&mut Rng, DuringFault<'_>)) {
     log(&format!("fault: the disk of {server} is full"));
-    let full = Full::of(&lab.server_dir(server).join("lib"));
-    if dice.below(2) == 0 {
-        kill(lab, (server, spared), dice);
+    let full = FullDisk::fill(&lab.server_dir(server).join("lib"));
+    if rng.next_below(2) == 0 {
+        kill(lab, (server, spared), rng);
     }
-    meanwhile(dice);
+    meanwhile(rng);
     drop(full);
     log(&format!("end: {server} has room again"));
 }
 
-fn cable(lab: &Lab, words: &[&str], (dice, meanwhile): (&mut Dice, Meanwhile<'_>)) {
+fn disrupt_network(lab: &Lab, words: &[&str], (rng, meanwhile): (&mut Rng, DuringFault<'_>)) {
     log(&format!("fault: {}", words.join(" ")));
-    lab.sandbox(words).run().must(0);
-    meanwhile(dice);
-    lab.sandbox(&["heal", words[1]]).run().must(0);
+    lab.sandbox(words).run().assert_code(0);
+    meanwhile(rng);
+    lab.sandbox(&["heal", words[1]]).run().assert_code(0);
     log(&format!("end: heal {}", words[1]));
 }
 
 /// No fault is left: every part runs, and every server is there.
-pub fn calm(lab: &Lab) {
-    lab.servers().iter().for_each(|server| revive(lab, server));
+pub fn recover(lab: &Lab) {
+    lab.servers().iter().for_each(|server| restart_daemon(lab, server));
     let there = || {
         let out = lab.roost(&["server", "list", "-o", "json"]);
         let all: Vec<api::view::ServerView> = serde_json::from_str(&out.stdout).unwrap_or_default();
         out.code == 0 && all.len() == lab.servers().len() && all.iter().all(|server| server.liveness == Liveness::Alive)
     };
-    eventually(SOON, "every server is there", there);
+    eventually(TIMEOUT, "every server is there", there);
 }

@@ -11,9 +11,9 @@ mod fault;
 mod laws;
 mod model;
 
-use fault::Mood;
-use lab::{Dice, Lab};
-use laws::Size;
+use fault::FaultScope;
+use lab::{Lab, Rng};
+use laws::Footprint;
 use model::Model;
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -23,17 +23,17 @@ use std::{
 /// Servers of the cluster.
 const SERVERS: u16 = 3;
 /// How long there are faults, when nobody says another time.
-const SECONDS: u64 = 18;
+const DEFAULT_SECONDS: u64 = 18;
 /// What happens, when nobody says.
-const SEED: u64 = 10;
+const DEFAULT_SEED: u64 = 10;
 /// Megabytes and files of each server's disk: enough for all that happens, and full in a moment when it shall be.
 const DISK: (u32, u32) = (256, 12_000);
 /// Longest time of faults between two looks at the laws.
-const ROUND: u64 = 45;
+const MAX_ROUND_SECONDS: u64 = 45;
 /// Longer than anything takes on a loaded machine.
-pub const SOON: Duration = Duration::from_secs(90);
+pub const TIMEOUT: Duration = Duration::from_secs(90);
 
-fn told(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
@@ -44,52 +44,53 @@ pub fn log(line: &str) {
 
 #[test]
 fn after_any_faults_everything_is_as_acknowledged_and_nothing_is_left() {
-    let (seconds, seed) = (told("ROOST_CHAOS_SECONDS").unwrap_or(SECONDS), told("ROOST_CHAOS_SEED").unwrap_or(SEED));
+    let (seconds, seed) =
+        (env_number("ROOST_CHAOS_SECONDS").unwrap_or(DEFAULT_SECONDS), env_number("ROOST_CHAOS_SEED").unwrap_or(DEFAULT_SEED));
     log(&format!("ROOST_CHAOS_SEED={seed} ROOST_CHAOS_SECONDS={seconds}"));
     let lab = Lab::with_tiny(SERVERS);
-    lab.small_disks(DISK.0, DISK.1);
+    lab.use_small_disks(DISK.0, DISK.1);
     // Every server has had a container, so that what stays of the first one is not taken for a trace.
     lab.ok(&["addjob", "tiny", "3", "--name", "first", "-r", "1", "--stop-timeout", "200ms", "--", "/bin/sleep", "600"]);
     lab.ok(&["deljob", "first"]);
-    laws::empty(&lab);
-    let before: Vec<_> = lab.servers().into_iter().map(|server| (lab.traces(&server), server)).collect();
-    let rounds = seconds.div_ceil(ROUND).max(3);
+    laws::wait_until_empty(&lab);
+    let before: Vec<_> = lab.servers().into_iter().map(|server| (lab.inventory(&server), server)).collect();
+    let rounds = seconds.div_ceil(MAX_ROUND_SECONDS).max(3);
     let length = Duration::from_secs(seconds) / u32::try_from(rounds).unwrap();
-    let (mut dice, mut model, mut sizes) = (Dice(seed), Model::default(), Vec::new());
+    let (mut rng, mut model, mut sizes) = (Rng(seed), Model::default(), Vec::new());
     for round in 0..rounds {
         // First nothing is spared; then some processes live on to the end, and may not grow.
-        let mood = if round * 3 < rounds { Mood::Wild } else { Mood::Sparing };
+        let mood = if round * 3 < rounds { FaultScope::All } else { FaultScope::Sparing };
         log(&format!("round {round}, {mood:?}"));
-        storm(&lab, (&mut dice, &mut model), (mood, length));
-        fault::calm(&lab);
-        laws::as_acknowledged(&lab, &mut model);
+        run_round(&lab, (&mut rng, &mut model), (mood, length));
+        fault::recover(&lab);
+        laws::assert_converges(&lab, &mut model);
         laws::remove_all(&lab, &mut model);
         for (before, server) in &before {
-            before.gone(&lab, server, SOON);
+            before.assert_no_leaks(&lab, server, TIMEOUT);
         }
-        sizes.extend((mood == Mood::Sparing).then(|| Size::of_all(&lab)));
+        sizes.extend((mood == FaultScope::Sparing).then(|| Footprint::measure_all(&lab)));
     }
-    log(&format!("{} changes acknowledged, {} cut off, {} refused", model.acknowledged, model.cut_off, model.refused));
+    log(&format!("{} changes acknowledged, {} cut off, {} refused", model.acknowledged, model.interrupted, model.refused));
     assert!(model.acknowledged > 0);
-    laws::not_grown(&sizes);
+    laws::assert_no_growth(&sizes);
 }
 
 /// Changes and faults side by side, for so long.
-fn storm(lab: &Lab, (dice, model): (&mut Dice, &mut Model), (mood, length): (Mood, Duration)) {
+fn run_round(lab: &Lab, (rng, model): (&mut Rng, &mut Model), (mood, length): (FaultScope, Duration)) {
     let (began, done) = (base::env::instant(), AtomicBool::new(false));
-    let mut faults = Dice(dice.below(u64::MAX));
+    let mut faults = Rng(rng.next_below(u64::MAX));
     std::thread::scope(|scope| {
         let changes = scope.spawn(|| {
             while !done.load(Ordering::Relaxed) {
-                change::one(lab, model, dice);
+                change::apply_random(lab, model, rng);
             }
         });
         while began.elapsed() < length && !changes.is_finished() {
-            fault::one(lab, mood, &mut faults);
+            fault::inject_random(lab, mood, &mut faults);
         }
         done.store(true, Ordering::Relaxed);
         // The changes may be waiting for a manager that has just been held or cut off.
-        fault::calm(lab);
+        fault::recover(lab);
         changes.join().unwrap();
     });
 }

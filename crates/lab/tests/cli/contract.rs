@@ -1,16 +1,16 @@
 //! The command line as a contract: formats, dry runs, both grammars, help, and what describes itself.
 
 use api::server::Liveness;
-use lab::{Lab, Output, Typed, binary, eventually, line::words};
+use lab::{Lab, Output, TestCommand, binary, eventually, line::words};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::{collections::BTreeSet, process::Command, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Two servers, the image `tiny`, a container `one` on s1 with a published port, and a job `front` of two instances.
-fn populated() -> Lab {
+fn populated_lab() -> Lab {
     let lab = Lab::with_tiny(2);
     let httpd = ["--", "/bin/httpd", "-f", "-p", "80", "-h", "/www"];
     lab.ok(&[&["run", "-d", "s1:one", "tiny", "-p", "8080:80"], &httpd[..]].concat());
@@ -20,19 +20,19 @@ fn populated() -> Lab {
 }
 
 /// Roost with no cluster.
-fn alone(args: &[&str]) -> Output {
+fn run_offline(args: &[&str]) -> Output {
     let mut command = Command::new(binary());
     command.args(args);
-    Typed::new(command).env("ROOST_SOCKET", "/nowhere/api.sock").run()
+    TestCommand::new(command).env("ROOST_SOCKET", "/nowhere/api.sock").run()
 }
 
 #[test]
-fn what_cannot_be_written_is_said_and_what_nobody_reads_is_not() {
+fn write_errors_do_not_panic_and_a_closed_pipe_is_ignored() {
     let own = binary();
     let run = |line: &str| {
         let mut command = Command::new("/bin/bash");
         command.args(["-o", "pipefail", "-c", line]).arg(&own);
-        Typed::new(command).run()
+        TestCommand::new(command).run()
     };
     for line in ["completion bash", "doctor", "sandbox list", "run --help"] {
         let out = run(&format!("\"$0\" {line} >/dev/full"));
@@ -45,7 +45,7 @@ fn what_cannot_be_written_is_said_and_what_nobody_reads_is_not() {
 
 #[test]
 fn every_list_is_json_with_the_fields_of_the_contract() {
-    let lab = populated();
+    let lab = populated_lab();
     lab.ok(&["token", "create"]);
     let container = "address checked created digest exit_code health id image job kind labels limits limits_in_force message name phase pid publish restarts revision server slot started state wanted";
     let table = [
@@ -81,8 +81,8 @@ fn every_list_is_json_with_the_fields_of_the_contract() {
 }
 
 #[test]
-fn lists_in_other_forms() {
-    let lab = populated();
+fn lists_support_other_formats_filters_and_sorting() {
+    let lab = populated_lab();
     let out = |line: &str| lab.ok(&words(line)).stdout;
     assert_eq!(out("ls -q --sort name"), "front/1\nfront/2\none\n");
     assert_eq!(out("ls -o name --sort name"), out("ls -q --sort name"));
@@ -90,8 +90,8 @@ fn lists_in_other_forms() {
     assert_eq!(out("ls -q --filter state=stopped"), "");
     assert_eq!(out("ls s1: -q --sort name").lines().last(), Some("one"));
     assert_eq!(out("server list -q"), "s1\ns2\n");
-    for noun in ["server", "job", "image", "token", "snapshot"] {
-        assert_eq!(out(&format!("{noun} ls -o json")), out(&format!("{noun} list -o json")), "as in docker");
+    for resource in ["server", "job", "image", "token", "snapshot"] {
+        assert_eq!(out(&format!("{resource} ls -o json")), out(&format!("{resource} list -o json")), "as in docker");
     }
     let sorted = out("server list -o csv --sort address");
     assert!(sorted.starts_with("name,state,address,subnet,role,"), "{sorted}");
@@ -108,8 +108,8 @@ fn lists_in_other_forms() {
 }
 
 #[test]
-fn dry_runs_say_what_would_change_and_change_nothing() {
-    let lab = populated();
+fn dry_runs_report_changes_without_applying_them() {
+    let lab = populated_lab();
     let (archive, file) = (lab.files().join("tiny.tar").display().to_string(), lab.files().join("x").display().to_string());
     let token = lab.ok(&["token", "create"]).text().to_owned();
     let id = lab.json(&["token", "list"])[0]["id"].as_str().unwrap_or_default().to_owned();
@@ -162,7 +162,7 @@ fn dry_runs_say_what_would_change_and_change_nothing() {
     }
     assert!(!std::path::Path::new(&file).exists());
     for line in ["start one", "unfreeze one", "scalejob front 2", "publish one 8080:80", "undrain s2", "server set s2 disk="] {
-        let out = lab.roost(&[&words(line)[..], &["--dry-run"]].concat()).must(0);
+        let out = lab.roost(&[&words(line)[..], &["--dry-run"]].concat()).assert_code(0);
         assert!(!out.stdout.is_empty(), "{out}");
         assert_eq!(state(), before, "it changed something\n{out}");
     }
@@ -176,16 +176,16 @@ fn dry_runs_say_what_would_change_and_change_nothing() {
         ("snapshot rm one before", 3),
         ("apps rm blog", 3),
     ] {
-        let out = lab.roost(&[&words(line)[..], &["--dry-run"]].concat()).must(code);
+        let out = lab.roost(&[&words(line)[..], &["--dry-run"]].concat()).assert_code(code);
         assert_eq!(state(), before, "it changed something\n{out}");
     }
 }
 
 /// The commands below one, as its help lists them.
-fn below(command: &[String]) -> Vec<Vec<String>> {
+fn subcommands(command: &[String]) -> Vec<Vec<String>> {
     let mut words: Vec<&str> = command.iter().map(String::as_str).collect();
     words.push("--help");
-    let help = alone(&words).must(0).stdout;
+    let help = run_offline(&words).assert_code(0).stdout;
     // The top-level help has several groups of commands, and the options follow them.
     let first = if command.is_empty() { "\nCommon commands:\n" } else { "\nCommands:\n" };
     let Some((_, list)) = help.split_once(first) else { return Vec::new() };
@@ -197,9 +197,9 @@ fn below(command: &[String]) -> Vec<Vec<String>> {
 
 /// Every command that can be typed.
 fn commands() -> Vec<Vec<String>> {
-    let (mut all, mut open) = (Vec::new(), below(&[]));
+    let (mut all, mut open) = (Vec::new(), subcommands(&[]));
     while let Some(command) = open.pop() {
-        let further = below(&command);
+        let further = subcommands(&command);
         if further.is_empty() { all.push(command) } else { open.extend(further) }
     }
     all
@@ -209,30 +209,30 @@ fn commands() -> Vec<Vec<String>> {
 fn every_command_has_a_manual_with_an_example_and_a_completion() {
     let all = commands();
     assert!(all.len() > 45, "{all:?}");
-    let complete = |shell: &str| alone(&["completion", shell]).must(0).stdout;
+    let complete = |shell: &str| run_offline(&["completion", shell]).assert_code(0).stdout;
     let scripts = ["bash", "elvish", "powershell"].map(complete);
     let mut offered = std::collections::BTreeMap::new();
     for command in &all {
         let mut words: Vec<&str> = command.iter().map(String::as_str).collect();
         words.push("--help");
-        let help = alone(&words).must(0).stdout;
+        let help = run_offline(&words).assert_code(0).stdout;
         assert!(help.contains("Example: roost ") && help.contains("Usage: roost "), "{command:?}\n{help}");
         let (last, above) = command.split_last().unwrap();
         // bash, zsh and fish ask the binary.
-        let ask = || alone(&[&["__complete", "roost"], &words[..above.len()], &[""]].concat()).must(0).stdout;
+        let ask = || run_offline(&[&["__complete", "roost"], &words[..above.len()], &[""]].concat()).assert_code(0).stdout;
         let lines = offered.entry(above).or_insert_with(ask);
         assert!(lines.lines().any(|line| line.split('\t').next() == Some(last)), "{command:?} is not offered");
         assert!(scripts[1..].iter().all(|script| script.contains(last.as_str())), "{command:?} in no completion");
     }
     let mut check = Command::new("bash");
     check.args(["-n", "/dev/stdin"]);
-    Typed::new(check).stdin(scripts[0].as_bytes()).run().must(0);
-    alone(&["completion", "cmd"]).must(2);
+    TestCommand::new(check).stdin(scripts[0].as_bytes()).run().assert_code(0);
+    run_offline(&["completion", "cmd"]).assert_code(2);
 }
 
 #[test]
-fn flat_and_canonical_forms_and_flockport_are_one() {
-    let lab = populated();
+fn flat_canonical_and_flockport_forms_are_equivalent() {
+    let lab = populated_lab();
     let same = [
         ("listjobs -o json", "job list -o json"),
         ("listjob -q", "job list -q"),
@@ -259,40 +259,40 @@ fn flat_and_canonical_forms_and_flockport_are_one() {
     let flockport = lab.files().join("flockport");
     std::os::unix::fs::symlink(binary(), &flockport).unwrap();
     // What runs uses memory and time, and the age of an image grows: numbers that differ from one look to the next.
-    let still = |text: String| -> String {
+    let without_volatile = |text: String| -> String {
         text.lines().filter(|line| !["usage", "memory", "cpu", "load"].iter().any(|word| line.contains(word))).collect()
     };
-    let answer = |out: Output| (out.code, still(out.stdout), out.stderr.replace("flockport", "roost"));
+    let answer = |out: Output| (out.code, without_volatile(out.stdout), out.stderr.replace("flockport", "roost"));
     for (flat, canonical) in same {
         let expected = answer(lab.roost(&words(canonical)));
         assert_eq!(answer(lab.roost(&words(flat))), expected, "{flat}");
         let mut command = Command::new(&flockport);
         command.args(words(flat));
-        let typed = Typed::new(command).env("ROOST_SOCKET", &lab.socket("s1").display().to_string());
+        let typed = TestCommand::new(command).env("ROOST_SOCKET", &lab.socket("s1").display().to_string());
         assert_eq!(answer(typed.run()), expected, "flockport {flat}");
     }
 }
 
 #[test]
-fn colour_needs_a_terminal_and_no_wish_against_it() {
+fn colour_needs_a_terminal_and_respects_no_color() {
     let on_terminal = |set: Option<&str>| {
         let mut command = Command::new("script");
         command.args(["--quiet", "--return", "--command", &format!("{} lst", binary().display()), "/dev/null"]);
-        let typed = Typed::new(command).env("TERM", "xterm").env("NO_COLOR", set.unwrap_or_default());
-        typed.run().must(2).stdout
+        let typed = TestCommand::new(command).env("TERM", "xterm").env("NO_COLOR", set.unwrap_or_default());
+        typed.run().assert_code(2).stdout
     };
     assert!(on_terminal(None).contains("\u{1b}[31merror\u{1b}[0m: there is no command lst"), "{:?}", on_terminal(None));
     assert!(!on_terminal(Some("1")).contains('\u{1b}'));
-    assert!(!alone(&["lst"]).stderr.contains('\u{1b}'));
+    assert!(!run_offline(&["lst"]).stderr.contains('\u{1b}'));
 }
 
 /// Ctrl-C ends the waiting, not what was asked for.
-fn enough_of_waiting(lab: &Lab) {
+fn ctrl_c_stops_only_the_wait(lab: &Lab) {
     let line = "run -d --health-tcp 81 --health-retries 9999 --stop-timeout 0 slow tiny -- /bin/sleep 600";
-    let waiting = lab.typed(&words(line)).start();
-    eventually(SOON, "it waits", || waiting.hears(Signal::SIGINT));
+    let waiting = lab.command(&words(line)).start();
+    eventually(TIMEOUT, "it waits", || waiting.catches(Signal::SIGINT));
     waiting.signal(Signal::SIGINT);
-    let out = waiting.wait(SOON).must(130);
+    let out = waiting.wait(TIMEOUT).assert_code(130);
     assert!(out.stderr.contains("no longer waiting for slow; the change itself goes on"), "{out}");
     assert_eq!(lab.container("slow").name, "slow");
     lab.ok(&["rm", "-f", "slow"]);
@@ -300,24 +300,24 @@ fn enough_of_waiting(lab: &Lab) {
 
 #[test]
 fn why_has_an_answer_for_everything() {
-    let lab = populated();
-    enough_of_waiting(&lab);
+    let lab = populated_lab();
+    ctrl_c_stops_only_the_wait(&lab);
     let why = |what: &str| lab.ok(&["why", what]).stdout;
     assert!(why("one").starts_with("one runs on s1") || why("one").contains("running on s1"), "{}", why("one"));
     assert!(why("front/1").contains("most free share") || why("front/1").contains("placed"), "{}", why("front/1"));
     assert!(why("front").contains('2'), "{}", why("front"));
     assert!(why("s1").contains("s1"), "{}", why("s1"));
     lab.ok(&["addjob", "tiny", "2", "--name", "pair", "-r", "1", "--stop-timeout", "0", "--", "/bin/sleep", "600"]);
-    lab.sandbox(&["kill", "s2"]).run().must(0);
-    eventually(SOON, "s2 is lost", || lab.server_views().iter().any(|server| server.liveness == Liveness::Lost));
-    eventually(SOON, "an instance waits", || lab.job("pair").waiting.len() == 1);
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    eventually(TIMEOUT, "s2 is lost", || lab.server_views().iter().any(|server| server.liveness == Liveness::Lost));
+    eventually(TIMEOUT, "an instance waits", || lab.job("pair").waiting.len() == 1);
     let slot = lab.job("pair").waiting[0].slot;
     let waits = why(&format!("pair/{slot}"));
     assert!(waits.contains("waiting") && waits.contains("1 server") && waits.contains("fix: "), "{waits}");
     assert!(why("s2").contains("lost"), "{}", why("s2"));
     let job = lab.ok(&["showjob", "pair"]).stdout;
     assert!(job.contains(&format!("pair/{slot} waits: ")), "{job}");
-    let none = lab.refused(&["why", "pair/9"], 3).stderr;
+    let none = lab.fails(&["why", "pair/9"], 3).stderr;
     assert!(none.contains("pair/9 does not exist: job pair asks for 2"), "{none}");
     let events = lab.ok(&["events"]).stdout;
     for expected in ["server    s2", "lost: no sign for", "pair/"] {
@@ -330,7 +330,7 @@ fn why_has_an_answer_for_everything() {
 }
 
 /// A sample of the Prometheus text format (OpenMetrics 1.0, "Overall Structure"): `name{label="value"} number`.
-fn sample(line: &str) -> Option<(&str, f64)> {
+fn parse_sample(line: &str) -> Option<(&str, f64)> {
     let (series, value) = line.rsplit_once(' ')?;
     let name = series.split('{').next()?;
     let named = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == ':')
@@ -341,15 +341,15 @@ fn sample(line: &str) -> Option<(&str, f64)> {
 }
 
 #[test]
-fn metrics_are_what_prometheus_reads() {
-    let lab = populated();
+fn metrics_use_the_prometheus_format() {
+    let lab = populated_lab();
     let text = lab.ok(&["metrics"]).stdout;
     let mut names = BTreeSet::new();
     for line in text.lines() {
         match line.strip_prefix("# ") {
             Some(comment) => assert!(["TYPE ", "HELP ", "UNIT ", "EOF"].iter().any(|word| comment.starts_with(word)), "{line}"),
             None => {
-                names.insert(sample(line).unwrap_or_else(|| panic!("no sample: {line}")).0);
+                names.insert(parse_sample(line).unwrap_or_else(|| panic!("no sample: {line}")).0);
             }
         }
     }
@@ -369,7 +369,7 @@ fn the_api_describes_itself() {
         }
         let data = ["--max-time", "5", "-X", method, "-H", "content-type: application/json"];
         command.args(["-sS", "--unix-socket", &socket, "-w", "\n%{http_code}"]).args(data).arg(format!("http://roost{path}"));
-        let out = Typed::new(command).run();
+        let out = TestCommand::new(command).run();
         // Some answers go on for as long as somebody listens.
         assert!(matches!(out.code, 0 | 28), "{out}");
         let (body, status) = out.stdout.rsplit_once('\n').unwrap();

@@ -1,6 +1,6 @@
 //! The routes and flags of release f301db0, used as that release took them.
 
-use lab::{Lab, OUTSIDE, Output, Root, line::ok};
+use lab::{Lab, OUTSIDE, Output, RootFs, line::ok};
 use serde_json::{Value, json};
 
 #[track_caller]
@@ -8,7 +8,7 @@ fn curl(lab: &Lab, route: &str, body: &str) -> Output {
     let (method, path) = route.split_once(' ').unwrap();
     let (socket, url) = (lab.socket("s1").display().to_string(), format!("http://roost{path}"));
     let curl = ["curl", "-sSi", "-H", "Expect:", "--unix-socket", &socket, "-X", method, "--data-binary", body, &url];
-    lab.inside(OUTSIDE, &curl).run().must(0)
+    lab.exec_on(OUTSIDE, &curl).run().assert_code(0)
 }
 
 /// Calls a deprecated route with curl. Returns the status, and the last line of the body.
@@ -26,13 +26,13 @@ fn the_output_formats_of_the_first_release_are_accepted() {
     let csv = ok(lab, "server show s1 -o csv");
     assert!(csv.stdout.starts_with("name ") && csv.stderr.contains("prints table"), "{csv}");
     assert_eq!(ok(lab, "version -o wide").stdout, ok(lab, "version").stdout);
-    lab::line::refused(lab, "version -o xml", 2, "xml");
+    lab::line::fails(lab, "version -o xml", 2, "xml");
 }
 
 #[test]
 fn the_routes_of_the_first_release_are_served() {
     let lab = &Lab::up(1);
-    let archive = |name: &str, root: Root| {
+    let archive = |name: &str, root: RootFs| {
         root.write(&lab.files().join(name));
         format!("@{}", lab.files().join(name).display())
     };
@@ -40,9 +40,9 @@ fn the_routes_of_the_first_release_are_served() {
         let (status, last) = call(lab, route, body);
         assert!(status == 200 && (last["step"] == "done" || last["step"] == "pushed"), "{route}: {status} {last}");
     };
-    done("POST /v1/images/import?name=build", &archive("tiny.tar", Root::tiny()));
+    done("POST /v1/images/import?name=build", &archive("tiny.tar", RootFs::tiny()));
     let request = json!({"name": "built", "file": "Dockerfile", "text": "FROM build\nLABEL a=b\n"});
-    done("POST /v1/images/build", &archive("build.tar", Root::empty().file("build.json", request.to_string())));
+    done("POST /v1/images/build", &archive("build.tar", RootFs::empty().file("build.json", request.to_string())));
 
     let token = ok(lab, "token create --registry --push");
     let (remote, login) = ("127.0.0.1:7445/team/built:1", json!({"user": "token", "password": token.text()}));

@@ -4,7 +4,7 @@ use lab::{Lab, OUTSIDE, line::ok};
 use std::fs;
 
 /// The text with a byte order mark and CRLF, with CR alone, and in UTF-16 of both byte orders.
-fn saved_forms(text: &str) -> [Vec<u8>; 4] {
+fn encodings(text: &str) -> [Vec<u8>; 4] {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect();
     [windows.clone().into(), text.replace('\n', "\r").into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
@@ -18,13 +18,13 @@ fn write(lab: &Lab, name: &str, bytes: impl AsRef<[u8]>) -> String {
 }
 
 #[test]
-fn every_saved_form_gives_the_result_of_the_clean_file() {
+fn every_encoding_gives_the_same_result() {
     let lab = &Lab::with_tiny(1);
     let (context, socket) = (lab.files().join("context").display().to_string(), lab.socket("s1").display().to_string());
     write(lab, "context/private", "x");
-    lab.typed(&["secret", "key", "passphrase", "-"]).stdin("\u{feff}zwölf lange Wörter \t\r\n").run().must(0);
+    lab.command(&["secret", "key", "passphrase", "-"]).stdin("\u{feff}zwölf lange Wörter \t\r\n").run().assert_code(0);
     for form in 0..4 {
-        let save = |name: &str, text: &str| write(lab, name, &saved_forms(text)[form]);
+        let save = |name: &str, text: &str| write(lab, name, &encodings(text)[form]);
         save("context/Dockerfile", &format!("FROM tiny\nCOPY . /c\nRUN <<END\necho {form} > /made\nEND\n"));
         save("context/.dockerignore", "# not for the image\nprivate\n");
         ok(lab, &format!("build {context} -q -t built"));
@@ -38,7 +38,9 @@ fn every_saved_form_gives_the_result_of_the_clean_file() {
         ok(lab, &format!("secret key recover {}", save("passphrase", "zwölf lange Wörter\n")));
 
         let (body, url) = (format!("@{}", save("body", "{\n\"text\": \"grün\"\n}\n")), format!("http://roost/v1/configs/{name}"));
-        lab.inside(OUTSIDE, &["curl", "-sSf", "--unix-socket", &socket, "-X", "PUT", "--data-binary", &body, &url]).run().must(0);
+        lab.exec_on(OUTSIDE, &["curl", "-sSf", "--unix-socket", &socket, "-X", "PUT", "--data-binary", &body, &url])
+            .run()
+            .assert_code(0);
         assert!(ok(lab, &format!("config show {name}")).stdout.contains("grün"));
     }
 }
@@ -58,12 +60,12 @@ fn a_file_that_cannot_be_read_is_refused_with_its_line_and_without_its_content()
     ] {
         let file = write(lab, "file", bytes);
         let line = command.replace("FILE", &file);
-        let out = lab.refused(&lab::line::words(&line), 2);
+        let out = lab.fails(&lab::line::words(&line), 2);
         assert!(out.stderr.contains(&format!("{file}, line 2: ")) && out.stderr.contains(cause), "{out}");
         assert!(!out.stderr.contains("hunter2"), "{out}");
     }
     for line in ["create --env-file /dev/zero tiny", "secret add big /dev/zero", "secret key recover /dev/zero"] {
-        lab::line::refused(lab, line, 2, "at most 2 MiB");
+        lab::line::fails(lab, line, 2, "at most 2 MiB");
     }
     assert!(lab.containers().is_empty());
 }

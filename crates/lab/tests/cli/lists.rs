@@ -5,17 +5,17 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-fn curl(lab: &Lab, more: &[&str], query: &str) -> lab::Typed {
+fn curl(lab: &Lab, more: &[&str], query: &str) -> lab::TestCommand {
     let (socket, url) = (lab.socket("s1").display().to_string(), format!("http://roost/v1/containers?{query}"));
     let words = ["curl", "-sS", "--no-buffer", "--unix-socket", &socket, &url];
-    lab.inside(OUTSIDE, &[&words[..], more].concat())
+    lab.exec_on(OUTSIDE, &[&words[..], more].concat())
 }
 
 /// A page: its names, and how many there are in all.
 fn page(lab: &Lab, query: &str) -> (Vec<String>, usize) {
-    let out = curl(lab, &["-D", "-"], query).run().must(0).stdout;
+    let out = curl(lab, &["-D", "-"], query).run().assert_code(0).stdout;
     let (head, body) = out.split_once("\r\n\r\n").unwrap();
     let total = head.lines().find_map(|line| line.strip_prefix("x-total-count: ")).unwrap();
     let rows: Vec<Value> = serde_json::from_str(body).unwrap();
@@ -38,19 +38,19 @@ fn a_program_reads_pages_and_changes() {
     assert_eq!((all, page(&lab, "limit=1").1), (expected, 13));
     assert_eq!(page(&lab, "q=web&state=running&server=s2&limit=2").1, lab.instances_on("web", "s2").len());
     assert_eq!(page(&lab, "state=frozen"), (Vec::new(), 0));
-    let refused = curl(&lab, &[], "state=nothing").run().must(0).stdout;
+    let refused = curl(&lab, &[], "state=nothing").run().assert_code(0).stdout;
     assert!(refused.contains("usage") && refused.contains("nothing") && refused.contains("frozen"), "{refused}");
     assert_eq!(page(&lab, "sort=-name&limit=1").0, ["web/12"]);
     // The first line has everything, the others only what has changed since.
     let watching = curl(&lab, &[], "watch=true&changes=true").start();
     let lines = || -> Vec<Value> { watching.stdout().lines().filter_map(|line| serde_json::from_str(line).ok()).collect() };
-    eventually(SOON, "everything", || lines().first().is_some_and(|line| line["changed"].as_object().unwrap().len() == 13));
+    eventually(TIMEOUT, "everything", || lines().first().is_some_and(|line| line["changed"].as_object().unwrap().len() == 13));
     let alone = lab.container("alone").id.unwrap().to_string();
     lab.ok(&["freeze", "alone"]);
-    eventually(SOON, "a change", || lines().iter().skip(1).any(|line| line["changed"][&alone]["state"] == "frozen"));
+    eventually(TIMEOUT, "a change", || lines().iter().skip(1).any(|line| line["changed"][&alone]["state"] == "frozen"));
     assert!(lines().iter().skip(1).all(|line| line["changed"].as_object().unwrap().len() <= 1), "{:?}", lines());
     lab.ok(&["rm", "-f", "alone"]);
-    eventually(SOON, "its end", || lines().iter().any(|line| line["gone"] == serde_json::json!([alone])));
+    eventually(TIMEOUT, "its end", || lines().iter().any(|line| line["gone"] == serde_json::json!([alone])));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use lab::{
     Lab,
-    line::{ok, refused, words},
+    line::{fails, ok, words},
 };
 
 /// Command lines, separated by semicolons and line ends. The container `c`, the job `j`, the volume `v`, the config `cf`, the secret `se` and
@@ -72,7 +72,7 @@ const MISSING: &str = "
 ";
 
 /// Docker succeeds with these, and scripts rely on that.
-const AS_IN_DOCKER: [&str; 5] =
+const SUCCEED_AS_IN_DOCKER: [&str; 5] =
     ["rm -f nope", "volume delete -f nope", "image list -q nope", "ps -q -f name=nope", "ps -q -f network=nope"];
 
 #[test]
@@ -95,10 +95,10 @@ fn a_command_that_names_something_missing_fails() {
     let wrong: Vec<String> =
         outputs.filter(|out| out.code != 3 || !out.stderr.contains("error: ")).map(|out| out.to_string()).collect();
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    for line in AS_IN_DOCKER {
+    for line in SUCCEED_AS_IN_DOCKER {
         assert_eq!(ok(lab, line).stdout, "", "{line}");
     }
-    refused(lab, "service rm j", 3, "roost job delete j");
+    fails(lab, "service rm j", 3, "roost job delete j");
     for line in [
         "service list c",
         "service list s1:c",

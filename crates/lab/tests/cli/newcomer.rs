@@ -2,7 +2,7 @@
 
 use lab::{
     Lab,
-    line::{ok, refused},
+    line::{fails, ok},
 };
 
 /// The value that `show` prints beside a label.
@@ -18,22 +18,22 @@ fn show_stats_and_run_take_the_names_that_users_type() {
     ok(lab, "network add blue");
     ok(lab, "run s2:one --network blue -d --memory 64M tiny -v data:/d -e PASSWORD=hunter2 --stop-timeout 90 -- /bin/sleep 600");
     ok(lab, "job add tiny 2 --name web -s spread --stop-timeout 0 -- /bin/sleep 600");
-    a_server_before_the_name_is_no_image(lab);
+    a_server_prefix_is_not_parsed_as_an_image(lab);
     every_kind_is_shown_as_text(lab);
     stats_take_jobs_and_servers(lab);
-    refused(lab, "get pods", 3, "roost ls");
-    refused(lab, "service rm web", 3, "roost job delete");
-    refused(lab, "rollout status deployment/web", 2, "roost job show");
+    fails(lab, "get pods", 3, "roost ls");
+    fails(lab, "service rm web", 3, "roost job delete");
+    fails(lab, "rollout status deployment/web", 2, "roost job show");
 }
 
-fn a_server_before_the_name_is_no_image(lab: &Lab) {
+fn a_server_prefix_is_not_parsed_as_an_image(lab: &Lab) {
     let one = lab.container("one");
     assert_eq!((one.server.unwrap().as_str(), one.image.as_str()), ("s2", "tiny"));
     assert!(ok(lab, "inspect one").stdout.contains("\"blue\""));
     assert_eq!(ok(lab, "run s1:two --rm -- tiny /bin/echo -n --rm").stdout, "--rm");
     ok(lab, "create s1:three --pull never --memory=32M tiny");
-    refused(lab, "run s1:four --network blue", 2, "IMAGE is missing");
-    refused(lab, "run s1:four --netwrk blue tiny", 2, "did you mean --network");
+    fails(lab, "run s1:four --network blue", 2, "IMAGE is missing");
+    fails(lab, "run s1:four --netwrk blue tiny", 2, "did you mean --network");
     ok(lab, "image tag tiny s1:stable");
     assert_eq!(ok(lab, "run --rm s1:stable /bin/echo an image").stdout, "an image\n");
 }
@@ -44,8 +44,8 @@ fn every_kind_is_shown_as_text(lab: &Lab) {
     assert!(field(&one, "created").ends_with(" UTC") && !one.contains("hunter2"), "{one}");
     let web = ok(lab, "show web").stdout;
     assert!(field(&web, "count") == "2" && web.contains("\nweb/2 "), "{web}");
-    lab.typed(&["secret", "add", "token"]).stdin("hunter2").run().must(0);
-    lab.typed(&["config", "add", "motd"]).stdin("hello\n").run().must(0);
+    lab.command(&["secret", "add", "token"]).stdin("hunter2").run().assert_code(0);
+    lab.command(&["config", "add", "motd"]).stdin("hello\n").run().assert_code(0);
     for (kind, name) in [("server", "s2"), ("network", "blue"), ("volume", "data"), ("secret", "token"), ("config", "motd")] {
         for line in [format!("show {name}"), format!("{kind} show {name}")] {
             let text = ok(lab, &line).stdout;
@@ -63,8 +63,8 @@ fn stats_take_jobs_and_servers(lab: &Lab) {
     assert_eq!(names("s2:one web/2"), "one web/2");
     assert!(names("s2:").starts_with("one web/"));
     assert_eq!(names("three"), "");
-    refused(lab, "stats wbe", 3, "did you mean web");
-    refused(lab, "stats s9:", 3, "no server s9");
+    fails(lab, "stats wbe", 3, "did you mean web");
+    fails(lab, "stats s9:", 3, "no server s9");
     ok(lab, "job scale web 0");
     assert_eq!(names("web --since 1h"), "");
     ok(lab, "kill one");

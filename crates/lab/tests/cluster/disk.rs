@@ -6,7 +6,7 @@ use api::{
     report::Phase,
     view::{ContainerView, InstanceState},
 };
-use lab::{Full, Lab, Process, eventually, is_long};
+use lab::{FullDisk, Lab, Process, eventually, is_long};
 use nix::sys::signal::Signal;
 use std::{
     os::unix::fs::{FileTypeExt as _, PermissionsExt as _},
@@ -15,19 +15,19 @@ use std::{
 };
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Everything is as before within this time of there being room.
-const PROMISED: Duration = Duration::from_secs(5);
+const PROMISED_RECOVERY: Duration = Duration::from_secs(5);
 
 /// What is promised; beside all other tests as much again.
-fn again() -> Duration {
-    if is_long() { PROMISED } else { 2 * PROMISED }
+fn recovery_timeout() -> Duration {
+    if is_long() { PROMISED_RECOVERY } else { 2 * PROMISED_RECOVERY }
 }
 
 /// A container whose checks and restarts are nobody's business here, on each server; and a job.
-fn inhabited() -> Lab {
+fn populated_lab() -> Lab {
     let lab = Lab::with_tiny(2);
-    lab.small_disks(192, 8_000);
+    lab.use_small_disks(192, 8_000);
     for server in lab.servers() {
         lab.ok(&["run", "-d", "--stop-timeout", "300ms", &format!("{server}:on-{server}"), "tiny", "--", "/bin/sleep", "600"]);
     }
@@ -36,14 +36,14 @@ fn inhabited() -> Lab {
 }
 
 /// What must stay as it is.
-fn as_it_is(lab: &Lab) -> Vec<(String, InstanceState, Option<u32>)> {
+fn container_states(lab: &Lab) -> Vec<(String, InstanceState, Option<u32>)> {
     let mut all: Vec<_> = lab.containers().into_iter().map(|one| (one.name, one.state, one.pid)).collect();
     all.sort();
     all
 }
 
-fn failed(lab: &Lab, name: &str) -> ContainerView {
-    eventually(SOON, &format!("{name} was stopped for good"), || lab.container(name).phase == Some(Phase::Failed));
+fn wait_until_failed(lab: &Lab, name: &str) -> ContainerView {
+    eventually(TIMEOUT, &format!("{name} was stopped for good"), || lab.container(name).phase == Some(Phase::Failed));
     lab.container(name)
 }
 
@@ -52,29 +52,31 @@ fn argv(process: &Process) -> &str {
 }
 
 /// Nothing can be written on a server, and life goes on: seen, told, removed, and after the death of Roost's own processes.
-fn lives_without_room(lab: &Lab, server: &str) {
-    let before = as_it_is(lab);
+fn works_on_a_full_disk(lab: &Lab, server: &str) {
+    let before = container_states(lab);
     let (victim, gone) = (format!("on-{server}"), format!("goes-{server}"));
     lab.ok(&["run", "-d", "--stop-timeout", "300ms", &format!("{server}:{gone}"), "tiny", "--", "/bin/sleep", "601"]);
-    let full = Full::of(&lab.server_dir(server).join("lib"));
+    let full = FullDisk::fill(&lab.server_dir(server).join("lib"));
     lab.ok(&["exec", &victim, "--", "/bin/true"]);
     lab.ok(&["kill", "-s", "TERM", &gone]);
-    eventually(SOON, "an end is seen", || lab.container(&gone).exit_code == Some(143));
+    eventually(TIMEOUT, "an end is seen", || lab.container(&gone).exit_code == Some(143));
     for word in ["agent", "manager"] {
-        lab.own(server, word).inspect(|own| own.signal(Signal::SIGKILL));
+        lab.roost_process(server, word).inspect(|own| own.signal(Signal::SIGKILL));
     }
-    eventually(SOON, "all is there after a crash", || lab.roost(&["ls"]).code == 0 && as_it_is(lab).len() == before.len() + 1);
+    eventually(TIMEOUT, "all is there after a crash", || {
+        lab.roost(&["ls"]).code == 0 && container_states(lab).len() == before.len() + 1
+    });
     lab.ok(&["rm", "-f", &gone]);
     lab.ok(&["scalejob", "web", "2"]);
-    eventually(SOON, "what is not wanted does not run", || {
+    eventually(TIMEOUT, "what is not wanted does not run", || {
         let all = lab.servers().into_iter().flat_map(|server| lab.processes(&server));
         all.filter(|process| argv(process) == "/bin/httpd").count() == 2
     });
     drop(full);
     let freed = base::env::instant();
-    lab.typed(&["scalejob", "web", "4"]).limit(again()).run().must(0);
-    eventually(again().saturating_sub(freed.elapsed()), "everything is as before", || {
-        let now = as_it_is(lab);
+    lab.command(&["scalejob", "web", "4"]).timeout(recovery_timeout()).run().assert_code(0);
+    eventually(recovery_timeout().saturating_sub(freed.elapsed()), "everything is as before", || {
+        let now = container_states(lab);
         let kept = |one: &&(String, InstanceState, Option<u32>)| !one.0.starts_with("web/");
         now.len() == before.len()
             && now.iter().all(|(_, state, _)| *state == InstanceState::Running)
@@ -84,25 +86,25 @@ fn lives_without_room(lab: &Lab, server: &str) {
 }
 
 /// A container takes all there is: it is stopped, and says why; nobody else is.
-fn stops_who_fills(lab: &Lab, server: &str, script: &str) {
-    let before = as_it_is(lab);
+fn stops_the_filling_container(lab: &Lab, server: &str, script: &str) {
+    let before = container_states(lab);
     lab.ok(&["run", "-d", "--restart", "always", &format!("{server}:greedy"), "tiny", "--", "/bin/sh", "-c", script]);
-    let greedy = failed(lab, "greedy");
+    let greedy = wait_until_failed(lab, "greedy");
     let why = greedy.message.unwrap();
     assert!(why.contains("filled this server's disk"), "{why}");
     assert!(lab.ok(&["why", "greedy"]).stdout.contains(&why));
     lab.ok(&["rm", "greedy"]);
     let freed = base::env::instant();
     let after = ["run", "-d", &format!("{server}:after"), "tiny", "--", "/bin/sleep", "600"];
-    lab.typed(&after).limit(again()).run().must(0);
+    lab.command(&after).timeout(recovery_timeout()).run().assert_code(0);
     lab.ok(&["rm", "-f", "after"]);
-    eventually(again().saturating_sub(freed.elapsed()), "nobody else has noticed", || as_it_is(lab) == before);
+    eventually(recovery_timeout().saturating_sub(freed.elapsed()), "nobody else has noticed", || container_states(lab) == before);
     eprintln!("{server}: as before {:?} after a container filled it", freed.elapsed());
 }
 
 #[test]
-fn a_full_disk_stops_who_filled_it_and_nothing_else() {
-    let lab = inhabited();
+fn a_full_disk_stops_only_the_container_that_filled_it() {
+    let lab = populated_lab();
     let rounds = if is_long() { 20 } else { 1 };
     let scripts = [
         "while true; do dd if=/dev/zero of=/big bs=1M count=1 seek=$((n=n+1)) 2>/dev/null; done",
@@ -111,25 +113,25 @@ fn a_full_disk_stops_who_filled_it_and_nothing_else() {
     ];
     for round in 0..rounds {
         for (server, script) in lab.servers().iter().zip(scripts.iter().cycle().skip(round)) {
-            lives_without_room(&lab, server);
-            stops_who_fills(&lab, server, script);
+            works_on_a_full_disk(&lab, server);
+            stops_the_filling_container(&lab, server, script);
         }
     }
-    has_its_share(&lab);
+    enforces_container_limits(&lab);
 }
 
 /// With a limit of its own a container is stopped long before the disk is full: for files, and for what it says.
-fn has_its_share(lab: &Lab) {
+fn enforces_container_limits(lab: &Lab) {
     let limited = ["run", "-d", "--storage-opt", "size=6M", "--restart", "always"];
     let run = |name: &str, script: &str| lab.ok(&[&limited[..], &[name, "tiny", "--", "/bin/sh", "-c", script]].concat());
     run("files", "dd if=/dev/zero of=/big bs=1M count=5; sleep 1; dd if=/dev/zero of=/bigger bs=1M count=5; sleep 600");
     run("talker", "yes 'all work and no play' | head -c 1500000");
     for name in ["files", "talker"] {
-        let why = failed(lab, name).message.unwrap();
+        let why = wait_until_failed(lab, name).message.unwrap();
         assert!(why.contains("on disk, and may have 6M"), "{name}: {why}");
     }
-    lab.refused(&["run", "--storage-opt", "6M", "x", "tiny"], 2);
-    lab.refused(&["run", "--storage-opt", "size=1", "x", "tiny"], 2);
+    lab.fails(&["run", "--storage-opt", "6M", "x", "tiny"], 2);
+    lab.fails(&["run", "--storage-opt", "size=1", "x", "tiny"], 2);
     // With more room it may go on.
     lab.ok(&["set", "files", "--storage-opt", "size=60M"]);
     lab.ok(&["start", "files"]);
@@ -138,13 +140,13 @@ fn has_its_share(lab: &Lab) {
 }
 
 /// Whatever others could read or enter below a directory of ours, files of containers and images excepted.
-fn open_to_others(directory: &Path, found: &mut Vec<String>) {
+fn collect_non_private(directory: &Path, found: &mut Vec<String>) {
     /// Their owners decide who reads these.
-    const THEIRS: [&str; 6] = ["fs", "upper", "work", "etc", "volumes", "netns"];
+    const SKIPPED: [&str; 6] = ["fs", "upper", "work", "etc", "volumes", "netns"];
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let (path, name) = (entry.path(), entry.file_name());
         let Ok(meta) = std::fs::symlink_metadata(&path) else { continue };
-        if THEIRS.iter().any(|theirs| name == *theirs) || meta.is_symlink() {
+        if SKIPPED.iter().any(|theirs| name == *theirs) || meta.is_symlink() {
             continue;
         }
         let (mode, kind) = (meta.permissions().mode() & 0o777, meta.file_type());
@@ -152,13 +154,13 @@ fn open_to_others(directory: &Path, found: &mut Vec<String>) {
             found.push(format!("{} {mode:o}", path.display()));
         }
         if meta.is_dir() {
-            open_to_others(&path, found);
+            collect_non_private(&path, found);
         }
     }
 }
 
 #[test]
-fn what_people_gave_is_for_root_only_and_nothing_half_written_stays() {
+fn state_files_are_private_and_no_partial_file_remains() {
     let lab = Lab::with_tiny(2);
     for server in lab.servers() {
         let name = format!("{server}:on-{server}");
@@ -168,19 +170,19 @@ fn what_people_gave_is_for_root_only_and_nothing_half_written_stays() {
     lab.ok(&["addjob", "tiny", "3", "--name", "job", "--", "/bin/sleep", "600"]);
     let events = lab.ok(&["events"]).stdout;
     for word in ["manager", "agent"] {
-        lab.own("s1", word).unwrap().signal(Signal::SIGKILL);
+        lab.roost_process("s1", word).unwrap().signal(Signal::SIGKILL);
     }
-    eventually(SOON, "the manager is back", || lab.roost(&["server", "list"]).code == 0);
+    eventually(TIMEOUT, "the manager is back", || lab.roost(&["server", "list"]).code == 0);
     let later = lab.ok(&["events"]).stdout;
     assert!(!events.trim().is_empty() && later.starts_with(events.trim_end()), "{events}\n---\n{later}");
     let mut found = Vec::new();
     for server in lab.servers() {
-        open_to_others(&lab.server_dir(&server).join("lib"), &mut found);
-        open_to_others(&lab.server_dir(&server).join("run/roost"), &mut found);
+        collect_non_private(&lab.server_dir(&server).join("lib"), &mut found);
+        collect_non_private(&lab.server_dir(&server).join("run/roost"), &mut found);
         let half = lab.server_dir(&server).join("lib/agent/ledger/pods");
         let half =
             || std::fs::read_dir(&half).unwrap().flatten().any(|entry| entry.path().extension().is_some_and(|e| e == "new"));
-        eventually(SOON, "nothing is half written", || !half());
+        eventually(TIMEOUT, "nothing is half written", || !half());
     }
     assert!(found.is_empty(), "open to others:\n{}", found.join("\n"));
 }

@@ -5,7 +5,7 @@ use api::{
     report::Health,
     view::{InstanceState, JobView},
 };
-use lab::{Client, Lab, Requests, Root, eventually};
+use lab::{Client, Lab, Requests, RootFs, eventually};
 use std::{
     collections::BTreeMap,
     net::Ipv4Addr,
@@ -14,18 +14,18 @@ use std::{
 };
 
 /// Replacements run within 3 s on a quiet machine; this one may be as busy as it likes.
-const REPLACED: Duration = Duration::from_secs(8);
+const REPLACE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// A web server of one file.
 const HTTPD: [&str; 6] = ["--", "/bin/httpd", "-f", "-p", "80", "-h"];
 
 /// How long a trouble lasts where the time is the point: as said, or with `ROOST_LONG` set, for how long it is promised.
-fn lasting(seconds: u64, promised: u64) -> Duration {
+fn fault_duration(seconds: u64, promised: u64) -> Duration {
     Duration::from_secs(if lab::is_long() { promised } else { seconds })
 }
 
-fn web(lab: &Lab, count: &str, more: &[&str]) {
+fn add_web(lab: &Lab, count: &str, more: &[&str]) {
     lab.ok(&[
         &["addjob", "tiny", count, "--name", "web", "--health-tcp", "80", "-s", "spread"],
         more,
@@ -43,7 +43,7 @@ fn running(job: &JobView) -> Vec<(u32, String, Ipv4Addr)> {
         .collect()
 }
 
-fn whole(job: &JobView, without: &str) -> bool {
+fn is_complete(job: &JobView, without: &str) -> bool {
     let running = running(job);
     let mut slots: Vec<u32> = running.iter().map(|(slot, ..)| *slot).collect();
     slots.dedup();
@@ -55,67 +55,67 @@ fn whole(job: &JobView, without: &str) -> bool {
 #[test]
 fn a_killed_server_is_replaced_within_seconds_and_keeps_nothing() {
     let lab = Lab::with_tiny(3);
-    let before = lab.traces("s2");
-    web(&lab, "6", &["--stop-timeout", "1s"]);
+    let before = lab.inventory("s2");
+    add_web(&lab, "6", &["--stop-timeout", "1s"]);
     let had = lab.instances_on("web", "s2").len();
     assert!(had >= 1, "spread leaves no server out");
     let began = base::env::instant();
-    lab.sandbox(&["kill", "s2"]).run().must(0);
-    eventually(REPLACED, "6 healthy without s2", || whole(&lab.job("web"), "s2"));
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    eventually(REPLACE_TIMEOUT, "6 healthy without s2", || is_complete(&lab.job("web"), "s2"));
     eprintln!("{had} instances of a killed server replaced {:.2} s after the kill", began.elapsed().as_secs_f32());
-    eventually(SOON, "6 addresses", || lab.dig("s1", "web.internal").len() == 6);
-    let (replaced, lost) = (lab.job("web"), lab.roost(&["events"]).must(0).stdout);
+    eventually(TIMEOUT, "6 addresses", || lab.dig("s1", "web.internal").len() == 6);
+    let (replaced, lost) = (lab.job("web"), lab.roost(&["events"]).assert_code(0).stdout);
     assert!(lost.contains("s2") && lost.contains("lost"), "{lost}");
-    lab.sandbox(&["start", "s2"]).run().must(0);
-    eventually(SOON, "s2 is back", || {
+    lab.sandbox(&["start", "s2"]).run().assert_code(0);
+    eventually(TIMEOUT, "s2 is back", || {
         lab.server_views().iter().any(|view| view.spec.name.as_str() == "s2" && view.liveness == api::server::Liveness::Alive)
     });
-    before.gone(&lab, "s2", SOON);
+    before.assert_no_leaks(&lab, "s2", TIMEOUT);
     let now = lab.job("web");
-    assert!(whole(&now, ""), "{:?}", now.instances);
+    assert!(is_complete(&now, ""), "{:?}", now.instances);
     let ids = |job: &JobView| job.instances.iter().map(|one| one.id).collect::<Vec<_>>();
     assert_eq!(ids(&replaced), ids(&now), "instances were moved back for nothing");
 }
 
 #[test]
-fn an_image_outlives_the_server_it_was_made_on() {
+fn an_image_outlives_the_server_that_imported_it() {
     let lab = Lab::up(4);
     let archive = lab.files().join("kept.tar");
-    Root::tiny().file("kept", "here\n").write(&archive);
+    RootFs::tiny().file("kept", "here\n").write(&archive);
     lab.ok(&["image", "import", &archive.display().to_string(), "--name", "kept", "--server", "s2"]);
     let copied = |to: &str| lab.ok(&["events"]).stdout.contains(&format!("copied to {to}"));
-    eventually(SOON, "two copies", || ["s1", "s3", "s4"].iter().filter(|to| copied(to)).count() == 2);
-    lab.sandbox(&["kill", "s2"]).run().must(0);
+    eventually(TIMEOUT, "two copies", || ["s1", "s3", "s4"].iter().filter(|to| copied(to)).count() == 2);
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
     // The one that had no copy gets it from those that have.
     for server in ["s1", "s3", "s4"] {
         let answer = lab.ok(&["run", "--rm", "--server", server, "kept", "--", "/bin/cat", "/kept"]);
         assert_eq!(answer.stdout, "here\n", "{server}");
     }
     lab.ok(&["image", "rm", "kept"]);
-    lab.sandbox(&["start", "s2"]).run().must(0);
+    lab.sandbox(&["start", "s2"]).run().assert_code(0);
     assert_eq!(lab.ok(&["image", "list", "-q"]).stdout, "");
 }
 
 /// What the names `web.internal` and `web-<slot>.web.internal` ever meant on one server while somebody asked all the time.
 #[derive(Default)]
-struct Seen {
-    twice: Vec<String>,
-    most: usize,
+struct DnsResults {
+    duplicates: Vec<String>,
+    max_addresses: usize,
 }
 
-fn watch(lab: &Lab, server: &str, slots: u32) -> (lab::Running, Arc<Mutex<Seen>>) {
-    let seen = Arc::new(Mutex::new(Seen::default()));
+fn watch_dns(lab: &Lab, server: &str, slots: u32) -> (lab::RequestLoop, Arc<Mutex<DnsResults>>) {
+    let seen = Arc::new(Mutex::new(DnsResults::default()));
     let (into, resolver, server) = (Arc::clone(&seen), lab.resolver(server), server.to_owned());
-    let running = Requests::each(&lab.place(&server), move |number| {
+    let running = Requests::start_with(&lab.netns(&server), move |number| {
         let slot = u32::try_from(number).unwrap_or(0) % (slots + 1);
         let name = if slot == 0 { "web.internal".to_owned() } else { format!("web-{slot}.web.internal") };
         let found = Client::resolve(resolver, &name).map_err(|error| format!("{server} {name}: {error}"))?;
         let most = if slot == 0 { slots as usize } else { 1 };
         let mut seen = into.lock().unwrap();
         if found.len() > most {
-            seen.twice.push(format!("{server}: {name} is {found:?}"));
+            seen.duplicates.push(format!("{server}: {name} is {found:?}"));
         }
-        seen.most = seen.most.max(found.len());
+        seen.max_addresses = seen.max_addresses.max(found.len());
         std::thread::sleep(Duration::from_millis(2));
         Ok(Some(String::new()))
     });
@@ -123,35 +123,38 @@ fn watch(lab: &Lab, server: &str, slots: u32) -> (lab::Running, Arc<Mutex<Seen>>
 }
 
 #[test]
-fn a_cut_server_never_doubles_a_slot_and_is_whole_again_soon_after() {
+fn a_partition_never_duplicates_a_slot_and_heals_quickly() {
     let lab = Lab::with_tiny(3);
-    let before = lab.traces("s2");
-    web(&lab, "6", &[]);
+    let before = lab.inventory("s2");
+    add_web(&lab, "6", &[]);
     let old = lab.instances_on("web", "s2");
     assert!(!old.is_empty());
-    let watchers: Vec<_> = ["s1", "s3"].into_iter().map(|server| watch(&lab, server, 6)).collect();
-    lab.sandbox(&["cut", "s2"]).run().must(0);
+    let watchers: Vec<_> = ["s1", "s3"].into_iter().map(|server| watch_dns(&lab, server, 6)).collect();
+    lab.sandbox(&["cut", "s2"]).run().assert_code(0);
     let cut = base::env::instant();
-    eventually(REPLACED, "6 healthy without s2", || whole(&lab.job("web"), "s2"));
-    while cut.elapsed() < lasting(20, 60) {
-        assert!(whole(&lab.job("web"), "s2"), "{:?}", lab.job("web").instances);
+    eventually(REPLACE_TIMEOUT, "6 healthy without s2", || is_complete(&lab.job("web"), "s2"));
+    while cut.elapsed() < fault_duration(20, 60) {
+        assert!(is_complete(&lab.job("web"), "s2"), "{:?}", lab.job("web").instances);
         std::thread::sleep(Duration::from_millis(500));
     }
     // What was replaced runs on where nobody can be told, and that is right.
-    assert!(lab.traces("s2").since(&before).iter().any(|line| line.contains("httpd")), "s2 lives by its last assignment");
-    lab.sandbox(&["heal", "s2"]).run().must(0);
+    assert!(
+        lab.inventory("s2").added_since(&before).iter().any(|line| line.contains("httpd")),
+        "s2 lives by its last assignment"
+    );
+    lab.sandbox(&["heal", "s2"]).run().assert_code(0);
     let healed = base::env::instant();
     // The web server is deaf to the request to stop, and its grace is the default one of ten seconds: it gets less.
-    before.gone(&lab, "s2", Duration::from_secs(10));
+    before.assert_no_leaks(&lab, "s2", Duration::from_secs(10));
     let job = lab.job("web");
-    assert!(whole(&job, "") && job.instances.len() == 6, "{:?}", job.instances);
+    assert!(is_complete(&job, "") && job.instances.len() == 6, "{:?}", job.instances);
     eprintln!("exactly 6 of 6 {:.2} s after healing", healed.elapsed().as_secs_f32());
     for (running, seen) in watchers {
         let asked = running.stop();
         let seen = seen.lock().unwrap();
-        assert!(seen.twice.is_empty(), "{:#?}", seen.twice);
-        assert_eq!(seen.most, 6);
-        asked.none_lost(1000);
+        assert!(seen.duplicates.is_empty(), "{:#?}", seen.duplicates);
+        assert_eq!(seen.max_addresses, 6);
+        asked.assert_none_lost(1000);
     }
     let gone: Vec<Ipv4Addr> = old.iter().filter_map(|one| one.address).collect();
     let answered = lab.dig("s2", "web.internal");
@@ -159,14 +162,14 @@ fn a_cut_server_never_doubles_a_slot_and_is_whole_again_soon_after() {
 }
 
 #[test]
-fn a_slow_and_lossy_server_is_not_taken_for_lost() {
+fn a_slow_and_lossy_server_is_not_declared_lost() {
     let lab = Lab::with_tiny(3);
-    web(&lab, "3", &[]);
+    add_web(&lab, "3", &[]);
     let ids = |job: &JobView| job.instances.iter().map(|one| (one.slot, one.id)).collect::<BTreeMap<_, _>>();
     let before = ids(&lab.job("web"));
-    lab.sandbox(&["slow", "s2", "--delay", "200ms", "--loss", "5"]).run().must(0);
+    lab.sandbox(&["slow", "s2", "--delay", "200ms", "--loss", "5"]).run().assert_code(0);
     let began = base::env::instant();
-    while began.elapsed() < lasting(30, 600) {
+    while began.elapsed() < fault_duration(30, 600) {
         let events = lab.ok(&["events"]).stdout;
         assert!(!events.contains("lost"), "{events}");
         std::thread::sleep(Duration::from_millis(500));
@@ -175,5 +178,5 @@ fn a_slow_and_lossy_server_is_not_taken_for_lost() {
     // It is slow, not gone: commands still get through.
     let there = lab.instances_on("web", "s2").remove(0);
     lab.ok(&["exec", &there.name, "--", "/bin/true"]);
-    lab.sandbox(&["heal", "s2"]).run().must(0);
+    lab.sandbox(&["heal", "s2"]).run().assert_code(0);
 }

@@ -11,9 +11,9 @@ use std::{
 };
 
 /// The promise is five seconds. A loaded machine gets more, but less than TCP needs to notice a dead manager.
-const DETECTED: Duration = Duration::from_secs(8);
+const DETECT_TIMEOUT: Duration = Duration::from_secs(8);
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// A request that takes longer went to a dead backend.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Serves the instance's host name, and is healthy while `/tmp/ready` exists.
@@ -30,13 +30,13 @@ fn add_web(lab: &Lab, flags: &[&str]) -> Vec<ContainerView> {
     lab.servers().iter().map(|server| lab.instances_on("web", server).remove(0)).collect()
 }
 
-fn on(lab: &Lab, server: &str, line: &str) -> Output {
-    lab.typed_on(server, &words(line)).run()
+fn run_on(lab: &Lab, server: &str, line: &str) -> Output {
+    lab.command_on(server, &words(line)).run()
 }
 
 fn page(to: SocketAddr) -> Option<String> {
     let mut stream = TcpStream::connect_timeout(&to, REQUEST_TIMEOUT).ok()?;
-    stream.set_read_timeout(Some(SOON)).ok()?;
+    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").ok()?;
     let mut text = String::new();
     stream.read_to_string(&mut text).ok()?;
@@ -44,14 +44,14 @@ fn page(to: SocketAddr) -> Option<String> {
 }
 
 /// Whether eight connections in a row all succeed, and reach exactly these instances.
-fn leads_to(lab: &Lab, from: &str, to: SocketAddr, instances: &[&ContainerView]) -> bool {
-    let pages: Option<BTreeSet<String>> = lab.place(from).run(|| (0..8).map(|_| page(to)).collect());
+fn routes_to(lab: &Lab, from: &str, to: SocketAddr, instances: &[&ContainerView]) -> bool {
+    let pages: Option<BTreeSet<String>> = lab.netns(from).run(|| (0..8).map(|_| page(to)).collect());
     pages == Some(instances.iter().map(|one| one.name.replace('/', "-")).collect())
 }
 
 fn resolve(lab: &Lab, server: &str, name: &str) -> BTreeSet<Ipv4Addr> {
     let resolver = lab.resolver(server);
-    lab.place(server).run(|| Client::resolve(resolver, name)).unwrap().into_iter().collect()
+    lab.netns(server).run(|| Client::resolve(resolver, name)).unwrap().into_iter().collect()
 }
 
 /// Waits until the published port and the name of `web` lead to exactly these instances on a server.
@@ -60,15 +60,17 @@ fn expect_backends(lab: &Lab, server: &str, what: &str, instances: &[&ContainerV
     let (began, addresses) = (base::env::instant(), instances.iter().filter_map(|one| one.address).collect::<BTreeSet<_>>());
     let port = (lab.address(server), 8080).into();
     let name = |name| resolve(lab, server, name) == addresses;
-    eventually(DETECTED, what, || (name("web.internal") || name("tasks.web.internal")) && leads_to(lab, server, port, instances));
+    eventually(DETECT_TIMEOUT, what, || {
+        (name("web.internal") || name("tasks.web.internal")) && routes_to(lab, server, port, instances)
+    });
     eprintln!("{what}: after {:.1} s", began.elapsed().as_secs_f32());
 }
 
 /// Kills a part of Roost and keeps it dead, by stopping the daemon that would restart it. Returns that daemon.
-fn kill_for_good(lab: &Lab, server: &str, part: &str) -> lab::Process {
-    let daemon = lab.own(server, "daemon").unwrap();
+fn kill_without_restart(lab: &Lab, server: &str, part: &str) -> lab::Process {
+    let daemon = lab.roost_process(server, "daemon").unwrap();
     daemon.signal(Signal::SIGSTOP);
-    lab.own(server, part).unwrap().signal(Signal::SIGKILL);
+    lab.roost_process(server, part).unwrap().signal(Signal::SIGKILL);
     daemon
 }
 
@@ -81,10 +83,10 @@ struct Flows {
 impl Flows {
     fn open(lab: &Lab, to: SocketAddr) -> Self {
         let bind = |address: &'static str| move || UdpSocket::bind(address).unwrap();
-        let receive = |server: &String| lab.network_of(server, &words("httpd -f -p 80 -h /srv")).run(bind("0.0.0.0:53"));
+        let receive = |server: &String| lab.container_netns(server, &words("httpd -f -p 80 -h /srv")).run(bind("0.0.0.0:53"));
         let receivers: Vec<_> = lab.servers().iter().map(receive).collect();
         receivers.iter().for_each(|socket| socket.set_read_timeout(Some(Duration::from_millis(50))).unwrap());
-        let clients: Vec<_> = receivers.iter().map(|_| lab.place(OUTSIDE).run(bind("0.0.0.0:0"))).collect();
+        let clients: Vec<_> = receivers.iter().map(|_| lab.netns(OUTSIDE).run(bind("0.0.0.0:0"))).collect();
         clients.iter().for_each(|socket| socket.connect(to).unwrap());
         Self { clients, receivers }
     }
@@ -104,35 +106,35 @@ fn dead_servers_leave_ports_balancers_virtual_addresses_and_names_until_they_ret
     lab.ok(&words("network add back"));
     lab.ok(&words("job add tiny 4 --name db --per-server 1 --network back -- /bin/sleep 600"));
     let (flows, port) = (Flows::open(lab, (lab.address("s2"), 5300).into()), SocketAddr::from((lab.address("s2"), 8080)));
-    eventually(SOON, "a flow reaches each instance", || flows.send() == [1; 4]);
+    eventually(TIMEOUT, "a flow reaches each instance", || flows.send() == [1; 4]);
     assert_eq!(resolve(lab, "s2", "db.internal").len(), 4);
 
     // A cut closes no connection, so only the missing answers to heartbeats show it.
-    lab.sandbox(&["cut", "s1"]).run().must(0);
+    lab.sandbox(&["cut", "s1"]).run().assert_code(0);
     let living = [&web[1], &web[2], &web[3]];
     expect_backends(lab, "s2", "the manager's server is out", &living);
-    assert!(leads_to(lab, OUTSIDE, port, &living) && leads_to(lab, OUTSIDE, (lab.address("s2"), 8000).into(), &living));
-    eventually(DETECTED, "the virtual address follows on s3", || leads_to(lab, "s3", ([10, 0, 0, 9], 80).into(), &living));
+    assert!(routes_to(lab, OUTSIDE, port, &living) && routes_to(lab, OUTSIDE, (lab.address("s2"), 8000).into(), &living));
+    eventually(DETECT_TIMEOUT, "the virtual address follows on s3", || routes_to(lab, "s3", ([10, 0, 0, 9], 80).into(), &living));
     assert_eq!(resolve(lab, "s2", "db.internal").len(), 3);
     assert_eq!(resolve(lab, "s2", &format!("web-{}.web.internal", web[0].slot)).len(), 0);
-    eventually(DETECTED, "the open UDP flows reach living instances", || flows.send()[1..].iter().sum::<usize>() == 4);
+    eventually(DETECT_TIMEOUT, "the open UDP flows reach living instances", || flows.send()[1..].iter().sum::<usize>() == 4);
 
     // Neither a new agent here nor a dead agent elsewhere changes anything.
-    let requests = Requests::start(&lab.place(OUTSIDE), vec![port]);
-    lab.own("s2", "agent").unwrap().signal(Signal::SIGKILL);
-    let daemon = kill_for_good(lab, "s3", "agent");
+    let requests = Requests::start(&lab.netns(OUTSIDE), vec![port]);
+    lab.roost_process("s2", "agent").unwrap().signal(Signal::SIGKILL);
+    let daemon = kill_without_restart(lab, "s3", "agent");
     std::thread::sleep(Duration::from_secs(5));
-    requests.stop().none_lost(10);
-    assert!(leads_to(lab, OUTSIDE, port, &living));
+    requests.stop().assert_none_lost(10);
+    assert!(routes_to(lab, OUTSIDE, port, &living));
     daemon.signal(Signal::SIGCONT);
 
-    lab.sandbox(&["kill", "s4"]).run().must(0);
+    lab.sandbox(&["kill", "s4"]).run().assert_code(0);
     expect_backends(lab, "s2", "a second server is out", &living[..2]);
-    lab.sandbox(&["start", "s4"]).run().must(0);
-    eventually(SOON, "the second server is back", || leads_to(lab, OUTSIDE, port, &living));
+    lab.sandbox(&["start", "s4"]).run().assert_code(0);
+    eventually(TIMEOUT, "the second server is back", || routes_to(lab, OUTSIDE, port, &living));
     expect_backends(lab, "s4", "a server that booted without the manager leaves it out", &living);
-    lab.sandbox(&["heal", "s1"]).run().must(0);
-    eventually(SOON, "all are back with the manager", || resolve(lab, "s2", "tasks.web.internal").len() == 4);
+    lab.sandbox(&["heal", "s1"]).run().assert_code(0);
+    eventually(TIMEOUT, "all are back with the manager", || resolve(lab, "s2", "tasks.web.internal").len() == 4);
 }
 
 #[test]
@@ -140,28 +142,28 @@ fn instances_follow_their_health_also_behind_a_firewall_and_an_isolated_server_e
     let lab = &Lab::with_tiny(3);
     lab.ok(&words("server set s3 roost.inbound=false"));
     let wall = "table ip wall { chain in { type filter hook input priority -10; iifname eth0 tcp dport 7444 reject; }; }";
-    lab.inside("s3", &words("nft -f -")).stdin(wall).run().must(0);
+    lab.exec_on("s3", &words("nft -f -")).stdin(wall).run().assert_code(0);
     let flags = [&words("-p 5300:53/udp --health-interval 300ms --health-retries 1 --health-cmd")[..], &["test -e /tmp/ready"]];
     let (web, flows) = (add_web(lab, &flags.concat()), Flows::open(lab, (lab.address("s2"), 5300).into()));
     lab.resolver("s2");
-    let _daemon = kill_for_good(lab, "s1", "manager");
+    let _daemon = kill_without_restart(lab, "s1", "manager");
 
     // The manager's own server answers about its containers too.
-    let error = on(lab, "s1", "job list").must(8).stderr;
+    let error = run_on(lab, "s1", "job list").assert_code(8).stderr;
     assert!(error.contains("the manager on s1") && error.contains("systemctl restart roost"), "{error}");
-    assert_eq!(on(lab, "s1", "ls -q").must(0).text(), web[0].name);
-    on(lab, "s1", &format!("exec {} rm /tmp/ready", web[0].name)).must(0);
-    on(lab, "s3", &format!("exec {} rm /tmp/ready", web[2].name)).must(0);
+    assert_eq!(run_on(lab, "s1", "ls -q").assert_code(0).text(), web[0].name);
+    run_on(lab, "s1", &format!("exec {} rm /tmp/ready", web[0].name)).assert_code(0);
+    run_on(lab, "s3", &format!("exec {} rm /tmp/ready", web[2].name)).assert_code(0);
     expect_backends(lab, "s2", "unhealthy instances are out", &[&web[1]]);
     assert_eq!(flows.send(), [0, 3, 0]);
-    on(lab, "s2", &format!("exec {} rm /tmp/ready", web[1].name)).must(0);
-    eventually(DETECTED, "open UDP flows lose their last backend", || flows.send() == [0; 3]);
-    on(lab, "s3", &format!("exec {} touch /tmp/ready", web[2].name)).must(0);
+    run_on(lab, "s2", &format!("exec {} rm /tmp/ready", web[1].name)).assert_code(0);
+    eventually(DETECT_TIMEOUT, "open UDP flows lose their last backend", || flows.send() == [0; 3]);
+    run_on(lab, "s3", &format!("exec {} touch /tmp/ready", web[2].name)).assert_code(0);
     expect_backends(lab, "s2", "a healthy instance is back", &[&web[2]]);
-    eventually(DETECTED, "the flows find the backend that is back", || flows.send() == [0, 0, 3]);
+    eventually(DETECT_TIMEOUT, "the flows find the backend that is back", || flows.send() == [0, 0, 3]);
 
-    on(lab, "s2", &format!("exec {} touch /tmp/ready", web[1].name)).must(0);
-    lab.sandbox(&["cut", "s2"]).run().must(0);
+    run_on(lab, "s2", &format!("exec {} touch /tmp/ready", web[1].name)).assert_code(0);
+    lab.sandbox(&["cut", "s2"]).run().assert_code(0);
     expect_backends(lab, "s2", "an isolated server uses its own instance", &[&web[1]]);
     assert_eq!(resolve(lab, "s2", &format!("web-{}.web.internal", web[2].slot)).len(), 1);
 }
@@ -172,24 +174,24 @@ fn a_server_lists_its_containers_shows_their_logs_and_runs_commands_in_them() {
     let web = add_web(lab, &[]);
     lab.ok(&["run", "-d", "--name", "s2:own", "--label", "a=b", "tiny", "/bin/sh", "-c", "echo hello; exec sleep 600"]);
     lab.ok(&words("create --name s2:idle tiny /bin/true"));
-    let list = || serde_json::from_str::<Vec<ContainerView>>(&on(lab, "s2", "ls s2: -o json").must(0).stdout).unwrap();
+    let list = || serde_json::from_str::<Vec<ContainerView>>(&run_on(lab, "s2", "ls s2: -o json").assert_code(0).stdout).unwrap();
     let expected: Vec<_> = list().into_iter().map(|view| ContainerView { created: None, revision: 0, ..view }).collect();
-    lab.sandbox(&["kill", "s1"]).run().must(0);
+    lab.sandbox(&["kill", "s1"]).run().assert_code(0);
 
-    let listed = on(lab, "s2", "ls").must(0);
+    let listed = run_on(lab, "s2", "ls").assert_code(0);
     assert!(listed.stderr.contains("only the containers of this server, s2"), "{listed}");
     assert_eq!(list(), expected);
-    assert_eq!(on(lab, "s2", "ps -q --filter label=a").must(0).text(), "own");
-    assert_eq!(on(lab, "s2", "logs own").must(0).stdout, "hello\n");
-    let of_job = on(lab, "s2", "logs web").must(0);
+    assert_eq!(run_on(lab, "s2", "ps -q --filter label=a").assert_code(0).text(), "own");
+    assert_eq!(run_on(lab, "s2", "logs own").assert_code(0).stdout, "hello\n");
+    let of_job = run_on(lab, "s2", "logs web").assert_code(0);
     assert!(of_job.stdout == "started\n" && of_job.stderr.contains("only the containers"), "{of_job}");
-    let ran = lab.typed_on("s2", &["exec", "-i", "s2:own", "sh", "-c", "cat; exit 3"]).stdin("input").run().must(3);
+    let ran = lab.command_on("s2", &["exec", "-i", "s2:own", "sh", "-c", "cat; exit 3"]).stdin("input").run().assert_code(3);
     assert_eq!((ran.stdout.as_str(), ran.stderr.as_str()), ("input", ""));
-    on(lab, "s2", "exec idle true").must(4);
-    assert!(lab.refused(&["ls"], 8).stderr.contains("roost sandbox start"));
+    run_on(lab, "s2", "exec idle true").assert_code(4);
+    assert!(lab.fails(&["ls"], 8).stderr.contains("roost sandbox start"));
     for line in ["stop own", "ls s1:", &format!("exec {} true", web[0].name)] {
-        let out = on(lab, "s2", line).must(8);
+        let out = run_on(lab, "s2", line).assert_code(8);
         let says = |text: &str| out.stderr.contains(text);
-        assert!(says("the manager on s1 (10.200.0.1:7443)") && says("roost restore") && out.took < DETECTED, "{out}");
+        assert!(says("the manager on s1 (10.200.0.1:7443)") && says("roost restore") && out.elapsed < DETECT_TIMEOUT, "{out}");
     }
 }

@@ -9,15 +9,15 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 fn unpack_fixture(lab: &Lab) -> String {
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../compat/format-1.tar.zst");
     let folder = lab.files().display().to_string();
-    lab.inside(OUTSIDE, &["tar", "--xattrs", "--xattrs-include=*", "--numeric-owner", "-xf", archive, "-C", &folder])
+    lab.exec_on(OUTSIDE, &["tar", "--xattrs", "--xattrs-include=*", "--numeric-owner", "-xf", archive, "-C", &folder])
         .run()
-        .must(0);
+        .assert_code(0);
     folder
 }
 
 /// Checks the image, writable layer, volumes, config and secret in the running containers.
 #[track_caller]
-fn assert_data_is_there(lab: &Lab) {
+fn assert_data_is_intact(lab: &Lab) {
     let copy = lab.files().join("copy").display().to_string();
     for (path, text) in [
         ("one:/etc/image-file", "from-image\n"),
@@ -38,16 +38,16 @@ fn assert_data_is_there(lab: &Lab) {
 fn a_server_starts_on_the_state_of_format_1() {
     let lab = &Lab::up(1);
     let (folder, state) = (unpack_fixture(lab), lab.server_dir("s1").join("lib").display().to_string());
-    lab.sandbox(&["kill", "s1"]).run().must(0);
+    lab.sandbox(&["kill", "s1"]).run().assert_code(0);
     let replace = r#"find "$1" -mindepth 1 -delete && cp -a "$0/state/." "$1""#;
-    lab.inside(OUTSIDE, &["sh", "-c", replace, &folder, &state]).run().must(0);
+    lab.exec_on(OUTSIDE, &["sh", "-c", replace, &folder, &state]).run().assert_code(0);
     // The server's certificate in the fixture expires after a year.
-    crate::certificate::shorten(lab, "s1", "365");
-    lab.sandbox(&["start", "s1"]).run().must(0);
-    assert_data_is_there(lab);
+    crate::certificate::reissue(lab, "s1", "365");
+    lab.sandbox(&["start", "s1"]).run().assert_code(0);
+    assert_data_is_intact(lab);
 
     // This passphrase was stored with a byte order mark and a trailing space.
-    lab.typed(&["secret", "key", "recover", "-"]).stdin("correct horse battery\n").run().must(0);
+    lab.command(&["secret", "key", "recover", "-"]).stdin("correct horse battery\n").run().assert_code(0);
     for list in ["volume snapshots data", "snapshot list one"] {
         assert!(ok(lab, list).stdout.contains("first"), "{list}");
     }
@@ -58,8 +58,8 @@ fn a_server_starts_on_the_state_of_format_1() {
 fn a_cluster_is_restored_from_a_backup_of_format_1() {
     let lab = &Lab::up(1);
     let repository = format!("{}/repository", unpack_fixture(lab));
-    lab.typed_on("s1", &["down", "-y"]).run().must(0);
+    lab.command_on("s1", &["down", "-y"]).run().assert_code(0);
     let restore = ["restore", &repository, "--passphrase-file", "-", "--advertise", "10.200.0.1"];
-    lab.typed_on("s1", &restore).stdin("a-long-passphrase\n").limit(2 * START_TIMEOUT).run().must(0);
-    assert_data_is_there(lab);
+    lab.command_on("s1", &restore).stdin("a-long-passphrase\n").timeout(2 * START_TIMEOUT).run().assert_code(0);
+    assert_data_is_intact(lab);
 }

@@ -3,16 +3,16 @@
 //! The machine is played by namespaces with an empty `/run` and an empty state directory. Control groups have no such thing that would
 //! fit here, so these tests are one: two machines at once would find each other's.
 
-use lab::{Output, Root, Typed, binary, eventually};
+use lab::{Output, RootFs, TestCommand, binary, eventually};
 use std::{collections::BTreeSet, path::Path, process::Command, time::Duration};
 
 /// Longer than the whole script takes on a loaded machine.
-const LIMIT: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// Groups of a Roost of this very machine, which is none of ours to end.
-const GROUP: &str = "/sys/fs/cgroup/pids/roost";
+const HOST_CGROUP: &str = "/sys/fs/cgroup/pids/roost";
 
 /// Everything that Roost makes somewhere.
-const LOOK: &str = r#"
+const INVENTORY_FUNCTION: &str = r#"
 look() {
     echo "== $1"
     running=$(ps -e -o pid=,args=)
@@ -58,22 +58,22 @@ echo "exit $?"
 "#;
 
 /// The part of the script's output under this heading.
-fn part<'a>(out: &'a Output, name: &str) -> &'a str {
+fn section<'a>(out: &'a Output, name: &str) -> &'a str {
     let heading = format!("== {name}\n");
     let start = out.stdout.find(&heading).unwrap_or_else(|| panic!("no {name}\n{out}")) + heading.len();
     out.stdout[start..].split("== ").next().unwrap_or_default()
 }
 
-fn seen<'a>(out: &'a Output, name: &str) -> BTreeSet<&'a str> {
-    part(out, name).lines().collect()
+fn section_lines<'a>(out: &'a Output, name: &str) -> BTreeSet<&'a str> {
+    section(out, name).lines().collect()
 }
 
 #[test]
 fn up_run_curl_down() {
-    eventually(LIMIT, "no other Roost on this machine", || !Path::new(GROUP).exists());
+    eventually(TIMEOUT, "no other Roost on this machine", || !Path::new(HOST_CGROUP).exists());
     let files = tempfile::tempdir().unwrap();
     let archive = files.path().join("tiny.tar");
-    Root::tiny().write(&archive);
+    RootFs::tiny().write(&archive);
     let mut command = Command::new("unshare");
     command.args([
         "--mount",
@@ -85,22 +85,22 @@ fn up_run_curl_down() {
         "--mount-proc",
         "sh",
         "-c",
-        &[LOOK, SCRIPT].concat(),
+        &[INVENTORY_FUNCTION, SCRIPT].concat(),
         "sh",
     ]);
     command.arg(binary()).arg(&archive);
-    let out = Typed::new(command).limit(LIMIT).run().must(0);
-    assert!(part(&out, "up").starts_with("web\nexit 0\ntiny\nexit 0\nweb\n"), "{out}");
+    let out = TestCommand::new(command).timeout(TIMEOUT).run().assert_code(0);
+    assert!(section(&out, "up").starts_with("web\nexit 0\ntiny\nexit 0\nweb\n"), "{out}");
     assert!(out.stderr.contains("✓ cluster \"home\" is up") && out.stderr.contains("✓ web running on one at 10.0.1.2"), "{out}");
-    let (before, during) = (seen(&out, "before"), seen(&out, "during"));
+    let (before, during) = (section_lines(&out, "before"), section_lines(&out, "during"));
     // The looks see what there is to see, else what is gone afterwards would prove nothing.
     for kind in ["process ", "mount ", "link roost0", "nft ", "group ", "file "] {
         assert!(during.difference(&before).any(|line| line.starts_with(kind)), "nothing of {kind} while it runs\n{out}");
     }
-    assert!(part(&out, "down").starts_with("exit 0\n"), "{out}");
-    assert_eq!(seen(&out, "after"), before, "{out}");
-    assert!(part(&out, "again").starts_with("web\nexit 0\nexit 0\n"), "{out}");
-    let forced = seen(&out, "forced");
+    assert!(section(&out, "down").starts_with("exit 0\n"), "{out}");
+    assert_eq!(section_lines(&out, "after"), before, "{out}");
+    assert!(section(&out, "again").starts_with("web\nexit 0\nexit 0\n"), "{out}");
+    let forced = section_lines(&out, "forced");
     let left: Vec<_> = forced.difference(&before).filter(|line| !line.starts_with("exit ")).collect();
     assert!(left.is_empty(), "{left:?}\n{out}");
     assert!(out.stdout.ends_with("exit 8\nexit 0\n"), "{out}");

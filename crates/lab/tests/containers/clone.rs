@@ -8,12 +8,12 @@ use lab::{Lab, eventually};
 use std::time::Duration;
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 const SLEEP: [&str; 4] = ["--stop-timeout", "0", "--", "/bin/sleep"];
 
 /// A container on a server that has changed a file, deleted one, and made one.
-fn changed(lab: &Lab, name: &str, server: &str) {
+fn run_modified(lab: &Lab, name: &str, server: &str) {
     lab.ok(&[&["run", "-d", name, "tiny", "--server", server], &SLEEP[..], &["3600"]].concat());
     write(lab, name, "one");
     sh(lab, name, "rm /etc/group && rm -r /www && mkdir /www && echo fresh > /www/fresh");
@@ -28,7 +28,7 @@ fn write(lab: &Lab, container: &str, text: &str) {
 }
 
 /// What the changes look like from inside.
-fn seen(lab: &Lab, container: &str) -> String {
+fn file_state(lab: &Lab, container: &str) -> String {
     sh(lab, container, "cat /srv/state; ls /www; test -e /etc/group && echo group; true")
 }
 
@@ -43,9 +43,9 @@ fn server(container: &ContainerView) -> &str {
 }
 
 #[test]
-fn a_commit_is_an_image_of_what_the_container_is_now() {
+fn a_commit_captures_the_current_files() {
     let lab = Lab::with_tiny(3);
-    changed(&lab, "c1", "s2");
+    run_modified(&lab, "c1", "s2");
     let before = lab.container("c1");
     let out = lab.ok(&["commit", "s2:c1", "web:2"]);
     assert!(out.stderr.contains("web:2@sha256:"), "{out}");
@@ -56,13 +56,13 @@ fn a_commit_is_an_image_of_what_the_container_is_now() {
     for place in ["s1", "s2", "s3"] {
         let name = format!("on-{place}");
         lab.ok(&[&["run", "-d", &name, "web:2", "--server", place], &SLEEP[..], &["3600"]].concat());
-        assert_eq!(seen(&lab, &name), CHANGED, "{place}");
+        assert_eq!(file_state(&lab, &name), CHANGED, "{place}");
     }
     lab.ok(&["commit", "c1", "web:3", "--pause=false"]);
     lab.ok(&["stop", "c1"]);
     lab.ok(&["commit", "c1", "web:4"]);
     lab.ok(&[&["run", "-d", "four", "web:4", "--server", "s1"], &SLEEP[..], &["3600"]].concat());
-    assert_eq!(seen(&lab, "four"), "two\nfresh\n");
+    assert_eq!(file_state(&lab, "four"), "two\nfresh\n");
     assert!(images(&lab, &[]).iter().any(|image| image.name == "web:4"));
     // One that never ran has changed nothing.
     lab.ok(&["create", "s3:new", "tiny", "/bin/sleep", "9"]);
@@ -72,7 +72,7 @@ fn a_commit_is_an_image_of_what_the_container_is_now() {
 }
 
 #[test]
-fn a_clone_goes_anywhere_and_is_a_container_of_its_own() {
+fn a_clone_runs_on_any_server_and_is_independent() {
     let lab = Lab::with_tiny(3);
     lab.ok(&[&["run", "-d", "c1", "tiny", "--server", "s1", "-e", "KEY=kept", "-p", "8080:80"], &SLEEP[..], &["3600"]].concat());
     write(&lab, "c1", "one");
@@ -83,25 +83,25 @@ fn a_clone_goes_anywhere_and_is_a_container_of_its_own() {
     assert_eq!((server(&c2), c2.state, c1.state), ("s3", InstanceState::Stopped, InstanceState::Running));
     assert!(c2.address != c1.address && c2.publish.is_empty());
     lab.ok(&["start", "c2"]);
-    assert_eq!(seen(&lab, "c2"), CHANGED);
+    assert_eq!(file_state(&lab, "c2"), CHANGED);
     assert_eq!(sh(&lab, "c2", "echo $KEY"), "kept\n");
     write(&lab, "c2", "other");
-    assert_eq!(seen(&lab, "c1"), CHANGED);
+    assert_eq!(file_state(&lab, "c1"), CHANGED);
     let out = lab.ok(&["clone", "c2", "s2:c3", "--start"]);
     assert!(out.stderr.contains("c3 running on s2"), "{out}");
-    assert_eq!(seen(&lab, "c3"), "other\nfresh\n");
+    assert_eq!(file_state(&lab, "c3"), "other\nfresh\n");
     assert!(images(&lab, &[]).iter().all(|image| !image.name.starts_with("commit/")), "they are our own business");
     assert_eq!(images(&lab, &["-a"]).iter().filter(|image| image.name.starts_with("commit/")).count(), 2);
     // Its base may go; a clone needs it no more.
     lab.ok(&["rm", "-f", "c1", "c2"]);
     lab.ok(&["restart", "c3"]);
-    assert_eq!(seen(&lab, "c3"), "other\nfresh\n");
+    assert_eq!(file_state(&lab, "c3"), "other\nfresh\n");
 }
 
 #[test]
-fn a_restored_container_is_as_it_was_with_its_name_address_and_place() {
+fn a_restored_container_keeps_its_name_address_and_server() {
     let lab = Lab::with_tiny(3);
-    changed(&lab, "c1", "s2");
+    run_modified(&lab, "c1", "s2");
     let out = lab.ok(&["snapshot", "c1", "before"]);
     assert_eq!(out.text(), "before");
     write(&lab, "c1", "two");
@@ -111,18 +111,18 @@ fn a_restored_container_is_as_it_was_with_its_name_address_and_place() {
     lab.ok(&["snapshot", "restore", "c1", "before"]);
     let now = lab.container("c1");
     assert_eq!((server(&now), now.address, now.state), (server(&was), was.address, InstanceState::Running));
-    assert_eq!(seen(&lab, "c1"), CHANGED);
+    assert_eq!(file_state(&lab, "c1"), CHANGED);
     assert_eq!(sh(&lab, "c1", "test -e /junk || echo clean"), "clean\n");
     // The same one again, since it has changed again.
     write(&lab, "c1", "three");
     lab.ok(&["restoresnapshot", "c1", "before"]);
-    assert_eq!(seen(&lab, "c1"), CHANGED);
+    assert_eq!(file_state(&lab, "c1"), CHANGED);
     // One that is stopped stays so.
     lab.ok(&["stop", "c1"]);
     lab.ok(&["snapshot", "restore", "s2:c1", "snap0"]);
     assert_eq!(lab.container("c1").state, InstanceState::Stopped);
     lab.ok(&["start", "c1"]);
-    assert_eq!(seen(&lab, "c1"), "two\nfresh\n");
+    assert_eq!(file_state(&lab, "c1"), "two\nfresh\n");
     assert_eq!(lab.container("c1").address, was.address);
     let names = |args: &[&str]| -> Vec<String> {
         lab.get::<Vec<ImageRecord>>(args).iter().map(|image| image.snapshot().unwrap().to_owned()).collect()
@@ -134,7 +134,7 @@ fn a_restored_container_is_as_it_was_with_its_name_address_and_place() {
     // It lives on what was snap0, which can go by name all the same.
     lab.ok(&["delsnapshot", "c1", "snap0"]);
     lab.ok(&["restart", "c1"]);
-    assert_eq!(seen(&lab, "c1"), "two\nfresh\n");
+    assert_eq!(file_state(&lab, "c1"), "two\nfresh\n");
     assert_eq!(names(&["snapshot", "list", "c1"]), ["before"]);
 }
 
@@ -144,7 +144,7 @@ fn flags_change_the_settings_of_a_base_container_or_are_refused() {
     let words = |line: &'static str| line.split(' ').collect::<Vec<_>>();
     lab.ok(&words("network add back"));
     lab.ok(&words("run -d --name c1 -e A=1 -e B=1 --cpus 0.1 --stop-timeout 0 tiny /bin/sleep 3600"));
-    assert!(lab.refused(&words("addjob c1 1 --read-only"), 2).stderr.contains("can change only"));
+    assert!(lab.fails(&words("addjob c1 1 --read-only"), 2).stderr.contains("can change only"));
     lab.ok(&words("addjob c1 1 --name web -n back --network default -p 8080:80 -e B=2 --memory 32M"));
     assert_eq!(lab.ok(&["exec", "web/1", "/bin/sh", "-c", "echo $A$B"]).text(), "12");
     let template = lab.job("web").spec.template;
@@ -153,56 +153,56 @@ fn flags_change_the_settings_of_a_base_container_or_are_refused() {
 }
 
 #[test]
-fn a_job_is_of_its_base_as_it_stands_and_upgrades_follow_the_base() {
+fn a_job_copies_its_base_container_and_upgrades_copy_it_again() {
     let lab = Lab::with_tiny(3);
-    changed(&lab, "c1", "s2");
+    run_modified(&lab, "c1", "s2");
     // What all of them need of the image is there already.
     lab.ok(&["addjob", "tiny", "3", "--name", "warm", "-r", "1", "--stop-timeout", "0", "--", "/bin/sleep", "3600"]);
     let pid = lab.container("c1").pid;
     let out = lab.ok(&["addjob", "c1", "5"]);
     assert!(out.stderr.contains("5/5 healthy"), "{out}");
-    eprintln!("five clones on three servers: {:?}", out.took);
+    eprintln!("five clones on three servers: {:?}", out.elapsed);
     let all = |text: &str| {
         let instances = lab.job("c1").instances;
         let current = instances.iter().filter(|one| one.wanted == Some(api::plan::Wanted::Run));
         let names: Vec<_> = current.map(|one| one.name.clone()).collect();
-        names.len() == 5 && names.iter().all(|name| seen(&lab, name) == text)
+        names.len() == 5 && names.iter().all(|name| file_state(&lab, name) == text)
     };
     assert!(all(CHANGED));
     assert_eq!(lab.container("c1").pid, pid, "the base went on");
     // Each is one of its own.
     write(&lab, "c1/1", "alone");
-    assert_eq!(seen(&lab, "c1/2"), CHANGED);
+    assert_eq!(file_state(&lab, "c1/2"), CHANGED);
     write(&lab, "c1", "two");
     let out = lab.ok(&["upgradejob", "c1"]);
     assert!(out.stderr.contains("revision 2"), "{out}");
-    eventually(SOON, "all are of the base as it stood then", || all("two\nfresh\n"));
+    eventually(TIMEOUT, "all are of the base as it stood then", || all("two\nfresh\n"));
     lab.ok(&["rollbackjob", "c1"]);
-    eventually(SOON, "all are as they were first", || all(CHANGED));
+    eventually(TIMEOUT, "all are as they were first", || all(CHANGED));
     // What it may go back to cannot be deleted.
     let records = images(&lab, &["-a"]);
     let ours: Vec<_> = records.iter().filter(|image| image.name.starts_with("commit/c1:")).collect();
     assert_eq!(ours.len(), 2, "{records:?}");
     for image in ours {
-        let out = lab.refused(&["image", "delete", &image.name], 4);
+        let out = lab.fails(&["image", "delete", &image.name], 4);
         assert!(out.stderr.contains("is used by job c1"), "{out}");
     }
     lab.ok(&["rm", "-f", "c1"]);
-    let out = lab.refused(&["upgradejob", "c1"], 3);
+    let out = lab.fails(&["upgradejob", "c1"], 3);
     assert!(out.stderr.contains("job c1 was made of a container, and ") && out.stderr.contains("--image"), "{out}");
     lab.ok(&["upgradejob", "c1", "-e", "A=1"]);
-    eventually(SOON, "the image stays", || all(CHANGED));
+    eventually(TIMEOUT, "the image stays", || all(CHANGED));
 }
 
 #[test]
-fn each_no_is_one_sentence_and_changes_nothing() {
+fn each_rejection_is_one_sentence_and_changes_nothing() {
     let lab = Lab::with_tiny(3);
-    changed(&lab, "c1", "s2");
+    run_modified(&lab, "c1", "s2");
     lab.ok(&["snapshot", "c1", "before"]);
     let records = images(&lab, &["-a"]).len();
     let says = |line: &str, code: i32, sentence: &str| {
         let words: Vec<&str> = line.split(' ').collect();
-        let out = lab.refused(&words, code);
+        let out = lab.fails(&words, code);
         assert!(out.stderr.starts_with(&format!("error: {sentence}")), "{sentence}\n{out}");
     };
     says("commit c9 web", 3, "no container c9");
@@ -223,10 +223,10 @@ fn each_no_is_one_sentence_and_changes_nothing() {
     for line in
         ["commit c1 web --dry-run", "clone c1 c2 --dry-run", "snapshot c1 --dry-run", "snapshot restore c1 before --dry-run"]
     {
-        lab.roost(&line.split(' ').collect::<Vec<_>>()).must(2);
+        lab.roost(&line.split(' ').collect::<Vec<_>>()).assert_code(2);
     }
-    lab.sandbox(&["kill", "s2"]).run().must(0);
-    eventually(SOON, "s2 is lost", || lab.server_views().iter().any(|view| view.liveness == api::server::Liveness::Lost));
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    eventually(TIMEOUT, "s2 is lost", || lab.server_views().iter().any(|view| view.liveness == api::server::Liveness::Lost));
     says("commit c1 web", 8, "server s2 does not answer, and c1 is on it");
     says("clone c1 s1:c2", 8, "server s2 does not answer, and c1 is on it");
     says("snapshot c1 later", 8, "server s2 does not answer, and c1 is on it");

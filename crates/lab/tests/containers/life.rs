@@ -10,20 +10,20 @@ use std::{
 };
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Three looks of an agent, 15 s apart, on a loaded machine.
-const SAMPLES: Duration = Duration::from_secs(90);
+const SAMPLES_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Where commands are typed, and where their container is.
 const PAIRS: [(&str, &str); 3] = [("s1", "s3"), ("s2", "s1"), ("s3", "s2")];
 
 #[test]
-fn a_whole_life_is_led_from_any_other_server() {
+fn the_whole_lifecycle_works_from_any_other_server() {
     let lab = Lab::with_tiny(3);
     for (here, there) in PAIRS {
         let target = format!("{there}:c-{there}");
-        let typed = |args: &[&str]| lab.typed_on(here, args).run().must(0);
+        let typed = |args: &[&str]| lab.command_on(here, args).run().assert_code(0);
         let state = || lab.container(&format!("c-{there}")).state;
         typed(&["create", "--stop-timeout", "300ms", &target, "tiny", "--", "/bin/sleep", "600"]);
         assert_eq!(lab.container(&format!("c-{there}")).server.unwrap().as_str(), there);
@@ -36,20 +36,20 @@ fn a_whole_life_is_led_from_any_other_server() {
         assert!(second.started > first.started && second.state == InstanceState::Running, "{first:?} {second:?}");
         typed(&["freeze", &target]);
         assert_eq!(state(), InstanceState::Frozen);
-        let refused = lab.typed_on(here, &["exec", &target, "--", "/bin/true"]).run().must(4);
+        let refused = lab.command_on(here, &["exec", &target, "--", "/bin/true"]).run().assert_code(4);
         let sentence = format!("error: container {target} is frozen\n  let it go on: roost unfreeze {target}\n");
         assert_eq!(refused.stderr, sentence);
         typed(&["unfreeze", &target]);
         assert_eq!(state(), InstanceState::Running);
         typed(&["kill", "-s", "sigkill", &target]);
-        eventually(SOON, "killed", || lab.container(&format!("c-{there}")).exit_code == Some(137));
+        eventually(TIMEOUT, "killed", || lab.container(&format!("c-{there}")).exit_code == Some(137));
         typed(&["start", &target]);
         assert_eq!(state(), InstanceState::Running);
         typed(&["stop", &target]);
         assert_eq!(state(), InstanceState::Stopped);
         typed(&["rename", &target, "other"]);
         assert!(typed(&["ls"]).stdout.contains("other"));
-        assert_eq!(lab.typed_on(here, &["show", &target]).run().code, 3);
+        assert_eq!(lab.command_on(here, &["show", &target]).run().code, 3);
         assert!(typed(&["show", "other"]).stdout.contains("tiny"));
         typed(&["rm", "other"]);
         assert!(lab.containers().is_empty());
@@ -57,7 +57,7 @@ fn a_whole_life_is_led_from_any_other_server() {
 }
 
 #[test]
-fn what_has_ended_is_known_to_have_ended() {
+fn the_exit_code_is_recorded_when_run_returns() {
     let lab = Lab::with_tiny(2);
     for server in ["s1", "s2", "s1", "s2"] {
         lab.ok(&["run", "--server", server, "once", "tiny", "--", "/bin/true"]);
@@ -72,26 +72,27 @@ fn exec_passes_everything_through() {
     for (here, there) in PAIRS {
         let name = format!("c-{there}");
         lab.ok(&["run", "-d", &format!("{there}:{name}"), "tiny", "--", "/bin/sleep", "600"]);
-        let exec = |args: &[&str]| lab.typed_on(here, &[&["exec"], args].concat());
-        assert_eq!(exec(&[&format!("{there}:{name}"), "--", "/bin/hostname"]).run().must(0).text(), name);
+        let exec = |args: &[&str]| lab.command_on(here, &[&["exec"], args].concat());
+        assert_eq!(exec(&[&format!("{there}:{name}"), "--", "/bin/hostname"]).run().assert_code(0).text(), name);
         for code in [0, 1, 7, 255] {
-            exec(&[&name, "--", "/bin/sh", "-c", &format!("exit {code}")]).run().must(code);
+            exec(&[&name, "--", "/bin/sh", "-c", &format!("exit {code}")]).run().assert_code(code);
         }
-        exec(&[&name, "--", "/bin/sh", "-c", "kill -9 $$"]).run().must(137);
-        exec(&[&name, "--", "/bin/nothing"]).run().must(127);
-        let out = exec(&[&name, "--", "/bin/sh", "-c", "echo out; echo err >&2"]).run().must(0);
+        exec(&[&name, "--", "/bin/sh", "-c", "kill -9 $$"]).run().assert_code(137);
+        exec(&[&name, "--", "/bin/nothing"]).run().assert_code(127);
+        let out = exec(&[&name, "--", "/bin/sh", "-c", "echo out; echo err >&2"]).run().assert_code(0);
         assert_eq!((out.stdout.as_str(), out.stderr.as_str()), ("out\n", "err\n"));
-        let out =
-            exec(&["-e", "A=1 2", "-w", "/www", "-u", "user", &name, "--", "/bin/sh", "-c", "echo $A; pwd; id -u"]).run().must(0);
+        let out = exec(&["-e", "A=1 2", "-w", "/www", "-u", "user", &name, "--", "/bin/sh", "-c", "echo $A; pwd; id -u"])
+            .run()
+            .assert_code(0);
         assert_eq!(out.stdout, "1 2\n/www\n1000\n");
         let much: Vec<u8> = (0..1_000_000_u32).flat_map(|n| format!("{n}\n").into_bytes()).collect();
-        let out = exec(&["-i", &name, "--", "/bin/wc", "-c"]).stdin(much.clone()).run().must(0);
+        let out = exec(&["-i", &name, "--", "/bin/wc", "-c"]).stdin(much.clone()).run().assert_code(0);
         assert_eq!(out.text(), much.len().to_string());
-        let out = exec(&["-i", &name, "--", "/bin/cat"]).stdin(much.clone()).run().must(0);
+        let out = exec(&["-i", &name, "--", "/bin/cat"]).stdin(much.clone()).run().assert_code(0);
         assert!(out.stdout.as_bytes() == much, "{} of {} bytes came back", out.stdout.len(), much.len());
     }
-    lab.refused(&["exec", "s9:c-s1", "--", "/bin/true"], 3);
-    lab.refused(&["exec", "nobody", "--", "/bin/true"], 3);
+    lab.fails(&["exec", "s9:c-s1", "--", "/bin/true"], 3);
+    lab.fails(&["exec", "nobody", "--", "/bin/true"], 3);
 }
 
 #[test]
@@ -100,9 +101,9 @@ fn run_in_the_foreground_shows_output_and_passes_the_code() {
     let script = "echo out; echo err >&2; exit 9";
     for server in ["s1", "s2"] {
         let words = ["run", "--rm", "--server", server, "short", "tiny", "--", "/bin/sh", "-c", script];
-        let out = lab.typed_on("s2", &words).run().must(9);
+        let out = lab.command_on("s2", &words).run().assert_code(9);
         assert!(out.stdout.contains("out") && out.stderr.contains("err"), "{out}");
-        eventually(SOON, "removed when it ended", || lab.containers().is_empty());
+        eventually(TIMEOUT, "removed when it ended", || lab.containers().is_empty());
     }
 }
 
@@ -111,31 +112,31 @@ fn logs_come_from_any_server() {
     let lab = Lab::with_tiny(2);
     let script = "for n in 1 2 3; do echo line $n; done; sleep 0.3; echo bad >&2; while ! test -e /go; do sleep 0.1; done; echo late; sleep 600";
     lab.ok(&["run", "-d", "--stop-timeout", "300ms", "s2:talk", "tiny", "--", "/bin/sh", "-c", script]);
-    eventually(SOON, "all early lines", || lab.roost(&["logs", "talk"]).stderr.contains("bad"));
-    let out = lab.typed_on("s1", &["logs", "s2:talk"]).run().must(0);
+    eventually(TIMEOUT, "all early lines", || lab.roost(&["logs", "talk"]).stderr.contains("bad"));
+    let out = lab.command_on("s1", &["logs", "s2:talk"]).run().assert_code(0);
     assert_eq!((out.stdout.as_str(), out.stderr.as_str()), ("line 1\nline 2\nline 3\n", "bad\n"));
     let out = lab.ok(&["logs", "--tail", "2", "talk"]);
     assert_eq!((out.stdout.as_str(), out.stderr.as_str()), ("line 3\n", "bad\n"));
     let stamped = lab.ok(&["logs", "-t", "--tail", "4", "talk"]);
     assert!(stamped.stdout.lines().all(|line| line.starts_with("20") && line.contains(" line ")), "{stamped}");
-    let mut following = lab.typed_on("s1", &["logs", "-f", "--tail", "1", "s2:talk"]).start();
-    eventually(SOON, "the last line so far", || following.stderr().contains("bad"));
+    let mut following = lab.command_on("s1", &["logs", "-f", "--tail", "1", "s2:talk"]).start();
+    eventually(TIMEOUT, "the last line so far", || following.stderr().contains("bad"));
     // Only what comes from here on is younger than this pause.
     let young = Duration::from_secs(2);
     std::thread::sleep(young);
     lab.ok(&["exec", "talk", "--", "/bin/touch", "/go"]);
-    eventually(SOON, "the late line", || following.stdout() == "late\n");
-    assert!(following.runs());
+    eventually(TIMEOUT, "the late line", || following.stdout() == "late\n");
+    assert!(following.is_running());
     let out = lab.ok(&["logs", "--since", "1900ms", "talk"]);
     assert_eq!((out.stdout.as_str(), out.stderr.as_str()), ("late\n", ""), "{out}");
     lab.ok(&["rm", "-f", "talk"]);
-    assert_eq!(following.wait(SOON).code, 0);
+    assert_eq!(following.wait(TIMEOUT).code, 0);
 }
 
 /// `folder/.`, links to folders, and what is strange about files, there and back.
-fn contents_go_where_they_are_meant(lab: &Lab, dir: &Path) {
+fn check_special_copies(lab: &Lab, dir: &Path) {
     let inside = |script: &str| lab.ok(&["exec", "box", "--", "/bin/sh", "-c", script]).stdout;
-    let cp = |from: &Path, to: &str| lab.typed(&["cp", &from.display().to_string(), to]).run().must(0);
+    let cp = |from: &Path, to: &str| lab.command(&["cp", &from.display().to_string(), to]).run().assert_code(0);
     let dist = dir.join("dist");
     std::fs::create_dir_all(dist.join("css")).unwrap();
     for name in ["index.html", "css/a.css", ".hidden"] {
@@ -169,7 +170,7 @@ fn contents_go_where_they_are_meant(lab: &Lab, dir: &Path) {
 }
 
 #[test]
-fn files_go_both_ways() {
+fn cp_works_in_both_directions() {
     let lab = Lab::with_tiny(2);
     lab.ok(&["run", "-d", "--stop-timeout", "300ms", "s2:box", "tiny", "--", "/bin/sleep", "600"]);
     let dir = lab.files().join("cp");
@@ -179,37 +180,37 @@ fn files_go_both_ways() {
     std::fs::write(dir.join("tree/run.sh"), "#!/bin/sh\n").unwrap();
     std::os::unix::fs::symlink("run.sh", dir.join("tree/link")).unwrap();
     let path = |name: &str| dir.join(name).display().to_string();
-    let cp = |from: &str, to: &str| lab.typed_on("s1", &["cp", from, to]).run();
-    cp(&path("tree/deep/big"), "s2:box:/srv/one").must(0);
-    cp(&path("tree/deep/big"), "box:/srv").must(0);
-    cp(&path("tree"), "s2:box:/srv").must(0);
+    let cp = |from: &str, to: &str| lab.command_on("s1", &["cp", from, to]).run();
+    cp(&path("tree/deep/big"), "s2:box:/srv/one").assert_code(0);
+    cp(&path("tree/deep/big"), "box:/srv").assert_code(0);
+    cp(&path("tree"), "s2:box:/srv").assert_code(0);
     let out =
         lab.ok(&["exec", "box", "--", "/bin/sh", "-c", "cd /srv; wc -c < one; wc -c < big; ls tree tree/deep; ls -l tree/link"]);
     assert!(out.stdout.starts_with("3000000\n3000000\n") && out.stdout.contains("link -> run.sh"), "{out}");
-    cp("s2:box:/srv/one", &path("back")).must(0);
+    cp("s2:box:/srv/one", &path("back")).assert_code(0);
     assert!(std::fs::read(dir.join("back")).unwrap() == big);
-    cp("box:/srv/tree", &path("came")).must(0);
+    cp("box:/srv/tree", &path("came")).assert_code(0);
     assert!(std::fs::read(dir.join("came/deep/big")).unwrap() == big);
     assert_eq!(std::fs::read_link(dir.join("came/link")).unwrap().to_str(), Some("run.sh"));
     // An archive out of a container, and into one.
-    assert!(cp("/bin/busybox", "box:/etc/passwd/").must(2).stderr.contains("is a file in the container"));
-    let tar = cp("box:/etc/passwd", "-").must(0).stdout;
-    lab.typed_on("s2", &["cp", "-", "box:/srv/tree"]).stdin(tar.clone()).run().must(0);
+    assert!(cp("/bin/busybox", "box:/etc/passwd/").assert_code(2).stderr.contains("is a file in the container"));
+    let tar = cp("box:/etc/passwd", "-").assert_code(0).stdout;
+    lab.command_on("s2", &["cp", "-", "box:/srv/tree"]).stdin(tar.clone()).run().assert_code(0);
     assert_eq!(lab.ok(&["exec", "box", "--", "/bin/busybox", "cmp", "/etc/passwd", "/srv/tree/passwd"]).stdout, "");
-    lab.typed_on("s1", &["cp", "-", "box:/srv/none"]).stdin(tar).run().must(3);
-    cp("box:/etc/hostname-that-is-not", &path("none")).must(3);
-    cp(&path("not-here"), "box:/srv").must(3);
-    contents_go_where_they_are_meant(&lab, &dir);
+    lab.command_on("s1", &["cp", "-", "box:/srv/none"]).stdin(tar).run().assert_code(3);
+    cp("box:/etc/hostname-that-is-not", &path("none")).assert_code(3);
+    cp(&path("not-here"), "box:/srv").assert_code(3);
+    check_special_copies(&lab, &dir);
     // A stopped container's files are there as well, and so is what is mounted when it runs.
     std::fs::create_dir(dir.join("mounted")).unwrap();
     let mount = format!("{}:/data", dir.join("mounted").display());
     lab.ok(&["create", "s2:idle", "tiny", "-v", &mount, "--", "/bin/sleep", "600"]);
-    cp(&path("tree/run.sh"), "idle:/data").must(0);
+    cp(&path("tree/run.sh"), "idle:/data").assert_code(0);
     assert_eq!(std::fs::read(dir.join("mounted/run.sh")).unwrap(), b"#!/bin/sh\n");
-    cp("idle:/data", &path("mounted-too")).must(0);
+    cp("idle:/data", &path("mounted-too")).assert_code(0);
     assert!(dir.join("mounted-too/run.sh").exists());
     lab.ok(&["stop", "box"]);
-    cp("box:/srv/one", &path("stopped")).must(0);
+    cp("box:/srv/one", &path("stopped")).assert_code(0);
     assert!(std::fs::read(dir.join("stopped")).unwrap() == big);
 }
 
@@ -227,8 +228,8 @@ fn files_go_into_and_out_of_a_container_that_was_never_started() {
         let made = lab.container("c1");
         assert_eq!((made.state, made.exit_code, made.restarts), (InstanceState::Stopped, None, 0));
         // An agent that comes anew finds it so.
-        lab.own("s2", "agent").unwrap().signal(Signal::SIGKILL);
-        eventually(SOON, "files again", || lab.roost(&["cp", "c1:/srv/own", "-"]).code == 0);
+        lab.roost_process("s2", "agent").unwrap().signal(Signal::SIGKILL);
+        eventually(TIMEOUT, "files again", || lab.roost(&["cp", "c1:/srv/own", "-"]).code == 0);
         lab.ok(&["start", "c1"]);
         assert_eq!(lab.ok(&["exec", "c1", "--", "/bin/busybox", "cat", "/srv/own"]).stdout, "mine\n");
         lab.ok(&["rm", "-f", "c1"]);
@@ -236,13 +237,13 @@ fn files_go_into_and_out_of_a_container_that_was_never_started() {
 }
 
 #[test]
-fn what_does_not_run_is_said_not_to_run() {
+fn commands_on_a_stopped_container_report_that_it_is_stopped() {
     let lab = Lab::with_tiny(2);
     lab.ok(&["create", "s2:made", "tiny", "--", "/bin/true"]);
     lab.ok(&["run", "s2:ended", "tiny", "--", "/bin/true"]);
     for name in ["made", "ended"] {
         for verb in [&["exec", name, "--", "/bin/true"][..], &["kill", name], &["freeze", name], &["unfreeze", name]] {
-            let out = lab.roost(verb).must(4);
+            let out = lab.roost(verb).assert_code(4);
             let word = if verb[0] == "exec" && name == "made" { "is stopped" } else { "does not run" };
             assert_eq!(out.stderr, format!("error: container {name} {word}\n  start it: roost start {name}\n"), "{verb:?}");
         }
@@ -259,13 +260,13 @@ fn stats_and_top_see_the_whole_cluster() {
         let all: Vec<api::view::StatsView> = lab.get(&["stats"]);
         all.into_iter().find(|one| one.name == name).map(|one| one.stats.cpu_micros)
     };
-    eventually(SOON, "both in stats", || used("busy").is_some() && used("idle").is_some());
+    eventually(TIMEOUT, "both in stats", || used("busy").is_some() && used("idle").is_some());
     let before = used("busy").unwrap();
-    eventually(SOON, "time used", || used("busy").unwrap() > before + 100_000);
+    eventually(TIMEOUT, "time used", || used("busy").unwrap() > before + 100_000);
     assert!(used("idle").unwrap() < 1_000_000);
-    let out = lab.typed_on("s2", &["stats"]).run().must(0);
+    let out = lab.command_on("s2", &["stats"]).run().assert_code(0);
     assert!(out.stdout.contains("busy") && out.stdout.contains("idle") && out.stdout.contains("64M"), "{out}");
-    let out = lab.typed_on("s2", &["top"]).run().must(0);
+    let out = lab.command_on("s2", &["top"]).run().assert_code(0);
     assert!(out.stdout.lines().nth(1).is_some_and(|line| line.starts_with("busy")), "{out}");
     // Its old instance takes its time to stop beside the new one.
     lab.ok(&["addjob", "tiny", "1", "--name", "web", "--stop-timeout", "5s", "--", "/bin/sleep", "600"]);
@@ -275,13 +276,13 @@ fn stats_and_top_see_the_whole_cluster() {
 }
 
 #[test]
-fn stats_look_back() {
+fn stats_show_past_samples() {
     let lab = Lab::with_tiny(2);
     lab.ok(&["run", "-d", "s1:busy", "tiny", "--", "/bin/sh", "-c", "while :; do :; done"]);
     lab.ok(&["run", "-d", "s2:idle", "tiny", "--", "/bin/sleep", "600"]);
     let since = |names: &[&str]| -> Vec<api::view::StatsView> { lab.get(&[&["stats", "--since", "1h"], names].concat()) };
     let count = |name: &str| since(&[name]).first().map_or(0, |one| one.samples.len());
-    eventually(SAMPLES, "samples of both", || count("busy") >= 2 && count("idle") >= 2);
+    eventually(SAMPLES_TIMEOUT, "samples of both", || count("busy") >= 2 && count("idle") >= 2);
     let all = since(&[]);
     assert_eq!(all.iter().map(|one| one.name.as_str()).collect::<Vec<_>>(), ["busy", "idle"]);
     let last = |index: usize| all[index].samples.last().unwrap();
@@ -292,31 +293,31 @@ fn stats_look_back() {
     lab.ok(&["stop", "--time", "0", "busy"]);
     let out = lab.ok(&["stats", "busy", "--since", "1h"]);
     assert!(out.stdout.starts_with("FROM") && out.stdout.lines().count() >= 2, "{out}");
-    lab.refused(&["stats", "nobody", "--since", "1h"], 3);
+    lab.fails(&["stats", "nobody", "--since", "1h"], 3);
 }
 
 #[test]
-fn a_bare_name_is_found_and_a_doubtful_one_is_not_guessed() {
+fn a_bare_name_is_found_and_a_wrong_server_prefix_is_rejected() {
     let lab = Lab::with_tiny(2);
     lab.ok(&["run", "-d", "s2:only", "tiny", "--", "/bin/sleep", "600"]);
-    assert_eq!(lab.typed_on("s1", &["exec", "only", "--", "/bin/hostname"]).run().must(0).text(), "only");
-    let out = lab.refused(&["exec", "s1:only", "--", "/bin/true"], 3);
+    assert_eq!(lab.command_on("s1", &["exec", "only", "--", "/bin/hostname"]).run().assert_code(0).text(), "only");
+    let out = lab.fails(&["exec", "s1:only", "--", "/bin/true"], 3);
     assert!(out.stderr.contains("only"), "{out}");
-    lab.refused(&["rm", "only"], 4);
+    lab.fails(&["rm", "only"], 4);
     lab.ok(&["addjob", "tiny", "1", "--name", "job", "--on", "s2", "--stop-timeout", "0", "--", "/bin/sleep", "600"]);
-    let out = lab.refused(&["exec", "s1:job/1", "--", "/bin/true"], 3);
+    let out = lab.fails(&["exec", "s1:job/1", "--", "/bin/true"], 3);
     assert_eq!(out.stderr, "error: job/1 is on s2, not on s1\n");
     // Forced, it does not wait for a program that is deaf to the request to stop, as `sleep` is in the first place of a container.
     let forced = lab.ok(&["rm", "-f", "only"]);
-    assert!(forced.took < Duration::from_secs(8), "its grace of ten seconds was waited for\n{forced}");
+    assert!(forced.elapsed < Duration::from_secs(8), "its grace of ten seconds was waited for\n{forced}");
 }
 
 #[test]
-fn what_is_published_or_mounted_is_where_it_was_typed() {
+fn ports_and_bind_mounts_place_a_container_on_the_local_server() {
     let lab = Lab::with_tiny(3);
     let home = |server: &str, name: &str, flags: &[&str]| {
         let run = [&["run", "-d", "--stop-timeout", "300ms", name, "tiny"], flags, &["--", "/bin/sleep", "600"]].concat();
-        lab.typed_on(server, &run).run().must(0);
+        lab.command_on(server, &run).run().assert_code(0);
         lab.container(name).server.unwrap().to_string()
     };
     for server in ["s2", "s3"] {
@@ -326,5 +327,7 @@ fn what_is_published_or_mounted_is_where_it_was_typed() {
     }
     // A port is as good elsewhere, when it is taken here; an address of this server is not.
     assert_ne!(home("s2", "other", &["-p", "8080:80"]), "s2");
-    lab.typed_on("s2", &["run", "-d", "none", "tiny", "-p", "127.0.0.1:8081:80", "--", "/bin/sleep", "600"]).run().must(4);
+    lab.command_on("s2", &["run", "-d", "none", "tiny", "-p", "127.0.0.1:8081:80", "--", "/bin/sleep", "600"])
+        .run()
+        .assert_code(4);
 }

@@ -1,7 +1,7 @@
 //! Streams of people: readers that stall or go away, signals to who runs something, long and unfinished lines, and many streams at once.
 
 use api::view::InstanceState;
-use lab::{Lab, Output, Typed, binary, eventually, is_long};
+use lab::{Lab, Output, TestCommand, binary, eventually, is_long};
 use nix::sys::signal::Signal;
 use std::{
     net::TcpStream,
@@ -12,23 +12,23 @@ use std::{
 };
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A script of a shell on the machine, in which `$ROOST` speaks with the cluster.
 fn script(lab: &Lab, text: &str) -> Output {
     let mut command = Command::new("/bin/bash");
     command.args(["-c", text]).current_dir(lab.files()).env("ROOST", binary());
-    Typed::new(command).env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).run()
+    TestCommand::new(command).env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).run()
 }
 
-fn idle(lab: &Lab, name: &str) {
+fn run_idle(lab: &Lab, name: &str) {
     lab.ok(&["run", "-d", "--stop-timeout", "300ms", name, "tiny", "--", "/bin/sleep", "600"]);
 }
 
 #[test]
-fn readers_that_stall_get_everything_and_those_that_leave_end_what_they_read() {
+fn stalled_readers_lose_nothing_and_closed_readers_end_the_command() {
     let lab = Lab::with_tiny(2);
-    idle(&lab, "s2:c1");
+    run_idle(&lab, "s2:c1");
     let all: String = (1..=600_000).map(|n| format!("{n}\n")).collect();
     std::fs::write(lab.files().join("all"), &all).unwrap();
     let says = "-- /bin/sh -c 'seq 1 600000; echo END >&2; exit 5'";
@@ -52,30 +52,30 @@ fn readers_that_stall_get_everything_and_those_that_leave_end_what_they_read() {
     }
     lab.ok(&["run", "-d", "--stop-timeout", "300ms", "talk", "tiny", "--", "/bin/sh", "-c", "echo one; exec sleep 600"]);
     for words in ["logs -f talk", "attach talk"] {
-        script(&lab, &format!("$ROOST {words} | true")).must(0);
+        script(&lab, &format!("$ROOST {words} | true")).assert_code(0);
     }
     // A command of a loop does not take the loop's lines; and what is given is given.
     let out = script(&lab, "printf 'a\\nb\\nc\\n' | while read word; do $ROOST exec c1 -- /bin/echo $word; done");
     assert_eq!(out.stdout, "a\nb\nc\n", "{out}");
     assert_eq!(lab.ok(&["exec", "-u", "user", "-e", "HOME=/srv", "c1", "--", "/bin/sh", "-c", "echo $HOME"]).text(), "/srv");
     // Who leaves a command that reads nothing of what it is sent.
-    let mut full = lab.typed(&["exec", "-i", "c1", "--", "/bin/sleep", "4321"]).stdin(vec![b'x'; 30_000_000]).start();
+    let mut full = lab.command(&["exec", "-i", "c1", "--", "/bin/sleep", "4321"]).stdin(vec![b'x'; 30_000_000]).start();
     let runs = || lab.ok(&["exec", "c1", "--", "/bin/ps"]).stdout.contains("sleep 4321");
-    eventually(SOON, "the command runs", runs);
-    assert!(full.runs());
+    eventually(TIMEOUT, "the command runs", runs);
+    assert!(full.is_running());
     full.signal(Signal::SIGKILL);
-    eventually(SOON, "the command is gone", || !runs());
+    eventually(TIMEOUT, "the command is gone", || !runs());
 }
 
 #[test]
-fn a_reader_may_rest_for_longer_than_a_dead_server_is_waited_for() {
+fn a_reader_may_pause_for_longer_than_the_dead_server_timeout() {
     let lab = Lab::with_tiny(2);
-    idle(&lab, "s2:c1");
+    run_idle(&lab, "s2:c1");
     lab.ok(&["run", "-d", "--server", "s2", "said", "tiny", "--", "/bin/sh", "-c", "seq 1 600000; exec sleep 600"]);
     lab.ok(&["exec", "c1", "--", "/bin/sh", "-c", "seq 1 600000 > /srv/all"]);
     let all: String = (1..=600_000).map(|n| format!("{n}\n")).collect();
     std::fs::write(lab.files().join("all"), &all).unwrap();
-    eventually(SOON, "all is in the log", || lab.ok(&["logs", "-n", "1", "said"]).stdout == "600000\n");
+    eventually(TIMEOUT, "all is in the log", || lab.ok(&["logs", "-n", "1", "said"]).stdout == "600000\n");
     // As with a pager on whose first page somebody reads for a while; all of them at once.
     let lines = ["exec c1 -- /bin/cat /srv/all", "logs said", "cp c1:/srv/all - | (sleep 13; tar -xO)"];
     let rests = lines.map(|line| {
@@ -87,10 +87,11 @@ fn a_reader_may_rest_for_longer_than_a_dead_server_is_waited_for() {
 }
 
 #[test]
-fn who_runs_something_is_heard_by_it_and_leaves_nothing_behind() {
+fn run_forwards_signals_and_leaves_nothing_behind() {
     let lab = Lab::with_tiny(2);
-    let run =
-        |name: &str, words: &[&str]| lab.typed(&[&["run", "--rm", "--server", "s2", name, "tiny", "--"], words].concat()).start();
+    let run = |name: &str, words: &[&str]| {
+        lab.command(&[&["run", "--rm", "--server", "s2", name, "tiny", "--"], words].concat()).start()
+    };
     let up = |name: &str| lab.containers().iter().any(|one| one.name == name && one.state == InstanceState::Running);
     let traps = "trap 'echo bye; exit 3' TERM; trap 'exit 4' HUP; trap 'exit 5' INT; echo up; while :; do sleep 0.1; done";
     let table = [
@@ -103,9 +104,9 @@ fn who_runs_something_is_heard_by_it_and_leaves_nothing_behind() {
     for (index, (words, signal, code)) in table.into_iter().enumerate() {
         let name = format!("p{index}");
         let program = run(&name, words);
-        eventually(SOON, "it runs", || if words.len() > 2 { program.stdout().contains("up") } else { up(&name) });
+        eventually(TIMEOUT, "it runs", || if words.len() > 2 { program.stdout().contains("up") } else { up(&name) });
         program.signal(signal);
-        let out = program.wait(SOON).must(code);
+        let out = program.wait(TIMEOUT).assert_code(code);
         assert_eq!(out.stdout.contains("bye"), code == 3, "{out}");
         assert!(!lab.containers().iter().any(|one| one.name == name), "{name} is gone with its program");
     }
@@ -114,42 +115,42 @@ fn who_runs_something_is_heard_by_it_and_leaves_nothing_behind() {
         let program = run(&format!("q{index}"), &["/bin/sleep", "600"]);
         std::thread::sleep(Duration::from_millis(millis));
         program.signal(Signal::SIGTERM);
-        program.wait(SOON).must(143);
+        program.wait(TIMEOUT).assert_code(143);
     }
-    eventually(SOON, "nothing is left", || lab.containers().is_empty());
+    eventually(TIMEOUT, "nothing is left", || lab.containers().is_empty());
     for (program, code) in [("/bin/nothing", 127), ("nothing", 127), ("/etc/passwd", 126), ("/etc", 126)] {
-        lab.refused(&["run", "--rm", "r1", "tiny", "--", program], code);
+        lab.fails(&["run", "--rm", "r1", "tiny", "--", program], code);
         assert!(lab.containers().is_empty(), "{program}");
     }
 }
 
 #[test]
-fn lines_come_back_as_they_were_written_however_long_and_when_they_are_not_finished() {
+fn long_and_unterminated_lines_are_logged_unchanged() {
     let lab = Lab::with_tiny(1);
     let long =
         "printf '%s' ab; for n in $(seq 1 9000); do printf '%s' '€uro'; done; echo; echo next; printf 'Sure? ' >&2; read x";
     lab.ok(&["run", "-di", "--stop-timeout", "300ms", "c1", "tiny", "--", "/bin/sh", "-c", long]);
-    eventually(SOON, "its question", || lab.ok(&["logs", "c1"]).stderr == "Sure? ");
+    eventually(TIMEOUT, "its question", || lab.ok(&["logs", "c1"]).stderr == "Sure? ");
     let wanted = format!("ab{}\nnext\n", "€uro".repeat(9000));
     assert!(lab.ok(&["logs", "c1"]).stdout == wanted);
     assert!(lab.ok(&["logs", "--tail", "3", "c1"]).stdout == wanted, "the question is the third line");
     let out = lab.ok(&["logs", "--tail", "2", "c1"]);
     assert_eq!((out.stdout.as_str(), out.stderr.as_str()), ("next\n", "Sure? "));
-    let following = lab.typed(&["logs", "-f", "--tail", "1", "c1"]).start();
-    eventually(SOON, "the question is followed", || following.stderr() == "Sure? ");
+    let following = lab.command(&["logs", "-f", "--tail", "1", "c1"]).start();
+    eventually(TIMEOUT, "the question is followed", || following.stderr() == "Sure? ");
 }
 
 /// A request whose answer is not read further than its status.
-struct Idle<S>(S);
+struct IdleRequest<S>(S);
 
-impl<S: std::io::Read + std::io::Write> Idle<S> {
-    fn begin(mut stream: S, request: &str) -> Self {
+impl<S: std::io::Read + std::io::Write> IdleRequest<S> {
+    fn send(mut stream: S, request: &str) -> Self {
         stream.write_all(request.as_bytes()).unwrap();
         Self(stream)
     }
 
     /// Why it is refused, if it is.
-    fn refusal(&mut self) -> Option<String> {
+    fn rejection(&mut self) -> Option<String> {
         let mut head = [0; 4096];
         let length = self.0.read(&mut head).unwrap();
         let text = String::from_utf8_lossy(&head[..length]).into_owned();
@@ -158,14 +159,14 @@ impl<S: std::io::Read + std::io::Write> Idle<S> {
 }
 
 /// So many of each kind: more than an agent carries for one caller.
-fn many() -> usize {
+fn stream_count() -> usize {
     if is_long() { 500 } else { 140 }
 }
 
 /// The oldest sign of life and the oldest report, in seconds, that the manager had of any server while something was done.
-fn oldest(lab: &Lab, work: impl FnOnce()) -> [f64; 2] {
+fn max_ages(lab: &Lab, work: impl FnOnce()) -> [f64; 2] {
     let done = AtomicBool::new(false);
-    let look = || {
+    let sample = || {
         let text = lab.ok(&["metrics"]).stdout;
         ["roost_server_silence_seconds{", "roost_server_report_age_seconds{"].map(|name| {
             let values = text.lines().filter(|line| line.starts_with(name)).map(|line| line.rsplit(' ').next().unwrap());
@@ -174,9 +175,9 @@ fn oldest(lab: &Lab, work: impl FnOnce()) -> [f64; 2] {
     };
     std::thread::scope(|scope| {
         let looks = scope.spawn(|| {
-            let mut most = look();
+            let mut most = sample();
             while !done.load(Ordering::Relaxed) {
-                most = std::array::from_fn(|index| f64::max(most[index], look()[index]));
+                most = std::array::from_fn(|index| f64::max(most[index], sample()[index]));
                 std::thread::sleep(Duration::from_millis(50));
             }
             most
@@ -188,18 +189,18 @@ fn oldest(lab: &Lab, work: impl FnOnce()) -> [f64; 2] {
 }
 
 /// Jobs are placed, started, named and stopped as ever; and others get their commands through. How long it takes is said.
-fn lives(lab: &Lab, when: &str) {
+fn assert_responsive(lab: &Lab, when: &str) {
     let mut took = Vec::new();
-    let [silence, report] = oldest(lab, || {
+    let [silence, report] = max_ages(lab, || {
         for round in 0..if is_long() { 10 } else { 3 } {
             let name = format!("new{round}");
             let words =
                 ["addjob", "tiny", "2", "-s", "spread", "--name", &name, "--stop-timeout", "300ms", "--", "/bin/sleep", "600"];
             let out = lab.ok(&words);
-            assert!(out.took < Duration::from_secs(15), "{out}");
+            assert!(out.elapsed < Duration::from_secs(15), "{out}");
             assert_eq!(lab.dig("s2", &format!("{name}.internal")).len(), 2);
-            took.push(out.took);
-            lab.typed_on("s2", &["exec", &format!("{name}/1"), "--", "/bin/true"]).run().must(0);
+            took.push(out.elapsed);
+            lab.command_on("s2", &["exec", &format!("{name}/1"), "--", "/bin/true"]).run().assert_code(0);
             lab.ok(&["deljob", &name]);
         }
         // Longer than there may be between two reports of a server on which nothing happens.
@@ -211,11 +212,11 @@ fn lives(lab: &Lab, when: &str) {
 }
 
 #[test]
-fn no_number_of_idle_streams_is_in_the_way_of_containers_and_names() {
+fn idle_streams_never_block_containers_or_dns() {
     let lab = Lab::with_tiny(2);
-    idle(&lab, "s1:c1");
+    run_idle(&lab, "s1:c1");
     lab.ok(&["exec", "c1", "--", "/bin/dd", "if=/dev/zero", "of=/srv/big", "bs=1M", "count=64"]);
-    lives(&lab, "without streams");
+    assert_responsive(&lab, "without streams");
     let upgrade = "Connection: upgrade\r\nUpgrade: roost-stream/1\r\nContent-Type: application/json\r\n";
     let post = |verb: &str, body: &str| {
         format!("POST /v1/containers/c1/{verb} HTTP/1.1\r\nHost: x\r\n{upgrade}Content-Length: {}\r\n\r\n{body}", body.len())
@@ -224,16 +225,16 @@ fn no_number_of_idle_streams_is_in_the_way_of_containers_and_names() {
     let kinds = [post("exec", r#"{"command":["/bin/cat"],"stdin":true}"#), post("attach", "null"), get("logs?follow=true")];
     // Copies wait for their place, so of those beyond their number nothing is heard yet.
     let copy = get("archive?path=/srv/big");
-    let begin = |request: &str| Idle::begin(UnixStream::connect(lab.socket("s1")).unwrap(), request);
-    let mut held: Vec<_> = (0..many()).map(|_| begin(&copy)).collect();
+    let begin = |request: &str| IdleRequest::send(UnixStream::connect(lab.socket("s1")).unwrap(), request);
+    let mut held: Vec<_> = (0..stream_count()).map(|_| begin(&copy)).collect();
     for kind in &kinds {
         // A few at a time, until one is refused for their number: on a loaded machine others may be refused for want of time.
         let (mut opened, mut full) = (0, false);
-        while !full || opened < many() {
-            assert!(opened < 2 * many(), "so many of these are taken: {kind}");
+        while !full || opened < stream_count() {
+            assert!(opened < 2 * stream_count(), "so many of these are taken: {kind}");
             let mut some: Vec<_> = (0..20).map(|_| begin(kind)).collect();
             opened += some.len();
-            some.retain_mut(|one| match one.refusal() {
+            some.retain_mut(|one| match one.rejection() {
                 Some(why) => {
                     full |= why.contains("end some first") || why.contains("end one of them first");
                     false
@@ -245,21 +246,21 @@ fn no_number_of_idle_streams_is_in_the_way_of_containers_and_names() {
     }
     let token = lab.ok(&["token", "create", "--registry", "--push"]).text().to_owned();
     let begun = ["curl", "-s", "-i", "-u", &format!("token:{token}"), "-X", "POST", "http://127.0.0.1:7445/v2/x/blobs/uploads/"];
-    let begun = lab.inside("s1", &begun).run().must(0).stdout;
+    let begun = lab.exec_on("s1", &begun).run().assert_code(0).stdout;
     let place = begun.lines().find_map(|line| line.to_ascii_lowercase().strip_prefix("location: ").map(str::to_owned)).unwrap();
     let piece = format!(
         "PATCH {} HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\nContent-Length: 1000\r\n\r\nbegun",
         place.trim().trim_start_matches("http://127.0.0.1:7445")
     );
-    let connect = || lab.place("s1").run(|| TcpStream::connect("127.0.0.1:7445").unwrap());
-    let _uploads: Vec<_> = (0..many()).map(|_| Idle::begin(connect(), &piece)).collect();
-    lives(&lab, "with idle streams");
-    let refused = lab.refused(&["exec", "c1", "--", "/bin/true"], 4);
+    let connect = || lab.netns("s1").run(|| TcpStream::connect("127.0.0.1:7445").unwrap());
+    let _uploads: Vec<_> = (0..stream_count()).map(|_| IdleRequest::send(connect(), &piece)).collect();
+    assert_responsive(&lab, "with idle streams");
+    let refused = lab.fails(&["exec", "c1", "--", "/bin/true"], 4);
     assert_eq!(
         refused.stderr,
         "error: 128 commands run in containers for root on this server, and no more may: end some first\n"
     );
     drop(held);
-    eventually(SOON, "there is room again", || lab.roost(&["exec", "c1", "--", "/bin/true"]).code == 0);
-    eventually(SOON, "nothing of them is left", || !lab.ok(&["exec", "c1", "--", "/bin/ps"]).stdout.contains("/bin/cat"));
+    eventually(TIMEOUT, "there is room again", || lab.roost(&["exec", "c1", "--", "/bin/true"]).code == 0);
+    eventually(TIMEOUT, "nothing of them is left", || !lab.ok(&["exec", "c1", "--", "/bin/ps"]).stdout.contains("/bin/cat"));
 }

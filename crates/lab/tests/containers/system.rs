@@ -3,16 +3,16 @@
 mod network;
 
 use api::view::InstanceState;
-use lab::{Lab, Process, Root, eventually};
+use lab::{Lab, Process, RootFs, eventually};
 use nix::sys::signal::Signal;
 use std::{os::unix::fs::MetadataExt as _, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// A base system from packages, the first time.
-const MADE: Duration = Duration::from_secs(600);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(600);
 /// The first user and group that root inside may be outside.
-const MAPPED: u32 = 100_000;
+const FIRST_MAPPED_ID: u32 = 100_000;
 
 fn exec(lab: &Lab, name: &str, command: &[&str]) -> lab::Output {
     lab.roost(&[&["exec", name, "--"], command].concat())
@@ -29,23 +29,23 @@ fn owner(process: &Process) -> u32 {
     std::fs::metadata(format!("/proc/{}", process.pid)).unwrap().uid()
 }
 
-fn running(lab: &Lab, name: &str) {
-    eventually(SOON, "the system is up", || exec(lab, name, &["systemctl", "is-system-running"]).text() == "running");
+fn wait_until_booted(lab: &Lab, name: &str) {
+    eventually(TIMEOUT, "the system is up", || exec(lab, name, &["systemctl", "is-system-running"]).text() == "running");
 }
 
 #[test]
 fn a_whole_debian_is_made_lives_and_shuts_down() {
     let lab = Lab::up(2);
     let words = ["create", "s2:c1", "debian/bookworm", "--type", "system", "--memory", "300M", "--pids", "200"];
-    let made = lab.typed(&words).limit(MADE).run().must(0);
+    let made = lab.command(&words).timeout(BOOTSTRAP_TIMEOUT).run().assert_code(0);
     assert!(made.stderr.contains("making it from packages"), "{made}");
     let events = lab.ok(&["events"]).stdout;
     assert!(events.contains("copied to s1"), "its instances on other servers would wait for it: {events}");
     lab.ok(&["start", "c1"]);
-    assert_eq!(exec(&lab, "c1", &["cat", "/proc/1/comm"]).must(0).text(), "systemd");
+    assert_eq!(exec(&lab, "c1", &["cat", "/proc/1/comm"]).assert_code(0).text(), "systemd");
     // A start is done when the system is up: nobody has to wait and ask again.
-    assert_eq!(exec(&lab, "c1", &["systemctl", "is-system-running"]).must(0).text(), "running");
-    is_somebody(&lab);
+    assert_eq!(exec(&lab, "c1", &["systemctl", "is-system-running"]).assert_code(0).text(), "running");
+    has_its_name_address_and_console(&lab);
     root_inside_is_not_root_outside(&lab);
     limits_hold_and_change(&lab);
     survives_its_agent(&lab);
@@ -55,18 +55,18 @@ fn a_whole_debian_is_made_lives_and_shuts_down() {
     assert!(lab.containers().is_empty());
 }
 
-fn is_somebody(lab: &Lab) {
-    assert_eq!(exec(lab, "c1", &["hostname"]).must(0).text(), "c1");
+fn has_its_name_address_and_console(lab: &Lab) {
+    assert_eq!(exec(lab, "c1", &["hostname"]).assert_code(0).text(), "c1");
     let address = lab.container("c1").address.unwrap();
     for server in ["s1", "s2"] {
-        eventually(SOON, "its name leads to it", || lab.dig(server, "c1.internal") == [address]);
+        eventually(TIMEOUT, "its name leads to it", || lab.dig(server, "c1.internal") == [address]);
     }
-    let shown = exec(lab, "c1", &["ip", "-4", "-o", "addr", "show", "eth0"]).must(0);
+    let shown = exec(lab, "c1", &["ip", "-4", "-o", "addr", "show", "eth0"]).assert_code(0);
     assert!(shown.stdout.contains(&format!(" {address}/")), "{shown}");
-    exec(lab, "c1", &["ping", "-c", "1", "-W", "5", &lab.resolver("s2").to_string()]).must(0);
+    exec(lab, "c1", &["ping", "-c", "1", "-W", "5", &lab.resolver("s2").to_string()]).assert_code(0);
     lab.ok(&["exec", "--user", "nobody", "c1", "--", "ping", "-c", "1", "-W", "5", &lab.resolver("s2").to_string()]);
-    exec(lab, "c1", &["sh", "-c", "exit 7"]).must(7);
-    exec(lab, "c1", &["/bin/nothing"]).must(127);
+    exec(lab, "c1", &["sh", "-c", "exit 7"]).assert_code(7);
+    exec(lab, "c1", &["/bin/nothing"]).assert_code(127);
     let out = lab.ok(&["exec", "-w", "/usr/lib", "-e", "A=1 2", "c1", "--", "sh", "-c", "pwd; echo $A"]);
     assert_eq!(out.stdout, "/usr/lib\n1 2\n");
     let log = lab.ok(&["logs", "c1"]);
@@ -74,17 +74,17 @@ fn is_somebody(lab: &Lab) {
 }
 
 fn root_inside_is_not_root_outside(lab: &Lab) {
-    assert_eq!(exec(lab, "c1", &["id", "-u"]).must(0).text(), "0");
+    assert_eq!(exec(lab, "c1", &["id", "-u"]).assert_code(0).text(), "0");
     let init = init(lab, "s2");
-    assert_eq!(owner(&init), MAPPED);
+    assert_eq!(owner(&init), FIRST_MAPPED_ID);
     let mut inside = lab.processes("s2");
     let numbers = |pid: i32| std::fs::read_link(format!("/proc/{pid}/ns/user")).unwrap_or_default();
     inside.retain(|process| numbers(process.pid) == numbers(init.pid));
-    assert!(inside.len() > 3 && inside.iter().all(|process| owner(process) >= MAPPED), "{inside:?}");
+    assert!(inside.len() > 3 && inside.iter().all(|process| owner(process) >= FIRST_MAPPED_ID), "{inside:?}");
     // Root may change its own network, and the agent restores the address.
-    exec(lab, "c1", &["ip", "addr", "flush", "dev", "eth0"]).must(0);
+    exec(lab, "c1", &["ip", "addr", "flush", "dev", "eth0"]).assert_code(0);
     let address = lab.container("c1").address.unwrap().to_string();
-    eventually(SOON, "the address is back", || exec(lab, "c1", &["hostname", "-I"]).stdout.contains(&address));
+    eventually(TIMEOUT, "the address is back", || exec(lab, "c1", &["hostname", "-I"]).stdout.contains(&address));
 }
 
 fn limits_hold_and_change(lab: &Lab) {
@@ -99,37 +99,37 @@ fn limits_hold_and_change(lab: &Lab) {
     let out = exec(lab, "c1", &["sh", "-c", many]);
     assert!(out.code != 0 && !out.stdout.contains("never"), "{out}");
     assert_eq!(lab.container("c1").started, started, "nothing was restarted");
-    let out = lab.refused(&["set", "c1", "--memory", "4096G"], 6);
+    let out = lab.fails(&["set", "c1", "--memory", "4096G"], 6);
     assert!(out.stderr.contains("cannot place c1"), "{out}");
-    lab.refused(&["set", "c1"], 2);
+    lab.fails(&["set", "c1"], 2);
 }
 
 fn survives_its_agent(lab: &Lab) {
     let before = init(lab, "s2");
-    let agent = lab.own("s2", "agent").unwrap();
+    let agent = lab.roost_process("s2", "agent").unwrap();
     agent.signal(Signal::SIGKILL);
-    eventually(SOON, "another agent", || lab.own("s2", "agent").is_some_and(|other| other.pid != agent.pid));
-    eventually(SOON, "commands again", || exec(lab, "c1", &["true"]).code == 0);
-    assert_eq!((init(lab, "s2").pid, before.alive()), (before.pid, true));
+    eventually(TIMEOUT, "another agent", || lab.roost_process("s2", "agent").is_some_and(|other| other.pid != agent.pid));
+    eventually(TIMEOUT, "commands again", || exec(lab, "c1", &["true"]).code == 0);
+    assert_eq!((init(lab, "s2").pid, before.is_alive()), (before.pid, true));
 }
 
 fn keeps_its_address(lab: &Lab) {
     let before = lab.container("c1");
-    exec(lab, "c1", &["touch", "/root/kept"]).must(0);
+    exec(lab, "c1", &["touch", "/root/kept"]).assert_code(0);
     lab.ok(&["restart", "c1", "--timeout", "60s"]);
-    running(lab, "c1");
+    wait_until_booted(lab, "c1");
     let after = lab.container("c1");
     assert!(after.address == before.address && after.started > before.started);
-    exec(lab, "c1", &["test", "-e", "/root/kept"]).must(0);
+    exec(lab, "c1", &["test", "-e", "/root/kept"]).assert_code(0);
     lab.ok(&["freeze", "c1"]);
     assert_eq!(lab.container("c1").state, InstanceState::Frozen);
     lab.ok(&["unfreeze", "c1"]);
     // By its own hand: another init in the same container, with the same network.
     let first = init(lab, "s2");
     exec(lab, "c1", &["systemctl", "reboot"]);
-    eventually(SOON, "another init", || !first.alive() && exec(lab, "c1", &["true"]).code == 0);
-    running(lab, "c1");
-    let shown = exec(lab, "c1", &["hostname", "-I"]).must(0);
+    eventually(TIMEOUT, "another init", || !first.is_alive() && exec(lab, "c1", &["true"]).code == 0);
+    wait_until_booted(lab, "c1");
+    let shown = exec(lab, "c1", &["hostname", "-I"]).assert_code(0);
     assert!(shown.stdout.contains(&before.address.unwrap().to_string()), "{shown}");
 }
 
@@ -144,11 +144,11 @@ fn shuts_down(lab: &Lab) {
 }
 
 #[test]
-fn privileged_ones_and_what_is_refused() {
+fn privileged_containers_and_rejected_lxc_options() {
     let lab = Lab::with_tiny(2);
     let sleep = ["--", "/bin/sleep", "600"];
     let create = |words: &[&str]| lab.roost(&[&["create"], words, &sleep].concat());
-    create(&["s2:trusted", "tiny", "--type", "system", "--privileged", "--lxc", "lxc.prlimit.nofile=1000"]).must(0);
+    create(&["s2:trusted", "tiny", "--type", "system", "--privileged", "--lxc", "lxc.prlimit.nofile=1000"]).assert_code(0);
     lab.ok(&["start", "trusted"]);
     let main = lab.container("trusted").pid.unwrap();
     let inside = lab.processes("s2").into_iter().find(|p| p.argv.first().is_some_and(|a| a == "/bin/sleep")).unwrap();
@@ -161,10 +161,10 @@ fn privileged_ones_and_what_is_refused() {
         (["--type", "system", "--lxc", "lxc.cap.drop=a\nlxc.x=b"], "cannot hold a line feed"),
         (["--type", "app", "--lxc", "lxc.cap.drop=sys_time"], "are for system containers"),
     ] {
-        let out = create(&[&["c2", "tiny"], &words[..]].concat()).must(2);
+        let out = create(&[&["c2", "tiny"], &words[..]].concat()).assert_code(2);
         assert!(out.stderr.contains(said), "{out}");
     }
-    let out = lab.roost(&["create", "c3", "debian/bookworm", "--dry-run"]).must(2);
+    let out = lab.roost(&["create", "c3", "debian/bookworm", "--dry-run"]).assert_code(2);
     assert!(out.stdout.contains("make image debian/bookworm from packages"), "{out}");
     // Limits of an application container change as well.
     lab.ok(&["run", "-d", "s2:app", "tiny", "--memory", "64M", "--", "/bin/sleep", "600"]);
@@ -177,9 +177,9 @@ fn privileged_ones_and_what_is_refused() {
 /// One of an image that says nothing of signals.
 fn a_small_init_shuts_down_and_keeps_its_files(lab: &Lab) {
     let table = "::respawn:/bin/sleep 600\n::shutdown:/bin/echo going down\n";
-    lab.import("small", Root::tiny().folder("sbin").link("sbin/init", "/bin/busybox").file("etc/inittab", table));
+    lab.import("small", RootFs::tiny().dir("sbin").link("sbin/init", "/bin/busybox").file("etc/inittab", table));
     lab.ok(&["run", "-d", "--type", "system", "s2:small", "small"]);
-    let sh = |name: &str, script: &str| exec(lab, name, &["/bin/sh", "-c", script]).must(0).stdout;
+    let sh = |name: &str, script: &str| exec(lab, name, &["/bin/sh", "-c", script]).assert_code(0).stdout;
     sh("small", "cd /etc && echo 192.0.2.7 added >> hosts && /bin/busybox cp hosts new && /bin/busybox mv new hosts");
     lab.ok(&["stop", "small"]);
     assert_eq!(lab.container("small").exit_code, Some(0), "it was not killed");
@@ -197,7 +197,7 @@ fn a_small_init_shuts_down_and_keeps_its_files(lab: &Lab) {
 }
 
 #[test]
-fn they_come_up_in_order_when_their_server_does() {
+fn system_containers_start_in_order_after_a_reboot() {
     let lab = Lab::with_tiny(2);
     for (name, order, delay) in [("s2:last", "9", "0"), ("s2:first", "1", "3s"), ("s2:second", "5", "0")] {
         let words = ["create", name, "tiny", "--type", "system", "--autostart-order", order, "--autostart-delay", delay];
@@ -205,10 +205,10 @@ fn they_come_up_in_order_when_their_server_does() {
         lab.ok(&["start", name]);
     }
     let before = lab.container("first").started;
-    lab.sandbox(&["kill", "s2"]).run().must(0);
-    lab.sandbox(&["start", "s2"]).run().must(0);
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    lab.sandbox(&["start", "s2"]).run().assert_code(0);
     let all = || lab.containers().iter().all(|one| one.state == InstanceState::Running && one.started > before);
-    eventually(SOON, "all run again", all);
+    eventually(TIMEOUT, "all run again", all);
     let at = |name: &str| lab.container(name).started.unwrap();
     assert!(at("second").since(at("first")) >= api::Span::seconds(3), "{:?} {:?}", at("first"), at("second"));
     assert!(at("second") <= at("last"));

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::{net::Ipv4Addr, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const SERVE: &str = "trap 'exit 0' TERM; httpd -f -p 80 -h /www & wait";
 
 /// Asks the API on a server's socket. Status and answer.
@@ -22,7 +22,7 @@ fn post(lab: &Lab, path: &str, body: &Value) -> (u16, Value) {
         (format!("@{}", file.display()), lab.socket("s1").display().to_string(), format!("http://roost{path}"));
     let curl = ["curl", "-sS", "--max-time", "60", "-w", "\n%{http_code}", "--unix-socket", &socket];
     let words = ["-H", "content-type: application/json", "--data-binary", &data, &url];
-    let out = lab.inside(OUTSIDE, &[&curl[..], &words].concat()).run().must(0);
+    let out = lab.exec_on(OUTSIDE, &[&curl[..], &words].concat()).run().assert_code(0);
     let (answer, status) = out.stdout.rsplit_once('\n').unwrap();
     (status.parse().unwrap(), serde_json::from_str(answer).unwrap_or(Value::Null))
 }
@@ -37,7 +37,7 @@ fn template(script: &str, container: &Value, pod: &Value) -> Value {
 }
 
 #[track_caller]
-fn make(lab: &Lab, name: &str, server: &str, template: &Value) {
+fn create(lab: &Lab, name: &str, server: &str, template: &Value) {
     let spec =
         json!({"spec": {"name": name, "server": server, "template": template, "power": "on", "restarts": 0, "created": 0}});
     let (status, answer) = post(lab, "/v1/containers", &spec);
@@ -45,7 +45,7 @@ fn make(lab: &Lab, name: &str, server: &str, template: &Value) {
 }
 
 #[track_caller]
-fn refused(lab: &Lab, name: &str, template: &Value) -> String {
+fn create_rejected(lab: &Lab, name: &str, template: &Value) -> String {
     let (status, answer) = post(
         lab,
         "/v1/containers",
@@ -55,76 +55,76 @@ fn refused(lab: &Lab, name: &str, template: &Value) -> String {
     answer["message"].as_str().unwrap().to_owned()
 }
 
-fn inside(lab: &Lab, name: &str, script: &str) -> String {
+fn exec_script(lab: &Lab, name: &str, script: &str) -> String {
     lab.ok(&["exec", name, "--", "/bin/sh", "-c", script]).stdout
 }
 
 #[test]
-fn a_network_is_the_servers_or_none_at_all() {
+fn host_networking_and_no_networking_work() {
     let lab = Lab::with_tiny(2);
-    make(&lab, "open", "s2", &template(SERVE, &json!({"health": {"probe": {"tcp": 80}}}), &json!({"network": "host"})));
-    make(&lab, "shut", "s1", &template("sleep 600", &json!({}), &json!({"network": "none"})));
-    make(&lab, "plain", "s1", &template("sleep 600", &json!({}), &json!({})));
+    create(&lab, "open", "s2", &template(SERVE, &json!({"health": {"probe": {"tcp": 80}}}), &json!({"network": "host"})));
+    create(&lab, "shut", "s1", &template("sleep 600", &json!({}), &json!({"network": "none"})));
+    create(&lab, "plain", "s1", &template("sleep 600", &json!({}), &json!({})));
     let running = |name: &str| {
         let seen = lab.container(name);
         (seen.phase, seen.health) == (Some(Phase::Running), Some(Health::Healthy))
     };
-    eventually(SOON, "all run", || ["open", "shut", "plain"].into_iter().all(running));
+    eventually(TIMEOUT, "all run", || ["open", "shut", "plain"].into_iter().all(running));
     // The server's address is the container's, and its ports are the server's.
     assert_eq!(lab.container("open").address, Some(Ipv4Addr::new(10, 200, 0, 2)));
-    assert_eq!(lab.curl("http://10.200.0.2/").must(0).stdout, "tiny\n");
-    eventually(SOON, "its name", || lab.dig("s1", "open.internal") == [Ipv4Addr::new(10, 200, 0, 2)]);
-    assert_eq!(inside(&lab, "plain", "wget -q -O - http://open/"), "tiny\n");
-    assert!(inside(&lab, "open", "nslookup plain.internal").contains(&lab.container("plain").address.unwrap().to_string()));
+    assert_eq!(lab.curl("http://10.200.0.2/").assert_code(0).stdout, "tiny\n");
+    eventually(TIMEOUT, "its name", || lab.dig("s1", "open.internal") == [Ipv4Addr::new(10, 200, 0, 2)]);
+    assert_eq!(exec_script(&lab, "plain", "wget -q -O - http://open/"), "tiny\n");
+    assert!(exec_script(&lab, "open", "nslookup plain.internal").contains(&lab.container("plain").address.unwrap().to_string()));
     // The other has itself, and nobody has it.
     assert_eq!(lab.container("shut").address, None);
     assert!(lab.dig("s1", "shut.internal").is_empty());
     assert_eq!(
-        inside(&lab, "shut", "ip -o link | wc -l; ping -c 1 -W 1 127.0.0.1 > /dev/null && echo itself").trim(),
+        exec_script(&lab, "shut", "ip -o link | wc -l; ping -c 1 -W 1 127.0.0.1 > /dev/null && echo itself").trim(),
         "1\nitself"
     );
-    assert!(inside(&lab, "shut", "wget -T 1 -q -O - http://10.200.0.2/ || echo nobody").contains("nobody"));
+    assert!(exec_script(&lab, "shut", "wget -T 1 -q -O - http://10.200.0.2/ || echo nobody").contains("nobody"));
     // Both outlive the agent, and go without a trace.
     let pid = lab.container("open").pid;
-    let agent = lab.own("s2", "agent").unwrap();
+    let agent = lab.roost_process("s2", "agent").unwrap();
     agent.signal(Signal::SIGKILL);
-    eventually(SOON, "another agent", || lab.own("s2", "agent").is_some_and(|new| new.pid != agent.pid));
-    eventually(SOON, "it still runs", || running("open") && lab.container("open").pid == pid);
-    assert_eq!(lab.curl("http://10.200.0.2/").must(0).stdout, "tiny\n");
+    eventually(TIMEOUT, "another agent", || lab.roost_process("s2", "agent").is_some_and(|new| new.pid != agent.pid));
+    eventually(TIMEOUT, "it still runs", || running("open") && lab.container("open").pid == pid);
+    assert_eq!(lab.curl("http://10.200.0.2/").assert_code(0).stdout, "tiny\n");
     lab.ok(&["rm", "-f", "open", "shut", "plain"]);
     assert!(lab.curl("http://10.200.0.2/").code != 0);
 }
 
 #[test]
-fn names_are_as_asked_for() {
+fn host_names_aliases_and_dns_settings_apply() {
     let lab = Lab::with_tiny(1);
     let naming = json!({"hostname": "db.example.org", "aliases": ["store", "main-db"],
         "hosts": [{"name": "up", "address": null}, {"name": "old", "address": "10.9.9.9"}],
         "servers": ["192.0.2.53"], "search": ["a.example", "b.example"], "options": ["ndots:3"]});
-    make(&lab, "db", "s1", &template("sleep 600", &json!({}), &json!({"naming": naming})));
-    eventually(SOON, "it runs", || lab.container("db").phase == Some(Phase::Running));
+    create(&lab, "db", "s1", &template("sleep 600", &json!({}), &json!({"naming": naming})));
+    eventually(TIMEOUT, "it runs", || lab.container("db").phase == Some(Phase::Running));
     let address = lab.container("db").address.unwrap();
     for name in ["db", "store", "main-db"] {
-        eventually(SOON, name, || lab.dig("s1", &format!("{name}.internal")) == [address]);
+        eventually(TIMEOUT, name, || lab.dig("s1", &format!("{name}.internal")) == [address]);
     }
-    assert_eq!(inside(&lab, "db", "hostname; cat /etc/hostname"), "db.example.org\ndb.example.org\n");
+    assert_eq!(exec_script(&lab, "db", "hostname; cat /etc/hostname"), "db.example.org\ndb.example.org\n");
     assert_eq!(
-        inside(&lab, "db", "cat /etc/resolv.conf"),
+        exec_script(&lab, "db", "cat /etc/resolv.conf"),
         "nameserver 192.0.2.53\nsearch a.example b.example\noptions timeout:2 attempts:3 ndots:3\n"
     );
-    let hosts = inside(&lab, "db", "cat /etc/hosts");
+    let hosts = exec_script(&lab, "db", "cat /etc/hosts");
     let server = lab.resolver("s1");
     for line in [format!("{address}\tdb.example.org db"), format!("{server}\tup"), "10.9.9.9\told".to_owned()] {
         assert!(hosts.lines().any(|known| known == line), "{line}: {hosts}");
     }
     // A name is one's own: neither may an alias take it, nor the other way round.
     let alias = |alias: &str| template("sleep 600", &json!({}), &json!({"naming": {"aliases": [alias]}}));
-    assert!(refused(&lab, "x", &alias("db")).contains("cannot be an alias"));
-    assert!(refused(&lab, "store", &template("sleep 600", &json!({}), &json!({}))).contains("whose alias it is"));
+    assert!(create_rejected(&lab, "x", &alias("db")).contains("cannot be an alias"));
+    assert!(create_rejected(&lab, "store", &template("sleep 600", &json!({}), &json!({}))).contains("whose alias it is"));
 }
 
 #[test]
-fn each_probe_does_what_it_is_for() {
+fn readiness_and_liveness_probes_have_their_effects() {
     let lab = Lab::with_tiny(3);
     let file = |name: &str| json!({"probe": {"command": ["/bin/test", "-e", name]}, "interval": 300, "retries": 2});
     let probes = json!({"probes": {"readiness": file("/tmp/ready"), "liveness": file("/tmp/alive")}});
@@ -132,32 +132,34 @@ fn each_probe_does_what_it_is_for() {
         "placement": {"strategy": "spread"}});
     let (status, answer) = post(&lab, "/v1/jobs", &job);
     assert!((200..300).contains(&status), "{status} {answer}");
-    eventually(SOON, "all run", || lab.job("web").instances.iter().filter(|one| one.phase == Some(Phase::Running)).count() == 3);
+    eventually(TIMEOUT, "all run", || {
+        lab.job("web").instances.iter().filter(|one| one.phase == Some(Phase::Running)).count() == 3
+    });
     assert_eq!(lab.job("web").healthy, 0);
     assert!(lab.dig("s1", "web.internal").is_empty() && lab.curl("http://10.200.0.1:8080/").code != 0, "nobody is ready");
     for slot in [1, 2] {
-        inside(&lab, &format!("web/{slot}"), "touch /tmp/ready");
+        exec_script(&lab, &format!("web/{slot}"), "touch /tmp/ready");
     }
-    eventually(SOON, "two are", || lab.dig("s3", "web.internal").len() == 2 && lab.job("web").healthy == 2);
-    assert_eq!(lab.curl("http://10.200.0.3:8080/").must(0).stdout, "tiny\n");
+    eventually(TIMEOUT, "two are", || lab.dig("s3", "web.internal").len() == 2 && lab.job("web").healthy == 2);
+    assert_eq!(lab.curl("http://10.200.0.3:8080/").assert_code(0).stdout, "tiny\n");
     // One is busy for a while: it is left alone, in every sense.
     let before = lab.job("web").instances;
-    inside(&lab, "web/1", "rm /tmp/ready");
-    eventually(SOON, "one is busy", || lab.dig("s2", "web.internal").len() == 1);
-    eventually(SOON, "it says so", || lab.container("web/1").state == InstanceState::NotReady);
+    exec_script(&lab, "web/1", "rm /tmp/ready");
+    eventually(TIMEOUT, "one is busy", || lab.dig("s2", "web.internal").len() == 1);
+    eventually(TIMEOUT, "it says so", || lab.container("web/1").state == InstanceState::NotReady);
     let after = lab.job("web").instances;
     assert!(before.iter().zip(&after).all(|(before, after)| (before.id, before.pid) == (after.id, after.pid)));
     // One is dead: the same instance is started again where it is.
     let dead = lab.container("web/2");
-    inside(&lab, "web/2", "rm /tmp/alive");
-    eventually(SOON, "it is started again", || {
+    exec_script(&lab, "web/2", "rm /tmp/alive");
+    eventually(TIMEOUT, "it is started again", || {
         let now = lab.container("web/2");
         now.restarts > 0 && (now.id, now.address) == (dead.id, dead.address)
     });
 }
 
 #[test]
-fn places_are_found_by_what_is_reserved_and_limits_hold_all_the_same() {
+fn placement_uses_reservations_and_limits_still_apply() {
     let lab = Lab::with_tiny(3);
     let most = lab.server_views()[0].spec.facts.memory.0 * 3 / 4;
     let limit = most.to_string();
@@ -166,16 +168,16 @@ fn places_are_found_by_what_is_reserved_and_limits_hold_all_the_same() {
         lab.roost(&[&["addjob", "tiny", "6", "--name", name], flags, &["--", "/bin/sleep", "600"]].concat())
     };
     // By its limit alone, each server takes one.
-    let refused = add("large", &["--memory", &limit]).must(6);
+    let refused = add("large", &["--memory", &limit]).assert_code(6);
     assert!(refused.stderr.contains("not enough memory"), "{refused}");
-    add("large", &["--memory", &limit, "--memory-reservation", "16M"]).must(0);
+    add("large", &["--memory", &limit, "--memory-reservation", "16M"]).assert_code(0);
     assert!(["s1", "s2", "s3"].iter().all(|server| lab.instances_on("large", server).len() == 2));
     lab.ok(&["deljob", "large"]);
     // And what is reserved is no more than a promise to the planner.
-    add("small", &["--memory", "16M", "--memory-reservation", "4M"]).must(0);
-    greedy("small/1").must(137);
-    add("fed", &["--memory", "128M", "--memory-reservation", "4M"]).must(0);
-    greedy("fed/6").must(0);
+    add("small", &["--memory", "16M", "--memory-reservation", "4M"]).assert_code(0);
+    greedy("small/1").assert_code(137);
+    add("fed", &["--memory", "128M", "--memory-reservation", "4M"]).assert_code(0);
+    greedy("fed/6").assert_code(0);
 }
 
 #[test]
@@ -185,16 +187,16 @@ fn a_job_runs_to_completion_and_does_nothing_twice() {
     let work = "echo begun; while test ! -e /tmp/done; do sleep 0.1; done; sleep 0.5; echo worked";
     let add = ["addjob", "tiny", "6", "--name", "sum", "--strategy", "spread", "--restart", "on-failure"];
     lab.ok(&[&add[..], &["--", "/bin/sh", "-c", work]].concat());
-    let finish = |slots: &[u32]| slots.iter().for_each(|slot| drop(inside(&lab, &format!("sum/{slot}"), "touch /tmp/done")));
+    let finish = |slots: &[u32]| slots.iter().for_each(|slot| drop(exec_script(&lab, &format!("sum/{slot}"), "touch /tmp/done")));
     let on = |server: &str| -> Vec<u32> { lab.instances_on("sum", server).iter().map(|one| one.slot).collect() };
     let (second, third) = (on("s2"), on("s3"));
     finish(&[second[0], third[0]]);
-    eventually(SOON, "two have done their work", || lab.job("sum").completed == 2);
+    eventually(TIMEOUT, "two have done their work", || lab.job("sum").completed == 2);
     let logs = lab.ok(&["logs", &format!("sum/{}", third[0])]).stdout;
     assert_eq!(logs, "begun\nworked\n", "it is not started again, and its logs are there");
     // Of a server that is lost, only what was not done is done elsewhere.
-    lab.sandbox(&["kill", "s2"]).run().must(0);
-    eventually(SOON, "four go on", || {
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    eventually(TIMEOUT, "four go on", || {
         // In this order: while the server is not yet known to be lost, its instances count as running.
         let left = lab.instances_on("sum", "s2");
         let job = lab.job("sum");
@@ -202,7 +204,7 @@ fn a_job_runs_to_completion_and_does_nothing_twice() {
     });
     let rest: Vec<u32> = (1..=6).filter(|slot| ![second[0], third[0]].contains(slot)).collect();
     finish(&rest);
-    eventually(SOON, "all have done their work", || lab.job("sum").completed == 6);
+    eventually(TIMEOUT, "all have done their work", || lab.job("sum").completed == 6);
     assert!(lab.ok(&["job", "ls"]).stdout.contains("completed"));
     let why = lab.ok(&["why", &format!("sum/{}", rest[0])]).stdout;
     assert!(why.contains("has ended with exit code 0"), "{why}");
@@ -221,24 +223,24 @@ fn an_upgrade_waits_until_new_instances_are_ready() {
     let of = |word: &str| template(&serve(word), &json!({"probes": {"readiness": ready}}), &pod);
     let job = json!({"base": "tiny", "name": "web", "count": 3, "template": of("one"), "placement": {"strategy": "spread"}});
     assert!((200..300).contains(&post(&lab, "/v1/jobs", &job).0));
-    eventually(SOON, "all are ready", || lab.job("web").healthy == 3);
+    eventually(TIMEOUT, "all are ready", || lab.job("web").healthy == 3);
     let targets = lab.servers().iter().map(|server| (lab.address(server), 8080).into()).collect();
-    let place = lab.place(OUTSIDE);
-    eventually(SOON, "the ports lead there", || lab.curl("http://10.200.0.2:8080/").stdout == "one\n");
-    let asking = Requests::start(&place, targets);
+    let netns = lab.netns(OUTSIDE);
+    eventually(TIMEOUT, "the ports lead there", || lab.curl("http://10.200.0.2:8080/").stdout == "one\n");
+    let asking = Requests::start(&netns, targets);
     lab.ok(&["upgradejob", "web", "--monitor", "1s", "--", "/bin/sh", "-c", &serve("two")]);
     assert_eq!(lab.job("web").healthy, 3);
     let came = asking.stop();
-    came.none_lost(100);
+    came.assert_none_lost(100);
     assert_eq!(came.bodies.iter().map(String::as_str).collect::<Vec<_>>(), ["one\n", "two\n"]);
 }
 
 #[test]
-fn a_pod_of_several_containers_begins_in_its_order() {
+fn the_containers_of_a_pod_start_in_order() {
     let lab = Lab::with_tiny(3);
-    lab.typed(&["secret", "add", "key"]).stdin("open sesame").run().must(0);
+    lab.command(&["secret", "add", "key"]).stdin("open sesame").run().assert_code(0);
     let up = json!({"health": {"probe": {"command": ["/bin/test", "-e", "/tmp/up"]}, "interval": 300}});
-    make(&lab, "db", "s1", &template(SERVE, &up, &json!({})));
+    create(&lab, "db", "s1", &template(SERVE, &up, &json!({})));
     let container = |name: &str, script: &str, more: &Value| {
         let mut one = template(script, more, &json!({}))["containers"][0].take();
         one["name"] = name.into();
@@ -258,52 +260,52 @@ fn a_pod_of_several_containers_begins_in_its_order() {
     assert!((200..300).contains(&status), "{status} {answer}");
     std::thread::sleep(Duration::from_secs(1));
     assert!(lab.job("web").instances.iter().all(|one| one.pid.is_none()), "db is not healthy yet");
-    inside(&lab, "db", "touch /tmp/up");
+    exec_script(&lab, "db", "touch /tmp/up");
     let logged = |one: &str, container: &str| lab.roost(&["logs", "--container", container, one]).stdout;
     let instances = ["web/1", "web/2", "web/3"];
-    eventually(SOON, "their init containers run", || {
+    eventually(TIMEOUT, "their init containers run", || {
         instances.iter().all(|one| logged(one, "migrate").starts_with("open sesame"))
     });
     let seen = lab.job("web");
     assert_eq!((seen.healthy, lab.dig("s2", "web.internal").len()), (0, 0), "nothing leads to them yet");
     let says = |sentence: &str| instances.iter().all(|one| lab.ok(&["why", one]).stdout.contains(sentence));
-    eventually(SOON, "each says so", || says("container main comes after migrate, which has not done its work yet"));
-    inside(&lab, "db", "echo now > /www/go");
-    eventually(SOON, "one waits for its neighbour", || says("container side comes after main, which is not healthy yet"));
+    eventually(TIMEOUT, "each says so", || says("container main comes after migrate, which has not done its work yet"));
+    exec_script(&lab, "db", "echo now > /www/go");
+    eventually(TIMEOUT, "one waits for its neighbour", || says("container side comes after main, which is not healthy yet"));
     // Whoever is the agent when it is healthy lets the other begin.
-    let agent = lab.own("s2", "agent").unwrap();
+    let agent = lab.roost_process("s2", "agent").unwrap();
     agent.signal(Signal::SIGKILL);
-    eventually(SOON, "another agent", || lab.own("s2", "agent").is_some_and(|new| new.pid != agent.pid));
+    eventually(TIMEOUT, "another agent", || lab.roost_process("s2", "agent").is_some_and(|new| new.pid != agent.pid));
     assert!(instances.iter().all(|one| logged(one, "side").is_empty()) && lab.job("web").healthy == 0);
     for one in instances {
-        eventually(SOON, "it is ready", || lab.roost(&["exec", one, "--", "/bin/touch", "/www/ready"]).code == 0);
+        eventually(TIMEOUT, "it is ready", || lab.roost(&["exec", one, "--", "/bin/touch", "/www/ready"]).code == 0);
     }
-    eventually(SOON, "all serve", || lab.job("web").healthy == 3 && lab.dig("s2", "web.internal").len() == 3);
-    eventually(SOON, "neighbours reach each other", || instances.iter().all(|one| logged(one, "side") == "tiny\n"));
+    eventually(TIMEOUT, "all serve", || lab.job("web").healthy == 3 && lab.dig("s2", "web.internal").len() == 3);
+    eventually(TIMEOUT, "neighbours reach each other", || instances.iter().all(|one| logged(one, "side") == "tiny\n"));
     // What cannot be is said before anything is made.
     let mut wrong = template("sleep 600", &json!({"init_container": true}), &json!({}));
-    assert!(refused(&lab, "x", &wrong).contains("put init containers behind it"));
+    assert!(create_rejected(&lab, "x", &wrong).contains("put init containers behind it"));
     wrong["containers"] = json!([container("main", SERVE, &json!({})), container("early", "true", &up),]);
     wrong["containers"][1]["init_container"] = true.into();
-    assert!(refused(&lab, "x", &wrong).contains("init container early has health checks or probes"));
+    assert!(create_rejected(&lab, "x", &wrong).contains("init container early has health checks or probes"));
     wrong["containers"] = json!([container("main", SERVE, &side)]);
-    assert!(refused(&lab, "x", &wrong).contains("container main waits for itself"));
+    assert!(create_rejected(&lab, "x", &wrong).contains("container main waits for itself"));
 }
 
 #[test]
-fn what_a_pod_has_to_do_first_is_done_at_every_start() {
+fn a_prerequisite_container_runs_at_every_start() {
     let lab = Lab::with_tiny(1);
     let mut pod = template("exec sleep 600", &json!({"after": [{"name": "load", "is": "completed"}]}), &json!({}));
     let mut load = template("echo loaded", &json!({}), &json!({}))["containers"][0].take();
     load["name"] = "load".into();
     pod["containers"].as_array_mut().unwrap().push(load);
-    make(&lab, "pair", "s1", &pod);
+    create(&lab, "pair", "s1", &pod);
     let loaded = |times: usize| {
         let pair = lab.container("pair");
         let logs = lab.roost(&["logs", "--container", "load", "pair"]).stdout;
         logs == "loaded\n".repeat(times) && pair.pid.is_some() && pair.health == Some(Health::Healthy)
     };
-    eventually(SOON, "it runs when that is done", || loaded(1));
+    eventually(TIMEOUT, "it runs when that is done", || loaded(1));
     lab.ok(&["restart", "pair"]);
-    eventually(SOON, "it is done again", || loaded(2));
+    eventually(TIMEOUT, "it is done again", || loaded(2));
 }

@@ -3,7 +3,7 @@
 mod checks;
 mod routes;
 
-use lab::{Background, Client, Lab, Place, Requests, eventually};
+use lab::{Background, Client, Lab, Netns, Requests, eventually};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use std::{
@@ -13,27 +13,27 @@ use std::{
 };
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long one request may take, a wait for news included.
-const LIMIT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// What a check that is made every second finds is in every answer within two; on a loaded machine within this.
-const NEWS: Duration = Duration::from_secs(5);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An endpoint that runs on the first server, at an address of its own.
 struct Endpoint {
     process: Background,
-    place: Place,
-    at: String,
+    netns: Netns,
+    address: String,
 }
 
 /// What came back.
-struct Answer {
+struct Response {
     status: u16,
     index: u64,
     text: String,
 }
 
-impl Answer {
+impl Response {
     #[track_caller]
     fn json(&self) -> Value {
         assert_eq!(self.status, 200, "{}", self.text);
@@ -44,19 +44,19 @@ impl Answer {
 impl Endpoint {
     fn start(lab: &Lab, at: &str) -> Self {
         let words = ["endpoint-serve", "--address", at, "--node", "agent", "--clients", "10.0.0.0/8"];
-        let process = lab.typed_on("s1", &words).start();
-        let endpoint = Self { process, place: lab.place("s1"), at: at.to_owned() };
-        eventually(SOON, "the endpoint has heard of the manager", || {
-            endpoint.try_ask("GET", "/v1/status/leader", "").is_some_and(|answer| answer.text.len() > 4)
+        let process = lab.command_on("s1", &words).start();
+        let endpoint = Self { process, netns: lab.netns("s1"), address: at.to_owned() };
+        eventually(TIMEOUT, "the endpoint has heard of the manager", || {
+            endpoint.try_request("GET", "/v1/status/leader", "").is_some_and(|answer| answer.text.len() > 4)
         });
         endpoint
     }
 
-    fn try_ask(&self, method: &str, path: &str, body: &str) -> Option<Answer> {
+    fn try_request(&self, method: &str, path: &str, body: &str) -> Option<Response> {
         let head = format!("{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", body.len());
-        let text = self.place.run(|| {
-            let mut stream = TcpStream::connect((self.at.as_str(), 8500)).ok()?;
-            stream.set_read_timeout(Some(LIMIT)).ok()?;
+        let text = self.netns.run(|| {
+            let mut stream = TcpStream::connect((self.address.as_str(), 8500)).ok()?;
+            stream.set_read_timeout(Some(REQUEST_TIMEOUT)).ok()?;
             stream.write_all(format!("{head}{body}").as_bytes()).ok()?;
             let mut text = String::new();
             stream.read_to_string(&mut text).ok()?;
@@ -64,30 +64,30 @@ impl Endpoint {
         })?;
         let (head, body) = text.split_once("\r\n\r\n")?;
         let index = head.lines().find_map(|line| line.strip_prefix("x-consul-index: ")?.parse().ok());
-        Some(Answer { status: head.split(' ').nth(1)?.parse().ok()?, index: index.unwrap_or(0), text: body.to_owned() })
+        Some(Response { status: head.split(' ').nth(1)?.parse().ok()?, index: index.unwrap_or(0), text: body.to_owned() })
     }
 
     #[track_caller]
-    fn ask(&self, method: &str, path: &str, body: &str) -> Answer {
-        self.try_ask(method, path, body).unwrap_or_else(|| panic!("{method} {path} is not answered"))
+    fn request(&self, method: &str, path: &str, body: &str) -> Response {
+        self.try_request(method, path, body).unwrap_or_else(|| panic!("{method} {path} is not answered"))
     }
 
     #[track_caller]
     fn get(&self, path: &str) -> Value {
-        self.ask("GET", path, "").json()
+        self.request("GET", path, "").json()
     }
 
     #[track_caller]
-    fn put(&self, path: &str, body: &Value) -> Answer {
-        let answer = self.ask("PUT", path, &if body.is_null() { String::new() } else { body.to_string() });
+    fn put(&self, path: &str, body: &Value) -> Response {
+        let answer = self.request("PUT", path, &if body.is_null() { String::new() } else { body.to_string() });
         assert_eq!(answer.status, 200, "{path}: {}", answer.text);
         answer
     }
 
     /// What `dig` prints, asking this endpoint.
     fn dig(&self, lab: &Lab, words: &[&str]) -> String {
-        let server = format!("@{}", self.at);
-        lab.inside("s1", &[&["dig", server.as_str(), "+time=2", "+tries=2"], words].concat()).run().must(0).stdout
+        let server = format!("@{}", self.address);
+        lab.exec_on("s1", &[&["dig", server.as_str(), "+time=2", "+tries=2"], words].concat()).run().assert_code(0).stdout
     }
 }
 
@@ -99,17 +99,17 @@ fn a_registered_service_is_found_over_http_and_dns_and_outlives_endpoint_and_man
     endpoint.put("/v1/agent/service/register", &web(1));
     endpoint.put("/v1/agent/service/register", &web(2));
     assert_eq!(endpoint.get("/v1/catalog/services"), json!({"web": ["v1", "v2"]}));
-    names(&lab, &endpoint);
+    check_dns_records(&lab, &endpoint);
     let other = Endpoint::start(&lab, "127.0.0.3");
     assert_eq!(other.get("/v1/agent/services"), endpoint.get("/v1/agent/services"), "any endpoint is the same agent");
     endpoint.process.signal(Signal::SIGTERM);
-    endpoint.process.wait(SOON);
-    let manager = lab.own("s1", "manager").unwrap();
+    endpoint.process.wait(TIMEOUT);
+    let manager = lab.roost_process("s1", "manager").unwrap();
     manager.signal(Signal::SIGKILL);
     // Reads go on while there is no manager, and writes when there is one again.
     assert_eq!(other.get("/v1/health/service/web?passing").as_array().unwrap().len(), 2);
-    eventually(SOON, "a write after the manager's death", || {
-        other.try_ask("PUT", "/v1/agent/service/deregister/web1", "").is_some_and(|answer| answer.status == 200)
+    eventually(TIMEOUT, "a write after the manager's death", || {
+        other.try_request("PUT", "/v1/agent/service/deregister/web1", "").is_some_and(|answer| answer.status == 200)
     });
     let left = other.get("/v1/catalog/service/web");
     assert_eq!((left.as_array().unwrap().len(), &left[0]["ServiceID"]), (1, &json!("web2")));
@@ -118,19 +118,19 @@ fn a_registered_service_is_found_over_http_and_dns_and_outlives_endpoint_and_man
 }
 
 #[test]
-fn who_asks_the_last_of_three_endpoints_notices_nothing_when_the_others_are_killed() {
+fn an_endpoint_keeps_answering_when_the_others_are_killed() {
     let lab = Lab::up(1);
     let [first, second, last] = ["127.0.0.2", "127.0.0.3", "127.0.0.4"].map(|at| Endpoint::start(&lab, at));
     first.put("/v1/agent/service/register", &json!({"Name": "web", "Address": "10.9.0.1"}));
-    eventually(SOON, "the last one knows it", || last.get("/v1/catalog/service/web") != json!([]));
-    let asked = Requests::each(&last.place, |number| finds_web(Ipv4Addr::new(127, 0, 0, 4), number));
+    eventually(TIMEOUT, "the last one knows it", || last.get("/v1/catalog/service/web") != json!([]));
+    let asked = Requests::start_with(&last.netns, |number| finds_web(Ipv4Addr::new(127, 0, 0, 4), number));
     for endpoint in [first, second] {
         endpoint.process.signal(Signal::SIGKILL);
-        endpoint.process.wait(SOON);
+        endpoint.process.wait(TIMEOUT);
         last.put("/v1/agent/service/register", &json!({"Name": "later"}));
     }
     std::thread::sleep(Duration::from_millis(500));
-    asked.stop().none_lost(100);
+    asked.stop().assert_none_lost(100);
 }
 
 /// Asks over DNS and HTTP in turn.
@@ -146,7 +146,7 @@ fn finds_web(at: Ipv4Addr, number: u64) -> Result<Option<String>, String> {
     }
 }
 
-fn names(lab: &Lab, endpoint: &Endpoint) {
+fn check_dns_records(lab: &Lab, endpoint: &Endpoint) {
     for (words, want) in [
         (&["+short", "web.consul"][..], &["10.9.0.1", "10.9.0.2"][..]),
         (&["+short", "Web.service.consul", "+tcp"], &["10.9.0.1", "10.9.0.2"]),
@@ -166,16 +166,16 @@ fn names(lab: &Lab, endpoint: &Endpoint) {
 }
 
 #[test]
-fn checks_decide_who_is_found_and_whoever_waits_is_told() {
+fn checks_filter_results_and_wake_blocking_queries() {
     let lab = Lab::up(1);
     let endpoint = Endpoint::start(&lab, "127.0.0.2");
     let check = json!({"TCP": "127.0.0.1:7443", "Interval": "200ms"});
     endpoint.put("/v1/agent/service/register", &json!({"Name": "api", "Port": 7443, "Address": "127.0.0.1", "Check": check}));
-    let passing = || endpoint.ask("GET", "/v1/health/service/api?passing", "");
-    eventually(SOON, "the manager's own port answers", || passing().json() != json!([]));
+    let passing = || endpoint.request("GET", "/v1/health/service/api?passing", "");
+    eventually(TIMEOUT, "the manager's own port answers", || passing().json() != json!([]));
     let waits = format!("/v1/health/service/api?passing&wait=20s&index={}", passing().index);
     std::thread::scope(|scope| {
-        let news = scope.spawn(|| endpoint.ask("GET", &waits, ""));
+        let news = scope.spawn(|| endpoint.request("GET", &waits, ""));
         std::thread::sleep(Duration::from_millis(200));
         endpoint.put("/v1/agent/service/maintenance/api?enable=true&reason=work", &Value::Null);
         let news = news.join().unwrap();
@@ -184,33 +184,33 @@ fn checks_decide_who_is_found_and_whoever_waits_is_told() {
     assert_eq!(endpoint.dig(&lab, &["+short", "api.consul"]), "");
     endpoint.put("/v1/agent/service/maintenance/api?enable=false", &Value::Null);
     assert_eq!(endpoint.dig(&lab, &["+short", "api.consul"]), "127.0.0.1\n");
-    ttl(&endpoint);
-    let page = endpoint.ask("GET", "/ui", "").text;
+    check_ttl_expiry(&endpoint);
+    let page = endpoint.request("GET", "/ui", "").text;
     assert!(page.contains("<h2>api</h2>") && page.contains("passing"), "{page}");
 }
 
-fn ttl(endpoint: &Endpoint) {
+fn check_ttl_expiry(endpoint: &Endpoint) {
     endpoint.put("/v1/agent/service/register", &json!({"Name": "beat", "Check": {"TTL": "1s"}}));
     let state = || endpoint.get("/v1/health/checks/beat")[0]["Status"].clone();
     assert_eq!(state(), "critical");
     endpoint.put("/v1/agent/check/pass/service:beat", &Value::Null);
     assert_eq!(state(), "passing");
-    eventually(SOON, "it is critical when nobody reports", || state() == "critical");
+    eventually(TIMEOUT, "it is critical when nobody reports", || state() == "critical");
 }
 
 /// How long it takes until a service is found over DNS and HTTP, or over neither.
-fn until(endpoint: &Endpoint, service: &str, is_found: bool) -> Duration {
-    let (began, at) = (base::env::instant(), endpoint.at.parse().unwrap());
+fn wait_for_visibility(endpoint: &Endpoint, service: &str, is_found: bool) -> Duration {
+    let (began, at) = (base::env::instant(), endpoint.address.parse().unwrap());
     let (name, passing) = (format!("{service}.consul"), format!("/v1/health/service/{service}?passing"));
-    eventually(NEWS, &format!("{service} is found: {is_found}"), || {
-        let named = endpoint.place.run(|| Client::resolve(at, &name)).unwrap();
+    eventually(PROPAGATION_TIMEOUT, &format!("{service} is found: {is_found}"), || {
+        let named = endpoint.netns.run(|| Client::resolve(at, &name)).unwrap();
         [!named.is_empty(), endpoint.get(&passing) != json!([])] == [is_found; 2]
     });
     began.elapsed()
 }
 
 #[test]
-fn whoever_fails_a_check_is_out_of_every_answer_at_once_and_back_as_soon() {
+fn a_failing_service_quickly_leaves_and_rejoins_all_answers() {
     let lab = Lab::with_tiny(1);
     let endpoint = Endpoint::start(&lab, "127.0.0.2");
     // One is checked by its server, the other by the endpoint.
@@ -219,21 +219,21 @@ fn whoever_fails_a_check_is_out_of_every_answer_at_once_and_back_as_soon() {
     page("echo well >/srv/index.html");
     lab.ok(&["addservice", "c1", "inside", "80"]);
     lab.ok(&["addcheck", "c1", "page", "http", "/", "--interval", "1s"]);
-    let listen = || endpoint.place.run(|| TcpListener::bind("127.0.0.1:7000").unwrap());
+    let listen = || endpoint.netns.run(|| TcpListener::bind("127.0.0.1:7000").unwrap());
     let check = json!({"TCP": "127.0.0.1:7000", "Interval": "1s"});
     let mut open = Some(listen());
     endpoint.put("/v1/agent/service/register", &json!({"Name": "beside", "Address": "127.0.0.1", "Check": check}));
-    until(&endpoint, "inside", true);
-    until(&endpoint, "beside", true);
+    wait_for_visibility(&endpoint, "inside", true);
+    wait_for_visibility(&endpoint, "beside", true);
     for turn in 1..=3 {
         page("rm /srv/index.html");
-        let gone = until(&endpoint, "inside", false);
+        let gone = wait_for_visibility(&endpoint, "inside", false);
         page("echo well >/srv/index.html");
-        let back = until(&endpoint, "inside", true);
+        let back = wait_for_visibility(&endpoint, "inside", true);
         open.take();
-        let closed = until(&endpoint, "beside", false);
+        let closed = wait_for_visibility(&endpoint, "beside", false);
         open = Some(listen());
-        let opened = until(&endpoint, "beside", true);
+        let opened = wait_for_visibility(&endpoint, "beside", true);
         eprintln!("turn {turn}: in a container gone after {gone:?}, back after {back:?}; elsewhere {closed:?}, {opened:?}");
     }
 }
@@ -242,11 +242,11 @@ fn whoever_fails_a_check_is_out_of_every_answer_at_once_and_back_as_soon() {
 fn keys_locks_and_transactions_are_as_in_consul() {
     let lab = Lab::up(1);
     let endpoint = Endpoint::start(&lab, "127.0.0.2");
-    let put = |path: &str, body: &str| endpoint.ask("PUT", path, body).json();
+    let put = |path: &str, body: &str| endpoint.request("PUT", path, body).json();
     assert_eq!(put("/v1/kv/a/b?flags=7", "hello"), json!(true));
     let pair = endpoint.get("/v1/kv/a/b")[0].clone();
     assert_eq!((&pair["Value"], &pair["Flags"], &pair["LockIndex"]), (&json!("aGVsbG8="), &json!(7), &json!(0)));
-    assert_eq!(endpoint.ask("GET", "/v1/kv/a/b?raw", "").text, "hello");
+    assert_eq!(endpoint.request("GET", "/v1/kv/a/b?raw", "").text, "hello");
     assert_eq!(put("/v1/kv/a/b?cas=1", "no"), json!(false));
     assert_eq!(put(&format!("/v1/kv/a/b?cas={}", pair["ModifyIndex"]), "yes"), json!(true));
     assert_eq!(put("/v1/kv/a/c/d", ""), json!(true));
@@ -259,17 +259,17 @@ fn keys_locks_and_transactions_are_as_in_consul() {
     assert_eq!(put(&format!("/v1/session/destroy/{session}"), ""), json!(true));
     assert_eq!(put(&format!("/v1/kv/lock?acquire={other}"), "you"), json!(true));
     let parts = json!([{"KV": {"Verb": "set", "Key": "t", "Value": "eA=="}}, {"KV": {"Verb": "get", "Key": "none"}}]);
-    let refused = endpoint.ask("PUT", "/v1/txn", &parts.to_string());
+    let refused = endpoint.request("PUT", "/v1/txn", &parts.to_string());
     assert!(refused.status == 409 && refused.text.contains("\"OpIndex\":1"), "{}", refused.text);
-    assert_eq!(endpoint.ask("GET", "/v1/kv/t", "").status, 404);
-    assert_eq!(endpoint.ask("DELETE", "/v1/kv/a?recurse", "").json(), json!(true));
-    assert_eq!(endpoint.ask("GET", "/v1/kv/a?recurse", "").status, 404);
+    assert_eq!(endpoint.request("GET", "/v1/kv/t", "").status, 404);
+    assert_eq!(endpoint.request("DELETE", "/v1/kv/a?recurse", "").json(), json!(true));
+    assert_eq!(endpoint.request("GET", "/v1/kv/a?recurse", "").status, 404);
     assert_eq!(endpoint.get("/v1/kv/lock")[0]["Session"], json!(other));
     assert_eq!(endpoint.get("/v1/agent/self")["Config"]["SessionTTLMin"], json!(10_000_000_000_u64));
-    refusals(&endpoint);
+    check_error_responses(&endpoint);
 }
 
-fn refusals(endpoint: &Endpoint) {
+fn check_error_responses(endpoint: &Endpoint) {
     for (method, path, body, status, why) in [
         ("PUT", "/v1/agent/service/register", "{", 400, "not JSON"),
         ("PUT", "/v1/agent/service/register", "{}", 400, "name of the service is empty"),
@@ -281,7 +281,7 @@ fn refusals(endpoint: &Endpoint) {
         ("GET", "/v1/acl/tokens", "", 501, "no /v1/acl"),
         ("GET", "/v2/nothing", "", 404, "there is no GET /v2/nothing"),
     ] {
-        let answer = endpoint.ask(method, path, body);
+        let answer = endpoint.request(method, path, body);
         assert!(answer.status == status && answer.text.contains(why), "{method} {path}: {} {}", answer.status, answer.text);
     }
 }

@@ -1,6 +1,6 @@
 //! Debian's Patroni elects the primary of two PostgreSQL servers through an endpoint.
 
-use lab::{Background, Lab, Typed, eventually, line::words, unpacked};
+use lab::{Background, Lab, TestCommand, eventually, line::words, unpack_debs};
 use std::{
     fs,
     os::unix::fs::{PermissionsExt as _, chown},
@@ -14,7 +14,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(240);
 /// How long the former leader is watched after the partition has healed: four of Patroni's cycles.
 const AFTER_HEALING: Duration = Duration::from_secs(40);
 /// The user and group `nobody`. PostgreSQL refuses to run as root.
-const NOBODY: u32 = 65_534;
+const UNPRIVILEGED_ID: u32 = 65_534;
 /// The endpoints on s1, which has the manager, and on s2.
 const ENDPOINTS: [&str; 2] = ["10.0.4.10", "10.0.5.10"];
 
@@ -22,36 +22,36 @@ const ENDPOINTS: [&str; 2] = ["10.0.4.10", "10.0.5.10"];
 struct Member {
     patroni: Background,
     /// Holds the data and the Unix socket, which the test reaches also while the server is cut off.
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Member {
     fn start(lab: &Lab, server: &str, endpoint: &str) -> Self {
         let (root, programs) = packages();
-        let folder = lab.files().join(server);
+        let dir = lab.files().join(server);
         fs::set_permissions(lab.files(), fs::Permissions::from_mode(0o755)).unwrap();
-        fs::create_dir(&folder).unwrap();
-        chown(&folder, Some(NOBODY), Some(NOBODY)).unwrap();
-        let (path, address) = (folder.display().to_string(), lab.address(server).to_string());
+        fs::create_dir(&dir).unwrap();
+        chown(&dir, Some(UNPRIVILEGED_ID), Some(UNPRIVILEGED_ID)).unwrap();
+        let (path, address) = (dir.display().to_string(), lab.address(server).to_string());
         let values =
             [("SERVER", server), ("ENDPOINT", endpoint), ("ADDRESS", &address), ("PROGRAMS", &programs), ("FOLDER", &path)];
         let config = values.iter().fold(include_str!("patroni.yml").to_owned(), |text, (name, value)| text.replace(name, value));
-        fs::write(folder.join("patroni.yml"), config).unwrap();
+        fs::write(dir.join("patroni.yml"), config).unwrap();
         // The packages appear at their usual paths, in a mount namespace of their own.
         let script = format!(
-            "mount -t overlay -o lowerdir=$0/usr:/usr overlay /usr && cd $1 && exec setpriv --reuid={NOBODY} --regid={NOBODY} \
+            "mount -t overlay -o lowerdir=$0/usr:/usr overlay /usr && cd $1 && exec setpriv --reuid={UNPRIVILEGED_ID} --regid={UNPRIVILEGED_ID} \
              --clear-groups env -i PATH=/usr/bin LC_ALL=C.UTF-8 patroni patroni.yml"
         );
         let patroni =
-            lab.inside(server, &["unshare", "--mount", "sh", "-c", &script, &root.display().to_string(), &path]).start();
-        Self { patroni, folder }
+            lab.exec_on(server, &["unshare", "--mount", "sh", "-c", &script, &root.display().to_string(), &path]).start();
+        Self { patroni, dir }
     }
 
     /// The result of a statement. None: it failed.
     fn query(&self, sql: &str) -> Option<String> {
         let mut psql = Command::new("psql");
-        psql.args(["-XqAtw", "-U", "postgres", "-c", sql, "-h"]).arg(&self.folder);
-        let out = Typed::new(psql).env("PGCONNECT_TIMEOUT", "5").run();
+        psql.args(["-XqAtw", "-U", "postgres", "-c", sql, "-h"]).arg(&self.dir);
+        let out = TestCommand::new(psql).env("PGCONNECT_TIMEOUT", "5").run();
         (out.code == 0).then(|| out.text().to_owned())
     }
 
@@ -63,7 +63,7 @@ impl Member {
 impl Drop for Member {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("{}:\n{}{}", self.folder.display(), self.patroni.stdout(), self.patroni.stderr());
+            eprintln!("{}:\n{}{}", self.dir.display(), self.patroni.stdout(), self.patroni.stderr());
         }
     }
 }
@@ -72,9 +72,9 @@ impl Drop for Member {
 fn packages() -> (PathBuf, String) {
     let mut apt = Command::new("apt-cache");
     apt.args(["depends", "--important", "postgresql"]);
-    let depends = Typed::new(apt).run().must(0);
+    let depends = TestCommand::new(apt).run().assert_code(0);
     let version = depends.stdout.lines().find_map(|line| line.trim().strip_prefix("Depends: postgresql-")).unwrap();
-    let root = unpacked("host", &["patroni", "python3-consul", &format!("postgresql-{version}")]);
+    let root = unpack_debs("host", &["patroni", "python3-consul", &format!("postgresql-{version}")]);
     (root, format!("/usr/lib/postgresql/{version}/bin"))
 }
 
@@ -85,7 +85,7 @@ fn fail_over(leader_endpoint: &str) {
         lab.ok(&words(line));
     }
     for (server, address) in ["s1", "s2"].into_iter().zip(ENDPOINTS) {
-        lab.typed(&["addep", server, address]).limit(START_TIMEOUT).run().must(0);
+        lab.command(&["addep", server, address]).timeout(START_TIMEOUT).run().assert_code(0);
     }
     let old = Member::start(lab, "s2", leader_endpoint);
     eventually(START_TIMEOUT, "s2 is the primary", || old.query("create table marks (at timestamptz default now())").is_some());
@@ -95,11 +95,11 @@ fn fail_over(leader_endpoint: &str) {
     });
     assert!(old.accepts_write() && !new.accepts_write());
 
-    lab.sandbox(&["cut", "s2"]).run().must(0);
+    lab.sandbox(&["cut", "s2"]).run().assert_code(0);
     eventually(START_TIMEOUT, "s1 takes over", || new.accepts_write());
     assert!(!old.accepts_write(), "both members accept writes during the partition");
 
-    lab.sandbox(&["heal", "s2"]).run().must(0);
+    lab.sandbox(&["heal", "s2"]).run().assert_code(0);
     let healed = base::env::instant();
     eventually(START_TIMEOUT, "s2 is a standby that knows the new leader", || {
         assert!(!old.accepts_write(), "both members accept writes after the partition");

@@ -4,7 +4,7 @@ use lab::{Lab, OUTSIDE, eventually};
 use std::{net::Ipv4Addr, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const TEXT: &str = include_str!("seed/discovery.txt");
 /// "The endpoint will be added to server s1" at this address.
 const ENDPOINT: &str = "10.0.4.10";
@@ -24,10 +24,10 @@ fn cluster() -> Lab {
 }
 
 /// What everybody finds under the name, whichever server they are on.
-fn found(lab: &Lab, name: &str, expected: &[&str]) {
+fn assert_resolves(lab: &Lab, name: &str, expected: &[&str]) {
     let expected: Vec<Ipv4Addr> = expected.iter().map(|address| address.parse().unwrap()).collect();
     for server in ["s1", "s2", "s3"] {
-        eventually(SOON, &format!("{name} is {expected:?} on {server}"), || {
+        eventually(TIMEOUT, &format!("{name} is {expected:?} on {server}"), || {
             let mut addresses = lab.dig(server, name);
             addresses.sort();
             addresses == expected
@@ -36,12 +36,12 @@ fn found(lab: &Lab, name: &str, expected: &[&str]) {
 }
 
 /// Asks the endpoint as a Consul is asked.
-fn asked(lab: &Lab, path: &str) -> String {
-    lab.inside("s3", &["curl", "-sS", "--max-time", "5", &format!("http://{ENDPOINT}:8500{path}")]).run().must(0).stdout
+fn consul_get(lab: &Lab, path: &str) -> String {
+    lab.exec_on("s3", &["curl", "-sS", "--max-time", "5", &format!("http://{ENDPOINT}:8500{path}")]).run().assert_code(0).stdout
 }
 
 #[test]
-fn every_command_line_of_the_text_does_what_the_text_says() {
+fn every_flockport_command_line_works_as_documented() {
     let lab = cluster();
     let address = |name: &str| lab.container(name).address.unwrap().to_string();
     let (c1, c2) = (address("c1"), address("c2"));
@@ -52,26 +52,26 @@ fn every_command_line_of_the_text_does_what_the_text_says() {
         // One stands at the end of a sentence, with its full stop.
         let out = match line.strip_suffix('.') {
             Some(whole) => {
-                assert!(lab.refused(&words, 2).stderr.contains("leave out the full stop"));
+                assert!(lab.fails(&words, 2).stderr.contains("leave out the full stop"));
                 lab.ok(&whole.split(' ').collect::<Vec<_>>())
             }
             None => lab.ok(&words),
         };
         let says = |text: &str| assert!(out.stdout.contains(text), "{line}: {out}");
         match (words[0], words.get(1).copied().unwrap_or_default()) {
-            ("addep", _) => assert!(asked(&lab, "/v1/status/leader").contains(':')),
-            ("addservice", "c1") => found(&lab, "wordpress.consul", &[&c1]),
-            ("addservice", _) => found(&lab, "wordpress2.consul", &[&c2]),
+            ("addep", _) => assert!(consul_get(&lab, "/v1/status/leader").contains(':')),
+            ("addservice", "c1") => assert_resolves(&lab, "wordpress.consul", &[&c1]),
+            ("addservice", _) => assert_resolves(&lab, "wordpress2.consul", &[&c2]),
             ("listep", _) => says(ENDPOINT),
             ("listservice", _) => says("wordpress"),
             ("pubservice", _) => {
-                found(&lab, "minio.consul", &["10.0.7.10"]);
-                assert!(asked(&lab, "/v1/catalog/service/minio").contains("9000"));
+                assert_resolves(&lab, "minio.consul", &["10.0.7.10"]);
+                assert!(consul_get(&lab, "/v1/catalog/service/minio").contains("9000"));
             }
             ("pubcheck", _) => {
-                eventually(SOON, "it is tried", || asked(&lab, "/v1/health/state/critical").contains("minio-check"))
+                eventually(TIMEOUT, "it is tried", || consul_get(&lab, "/v1/health/state/critical").contains("minio-check"))
             }
-            ("delservice", _) => found(&lab, "wordpress.consul", &[]),
+            ("delservice", _) => assert_resolves(&lab, "wordpress.consul", &[]),
             ("delcheck", _) => assert!(!lab.ok(&["listchecks", "c1"]).stdout.contains("mycheck")),
             ("delep", _) => assert!(!lab.ok(&["listep"]).stdout.contains(ENDPOINT)),
             _ => {}
@@ -90,18 +90,18 @@ fn services_follow_their_containers() {
     let mut all = ["c1", "c2", "c3", "c4", "c5"].map(address);
     all.sort_by_key(|address| address.parse::<Ipv4Addr>().unwrap());
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
-    found(&lab, "wordpress.consul", &all);
-    assert!(asked(&lab, "/").to_lowercase().contains("wordpress"), "a page shows services");
+    assert_resolves(&lab, "wordpress.consul", &all);
+    assert!(consul_get(&lab, "/").to_lowercase().contains("wordpress"), "a page shows services");
     // Stopping a container withdraws its services, and starting it publishes them.
     let c3 = address("c3");
     lab.ok(&["stop", "c3"]);
-    found(&lab, "wordpress.consul", &all.iter().copied().filter(|address| *address != c3).collect::<Vec<_>>());
+    assert_resolves(&lab, "wordpress.consul", &all.iter().copied().filter(|address| *address != c3).collect::<Vec<_>>());
     lab.ok(&["start", "c3"]);
-    found(&lab, "wordpress.consul", &all);
+    assert_resolves(&lab, "wordpress.consul", &all);
     // What runs in a container finds it as well, and nobody outside does.
     let page = lab.ok(&["exec", "c2", "wget", "-qO-", "http://wordpress.consul/"]).stdout;
     assert!(page.starts_with('c'), "{page}");
     let outside =
-        lab.inside(OUTSIDE, &["dig", &format!("@{}", lab.address("s1")), "+time=1", "+tries=1", "wordpress.consul"]).run();
+        lab.exec_on(OUTSIDE, &["dig", &format!("@{}", lab.address("s1")), "+time=1", "+tries=1", "wordpress.consul"]).run();
     assert_ne!(outside.code, 0, "{outside}");
 }

@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The state of each line of a list, by name and container.
 fn states(lab: &Lab, line: &str) -> Vec<(String, String)> {
@@ -15,47 +15,47 @@ fn states(lab: &Lab, line: &str) -> Vec<(String, String)> {
     rows.iter().map(|row| (format!("{}@{}", word(&row["name"]), word(&row["container"])), word(&row["state"]))).collect()
 }
 
-fn is(lab: &Lab, line: &str, expected: &[(&str, &str)]) -> bool {
+fn has_states(lab: &Lab, line: &str, expected: &[(&str, &str)]) -> bool {
     states(lab, line).iter().map(|(name, state)| (name.as_str(), state.as_str())).eq(expected.iter().copied())
 }
 
 #[test]
-fn services_are_there_while_who_offers_them_runs_and_is_well() {
+fn a_service_passes_while_its_container_runs_and_is_healthy() {
     let lab = Lab::with_tiny(2);
     let serve = "while ! test -e /srv/go; do sleep 0.1; done; exec httpd -f -p 80 -h /srv";
     lab.ok(&["run", "-d", "--name", "c1", "--stop-timeout", "1", "tiny", "/bin/sh", "-c", serve]);
     lab.ok(&["addservice", "c1", "wordpress", "80"]);
-    assert!(is(&lab, "listservice c1", &[("wordpress@c1", "passing")]));
+    assert!(has_states(&lab, "listservice c1", &[("wordpress@c1", "passing")]));
     lab.ok(&["addcheck", "c1", "mycheck", "tcp", "80", "--interval", "500ms"]);
     lab.ok(&["addcheck", "c1", "page", "http", "/", "--interval", "500ms"]);
-    eventually(SOON, "the checks fail", || {
-        is(&lab, "services", &[("wordpress@c1", "critical"), ("mycheck@c1", "critical"), ("page@c1", "critical")])
+    eventually(TIMEOUT, "the checks fail", || {
+        has_states(&lab, "services", &[("wordpress@c1", "critical"), ("mycheck@c1", "critical"), ("page@c1", "critical")])
             && lab.ok(&["listchecks"]).stdout.contains("refused")
     });
     lab.ok(&["exec", "c1", "/bin/sh", "-c", "echo hello > /srv/index.html; touch /srv/go"]);
-    eventually(SOON, "all is well", || {
-        is(&lab, "services", &[("wordpress@c1", "passing"), ("mycheck@c1", "passing"), ("page@c1", "passing")])
+    eventually(TIMEOUT, "all is well", || {
+        has_states(&lab, "services", &[("wordpress@c1", "passing"), ("mycheck@c1", "passing"), ("page@c1", "passing")])
     });
     lab.ok(&["stop", "c1"]);
-    eventually(SOON, "nobody is told of it", || is(&lab, "listservice c1", &[("wordpress@c1", "-")]));
+    eventually(TIMEOUT, "nobody is told of it", || has_states(&lab, "listservice c1", &[("wordpress@c1", "-")]));
     lab.ok(&["start", "c1"]);
-    eventually(SOON, "it is back", || is(&lab, "listservice c1", &[("wordpress@c1", "passing")]));
+    eventually(TIMEOUT, "it is back", || has_states(&lab, "listservice c1", &[("wordpress@c1", "passing")]));
     lab.ok(&["delcheck", "c1", "mycheck"]);
     lab.ok(&["delservice", "c1"]);
-    assert!(is(&lab, "services", &[("page@c1", "passing")]));
+    assert!(has_states(&lab, "services", &[("page@c1", "passing")]));
     lab.ok(&["rm", "-f", "c1"]);
-    assert!(is(&lab, "services", &[]));
+    assert!(has_states(&lab, "services", &[]));
 }
 
 #[test]
-fn checks_look_at_status_and_body_send_headers_speak_tls_and_run_commands() {
+fn checks_support_status_body_headers_tls_and_commands() {
     let lab = Lab::with_tiny(1);
     let serve = "echo hello > /srv/index.html; echo /:a:b > /httpd.conf; exec httpd -f -p 8000 -h /srv -c /httpd.conf";
     // In the server's network, where the machine's own openssl can listen for it.
     lab.ok(&["run", "-d", "--name", "c1", "--network", "host", "tiny", "/bin/sh", "-c", serve]);
     let tls =
         "cd $0; openssl req -x509 -newkey ed25519 -nodes -subj /CN=a -keyout k -out c; exec openssl s_server -www -key k -cert c";
-    let _tls = lab.inside("s1", &["sh", "-c", tls, &lab.files().display().to_string()]).start();
+    let _tls = lab.exec_on("s1", &["sh", "-c", tls, &lab.files().display().to_string()]).start();
     let login = "Authorization: Basic YTpi";
     let table: [(&str, &[&str], &str); 9] = [
         ("a", &["http", ":8000/"], "critical"),
@@ -72,8 +72,8 @@ fn checks_look_at_status_and_body_send_headers_speak_tls_and_run_commands() {
         lab.ok(&[&["addcheck", "c1", name], words].concat());
     }
     let expected = table.map(|(name, _, state)| (format!("{name}@c1"), state.to_owned()));
-    eventually(SOON, "each has its verdict", || states(&lab, "listchecks") == expected);
-    eventually(SOON, "the reason is shown", || lab.ok(&["listchecks"]).stdout.contains("does not contain"));
+    eventually(TIMEOUT, "each has its verdict", || states(&lab, "listchecks") == expected);
+    eventually(TIMEOUT, "the reason is shown", || lab.ok(&["listchecks"]).stdout.contains("does not contain"));
 }
 
 #[test]
@@ -81,13 +81,13 @@ fn every_instance_of_a_job_offers_its_services() {
     let lab = Lab::with_tiny(2);
     lab.ok(&["addjob", "tiny", "2", "--name", "web", "--stop-timeout", "1", "--", "/bin/sleep", "600"]);
     lab.ok(&["addservice", "web", "site", "80", "--tag", "blue"]);
-    assert!(is(&lab, "listservice web", &[("site@web/1", "passing"), ("site@web/2", "passing")]));
+    assert!(has_states(&lab, "listservice web", &[("site@web/1", "passing"), ("site@web/2", "passing")]));
     lab.ok(&["scalejob", "web", "0"]);
-    eventually(SOON, "nobody serves it", || is(&lab, "services", &[("site@web", "-")]));
+    eventually(TIMEOUT, "nobody serves it", || has_states(&lab, "services", &[("site@web", "-")]));
 }
 
 #[test]
-fn what_cannot_be_is_one_sentence_and_changes_nothing() {
+fn invalid_input_gives_one_error_and_changes_nothing() {
     let lab = Lab::with_tiny(1);
     lab.ok(&["run", "-d", "--name", "c1", "tiny", "/bin/sleep", "600"]);
     for (line, code, why) in [
@@ -103,8 +103,8 @@ fn what_cannot_be_is_one_sentence_and_changes_nothing() {
         ("delservice c1 web", 3, "container c1 offers no service web"),
         ("delcheck c1 up", 3, "container c1 has no check up"),
     ] {
-        let out = lab.refused(&line.split(' ').collect::<Vec<_>>(), code);
+        let out = lab.fails(&line.split(' ').collect::<Vec<_>>(), code);
         assert!(out.stderr.contains(why), "{line}: {out}");
     }
-    assert!(is(&lab, "services", &[]));
+    assert!(has_states(&lab, "services", &[]));
 }

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, net::SocketAddr};
 const SERVE: &str = "hostname > /srv/index.html; mkdir /srv/cgi-bin; \
     printf '#!/bin/sh\\necho; echo $(hostname) $REMOTE_ADDR\\n' > /srv/cgi-bin/who; chmod +x /srv/cgi-bin/who; exec httpd -f -p 8080 -h /srv";
 
-fn serve(lab: &Lab, more: &[&str]) {
+fn add_web_and_client(lab: &Lab, more: &[&str]) {
     let job = [
         &["addjob", "tiny", "4", "--name", "web", "-s", "spread", "--health-tcp", "8080", "--stop-timeout", "1"],
         more,
@@ -18,7 +18,7 @@ fn serve(lab: &Lab, more: &[&str]) {
 }
 
 /// So many requests of the client's, by who answered.
-fn ask(lab: &Lab, url: &str, times: u32) -> BTreeMap<String, u32> {
+fn count_responses(lab: &Lab, url: &str, times: u32) -> BTreeMap<String, u32> {
     let script = format!("for i in $(seq {times}); do wget -qO- {url} || echo nobody; done");
     let mut answers = BTreeMap::new();
     for line in lab.ok(&["exec", "client", "/bin/sh", "-c", &script]).stdout.lines() {
@@ -28,33 +28,33 @@ fn ask(lab: &Lab, url: &str, times: u32) -> BTreeMap<String, u32> {
 }
 
 #[test]
-fn one_address_leads_to_all_instances_in_turn() {
+fn one_address_balances_over_all_instances() {
     let lab = Lab::with_tiny(2);
-    serve(&lab, &["--vip", "auto", "--vip-port", "80:8080"]);
+    add_web_and_client(&lab, &["--vip", "auto", "--vip-port", "80:8080"]);
     let all = |each: u32| (1..=4).map(|slot| (format!("web-{slot}"), each)).collect::<BTreeMap<_, _>>();
     assert_eq!(lab.dig("s2", "web.internal"), ["10.0.0.1".parse::<std::net::Ipv4Addr>().unwrap()]);
     assert_eq!(lab.dig("s2", "tasks.web.internal").len(), 4);
-    assert_eq!(ask(&lab, "http://web/", 40), all(10));
+    assert_eq!(count_responses(&lab, "http://web/", 40), all(10));
     // Who is on another server sees who asks.
     let client = lab.container("client").address.unwrap().to_string();
-    let seen = ask(&lab, "http://web/cgi-bin/who", 4);
+    let seen = count_responses(&lab, "http://web/cgi-bin/who", 4);
     for far in lab.instances_on("web", "s2") {
         assert!(seen.contains_key(&format!("{} [::ffff:{client}]", far.name.replace('/', "-"))), "{seen:?}");
     }
     // An instance that is not well is left out within a moment, and nobody is led to it.
     lab.ok(&["scalejob", "web", "1"]);
-    assert_eq!(ask(&lab, "http://10.0.0.1/", 10).len(), 1);
+    assert_eq!(count_responses(&lab, "http://10.0.0.1/", 10).len(), 1);
     lab.ok(&["scalejob", "web", "0"]);
-    assert_eq!(ask(&lab, "http://10.0.0.1/", 1), [("nobody".to_owned(), 1)].into());
+    assert_eq!(count_responses(&lab, "http://10.0.0.1/", 1), [("nobody".to_owned(), 1)].into());
     lab.ok(&["scalejob", "web", "4"]);
-    assert_eq!(ask(&lab, "http://10.0.0.1/", 8), all(2));
+    assert_eq!(count_responses(&lab, "http://10.0.0.1/", 8), all(2));
 }
 
 #[test]
-fn a_client_can_be_led_to_one_instance() {
+fn a_client_can_be_pinned_to_one_instance() {
     let lab = Lab::with_tiny(2);
-    serve(&lab, &["--vip", "10.0.0.9", "--vip-port", "80:8080", "--vip-by-source"]);
-    assert_eq!(ask(&lab, "http://10.0.0.9/", 20).len(), 1);
+    add_web_and_client(&lab, &["--vip", "10.0.0.9", "--vip-port", "80:8080", "--vip-by-source"]);
+    assert_eq!(count_responses(&lab, "http://10.0.0.9/", 20).len(), 1);
     let sleep = ["--", "/bin/sleep", "600"];
     for (words, code, why) in [
         (&["--vip", "10.0.0.9", "--vip-port", "80"][..], 4, "is another job's"),
@@ -65,17 +65,17 @@ fn a_client_can_be_led_to_one_instance() {
         (&["--vip", "auto", "--vip-port", "80", "--vip-weight", "s9=2"], 3, "no server s9"),
         (&["--vip", "here", "--vip-port", "80"], 2, "is no address"),
     ] {
-        let out = lab.refused(&[&["addjob", "tiny", "1", "--name", "other"], words, &sleep[..]].concat(), code);
+        let out = lab.fails(&[&["addjob", "tiny", "1", "--name", "other"], words, &sleep[..]].concat(), code);
         assert!(out.stderr.contains(why), "{out}");
     }
 }
 
 #[test]
-fn each_instance_has_its_share_and_none_is_asked_in_vain_while_they_come_and_go() {
+fn connections_are_shared_evenly_and_none_is_lost_while_scaling() {
     let connections = if std::env::var_os("ROOST_LONG").is_some() { 10_000 } else { 1_000 };
     let lab = Lab::with_tiny(2);
-    serve(&lab, &["--vip", "10.0.0.9", "--vip-port", "80:8080"]);
-    let (client, at) = (lab.network_of("s1", &["/bin/sleep", "600"]), SocketAddr::from(([10, 0, 0, 9], 80)));
+    add_web_and_client(&lab, &["--vip", "10.0.0.9", "--vip-port", "80:8080"]);
+    let (client, at) = (lab.container_netns("s1", &["/bin/sleep", "600"]), SocketAddr::from(([10, 0, 0, 9], 80)));
     let answers = client.run(|| {
         let mut answers = BTreeMap::<String, usize>::new();
         (0..connections).for_each(|_| *answers.entry(Client::get(at).unwrap()).or_default() += 1);
@@ -87,13 +87,13 @@ fn each_instance_has_its_share_and_none_is_asked_in_vain_while_they_come_and_go(
     for count in ["1", "20", "3"] {
         lab.ok(&["scalejob", "web", count]);
     }
-    requests.stop().none_lost(200);
+    requests.stop().assert_none_lost(200);
 }
 
 #[test]
 fn instances_get_connections_by_the_weight_of_their_server() {
     let lab = Lab::with_tiny(2);
-    serve(&lab, &["--vip", "auto", "--vip-port", "80:8080", "--vip-weight", "s2=3"]);
+    add_web_and_client(&lab, &["--vip", "auto", "--vip-port", "80:8080", "--vip-weight", "s2=3"]);
     let shares = |server, each| lab.instances_on("web", server).into_iter().map(move |one| (one.name.replace('/', "-"), each));
-    assert_eq!(ask(&lab, "http://web/", 40), shares("s1", 5).chain(shares("s2", 15)).collect());
+    assert_eq!(count_responses(&lab, "http://web/", 40), shares("s1", 5).chain(shares("s2", 15)).collect());
 }

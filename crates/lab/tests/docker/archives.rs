@@ -1,17 +1,17 @@
 //! What goes out as an archive and comes back, what a container changed, and who asks registries.
 
-use crate::{typed, with_images};
+use crate::{shell, with_images};
 use lab::Lab;
 use std::fs;
 
 /// What a line says on standard output. It ends well.
 #[track_caller]
 fn ok(lab: &Lab, line: &str) -> String {
-    typed(lab, line).run().must(0).stdout.trim().to_owned()
+    shell(lab, line).run().assert_code(0).stdout.trim().to_owned()
 }
 
 #[test]
-fn what_a_container_changed_is_told_and_all_it_has_is_written_out() {
+fn diff_lists_changes_and_export_writes_all_files() {
     let lab = with_images(&[]);
     ok(&lab, "docker run -d --name web -v data:/data -v /own --tmpfs /tmp stand-in");
     assert_eq!(ok(&lab, "docker diff web"), "", "what is mounted is nobody's change");
@@ -39,12 +39,12 @@ fn what_a_container_changed_is_told_and_all_it_has_is_written_out() {
     assert_eq!(ok(&lab, "docker run --rm --entrypoint /bin/sh copy:1 -c 'ls /new/deep'"), "file");
     assert_eq!(ok(&lab, "docker images --format '{{.Tag}}' copy | sort"), "1\n2");
     ok(&lab, "docker export -o /dev/null web && test -c /dev/null");
-    typed(&lab, "docker export -o . web").run().must(2);
-    typed(&lab, "docker diff nobody").run().must(3);
+    shell(&lab, "docker export -o . web").run().assert_code(2);
+    shell(&lab, "docker diff nobody").run().assert_code(3);
 }
 
 #[test]
-fn images_leave_and_come_back_under_their_names() {
+fn saved_images_are_loaded_under_their_names() {
     let lab = with_images(&["web:1", "registry.example/team/web:2"]);
     fs::create_dir_all(lab.files().join("other")).unwrap();
     fs::write(lab.files().join("other/Dockerfile"), "FROM tiny\nENV A=1\nRUN echo x > /file\nCMD [\"cat\", \"/file\"]\n")
@@ -65,24 +65,24 @@ fn images_leave_and_come_back_under_their_names() {
     assert_eq!(ok(&lab, "docker run --rm other other"), "x", "the container is called like its image");
     assert_eq!(ok(&lab, "docker run --rm web:1 echo still there"), "still there");
     assert_eq!(ok(&lab, "docker load < other.tar.gz"), "Loaded image: other:latest");
-    let refused = typed(&lab, "docker import all.tar one").run().must(1).stderr;
+    let refused = shell(&lab, "docker import all.tar one").run().assert_code(1).stderr;
     assert!(refused.contains("holds 2 images") && refused.contains("roost load"), "{refused}");
-    typed(&lab, "docker save other nobody -o half.tar").run().must(3);
-    typed(&lab, "ls half.tar").run().must(2);
-    typed(&lab, "head -c 20000 all.tar | docker load").run().must(1);
+    shell(&lab, "docker save other nobody -o half.tar").run().assert_code(3);
+    shell(&lab, "ls half.tar").run().assert_code(2);
+    shell(&lab, "head -c 20000 all.tar | docker load").run().assert_code(1);
 }
 
 #[test]
-fn registries_are_asked_by_whoever_is_logged_in_and_by_way_of_mirrors() {
+fn registry_access_uses_logins_and_mirrors() {
     let lab = with_images(&[]);
     let token = lab.ok(&["token", "create", "--registry", "--push"]).text().to_owned();
     fs::create_dir_all(lab.files().join("here")).unwrap();
     fs::write(lab.files().join("here/token"), &token).unwrap();
     let here = "127.0.0.1:7445";
     let with = |line: &str| format!("export DOCKER_CONFIG=$PWD/docker; {line}");
-    typed(&lab, &with(&format!("docker push stand-in {here}/team/web:1"))).run().must(1);
-    typed(&lab, &with(&format!("echo wrong | docker login -u me --password-stdin {here}"))).run().must(1);
-    typed(&lab, "ls docker").run().must(2);
+    shell(&lab, &with(&format!("docker push stand-in {here}/team/web:1"))).run().assert_code(1);
+    shell(&lab, &with(&format!("echo wrong | docker login -u me --password-stdin {here}"))).run().assert_code(1);
+    shell(&lab, "ls docker").run().assert_code(2);
     let said = ok(&lab, &with(&format!("docker login -u me --password-stdin {here} < token")));
     assert_eq!(said, "Login Succeeded");
     ok(&lab, &with(&format!("docker push stand-in {here}/team/web:1 && docker pull {here}/team/web:1")));
@@ -90,7 +90,7 @@ fn registries_are_asked_by_whoever_is_logged_in_and_by_way_of_mirrors() {
     fs::write(lab.files().join("here/from/Dockerfile"), format!("FROM {here}/team/web:1\nENV A=1\n")).unwrap();
     ok(&lab, &with(&format!("docker rmi {here}/team/web:1; docker build -t from from")));
     ok(&lab, &with(&format!("docker logout {here}")));
-    typed(&lab, &with(&format!("docker pull {here}/team/web:1"))).run().must(1);
+    shell(&lab, &with(&format!("docker pull {here}/team/web:1"))).run().assert_code(1);
 
     // The registry inside stands for a mirror of docker's.
     lab.ok(&["registry", "set", "--anonymous-pull", "true"]);
@@ -98,7 +98,7 @@ fn registries_are_asked_by_whoever_is_logged_in_and_by_way_of_mirrors() {
     assert!(lab.ok(&["registry", "list"]).text().contains(&format!("http://127.0.0.1:9, http://{here}")));
     lab.ok(&["tag", "stand-in", "library/other"]);
     assert_eq!(ok(&lab, "docker pull -q other && docker run --rm other echo here"), "other:latest\nhere");
-    lab.refused(&["registry", "add", "docker.io", "--mirror", "ftp://x"], 2);
+    lab.fails(&["registry", "add", "docker.io", "--mirror", "ftp://x"], 2);
     lab.ok(&["registry", "delete", "docker.io"]);
-    lab.refused(&["registry", "delete", "docker.io"], 3);
+    lab.fails(&["registry", "delete", "docker.io"], 3);
 }

@@ -1,16 +1,16 @@
 //! Flags of the commands beside `run`, each with what it changes.
 
-use crate::{SIZE, typed, with_images};
+use crate::{SIZE, shell, with_images};
 use lab::eventually;
 use std::{fs, os::unix::fs::MetadataExt as _, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
-fn lists_logs_and_ends_are_as_asked() {
+fn flags_of_ps_logs_exec_inspect_and_rm_work() {
     let lab = with_images(&[]);
-    let ok = |line: &str| typed(&lab, line).run().must(0).stdout.trim().to_owned();
+    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
     ok("docker run -d --name one stand-in");
     ok("docker run --name two --log-opt labels=tier --label tier=front stand-in sh -c 'echo a; sleep 0.2; echo b'");
     assert_eq!(ok("docker ps --all --last 1 --format '{{.Names}}'"), "two");
@@ -23,12 +23,12 @@ fn lists_logs_and_ends_are_as_asked() {
     assert_eq!(ok("docker logs --until 2001-01-01T00:00:00Z two"), "");
     assert_eq!(ok("docker logs --details --tail 1 two"), "tier=front b");
     assert_eq!(ok("echo typed | docker exec --interactive one cat"), "typed");
-    let terminal = typed(&lab, "docker exec --tty one sh -c 'test -t 1 && echo yes'").at_terminal(SIZE).wait(0);
+    let terminal = shell(&lab, "docker exec --tty one sh -c 'test -t 1 && echo yes'").on_terminal(SIZE).wait(0);
     assert!(terminal.contains("yes"), "{terminal}");
     let size: u64 = ok("docker inspect --size --format '{{.SizeRw}}' one").parse().unwrap();
     ok("docker exec one dd if=/dev/zero of=/large bs=1M count=1");
     assert!(ok("docker inspect --size --format '{{.SizeRw}}' one").parse::<u64>().unwrap() >= size + (1 << 20));
-    typed(&lab, "docker rm one").run().must(4);
+    shell(&lab, "docker rm one").run().assert_code(4);
     ok("docker rm --force --volumes one two");
     assert_eq!(ok("docker ps --all --quiet"), "");
 }
@@ -36,7 +36,7 @@ fn lists_logs_and_ends_are_as_asked() {
 #[test]
 fn files_keep_their_owners_and_links_are_followed_when_asked() {
     let lab = with_images(&[]);
-    let ok = |line: &str| typed(&lab, line).run().must(0).stdout.trim().to_owned();
+    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
     ok("docker run -d --name one stand-in && docker exec one sh -c 'echo x > /f; chown 1000:1000 /f; ln -s /f /link'");
     ok("docker cp one:/f plain && docker cp --archive one:/f kept");
     ok("docker cp one:/link link && docker cp --follow-link one:/link followed");
@@ -46,9 +46,9 @@ fn files_keep_their_owners_and_links_are_followed_when_asked() {
 }
 
 #[test]
-fn builds_take_their_recipe_and_their_share_from_flags() {
+fn builds_take_their_file_and_cpu_limits_from_flags() {
     let lab = with_images(&[]);
-    let ok = |line: &str| typed(&lab, line).run().must(0).stdout.trim().to_owned();
+    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
     let folder = lab.files().join("here/app");
     fs::create_dir_all(&folder).unwrap();
     let quota = "cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us /sys/fs/cgroup/cpu.max 2>/dev/null | cut -d ' ' -f 1 > /quota";
@@ -62,9 +62,9 @@ fn builds_take_their_recipe_and_their_share_from_flags() {
 }
 
 #[test]
-fn what_scripts_rely_on_is_as_they_know_it() {
+fn behaviour_that_scripts_rely_on_matches_docker() {
     let lab = with_images(&[]);
-    let ok = |line: &str| typed(&lab, line).run().must(0).stdout.trim().to_owned();
+    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
     ok("docker rm -f nobody");
     ok("docker run -d --name My_db stand-in");
     assert_eq!(ok("docker container ls -aq --filter name=^my_db$"), "my-db");
@@ -82,15 +82,15 @@ fn what_scripts_rely_on_is_as_they_know_it() {
     ok("docker exec my_db touch /made && docker commit -m first -a me -c 'CMD [\"ls\", \"/made\"]' -c 'ENV A=b' my_db snap:1");
     assert_eq!(ok("docker run --rm snap:1"), "/made");
     assert_eq!(ok("docker run --rm snap:1 sh -c 'echo $A'"), "b");
-    typed(&lab, "docker commit -c 'COPPY a b' my_db snap:2").run().must(2);
+    shell(&lab, "docker commit -c 'COPPY a b' my_db snap:2").run().assert_code(2);
     ok("docker run -d --name again --restart always stand-in && docker kill again");
     let ended = || ok("docker ps -aq --filter name=again --filter status=exited") == "again";
-    eventually(SOON, "it is killed", ended);
+    eventually(TIMEOUT, "it is killed", ended);
     std::thread::sleep(Duration::from_secs(1));
     assert!(ended(), "and stays down");
     // A name is free again as soon as who had it has ended.
     ok("docker run -d --rm --name job stand-in sh -c 'sleep 1'");
-    eventually(SOON, "it has ended", || !ok("docker ps -q").contains("job"));
+    eventually(TIMEOUT, "it has ended", || !ok("docker ps -q").contains("job"));
     ok("docker run --rm --name job stand-in true");
     assert!(ok("docker events --since 5m --filter container=again").contains("again"));
     assert!(!ok("docker version --format '{{.Server.Version}}'").is_empty());

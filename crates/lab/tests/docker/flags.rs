@@ -1,17 +1,17 @@
 //! Each flag has its effect, seen from inside.
 
-use crate::{SIZE, inside, typed, with_images};
+use crate::{SIZE, run_script, shell, with_images};
 use lab::eventually;
 use std::{fs, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 const QUOTA: &str = "cat /sys/fs/cgroup/cpu/cpu.cfs_quota_us /sys/fs/cgroup/cpu.max 2>/dev/null | cut -d \" \" -f 1";
 const RESOLV_CONF: &str = "nameserver 9.9.9.9\nsearch example.org\noptions timeout:2 attempts:3 ndots:3";
 
 #[test]
-fn what_its_programs_see_is_as_asked() {
+fn flags_take_effect_inside_the_container() {
     let lab = with_images(&[]);
     fs::create_dir_all(lab.files().join("here")).unwrap();
     fs::write(lab.files().join("here/env"), "A=file\nB=file\n").unwrap();
@@ -55,7 +55,7 @@ fn what_its_programs_see_is_as_asked() {
         ("--network none", "ls /sys/class/net; ip route | wc -l", "lo\n0"),
     ] {
         // An entrypoint of its own takes the place of the stand-in, and the program is its words.
-        let out = typed(&lab, &format!("docker run --rm {flags} stand-in sh -c '{script}'")).run();
+        let out = shell(&lab, &format!("docker run --rm {flags} stand-in sh -c '{script}'")).run();
         let said = out.stdout.trim().replace("sh -c x", "-c x");
         if out.code != 0 || said != expected {
             wrong.push(format!("{flags}: {said:?} instead of {expected:?}, exit code {}\n{}", out.code, out.stderr));
@@ -65,9 +65,9 @@ fn what_its_programs_see_is_as_asked() {
 }
 
 #[test]
-fn what_others_see_of_it_is_as_asked() {
+fn flags_take_effect_outside_the_container() {
     let lab = with_images(&[]);
-    let ok = |line: &str| typed(&lab, line).run().must(0).stdout.trim().to_owned();
+    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
     ok("echo tier=front > labels");
     let names = "--name one --cidfile id --label-file labels --annotation team=a --network-alias store";
     ok(&format!("docker run -d {names} --expose 53/udp --publish-all -v data:/data stand-in"));
@@ -76,20 +76,20 @@ fn what_others_see_of_it_is_as_asked() {
     let ports = ok("docker port one");
     assert!(ports.contains("53/udp -> ") && ports.contains("80/tcp -> "), "{ports}");
     ok("docker exec one touch /data/x");
-    assert_eq!(inside(&lab, "--volumes-from one", "ls /data"), "x");
-    assert!(inside(&lab, "", "nslookup store.internal").contains(&lab.container("one").address.unwrap().to_string()));
-    let server = lab.inside("s1", &["readlink", "/proc/self/ns/ipc"]).run().must(0).stdout;
-    assert_eq!(inside(&lab, "--ipc host", "readlink /proc/self/ns/ipc"), server.trim());
+    assert_eq!(run_script(&lab, "--volumes-from one", "ls /data"), "x");
+    assert!(run_script(&lab, "", "nslookup store.internal").contains(&lab.container("one").address.unwrap().to_string()));
+    let server = lab.exec_on("s1", &["readlink", "/proc/self/ns/ipc"]).run().assert_code(0).stdout;
+    assert_eq!(run_script(&lab, "--ipc host", "readlink /proc/self/ns/ipc"), server.trim());
 }
 
 #[test]
-fn it_is_heard_and_ended_as_asked() {
+fn stream_and_stop_signal_flags_work() {
     let lab = with_images(&[]);
-    let ok = |line: &str| typed(&lab, line).run().must(0).stdout.trim().to_owned();
-    let half = typed(&lab, "docker run --rm --attach stderr stand-in sh -c 'echo out; echo err >&2'").run().must(0);
+    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
+    let half = shell(&lab, "docker run --rm --attach stderr stand-in sh -c 'echo out; echo err >&2'").run().assert_code(0);
     assert_eq!((half.stdout.as_str(), half.stderr.as_str()), ("", "err\n"));
     assert_eq!(ok("echo typed | docker run --rm --interactive stand-in cat"), "typed");
-    let terminal = typed(&lab, "docker run --rm --tty stand-in sh -c 'test -t 1 && echo yes'").at_terminal(SIZE).wait(0);
+    let terminal = shell(&lab, "docker run --rm --tty stand-in sh -c 'test -t 1 && echo yes'").on_terminal(SIZE).wait(0);
     assert!(terminal.contains("yes"), "{terminal}");
     let listens = "trap \"echo asked; exit 0\" USR1; while :; do sleep 0.1; done";
     ok(&format!("docker run -d --name one --stop-signal USR1 stand-in sh -c '{listens}'"));
@@ -98,23 +98,23 @@ fn it_is_heard_and_ended_as_asked() {
 }
 
 #[test]
-fn a_check_has_the_time_that_it_is_given() {
+fn health_check_timing_flags_work() {
     let lab = with_images(&[]);
     let run = |name: &str, flags: &str| {
-        typed(&lab, &format!("docker run -d --name {name} {flags} stand-in sh -c 'sleep 1; touch /ok; exec sleep 600'")).run()
+        shell(&lab, &format!("docker run -d --name {name} {flags} stand-in sh -c 'sleep 1; touch /ok; exec sleep 600'")).run()
     };
     // Failures do not count at first, and the hour between two checks comes later.
     let slow = "--health-interval 1h --health-retries 1 --health-start-period 1h --health-start-interval 100ms";
-    run("slow", &format!("--health-cmd 'test -e /ok' {slow}")).must(0);
+    run("slow", &format!("--health-cmd 'test -e /ok' {slow}")).assert_code(0);
     let out = run("stuck", "--health-cmd 'sleep 5' --health-interval 100ms --health-retries 1 --health-timeout 200ms");
     assert!(out.stderr.contains("within 200 ms"), "{out}");
-    assert_eq!(out.must(0).stdout, "stuck\n", "it runs, which is what was asked for");
+    assert_eq!(out.assert_code(0).stdout, "stuck\n", "it runs, which is what was asked for");
 }
 
 #[test]
-fn lists_and_answers_are_what_scripts_read() {
+fn output_formats_match_docker() {
     let lab = with_images(&[]);
-    let ok = |line: &str| typed(&lab, line).run().must(0).stdout.trim().to_owned();
+    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
     assert_eq!(ok("docker run -d --name web -p 127.0.0.1:8080:80 -l tier=front --restart on-failure:3 stand-in"), "web");
     assert_eq!(ok("docker ps -q"), "web");
     assert_eq!(
@@ -128,7 +128,7 @@ fn lists_and_answers_are_what_scripts_read() {
     assert_eq!(ok("docker port web 80"), "127.0.0.1:8080");
     assert_eq!(ok("docker exec -e A=1 -w /srv -u 1000 web sh -c 'echo $A; pwd; id -u'"), "1\n/srv\n1000");
     ok("docker exec -d web sh -c 'sleep 0.3; touch /tmp/done'");
-    eventually(SOON, "what was left running went on", || typed(&lab, "docker exec web ls /tmp/done").run().code == 0);
+    eventually(TIMEOUT, "what was left running went on", || shell(&lab, "docker exec web ls /tmp/done").run().code == 0);
     ok("docker pause web");
     assert_eq!(ok("docker ps --format '{{.State}}'"), "paused");
     ok("docker unpause web");
@@ -146,52 +146,52 @@ fn lists_and_answers_are_what_scripts_read() {
 }
 
 #[test]
-fn everything_behind_the_image_is_the_command() {
+fn everything_after_the_image_is_the_command() {
     let lab = with_images(&[]);
-    assert_eq!(inside(&lab, "", "echo a"), "a");
-    let out = typed(&lab, "docker run --rm stand-in echo -n --name x -p 1").run().must(0);
+    assert_eq!(run_script(&lab, "", "echo a"), "a");
+    let out = shell(&lab, "docker run --rm stand-in echo -n --name x -p 1").run().assert_code(0);
     assert_eq!(out.stdout, "--name x -p 1");
-    let said = typed(&lab, "docker run -it --rm stand-in stty size").at_terminal(SIZE).wait(0);
+    let said = shell(&lab, "docker run -it --rm stand-in stty size").on_terminal(SIZE).wait(0);
     assert!(said.contains("27 91"), "{said}");
-    typed(&lab, "docker run --rm stand-in sh -c 'exit 42'").run().must(42);
-    let never = typed(&lab, "docker run --rm --pull never nobody ls /a").run().must(3).stderr;
+    shell(&lab, "docker run --rm stand-in sh -c 'exit 42'").run().assert_code(42);
+    let never = shell(&lab, "docker run --rm --pull never nobody ls /a").run().assert_code(3).stderr;
     assert!(never.contains("no image nobody") && !never.contains("asking"), "{never}");
-    typed(&lab, "docker run ''").run().must(2);
-    let unchanged = typed(&lab, "docker run --rm -u 4294967295 stand-in id").run();
+    shell(&lab, "docker run ''").run().assert_code(2);
+    let unchanged = shell(&lab, "docker run --rm -u 4294967295 stand-in id").run();
     assert!(unchanged.code != 0 && !unchanged.stdout.contains("uid"), "{unchanged}");
-    typed(&lab, "docker run --rm -v /nowhere/of/mine:/x:what stand-in true").run().must(2);
-    let noted = typed(&lab, "docker run --rm --cgroup-parent x stand-in true").run().must(0).stderr;
+    shell(&lab, "docker run --rm -v /nowhere/of/mine:/x:what stand-in true").run().assert_code(2);
+    let noted = shell(&lab, "docker run --rm --cgroup-parent x stand-in true").run().assert_code(0).stderr;
     assert!(noted.contains("--cgroup-parent has no effect"), "{noted}");
-    let refused = typed(&lab, "docker run --rm --ip6 ::7 stand-in true").run().must(2).stderr;
+    let refused = shell(&lab, "docker run --rm --ip6 ::7 stand-in true").run().assert_code(2).stderr;
     assert!(refused.contains("--ip6 is not possible"), "{refused}");
 }
 
 #[test]
-fn an_images_own_check_is_tried_as_often_as_asked() {
+fn flags_override_the_interval_of_an_images_check() {
     let lab = with_images(&[]);
     let folder = lab.files().join("here/checked");
     fs::create_dir_all(&folder).unwrap();
     fs::write(folder.join("Dockerfile"), "FROM tiny\nHEALTHCHECK --interval=1h CMD test -e /ok\n").unwrap();
-    typed(&lab, "docker build -t checked checked").run().must(0);
+    shell(&lab, "docker build -t checked checked").run().assert_code(0);
     let often = "--health-interval 100ms --health-retries 1";
-    typed(&lab, &format!("docker run -d --name c {often} checked sh -c 'touch /ok; exec sleep 600'")).run().must(0);
-    let health = || typed(&lab, "docker inspect -f '{{.State.Health.Status}}' c").run().must(0).stdout.trim().to_owned();
+    shell(&lab, &format!("docker run -d --name c {often} checked sh -c 'touch /ok; exec sleep 600'")).run().assert_code(0);
+    let health = || shell(&lab, "docker inspect -f '{{.State.Health.Status}}' c").run().assert_code(0).stdout.trim().to_owned();
     assert_eq!(health(), "healthy");
-    typed(&lab, "docker exec c rm /ok").run().must(0);
-    eventually(SOON, "it is found out before the hour is over", || health() == "unhealthy");
+    shell(&lab, "docker exec c rm /ok").run().assert_code(0);
+    eventually(TIMEOUT, "it is found out before the hour is over", || health() == "unhealthy");
 }
 
 #[test]
-fn what_an_image_links_to_nowhere_can_be_mounted_on() {
+fn a_dangling_symlink_can_be_a_mount_target() {
     let lab = with_images(&[]);
     let folder = lab.files().join("here/linked");
     fs::create_dir_all(&folder).unwrap();
     fs::write(lab.files().join("here/zone"), "UTC\n").unwrap();
     fs::write(folder.join("Dockerfile"), "FROM tiny\nRUN ln -s /nowhere/zone /etc/localtime; ln -s /nowhere /link\n").unwrap();
-    typed(&lab, "docker build -t linked linked").run().must(0);
+    shell(&lab, "docker build -t linked linked").run().assert_code(0);
     let flags = "-v ./zone:/etc/localtime:ro -v data:/link/data";
-    let out = typed(&lab, &format!("docker run --rm {flags} linked sh -c 'touch /nowhere/data/x; cat /etc/localtime'")).run();
-    assert_eq!(out.must(0).stdout, "UTC\n");
-    let refused = typed(&lab, "docker run --rm -w /link/new linked pwd").run().must(125).stderr;
+    let out = shell(&lab, &format!("docker run --rm {flags} linked sh -c 'touch /nowhere/data/x; cat /etc/localtime'")).run();
+    assert_eq!(out.assert_code(0).stdout, "UTC\n");
+    let refused = shell(&lab, "docker run --rm -w /link/new linked pwd").run().assert_code(125).stderr;
     assert!(refused.contains("/link is a link that leads to nothing"), "{refused}");
 }

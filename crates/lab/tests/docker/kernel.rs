@@ -1,6 +1,6 @@
 //! What flags come to in the kernel, seen from inside.
 
-use crate::{SIZE, inside, typed, with_images};
+use crate::{SIZE, run_script, shell, with_images};
 use lab::{Lab, eventually};
 use nix::sys::stat::{major, minor};
 use std::{
@@ -11,7 +11,7 @@ use std::{
 };
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Control groups of the second kind lack some limits, which are refused there.
 fn is_v2() -> bool {
@@ -27,10 +27,11 @@ fn disk(lab: &Lab) -> PathBuf {
 }
 
 #[test]
-fn limits_are_the_kernels() {
+fn limits_reach_the_kernel() {
     let lab = with_images(&[]);
-    let refused = |flags: &str, code: i32| typed(&lab, &format!("docker run --rm {flags} stand-in true")).run().must(code).stderr;
-    assert_eq!(inside(&lab, "--cpuset-mems 0", "grep Mems_allowed_list /proc/self/status | cut -f2"), "0");
+    let refused =
+        |flags: &str, code: i32| shell(&lab, &format!("docker run --rm {flags} stand-in true")).run().assert_code(code).stderr;
+    assert_eq!(run_script(&lab, "--cpuset-mems 0", "grep Mems_allowed_list /proc/self/status | cut -f2"), "0");
     let nowhere = refused("--cpuset-mems 900", 125);
     assert!(nowhere.contains("does not have the memory nodes 900"), "{nowhere}");
     if is_v2() {
@@ -38,23 +39,23 @@ fn limits_are_the_kernels() {
         assert!(refused("-m 32m --oom-kill-disable", 125).contains("leave out --oom-kill-disable"));
     } else {
         let memory = "cat /sys/fs/cgroup/memory/memory.swappiness; head -n 1 /sys/fs/cgroup/memory/memory.oom_control";
-        assert_eq!(inside(&lab, "-m 32m --memory-swappiness 7 --oom-kill-disable", memory), "7\noom_kill_disable 1");
+        assert_eq!(run_script(&lab, "-m 32m --memory-swappiness 7 --oom-kill-disable", memory), "7\noom_kill_disable 1");
     }
     // By the name that the server has for its group, it finds that among all of the server's.
     let group = "own=$(grep -E \"pids|^0::\" /proc/self/cgroup | head -n 1 | sed \"s/.*://\"); echo ${own##*/}; \
                  cat /sys/fs/cgroup/pids$own/pids.max /sys/fs/cgroup$own/pids.max 2>/dev/null; true";
-    assert_eq!(inside(&lab, "--pids-limit 77", group), "77", "its own group is all it sees");
-    assert_eq!(inside(&lab, "--pids-limit 77 --cgroupns host", group), "main\n77");
+    assert_eq!(run_script(&lab, "--pids-limit 77", group), "77", "its own group is all it sees");
+    assert_eq!(run_script(&lab, "--pids-limit 77 --cgroupns host", group), "main\n77");
 }
 
 #[test]
-fn disks_are_shared_out_and_devices_let_through_by_number() {
+fn disk_io_is_throttled_and_device_rules_apply() {
     let lab = with_images(&[]);
     let disk = disk(&lab);
     let write = "dd if=/dev/zero of=/x bs=512k count=6 oflag=direct 2>/dev/null && echo written";
     let took = |flags: &str| {
         let begun = base::env::instant();
-        assert_eq!(inside(&lab, flags, write), "written");
+        assert_eq!(run_script(&lab, flags, write), "written");
         begun.elapsed()
     };
     let free = took("");
@@ -63,27 +64,27 @@ fn disks_are_shared_out_and_devices_let_through_by_number() {
     // The kernel may part each of them further.
     let counted = took(&format!("--device-write-iops {}:60 --device-read-iops {0}:1000", disk.display()));
     assert!(counted > free, "60 writes a second took {counted:?}, and {free:?} without a limit");
-    let no_disk = typed(&lab, "docker run --rm --device-read-bps /dev/null:1mb stand-in true").run().must(125).stderr;
+    let no_disk = shell(&lab, "docker run --rm --device-read-bps /dev/null:1mb stand-in true").run().assert_code(125).stderr;
     assert!(no_disk.contains("/dev/null is not a disk"), "{no_disk}");
     // Only with some schedulers has anybody a weight on a disk. With the others that is said, and nothing runs as if it had one.
-    let weighed = typed(&lab, &format!("docker run --rm --blkio-weight-device {}:200 stand-in true", disk.display())).run();
+    let weighed = shell(&lab, &format!("docker run --rm --blkio-weight-device {}:200 stand-in true", disk.display())).run();
     let scheduler = fs::read_to_string(Path::new("/sys/block").join(disk.file_name().unwrap()).join("queue/scheduler")).unwrap();
     if scheduler.contains("[bfq]") {
-        weighed.must(0);
+        weighed.assert_code(0);
     } else if !is_v2() {
-        assert!(weighed.must(125).stderr.contains("this server's kernel gives nobody a weight on its disks"));
+        assert!(weighed.assert_code(125).stderr.contains("this server's kernel gives nobody a weight on its disks"));
     }
 
     // Of no container, unless it asks for it.
     let fuse = fs::metadata("/dev/fuse").unwrap().rdev();
     let (major, minor) = (major(fuse), minor(fuse));
     let open = format!("mknod /dev/mine c {major} {minor} 2>/dev/null && : < /dev/mine && echo open || echo no");
-    assert_eq!(inside(&lab, &format!("--device-cgroup-rule \"c {major}:* rmw\""), &open), "open");
-    assert_eq!(inside(&lab, "", &open), "no");
+    assert_eq!(run_script(&lab, &format!("--device-cgroup-rule \"c {major}:* rmw\""), &open), "open");
+    assert_eq!(run_script(&lab, "", &open), "no");
 }
 
 /// A description as the tools of makers write them, of a card that is another device here.
-const CARD: &str = r#"
+const CDI_SPEC: &str = r#"
 cdiVersion: "0.5.0"
 kind: example.com/gpu
 containerEdits:
@@ -100,44 +101,44 @@ devices:
 "#;
 
 #[test]
-fn graphics_cards_come_with_what_their_description_lists() {
+fn gpus_get_what_their_cdi_spec_lists() {
     let lab = with_images(&[]);
-    let none = typed(&lab, "docker run --rm --gpus all stand-in true").run().must(125).stderr;
+    let none = shell(&lab, "docker run --rm --gpus all stand-in true").run().assert_code(125).stderr;
     assert!(none.contains("no description of gpu in /etc/cdi"), "{none}");
-    let write = lab.inside("s1", &["sh", "-c", "mkdir -p /run/cdi && cat > /run/cdi/card.yaml"]);
-    write.stdin(CARD).run().must(0);
+    let write = lab.exec_on("s1", &["sh", "-c", "mkdir -p /run/cdi && cat > /run/cdi/card.yaml"]);
+    write.stdin(CDI_SPEC).run().assert_code(0);
     let seen = "echo $CARDS; ls /driver; : < /dev/card0 && echo open";
     for flags in ["--gpus all", "--gpus \"device=0\"", "--device example.com/gpu=0"] {
-        assert_eq!(inside(&lab, flags, seen), "described\ncard.yaml\nopen", "{flags}");
+        assert_eq!(run_script(&lab, flags, seen), "described\ncard.yaml\nopen", "{flags}");
     }
-    lab.inside("s1", &["ls", "/run/hooked"]).run().must(0);
-    let other = typed(&lab, "docker run --rm --gpus device=7 stand-in true").run().must(125).stderr;
+    lab.exec_on("s1", &["ls", "/run/hooked"]).run().assert_code(0);
+    let other = shell(&lab, "docker run --rm --gpus device=7 stand-in true").run().assert_code(125).stderr;
     assert!(other.contains("no gpu called 7: there are 0"), "{other}");
 }
 
 #[test]
-fn logs_are_kept_as_asked_for() {
+fn log_options_apply() {
     let lab = with_images(&[]);
-    let ok = |line: &str| typed(&lab, line).run().must(0).stdout.trim().to_owned();
+    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
     let many = "i=0; while [ $i -lt 200 ]; do echo number $i; i=$((i+1)); done";
     ok(&format!("docker run --name few --log-opt max-size=1k --log-opt max-file=2 stand-in sh -c '{many}'"));
     let few = ok("docker logs few");
     assert!(few.lines().count() < 60 && few.ends_with("number 199"), "{few}");
     assert_eq!(ok("docker inspect -f '{{.HostConfig.LogConfig.Type}}' few"), "json-file");
     assert_eq!(ok("docker run --name none --log-driver none stand-in echo heard"), "heard");
-    let none = typed(&lab, "docker logs none").run().must(4).stderr;
+    let none = shell(&lab, "docker logs none").run().assert_code(4).stderr;
     assert!(none.contains("no log of none is kept"), "{none}");
-    let elsewhere = typed(&lab, "docker run --log-driver syslog stand-in true").run().must(2).stderr;
+    let elsewhere = shell(&lab, "docker run --log-driver syslog stand-in true").run().assert_code(2).stderr;
     assert!(elsewhere.contains("--log-driver: logs are not sent to \"syslog\""), "{elsewhere}");
-    let volumes = typed(&lab, "docker run --volume-driver nfs stand-in true").run().must(2).stderr;
+    let volumes = shell(&lab, "docker run --volume-driver nfs stand-in true").run().assert_code(2).stderr;
     assert!(volumes.contains("there is no volume driver \"nfs\""), "{volumes}");
     ok("docker run --rm --runtime runc --volume-driver local --isolation default stand-in true");
 }
 
 #[test]
-fn commands_beside_a_program_can_do_more_and_outlive_who_typed_them() {
+fn exec_can_be_privileged_and_survives_a_detach() {
     let lab = with_images(&[]);
-    let ok = |line: &str| typed(&lab, line).run().must(0).stdout.trim().to_owned();
+    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
     ok("docker run -d --name web stand-in");
     let held = "grep CapEff /proc/self/status | cut -f2";
     assert_eq!(ok(&format!("docker exec web sh -c '{held}'")), "00000000a80425fb");
@@ -146,18 +147,18 @@ fn commands_beside_a_program_can_do_more_and_outlive_who_typed_them() {
 
     let script = "echo up; for i in 1 2 3 4 5 6 7 8 9 10; do sleep 0.2; echo $i; done; touch /gone-on";
     let line = format!("docker exec -it --detach-keys a,b web sh -c '{script}'");
-    let mut terminal = typed(&lab, &line).at_terminal(SIZE);
-    terminal.until("up");
-    terminal.keys("ab");
+    let mut terminal = shell(&lab, &line).on_terminal(SIZE);
+    terminal.wait_for("up");
+    terminal.send_keys("ab");
     let said = terminal.wait(0);
     assert!(said.contains("left the command, which runs on in web"), "{said}");
-    eventually(SOON, "what was left ran to its end", || typed(&lab, "docker exec web ls /gone-on").run().code == 0);
+    eventually(TIMEOUT, "what was left ran to its end", || shell(&lab, "docker exec web ls /gone-on").run().code == 0);
 }
 
 #[test]
-fn sizes_are_weighed() {
+fn sizes_are_reported() {
     let lab = with_images(&[]);
-    let ok = |line: &str| typed(&lab, line).run().must(0).stdout.trim().to_owned();
+    let ok = |line: &str| shell(&lab, line).run().assert_code(0).stdout.trim().to_owned();
     ok("docker run --name big stand-in sh -c 'dd if=/dev/zero of=/x bs=1M count=3'");
     ok("docker create --name new stand-in");
     let written: u64 = ok("docker inspect -s -f '{{.SizeRw}}' big").parse().unwrap();
@@ -172,7 +173,7 @@ fn sizes_are_weighed() {
 }
 
 #[test]
-fn commands_of_builds_are_held_to_what_the_line_says() {
+fn build_flags_apply_to_run_steps() {
     let lab = with_images(&[]);
     let folder = lab.files().join("here/asked");
     fs::create_dir_all(&folder).unwrap();
@@ -184,19 +185,19 @@ fn commands_of_builds_are_held_to_what_the_line_says() {
         "cat /sys/fs/cgroup/memory/memory.limit_in_bytes /sys/fs/cgroup/memory.max 2>/dev/null; true",
     ];
     fs::write(folder.join("Dockerfile"), format!("FROM tiny\nRUN ({}) > /facts\n", facts.join("; "))).unwrap();
-    let build = |flags: &str| typed(&lab, &format!("docker build {flags} -t asked asked")).run();
-    build("--add-host db:10.0.0.7 --ulimit nofile=123 --shm-size 8m --network none --memory 64m --progress plain").must(0);
-    let said = typed(&lab, "docker run --rm asked cat /facts").run().must(0).stdout;
+    let build = |flags: &str| shell(&lab, &format!("docker build {flags} -t asked asked")).run();
+    build("--add-host db:10.0.0.7 --ulimit nofile=123 --shm-size 8m --network none --memory 64m --progress plain").assert_code(0);
+    let said = shell(&lab, "docker run --rm asked cat /facts").run().assert_code(0).stdout;
     assert_eq!(said, "10.0.0.7\tdb\n123\n8\nlo\n67108864\n");
-    let other = build("--add-host db:10.0.0.8").must(0).stderr;
+    let other = build("--add-host db:10.0.0.8").assert_code(0).stderr;
     assert!(!other.contains("(cached)"), "another address is another step: {other}");
     let host = "FROM tiny\nRUN --network=host ls /sys/class/net > /links\n";
     fs::write(folder.join("Dockerfile"), host).unwrap();
-    build("").must(2);
-    build("--network host").must(0);
-    let links = typed(&lab, "docker run --rm asked cat /links").run().must(0).stdout;
+    build("").assert_code(2);
+    build("--network host").assert_code(0);
+    let links = shell(&lab, "docker run --rm asked cat /links").run().assert_code(0).stdout;
     assert!(links.contains("roost"), "the server's own links: {links}");
-    assert!(build("--memory-swap 1m").must(2).stderr.contains("beside a memory limit"));
+    assert!(build("--memory-swap 1m").assert_code(2).stderr.contains("beside a memory limit"));
 }
 
 #[test]
@@ -204,12 +205,12 @@ fn all_images_of_a_name_go_to_a_registry_at_once() {
     let lab = with_images(&["web:1", "web:2", "website:1"]);
     let token = lab.ok(&["token", "create", "--registry", "--push"]).text().to_owned();
     let push = "docker push -q --all-tags web 127.0.0.1:7445/people/web --user token";
-    let pushed = typed(&lab, push).stdin(token.clone()).run().must(0).stdout;
+    let pushed = shell(&lab, push).stdin(token.clone()).run().assert_code(0).stdout;
     assert_eq!(pushed, "127.0.0.1:7445/people/web:1\n127.0.0.1:7445/people/web:2\n");
-    assert_eq!(typed(&lab, "docker images -q people/web").run().must(0).stdout, "people/web:1\npeople/web:2\n");
+    assert_eq!(shell(&lab, "docker images -q people/web").run().assert_code(0).stdout, "people/web:1\npeople/web:2\n");
     let pull = "docker pull -q -a 127.0.0.1:7445/people/web --user token";
-    assert_eq!(typed(&lab, pull).stdin(token).run().must(0).stdout, pushed, "and back");
-    typed(&lab, "docker push --all-tags nothing").run().must(3);
-    typed(&lab, "docker pull -a 127.0.0.1:7445/people/web:1").run().must(2);
-    typed(&lab, "docker push --all-tags web:1").run().must(2);
+    assert_eq!(shell(&lab, pull).stdin(token).run().assert_code(0).stdout, pushed, "and back");
+    shell(&lab, "docker push --all-tags nothing").run().assert_code(3);
+    shell(&lab, "docker pull -a 127.0.0.1:7445/people/web:1").run().assert_code(2);
+    shell(&lab, "docker push --all-tags web:1").run().assert_code(2);
 }

@@ -1,11 +1,11 @@
 //! Lines of READMEs.
 
-use crate::{SIZE, typed, with_images};
+use crate::{SIZE, shell, with_images};
 use lab::Lab;
 use std::{collections::BTreeSet, fs, time::Duration};
 
 /// No line takes longer, on a loaded machine.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const LINES: &str = include_str!("readmes.txt");
 
 fn lines() -> impl Iterator<Item = &'static str> {
@@ -13,7 +13,7 @@ fn lines() -> impl Iterator<Item = &'static str> {
 }
 
 /// Files and folders that the lines mount.
-fn files(lab: &Lab) {
+fn create_mount_sources(lab: &Lab) {
     let here = lab.files().join("here");
     for folder in ["content", "conf", "own/data", "datadir", "mongo", "library", "vw-data", "data"] {
         fs::create_dir_all(here.join(folder)).unwrap();
@@ -76,13 +76,13 @@ const NAMES: &[&str] = &[
 ];
 
 #[test]
-fn lines_of_well_known_readmes_run_as_they_stand() {
+fn even_readme_lines_run_unchanged() {
     assert!(lines().count() >= 60);
     run(|number| number % 2 == 0);
 }
 
 #[test]
-fn and_the_other_half_of_them() {
+fn odd_readme_lines_run_unchanged() {
     run(|number| number % 2 == 1);
 }
 
@@ -90,7 +90,7 @@ fn and_the_other_half_of_them() {
 fn run(wanted: fn(usize) -> bool) {
     let images: Vec<&str> = images().into_iter().collect();
     let lab = with_images(&images);
-    files(&lab);
+    create_mount_sources(&lab);
     for (name, program) in [("busybox", r#"["sh"]"#), ("hello-world", r#"["echo", "Hello"]"#)] {
         let folder = lab.files().join(name);
         fs::create_dir_all(&folder).unwrap();
@@ -100,28 +100,28 @@ fn run(wanted: fn(usize) -> bool) {
     let mut wrong = Vec::new();
     for (_, line) in lines().enumerate().filter(|(number, _)| wanted(*number)) {
         if line.contains("--link some-mysql") {
-            typed(&lab, "docker run --name some-mysql -d mysql:8").run().must(0);
+            shell(&lab, "docker run --name some-mysql -d mysql:8").run().assert_code(0);
         }
         let at_terminal = line.contains(" -it ") && !line.contains(" -d ");
         let (code, said) = if at_terminal {
-            let mut terminal = typed(&lab, line).at_terminal(SIZE);
+            let mut terminal = shell(&lab, line).on_terminal(SIZE);
             if line.ends_with("busybox") {
                 // Its program is a shell.
-                terminal.until_raw();
-                terminal.keys("exit\r");
+                terminal.wait_until_raw();
+                terminal.send_keys("exit\r");
             }
             (0, terminal.wait(0))
         } else {
-            let out = typed(&lab, line).limit(LIMIT).run();
+            let out = shell(&lab, line).timeout(TIMEOUT).run();
             (out.code, out.stderr)
         };
         let detached = [" -d ", " -dit ", " --detach"].iter().any(|flag| line.contains(flag));
-        let running = typed(&lab, "docker ps -q").run().must(0).stdout.lines().count();
+        let running = shell(&lab, "docker ps -q").run().assert_code(0).stdout.lines().count();
         let expected = usize::from(detached) + usize::from(line.contains("--link some-mysql"));
         if code != 0 || running != expected {
             wrong.push(format!("{line}\n  exit code {code}, {running} running: {said}"));
         }
-        typed(&lab, "docker rm -f $(docker ps -aq)").run();
+        shell(&lab, "docker rm -f $(docker ps -aq)").run();
     }
     assert!(wrong.is_empty(), "{} of {} do not:\n{}", wrong.len(), lines().count(), wrong.join("\n"));
 }

@@ -10,7 +10,7 @@ mod lines;
 mod tutorial;
 mod volumes;
 
-use lab::{Lab, Typed, Window, binary};
+use lab::{Lab, TestCommand, Window, binary};
 use std::{fs, process::Command};
 
 /// A window that is no program's default.
@@ -31,16 +31,16 @@ fn with_images(names: &[&str]) -> Lab {
 }
 
 /// A line as somebody types it in a shell where `docker` is Roost, in a folder with some files.
-fn typed(lab: &Lab, line: &str) -> Typed {
+fn shell(lab: &Lab, line: &str) -> TestCommand {
     let here = lab.files().join("here");
     fs::create_dir_all(&here).unwrap();
     let mut command = Command::new("/bin/sh");
     command.args(["-c", &format!("docker() {{ \"$ROOST\" \"$@\"; }}\n{line}")]).current_dir(&here).env("ROOST", binary());
-    Typed::new(command).env("ROOST_SOCKET", &lab.socket("s1").display().to_string())
+    TestCommand::new(command).env("ROOST_SOCKET", &lab.socket("s1").display().to_string())
 }
 
 /// What a container says that was made with these flags and this program.
 #[track_caller]
-fn inside(lab: &Lab, flags: &str, script: &str) -> String {
-    typed(lab, &format!("docker run --rm {flags} stand-in sh -c '{script}'")).run().must(0).stdout.trim().to_owned()
+fn run_script(lab: &Lab, flags: &str, script: &str) -> String {
+    shell(lab, &format!("docker run --rm {flags} stand-in sh -c '{script}'")).run().assert_code(0).stdout.trim().to_owned()
 }

@@ -1,7 +1,7 @@
 //! `docs/tutorial.md` is a recording: this types its lines at a terminal, and fails while the page shows something else than the screen does.
 //! To record it anew: `ROOST_WRITE_DOCS=1 cargo test -p lab --test docker tutorial`.
 
-use crate::typed;
+use crate::shell;
 use lab::{Lab, Terminal, Window};
 use std::{fs, path::Path};
 
@@ -37,34 +37,34 @@ fn server() -> Lab {
 }
 
 /// What the screen shows in the end, as text.
-fn shown(output: &str) -> String {
+fn render_screen(output: &str) -> String {
     let mut screen = vt100::Parser::new(WINDOW.rows, WINDOW.columns, 0);
     screen.process(output.as_bytes());
     screen.screen().contents().lines().map(|line| line.trim_end().to_owned() + "\n").collect()
 }
 
 /// Runs a command, types what is typed into it, and gives what the screen shows.
-fn played(lab: &Lab, line: &str, keys: &[&str]) -> String {
-    let mut terminal = typed(lab, &line.replacen("roost", "docker", 1)).at_terminal(WINDOW);
+fn play(lab: &Lab, line: &str, keys: &[&str]) -> String {
+    let mut terminal = shell(lab, &line.replacen("roost", "docker", 1)).on_terminal(WINDOW);
     for (number, key) in keys.iter().enumerate() {
         if *key == INTERRUPT {
-            terminal.until("ready");
-            terminal.keys("\u{3}");
+            terminal.wait_for("ready");
+            terminal.send_keys("\u{3}");
         } else {
-            prompted(&terminal, number + 1);
-            terminal.keys(&format!("{}\r", key.trim_start_matches(PROMPT)));
+            wait_for_prompt(&terminal, number + 1);
+            terminal.send_keys(&format!("{}\r", key.trim_start_matches(PROMPT)));
         }
     }
     let ended = if keys.contains(&INTERRUPT) { 130 } else { 0 };
-    shown(&terminal.wait(ended))
+    render_screen(&terminal.wait(ended))
 }
 
-fn prompted(terminal: &Terminal, times: usize) {
+fn wait_for_prompt(terminal: &Terminal, times: usize) {
     lab::eventually(std::time::Duration::from_secs(30), "a prompt", || terminal.screen().matches(PROMPT).count() >= times);
 }
 
 /// The page with every block as the screen shows it now.
-fn recorded(lab: &Lab, page: &str) -> String {
+fn record_page(lab: &Lab, page: &str) -> String {
     let (mut out, mut lines) = (String::new(), page.lines().peekable());
     let mut inside = false;
     while let Some(line) = lines.next() {
@@ -75,13 +75,13 @@ fn recorded(lab: &Lab, page: &str) -> String {
         while let Some(next) = lines.next_if(|next| !next.starts_with("$ ") && !next.starts_with("```")) {
             keys.extend(Some(next).filter(|next| next.starts_with(PROMPT) || *next == INTERRUPT));
         }
-        out += &played(lab, command, &keys);
+        out += &play(lab, command, &keys);
     }
     out
 }
 
 /// Without what differs from one time to the next: figures, digests, and the room they take.
-fn alike(page: &str) -> Vec<String> {
+fn normalise(page: &str) -> Vec<String> {
     let word = |word: &str| -> String {
         let word = word.split("sha256:").next().unwrap_or_default();
         let rest: String = word.chars().filter(|c| !c.is_ascii_digit() && *c != '.').collect();
@@ -92,13 +92,13 @@ fn alike(page: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_tutorial_shows_what_the_screen_does() {
+fn the_tutorial_matches_the_real_output() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(PAGE);
     let page = fs::read_to_string(&path).unwrap();
-    let now = recorded(&server(), &page);
+    let now = record_page(&server(), &page);
     if std::env::var_os("ROOST_WRITE_DOCS").is_some() {
         fs::write(&path, now).unwrap();
     } else {
-        assert_eq!(alike(&page), alike(&now), "{PAGE} shows something else than the screen:\n{now}");
+        assert_eq!(normalise(&page), normalise(&now), "{PAGE} shows something else than the screen:\n{now}");
     }
 }

@@ -1,6 +1,6 @@
 //! A case: a folder below `crates/lab/dockerfiles` with a Dockerfile, the context it is built from, and `case.toml`.
 
-use crate::make::Made;
+use crate::make::FileSpec;
 use serde::Deserialize;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,15 +41,15 @@ pub struct Case {
     pub layers: bool,
     /// Images that are built first, by both.
     #[serde(default)]
-    pub before: Vec<Before>,
+    pub before: Vec<Prerequisite>,
     /// Files of the context that cannot lie in a repository.
     #[serde(default)]
-    pub make: Vec<Made>,
+    pub make: Vec<FileSpec>,
     /// Builds after the first, in order.
     #[serde(default)]
-    pub then: Vec<Then>,
+    pub then: Vec<Rebuild>,
     /// When it must not be built.
-    pub refused: Option<Refused>,
+    pub refused: Option<ExpectedError>,
 }
 
 fn dockerfile() -> String {
@@ -59,7 +59,7 @@ fn dockerfile() -> String {
 /// An image built before the case itself, from the same context.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Before {
+pub struct Prerequisite {
     /// The image's name.
     pub name: String,
     /// The file, relative to the folder.
@@ -69,14 +69,14 @@ pub struct Before {
 /// The build once more, with something changed.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Then {
+pub struct Rebuild {
     /// What is changed, in words.
     pub what: String,
     /// Build arguments from now on.
     pub args: Option<Vec<String>>,
     /// Files that are made, or made anew.
     #[serde(default)]
-    pub make: Vec<Made>,
+    pub make: Vec<FileSpec>,
     /// Builds without the cache.
     #[serde(default)]
     pub no_cache: bool,
@@ -91,7 +91,7 @@ pub struct Then {
 /// How a case is refused by ours.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Refused {
+pub struct ExpectedError {
     /// The exit code.
     pub code: i32,
     /// The sentence, after `error: `; `…` is whatever it is.
@@ -117,7 +117,7 @@ impl Case {
     }
 
     /// Paths of the image whose content is random.
-    pub fn random(&self) -> BTreeSet<String> {
+    pub fn random_paths(&self) -> BTreeSet<String> {
         self.then.iter().flat_map(|then| then.kept.iter().chain(&then.fresh).cloned()).collect()
     }
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::{collections::BTreeSet, fmt};
 
 /// What of an image's `config` says how it is run. The rest is history, or of the builder.
-const CONFIG: [&str; 13] = [
+const CONFIG_KEYS: [&str; 13] = [
     "Cmd",
     "Entrypoint",
     "Env",
@@ -24,13 +24,13 @@ const CONFIG: [&str; 13] = [
     "ArgsEscaped",
 ];
 /// What stands beside `config`.
-const BESIDE: [&str; 3] = ["architecture", "author", "os"];
+const TOP_LEVEL_KEYS: [&str; 3] = ["architecture", "author", "os"];
 
 /// One difference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
     /// A path, or a path and what of it, or `config` and what of it.
-    pub at: String,
+    pub location: String,
     /// What it is in our image.
     pub roost: String,
     /// What it is in buildah's.
@@ -39,12 +39,12 @@ pub struct Difference {
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {} by roost, {} by buildah", self.at, self.roost, self.buildah)
+        write!(f, "{}: {} by roost, {} by buildah", self.location, self.roost, self.buildah)
     }
 }
 
 /// How two images are compared.
-pub struct Terms<'a> {
+pub struct CompareOptions<'a> {
     /// Seconds since 1970 from which on a time is that of the build, and says no more than that.
     pub since: i64,
     /// Paths whose content is random on purpose.
@@ -52,7 +52,7 @@ pub struct Terms<'a> {
 }
 
 /// In what the images differ, paths first, in order.
-pub fn compare(roost: &Image, buildah: &Image, terms: &Terms<'_>) -> Vec<Difference> {
+pub fn compare(roost: &Image, buildah: &Image, terms: &CompareOptions<'_>) -> Vec<Difference> {
     let mut found = Vec::new();
     let paths: BTreeSet<&str> = roost.tree.paths().chain(buildah.tree.paths()).collect();
     for path in paths {
@@ -60,70 +60,72 @@ pub fn compare(roost: &Image, buildah: &Image, terms: &Terms<'_>) -> Vec<Differe
         match (roost.tree.get(path), buildah.tree.get(path)) {
             // What no layer speaks of has the properties every unpacker gives it.
             (Some(ours), Some(theirs)) => {
-                nodes(&mut found, &at, (ours, theirs), terms);
-                let names = |image: &Image| image.tree.others(path).join(" ");
-                note(&mut found, format!("{at} names"), names(roost), names(buildah));
+                compare_nodes(&mut found, &at, (ours, theirs), terms);
+                let names = |image: &Image| image.tree.hard_links(path).join(" ");
+                push_if_different(&mut found, format!("{at} names"), names(roost), names(buildah));
             }
-            (ours, theirs) => note(&mut found, at, words(ours), words(theirs)),
+            (ours, theirs) => push_if_different(&mut found, at, describe(ours), describe(theirs)),
         }
     }
-    found.extend(CONFIG.iter().flat_map(|key| {
-        let of = |image: &Image| normal(&image.config["config"][key]);
-        differ(format!("config {key}"), of(roost), of(buildah))
+    found.extend(CONFIG_KEYS.iter().flat_map(|key| {
+        let of = |image: &Image| normalise(&image.config["config"][key]);
+        difference(format!("config {key}"), of(roost), of(buildah))
     }));
     found.extend(
-        BESIDE.iter().flat_map(|key| differ((*key).to_owned(), normal(&roost.config[key]), normal(&buildah.config[key]))),
+        TOP_LEVEL_KEYS
+            .iter()
+            .flat_map(|key| difference((*key).to_owned(), normalise(&roost.config[key]), normalise(&buildah.config[key]))),
     );
     found
 }
 
-fn differ(at: String, roost: String, buildah: String) -> Option<Difference> {
-    (roost != buildah).then_some(Difference { at, roost, buildah })
+fn difference(location: String, roost: String, buildah: String) -> Option<Difference> {
+    (roost != buildah).then_some(Difference { location, roost, buildah })
 }
 
-fn note(found: &mut Vec<Difference>, at: String, roost: String, buildah: String) {
-    found.extend(differ(at, roost, buildah));
+fn push_if_different(found: &mut Vec<Difference>, at: String, roost: String, buildah: String) {
+    found.extend(difference(at, roost, buildah));
 }
 
 /// What a path is, in a word or two.
-fn words(node: Option<&Node>) -> String {
+fn describe(node: Option<&Node>) -> String {
     match node.map(|node| &node.kind) {
         None => "nothing".to_owned(),
         Some(Kind::File(size, _)) => format!("a file of {size} bytes"),
-        Some(Kind::Folder) => "a folder".to_owned(),
+        Some(Kind::Directory) => "a folder".to_owned(),
         Some(Kind::Link(to)) => format!("a link to {to}"),
         Some(Kind::Device(kind, major, minor)) => format!("a device {kind} {major}:{minor}"),
         Some(Kind::Pipe) => "a pipe".to_owned(),
     }
 }
 
-fn nodes(found: &mut Vec<Difference>, at: &str, (ours, theirs): (&Node, &Node), terms: &Terms<'_>) {
+fn compare_nodes(found: &mut Vec<Difference>, at: &str, (ours, theirs): (&Node, &Node), terms: &CompareOptions<'_>) {
     let random = terms.random.contains(at);
     let content = |node: &Node| match &node.kind {
         Kind::File(..) if random => "a file".to_owned(),
         Kind::File(size, digest) => format!("a file of {size} bytes, {}", digest.get(..12).unwrap_or(digest)),
-        _ => words(Some(node)),
+        _ => describe(Some(node)),
     };
-    note(found, at.to_owned(), content(ours), content(theirs));
+    push_if_different(found, at.to_owned(), content(ours), content(theirs));
     // Nobody can set a symbolic link's.
     let mode = |node: &Node| if matches!(node.kind, Kind::Link(_)) { String::new() } else { format!("{:o}", node.mode) };
-    note(found, format!("{at} mode"), mode(ours), mode(theirs));
+    push_if_different(found, format!("{at} mode"), mode(ours), mode(theirs));
     let owner = |node: &Node| format!("{}:{}", node.owner.0, node.owner.1);
-    note(found, format!("{at} owner"), owner(ours), owner(theirs));
+    push_if_different(found, format!("{at} owner"), owner(ours), owner(theirs));
     let time = |node: &Node| node.mtime.map(|time| if time >= terms.since { "the build's".to_owned() } else { time.to_string() });
     if at != "/" {
-        note(found, format!("{at} mtime"), time(ours).unwrap_or_default(), time(theirs).unwrap_or_default());
+        push_if_different(found, format!("{at} mtime"), time(ours).unwrap_or_default(), time(theirs).unwrap_or_default());
     }
     let names: BTreeSet<&String> = ours.xattrs.keys().chain(theirs.xattrs.keys()).collect();
     for name in names {
         let value =
             |node: &Node| node.xattrs.get(name).map_or_else(|| "nothing".to_owned(), |value| value.escape_ascii().to_string());
-        note(found, format!("{at} {name}"), value(ours), value(theirs));
+        push_if_different(found, format!("{at} {name}"), value(ours), value(theirs));
     }
 }
 
 /// A value as text; "nothing" for what says nothing. In an object 0 and `null` are left out: Docker's durations.
-fn normal(value: &Value) -> String {
+fn normalise(value: &Value) -> String {
     let said = match value {
         Value::Null | Value::Bool(false) => None,
         Value::String(text) => (!text.is_empty()).then(|| value.clone()),
@@ -151,14 +153,14 @@ mod tests {
 
     fn image(nodes: &[(&str, Node)], config: Value) -> Image {
         let mut tree = Tree::default();
-        let layer: Vec<Entry> = nodes.iter().map(|(path, node)| Entry::Made((*path).to_owned(), node.clone())).collect();
+        let layer: Vec<Entry> = nodes.iter().map(|(path, node)| Entry::Add((*path).to_owned(), node.clone())).collect();
         tree.apply(&layer).unwrap();
         Image { config, tree }
     }
 
-    fn found(roost: &Image, buildah: &Image) -> Vec<String> {
+    fn differences(roost: &Image, buildah: &Image) -> Vec<String> {
         let random = BTreeSet::from(["/random".to_owned()]);
-        let terms = Terms { since: 100, random: &random };
+        let terms = CompareOptions { since: 100, random: &random };
         compare(roost, buildah, &terms).iter().map(ToString::to_string).collect()
     }
 
@@ -181,21 +183,21 @@ mod tests {
             "config User: nothing by roost, \"x\" by buildah",
             "author: nothing by roost, \"me\" by buildah",
         ];
-        assert_eq!(found(&roost, &buildah), expected);
+        assert_eq!(differences(&roost, &buildah), expected);
     }
 
     #[test]
-    fn names_of_one_file_count() {
+    fn hard_links_are_compared() {
         let one = image(&[("a", file("a")), ("b", file("a"))], json!({}));
         let mut both = image(&[("a", file("a"))], json!({}));
-        both.tree.apply(&[Entry::Hard("b".to_owned(), "a".to_owned())]).unwrap();
-        assert_eq!(found(&one, &both), ["/a names:  by roost, b by buildah", "/b names:  by roost, a by buildah"]);
+        both.tree.apply(&[Entry::HardLink("b".to_owned(), "a".to_owned())]).unwrap();
+        assert_eq!(differences(&one, &both), ["/a names:  by roost, b by buildah", "/b names:  by roost, a by buildah"]);
     }
 
     #[test]
-    fn what_says_nothing_is_nothing() {
+    fn empty_and_absent_values_are_equal() {
         let empty = json!({"config": {"Cmd": null, "Labels": {}, "Healthcheck": {"Test": ["NONE"], "Interval": 0}}});
         let absent = json!({"config": {"Healthcheck": {"Test": ["NONE"], "Interval": 0}, "User": "", "ArgsEscaped": false}});
-        assert_eq!(found(&image(&[], empty), &image(&[], absent)), Vec::<String>::new());
+        assert_eq!(differences(&image(&[], empty), &image(&[], absent)), Vec::<String>::new());
     }
 }

@@ -1,6 +1,6 @@
 //! An image, read from what `buildah push` and `roost image export` write: its configuration, and the tree its layers make.
 
-use crate::tree::{Tree, entries};
+use crate::tree::{Tree, read_entries};
 use flate2::read::MultiGzDecoder;
 use serde_json::Value;
 use std::{
@@ -29,7 +29,7 @@ fn digest(descriptor: &Value) -> &str {
 }
 
 /// A layer's archive, whichever way it is compressed.
-fn plain(file: &Path) -> Box<dyn Read> {
+fn open_layer(file: &Path) -> Box<dyn Read> {
     let open = || BufReader::new(File::open(file).unwrap_or_else(|error| panic!("{}: {error}", file.display())));
     let mut head = [0; 4];
     let got = open().read(&mut head).unwrap();
@@ -46,19 +46,19 @@ impl Image {
         let mut tree = Tree::default();
         for layer in manifest["layers"].as_array().unwrap() {
             let file = blob(digest(layer));
-            let layer = entries(plain(&file)).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
+            let layer = read_entries(open_layer(&file)).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
             tree.apply(&layer).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
         }
         Self { config, tree }
     }
 
     /// From a folder as `buildah push … dir:` writes it.
-    pub fn of_folder(folder: &Path) -> Self {
+    pub fn from_dir(folder: &Path) -> Self {
         Self::read(&json(&folder.join("manifest.json")), |hex| folder.join(hex))
     }
 
     /// From an archive of an OCI image layout, which is unpacked into a new folder.
-    pub fn of_archive(archive: &Path, folder: &Path) -> Self {
+    pub fn from_archive(archive: &Path, folder: &Path) -> Self {
         let file = File::open(archive).unwrap_or_else(|error| panic!("{}: {error}", archive.display()));
         tar::Archive::new(file).unpack(folder).unwrap_or_else(|error| panic!("{}: {error}", archive.display()));
         let blob = |hex: &str| folder.join("blobs/sha256").join(hex);

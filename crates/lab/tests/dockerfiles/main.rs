@@ -15,7 +15,7 @@ mod table;
 mod tree;
 
 use case::Case;
-use ground::Ground;
+use ground::Builders;
 use run::Report;
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -25,26 +25,26 @@ use std::{
 use table::Table;
 
 /// At least so many Dockerfiles are built.
-const CASES: usize = 40;
+const MIN_CASES: usize = 40;
 /// One in so many is built each time.
-const SHORT: usize = 3;
+const SHORT_STRIDE: usize = 3;
 /// Milliseconds in a second.
-const SECOND: u64 = 1000;
+const MILLIS_PER_SECOND: u64 = 1000;
 
 /// One case, also when a helper panics: the others are built all the same.
-fn report(ground: &Ground, case: &Case, since: i64) -> Report {
-    catch_unwind(AssertUnwindSafe(|| run::run(ground, case, since))).unwrap_or_else(|panic| {
+fn report(builders: &Builders, case: &Case, since: i64) -> Report {
+    catch_unwind(AssertUnwindSafe(|| run::run(builders, case, since))).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map_or("it panicked", String::as_str);
         Report { problems: vec![text.to_owned()], ..Report::default() }
     })
 }
 
 /// Prints what came of a case; what of it is wrong.
-fn judge(case: &Case, report: &Report, table: &mut Table) -> Vec<String> {
+fn evaluate(case: &Case, report: &Report, table: &mut Table) -> Vec<String> {
     let mut wrong: Vec<String> = report.problems.iter().map(|problem| format!("{}: {problem}", case.name)).collect();
     println!("{}: {}", case.name, case.about);
     for found in &report.differences {
-        match table.why(&case.name, found) {
+        match table.find_reason(&case.name, found) {
             Some(why) => println!("    {found}, because {why}"),
             None => wrong.push(format!("{}: {found}", case.name)),
         }
@@ -52,7 +52,7 @@ fn judge(case: &Case, report: &Report, table: &mut Table) -> Vec<String> {
     wrong
 }
 
-fn say_times(mut times: Vec<Duration>) {
+fn print_rebuild_times(mut times: Vec<Duration>) {
     times.sort_unstable();
     if let (Some(middle), Some(longest)) = (times.get(times.len() / 2), times.last()) {
         println!("second builds without a change: {middle:?} in the middle, {longest:?} at most, of {}", times.len());
@@ -60,27 +60,27 @@ fn say_times(mut times: Vec<Duration>) {
 }
 
 #[test]
-fn images_are_what_buildah_makes_of_the_same_file() {
+fn images_match_those_of_buildah() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("dockerfiles");
     let (mut cases, mut table) = (Case::all(&folder), Table::read(&folder.join("README.md")));
-    assert!(cases.len() >= CASES, "only {} cases", cases.len());
+    assert!(cases.len() >= MIN_CASES, "only {} cases", cases.len());
     let chosen = std::env::var("ROOST_DOCKERFILES").ok();
     let mut turn = 0..;
     cases.retain(|case| match &chosen {
         Some(chosen) => chosen.split(',').any(|name| name == case.name),
-        None => lab::is_long() || turn.next().is_some_and(|turn| turn % SHORT == 0),
+        None => lab::is_long() || turn.next().is_some_and(|turn| turn % SHORT_STRIDE == 0),
     });
-    let since = i64::try_from(base::env::now_millis() / SECOND).unwrap();
-    let ground = Ground::new();
+    let since = i64::try_from(base::env::now_millis() / MILLIS_PER_SECOND).unwrap();
+    let builders = Builders::new();
     let (mut wrong, mut times) = (Vec::new(), Vec::new());
     for case in &cases {
-        let report = report(&ground, case, since);
-        times.extend(report.again);
-        wrong.extend(judge(case, &report, &mut table));
+        let report = report(&builders, case, since);
+        times.extend(report.rebuild_time);
+        wrong.extend(evaluate(case, &report, &mut table));
     }
-    say_times(times);
+    print_rebuild_times(times);
     if chosen.is_none() && lab::is_long() {
-        wrong.extend(table.idle());
+        wrong.extend(table.unused_rows());
     }
     assert!(wrong.is_empty(), "{} cases, and wrong in them:\n{}", cases.len(), wrong.join("\n"));
 }

@@ -17,13 +17,13 @@ use std::{
 use tar::{Builder, EntryType, Header};
 
 /// When everything was changed last that says nothing else: a second long ago.
-const LONG_AGO: u64 = 1_000_000_000;
+const DEFAULT_MTIME: u64 = 1_000_000_000;
 
 /// A file of a context, or of an archive in one. What it is says the first of these that is there: `link`, `hard`, `folder`,
 /// `pipe`, `archive`, `copy`, `noise`, `sparse`, `text`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Made {
+pub struct FileSpec {
     /// Its path in the context.
     path: String,
     /// Content.
@@ -37,7 +37,7 @@ pub struct Made {
     /// A named pipe.
     pipe: bool,
     /// An archive of these files; how it is compressed, its name says.
-    archive: Option<Vec<Made>>,
+    archive: Option<Vec<FileSpec>>,
     /// The content of this file of the machine.
     copy: Option<String>,
     /// So many bytes with no pattern, always the same.
@@ -66,9 +66,9 @@ fn noise(size: usize) -> Vec<u8> {
     std::iter::repeat_with(next).flatten().take(size).collect()
 }
 
-impl Made {
+impl FileSpec {
     /// A file of the repository: whether it can be run is all that counts of its mode.
-    fn of_repository(path: String, file: &Path) -> (Self, Vec<u8>) {
+    fn from_repository(path: String, file: &Path) -> (Self, Vec<u8>) {
         let data = fs::read(file).unwrap();
         let run = fs::metadata(file).unwrap().permissions().mode() & 0o100 != 0;
         (Self { path, mode: run.then(|| "755".to_owned()), ..Self::default() }, data)
@@ -86,7 +86,7 @@ impl Made {
 
     fn content(&self) -> Vec<u8> {
         match self {
-            Self { archive: Some(inner), .. } => compressed(&self.path, archive(inner)),
+            Self { archive: Some(inner), .. } => compress(&self.path, archive(inner)),
             Self { copy: Some(file), .. } => fs::read(file).unwrap_or_else(|error| panic!("{file}: {error}")),
             Self { noise: Some(size), .. } => noise(*size),
             _ => self.text.clone().into_bytes(),
@@ -97,7 +97,7 @@ impl Made {
     fn append(&self, tar: &mut Builder<Vec<u8>>, data: &[u8]) {
         let kind = self.kind();
         let records: Vec<(String, Vec<u8>)> =
-            self.xattrs.iter().map(|(name, value)| (format!("SCHILY.xattr.{name}"), value_of(value))).collect();
+            self.xattrs.iter().map(|(name, value)| (format!("SCHILY.xattr.{name}"), decode_xattr(value))).collect();
         if !records.is_empty() {
             tar.append_pax_extensions(records.iter().map(|(key, value)| (key.as_str(), value.as_slice()))).unwrap();
         }
@@ -107,7 +107,7 @@ impl Made {
         header.set_mode(u32::from_str_radix(self.mode.as_deref().unwrap_or(usual), 8).unwrap());
         header.set_uid(self.owner.0);
         header.set_gid(self.owner.1);
-        header.set_mtime(self.mtime.unwrap_or(LONG_AGO));
+        header.set_mtime(self.mtime.unwrap_or(DEFAULT_MTIME));
         header.set_size(0);
         match self.link.as_ref().or(self.hard.as_ref()) {
             Some(to) => tar.append_link(&mut header, &self.path, to).unwrap(),
@@ -129,21 +129,21 @@ fn append_data(tar: &mut Builder<Vec<u8>>, header: &mut Header, (path, data): (&
     tar.append(header, data).unwrap();
 }
 
-fn value_of(text: &str) -> Vec<u8> {
+fn decode_xattr(text: &str) -> Vec<u8> {
     match text.strip_prefix("hex:") {
         Some(digits) => hex::decode(digits).unwrap(),
         None => text.as_bytes().to_vec(),
     }
 }
 
-fn archive(files: &[Made]) -> Vec<u8> {
+fn archive(files: &[FileSpec]) -> Vec<u8> {
     let mut tar = Builder::new(Vec::new());
     files.iter().for_each(|file| file.append(&mut tar, &file.content()));
     tar.into_inner().unwrap()
 }
 
 /// The bytes as the file's name says.
-fn compressed(path: &str, bytes: Vec<u8>) -> Vec<u8> {
+fn compress(path: &str, bytes: Vec<u8>) -> Vec<u8> {
     match path.rsplit('.').next() {
         Some("gz" | "tgz") => {
             let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
@@ -171,12 +171,12 @@ fn filter(program: &str, bytes: Vec<u8>) -> Vec<u8> {
 }
 
 /// Makes files below a folder, or makes them anew.
-pub fn make(folder: &Path, files: &[Made]) {
+pub fn create_files(folder: &Path, files: &[FileSpec]) {
     let mut tar = Builder::new(Vec::new());
-    let (sparse, whole): (Vec<&Made>, Vec<&Made>) = files.iter().partition(|file| file.sparse.is_some());
+    let (sparse, whole): (Vec<&FileSpec>, Vec<&FileSpec>) = files.iter().partition(|file| file.sparse.is_some());
     whole.iter().for_each(|file| file.append(&mut tar, &file.content()));
     unpack(tar.into_inner().unwrap(), folder);
-    sparse.iter().for_each(|file| make_sparse(folder, file));
+    sparse.iter().for_each(|file| create_sparse(folder, file));
 }
 
 fn unpack(archive: Vec<u8>, folder: &Path) {
@@ -188,35 +188,35 @@ fn unpack(archive: Vec<u8>, folder: &Path) {
     archive.unpack(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
 }
 
-fn make_sparse(folder: &Path, made: &Made) {
+fn create_sparse(folder: &Path, made: &FileSpec) {
     let mut file = File::create(folder.join(&made.path)).unwrap();
     let size = made.sparse.unwrap_or_default();
     file.set_len(size).unwrap();
     file.write_all(made.text.as_bytes()).unwrap();
     file.seek(SeekFrom::Start(size - made.text.len() as u64)).unwrap();
     file.write_all(made.text.as_bytes()).unwrap();
-    let time = SystemTime::UNIX_EPOCH + Duration::from_secs(made.mtime.unwrap_or(LONG_AGO));
+    let time = SystemTime::UNIX_EPOCH + Duration::from_secs(made.mtime.unwrap_or(DEFAULT_MTIME));
     file.set_times(FileTimes::new().set_modified(time)).unwrap();
 }
 
 /// Lays out a case's own folder as a context.
-pub fn lay_out(case: &Path, context: &Path) {
+pub fn copy_context(case: &Path, context: &Path) {
     let mut tar = Builder::new(Vec::new());
-    add(&mut tar, case, "");
+    append_dir(&mut tar, case, "");
     unpack(tar.into_inner().unwrap(), context);
 }
 
-fn add(tar: &mut Builder<Vec<u8>>, folder: &Path, below: &str) {
+fn append_dir(tar: &mut Builder<Vec<u8>>, folder: &Path, below: &str) {
     let mut names: Vec<String> =
         fs::read_dir(folder).unwrap().map(|one| one.unwrap().file_name().into_string().unwrap()).collect();
     names.sort();
     for name in names.iter().filter(|name| !(below.is_empty() && *name == "case.toml")) {
         let (file, path) = (folder.join(name), format!("{below}{name}"));
         if file.is_dir() {
-            Made { path: path.clone(), folder: true, ..Made::default() }.append(tar, &[]);
-            add(tar, &file, &format!("{path}/"));
+            FileSpec { path: path.clone(), folder: true, ..FileSpec::default() }.append(tar, &[]);
+            append_dir(tar, &file, &format!("{path}/"));
         } else {
-            let (made, data) = Made::of_repository(path, &file);
+            let (made, data) = FileSpec::from_repository(path, &file);
             made.append(tar, &data);
         }
     }

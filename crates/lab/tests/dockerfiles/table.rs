@@ -10,16 +10,16 @@ use std::{collections::BTreeSet, path::Path};
 #[derive(Debug, PartialEq, Eq)]
 struct Row {
     cases: Vec<String>,
-    at: String,
+    location: String,
     roost: String,
     buildah: String,
-    why: String,
+    reason: String,
 }
 
 /// The rows, and which of them were needed.
 pub struct Table {
     rows: Vec<Row>,
-    needed: BTreeSet<usize>,
+    used: BTreeSet<usize>,
 }
 
 /// Whether a text is what a pattern says, in which one `…` stands for whatever it is.
@@ -30,7 +30,7 @@ pub fn matches(pattern: &str, text: &str) -> bool {
     }
 }
 
-fn cell(text: &str) -> String {
+fn parse_cell(text: &str) -> String {
     text.trim().trim_matches('`').replace("\\|", "|")
 }
 
@@ -38,41 +38,43 @@ impl Table {
     /// Reads the table.
     pub fn read(file: &Path) -> Self {
         let text = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-        Self::of(&text)
+        Self::parse(&text)
     }
 
-    fn of(text: &str) -> Self {
+    fn parse(text: &str) -> Self {
         let lines = text.lines().filter(|line| line.starts_with('|')).skip(2);
         let row = |line: &str| {
             let hidden = line.replace("\\|", "\u{1}");
             let cells: Vec<String> =
-                hidden.trim_matches('|').split('|').map(|text| cell(&text.replace('\u{1}', "\\|"))).collect();
-            let [cases, at, roost, buildah, why] =
+                hidden.trim_matches('|').split('|').map(|text| parse_cell(&text.replace('\u{1}', "\\|"))).collect();
+            let [cases, location, roost, buildah, reason] =
                 <[String; 5]>::try_from(cells).unwrap_or_else(|_| panic!("no row of five: {line}"));
-            assert!(!why.is_empty(), "a difference without a reason: {line}");
-            Row { cases: cases.split(',').map(|case| case.trim().to_owned()).collect(), at, roost, buildah, why }
+            assert!(!reason.is_empty(), "a difference without a reason: {line}");
+            Row { cases: cases.split(',').map(|case| case.trim().to_owned()).collect(), location, roost, buildah, reason }
         };
-        Self { rows: lines.map(row).collect(), needed: BTreeSet::new() }
+        Self { rows: lines.map(row).collect(), used: BTreeSet::new() }
     }
 
     /// Why a difference is right, if it is.
-    pub fn why(&mut self, case: &str, found: &Difference) -> Option<&str> {
+    pub fn find_reason(&mut self, case: &str, found: &Difference) -> Option<&str> {
         let fits = |row: &&Row| {
             row.cases.iter().any(|one| one == "all" || one == case)
-                && matches(&row.at, &found.at)
+                && matches(&row.location, &found.location)
                 && matches(&row.roost, &found.roost)
                 && matches(&row.buildah, &found.buildah)
         };
         let (number, row) = self.rows.iter().enumerate().find(|(_, row)| fits(row))?;
-        self.needed.insert(number);
-        Some(&row.why)
+        self.used.insert(number);
+        Some(&row.reason)
     }
 
     /// Rows for differences that were not found.
-    pub fn idle(&self) -> Vec<String> {
-        let rows = self.rows.iter().enumerate().filter(|(number, _)| !self.needed.contains(number));
-        rows.map(|(_, row)| format!("{} {}: nothing differs there (any more): remove the row", row.cases.join(", "), row.at))
-            .collect()
+    pub fn unused_rows(&self) -> Vec<String> {
+        let rows = self.rows.iter().enumerate().filter(|(number, _)| !self.used.contains(number));
+        rows.map(|(_, row)| {
+            format!("{} {}: nothing differs there (any more): remove the row", row.cases.join(", "), row.location)
+        })
+        .collect()
     }
 }
 
@@ -81,18 +83,18 @@ mod tests {
     use super::*;
 
     fn difference(at: &str, roost: &str) -> Difference {
-        Difference { at: at.to_owned(), roost: roost.to_owned(), buildah: "x|y".to_owned() }
+        Difference { location: at.to_owned(), roost: roost.to_owned(), buildah: "x|y".to_owned() }
     }
 
     #[test]
-    fn rows_are_found_and_missed() {
+    fn rows_match_differences_and_unused_rows_are_reported() {
         let text = "# T\n\n| case | where | roost | buildah | why |\n|---|---|---|---|---|\n| a, b | `/x mode` | 1 | `x\\|y` | so |\n| all | /…/z | … | … | no |\n";
-        let mut table = Table::of(text);
-        assert_eq!(table.why("a", &difference("/x mode", "1")), Some("so"));
-        assert_eq!(table.why("c", &difference("/x mode", "1")), None);
-        assert_eq!(table.why("a", &difference("/x mode", "2")), None);
-        assert_eq!(table.idle(), ["all /…/z: nothing differs there (any more): remove the row"]);
-        assert_eq!(table.why("c", &difference("/y/z", "2")), Some("no"));
-        assert_eq!(table.idle(), Vec::<String>::new());
+        let mut table = Table::parse(text);
+        assert_eq!(table.find_reason("a", &difference("/x mode", "1")), Some("so"));
+        assert_eq!(table.find_reason("c", &difference("/x mode", "1")), None);
+        assert_eq!(table.find_reason("a", &difference("/x mode", "2")), None);
+        assert_eq!(table.unused_rows(), ["all /…/z: nothing differs there (any more): remove the row"]);
+        assert_eq!(table.find_reason("c", &difference("/y/z", "2")), Some("no"));
+        assert_eq!(table.unused_rows(), Vec::<String>::new());
     }
 }

@@ -35,7 +35,7 @@ pub enum Kind {
     /// Content: its size, and its SHA-256.
     File(u64, String),
     /// A folder.
-    Folder,
+    Directory,
     /// A symbolic link, with its target.
     Link(String),
     /// A device: `c` or `b`, major, minor.
@@ -48,9 +48,9 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
     /// There is this.
-    Made(String, Node),
+    Add(String, Node),
     /// The first is another name of the second.
-    Hard(String, String),
+    HardLink(String, String),
     /// What the layers below have here is gone.
     Whiteout(String),
     /// What the layers below have in this folder is gone.
@@ -72,8 +72,8 @@ fn parent(path: &str) -> Option<&str> {
     }
 }
 
-fn below(path: &str, folder: &str) -> bool {
-    path.strip_prefix(folder).is_some_and(|rest| folder.is_empty() && !rest.is_empty() || rest.starts_with('/'))
+fn is_inside(path: &str, dir: &str) -> bool {
+    path.strip_prefix(dir).is_some_and(|rest| dir.is_empty() && !rest.is_empty() || rest.starts_with('/'))
 }
 
 impl Tree {
@@ -88,7 +88,7 @@ impl Tree {
     }
 
     /// Other names of the file at a path, in order.
-    pub fn others(&self, path: &str) -> Vec<&str> {
+    pub fn hard_links(&self, path: &str) -> Vec<&str> {
         let number = self.names.get(path);
         let same = self.names.iter().filter(|(other, n)| Some(*n) == number && other.as_str() != path);
         same.map(|(other, _)| other.as_str()).collect()
@@ -101,21 +101,21 @@ impl Tree {
     pub fn apply(&mut self, layer: &[Entry]) -> Result<(), String> {
         for entry in layer {
             match entry {
-                Entry::Whiteout(path) => self.names.retain(|name, _| name != path && !below(name, path)),
-                Entry::Opaque(path) => self.names.retain(|name, _| !below(name, path)),
-                Entry::Made(..) | Entry::Hard(..) => {}
+                Entry::Whiteout(path) => self.names.retain(|name, _| name != path && !is_inside(name, path)),
+                Entry::Opaque(path) => self.names.retain(|name, _| !is_inside(name, path)),
+                Entry::Add(..) | Entry::HardLink(..) => {}
             }
         }
         for entry in layer {
             match entry {
-                Entry::Made(path, node) => {
+                Entry::Add(path, node) => {
                     self.nodes.push(node.clone());
-                    self.put(path, self.nodes.len() - 1, node.kind == Kind::Folder)?;
+                    self.insert(path, self.nodes.len() - 1, node.kind == Kind::Directory)?;
                 }
-                Entry::Hard(path, to) => {
+                Entry::HardLink(path, to) => {
                     let number =
                         *self.names.get(to).ok_or_else(|| format!("/{path} is another name of /{to}, which is not there"))?;
-                    self.put(path, number, false)?;
+                    self.insert(path, number, false)?;
                 }
                 Entry::Whiteout(_) | Entry::Opaque(_) => {}
             }
@@ -123,26 +123,26 @@ impl Tree {
         Ok(())
     }
 
-    fn put(&mut self, path: &str, number: usize, folder: bool) -> Result<(), String> {
+    fn insert(&mut self, path: &str, number: usize, is_dir: bool) -> Result<(), String> {
         if let Some(parent) = parent(path) {
-            self.folder(parent)?;
+            self.ensure_dir(parent)?;
         }
-        if !folder {
-            self.names.retain(|name, _| !below(name, path));
+        if !is_dir {
+            self.names.retain(|name, _| !is_inside(name, path));
         }
         self.names.insert(path.to_owned(), number);
         Ok(())
     }
 
     /// Makes sure of a folder that an entry is in, although no entry may speak of it.
-    fn folder(&mut self, path: &str) -> Result<(), String> {
+    fn ensure_dir(&mut self, path: &str) -> Result<(), String> {
         match self.get(path) {
-            Some(Node { kind: Kind::Folder, .. }) => Ok(()),
+            Some(Node { kind: Kind::Directory, .. }) => Ok(()),
             Some(_) => Err(format!("/{path} is no folder, and a layer puts something into it")),
             None => {
-                let node = Node { kind: Kind::Folder, mode: 0o755, owner: (0, 0), mtime: None, xattrs: BTreeMap::new() };
+                let node = Node { kind: Kind::Directory, mode: 0o755, owner: (0, 0), mtime: None, xattrs: BTreeMap::new() };
                 self.nodes.push(node);
-                self.put(path, self.nodes.len() - 1, true)
+                self.insert(path, self.nodes.len() - 1, true)
             }
         }
     }
@@ -153,7 +153,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 /// A path of an archive without what means nothing: a leading `./`, slashes at its ends.
-fn clean(bytes: &[u8]) -> String {
+fn normalise_path(bytes: &[u8]) -> String {
     let path = text(bytes);
     let path = path.trim_start_matches("./").trim_matches('/');
     if path == "." { String::new() } else { path.to_owned() }
@@ -163,13 +163,13 @@ fn clean(bytes: &[u8]) -> String {
 ///
 /// # Errors
 /// When it is none, or has what this does not know.
-pub fn entries(layer: impl Read) -> io::Result<Vec<Entry>> {
+pub fn read_entries(layer: impl Read) -> io::Result<Vec<Entry>> {
     let mut archive = tar::Archive::new(layer);
-    archive.entries()?.map(|entry| one(&mut entry?)).collect()
+    archive.entries()?.map(|entry| parse_entry(&mut entry?)).collect()
 }
 
-fn one(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Entry> {
-    let path = clean(&entry.path_bytes());
+fn parse_entry(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Entry> {
+    let path = normalise_path(&entry.path_bytes());
     let name = path.rsplit('/').next().unwrap_or_default();
     let folder = parent(&path).unwrap_or_default().to_owned();
     if name == OPAQUE {
@@ -179,21 +179,21 @@ fn one(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Entry> {
         return Ok(Entry::Whiteout(if folder.is_empty() { gone.to_owned() } else { format!("{folder}/{gone}") }));
     }
     let link = entry.link_name_bytes().map(|bytes| bytes.to_vec()).unwrap_or_default();
-    let xattrs = attributes(entry)?;
+    let xattrs = read_xattrs(entry)?;
     let kind = match entry.header().entry_type() {
-        EntryType::Link => return Ok(Entry::Hard(path, clean(&link))),
-        EntryType::Directory => Kind::Folder,
+        EntryType::Link => return Ok(Entry::HardLink(path, normalise_path(&link))),
+        EntryType::Directory => Kind::Directory,
         EntryType::Symlink => Kind::Link(text(&link)),
         EntryType::Fifo => Kind::Pipe,
         EntryType::Char => device('c', entry.header())?,
         EntryType::Block => device('b', entry.header())?,
-        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => content(entry)?,
+        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => hash_content(entry)?,
         other => return Err(io::Error::other(format!("/{path} is an entry of the kind {other:?}"))),
     };
     let header = entry.header();
     let (mode, owner) = (header.mode()? & 0o7777, (header.uid()?, header.gid()?));
     let mtime = i64::try_from(header.mtime()?).map_err(io::Error::other)?;
-    Ok(Entry::Made(path, Node { kind, mode, owner, mtime: Some(mtime), xattrs }))
+    Ok(Entry::Add(path, Node { kind, mode, owner, mtime: Some(mtime), xattrs }))
 }
 
 fn device(kind: char, header: &tar::Header) -> io::Result<Kind> {
@@ -201,7 +201,7 @@ fn device(kind: char, header: &tar::Header) -> io::Result<Kind> {
     Ok(Kind::Device(kind, major.unwrap_or_default(), minor.unwrap_or_default()))
 }
 
-fn attributes(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<BTreeMap<String, Vec<u8>>> {
+fn read_xattrs(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<BTreeMap<String, Vec<u8>>> {
     let mut found = BTreeMap::new();
     for record in entry.pax_extensions()?.into_iter().flatten() {
         let record = record?;
@@ -212,7 +212,7 @@ fn attributes(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<BTreeMap<Stri
     Ok(found)
 }
 
-fn content(entry: &mut impl Read) -> io::Result<Kind> {
+fn hash_content(entry: &mut impl Read) -> io::Result<Kind> {
     let (mut hash, mut size, mut buffer) = (Sha256::new(), 0, vec![0; 1 << 18]);
     loop {
         let got = entry.read(&mut buffer)?;
@@ -234,15 +234,15 @@ mod tests {
     }
 
     fn content_of(text: &str) -> Kind {
-        content(&mut text.as_bytes()).unwrap()
+        hash_content(&mut text.as_bytes()).unwrap()
     }
 
-    fn folder() -> Node {
-        Node { kind: Kind::Folder, ..file("") }
+    fn directory() -> Node {
+        Node { kind: Kind::Directory, ..file("") }
     }
 
-    fn made(path: &str, node: Node) -> Entry {
-        Entry::Made(path.to_owned(), node)
+    fn add(path: &str, node: Node) -> Entry {
+        Entry::Add(path.to_owned(), node)
     }
 
     fn tree(layers: &[&[Entry]]) -> Tree {
@@ -258,47 +258,47 @@ mod tests {
     }
 
     #[test]
-    fn whiteouts_take_from_below_only() {
-        let below = [made("a/x", file("1")), made("a/y", file("2")), made("ab", file("3"))];
+    fn whiteouts_affect_only_lower_layers() {
+        let below = [add("a/x", file("1")), add("a/y", file("2")), add("ab", file("3"))];
         let gone = tree(&[&below, &[Entry::Whiteout("a".to_owned())]]);
         assert_eq!(paths(&gone), ["", "ab"]);
-        let again = tree(&[&below, &[made("a/x", file("4")), Entry::Whiteout("a".to_owned())]]);
+        let again = tree(&[&below, &[add("a/x", file("4")), Entry::Whiteout("a".to_owned())]]);
         assert_eq!(paths(&again), ["", "a", "a/x", "ab"]);
         assert_eq!(again.get("a/x"), Some(&file("4")));
     }
 
     #[test]
-    fn opaque_folders_keep_only_what_is_new() {
-        let below = [made("a/x", file("1")), made("a/b/y", file("2")), made("z", file("3"))];
-        let tree = tree(&[&below, &[made("a", folder()), made("a/n", file("4")), Entry::Opaque("a".to_owned())]]);
+    fn an_opaque_directory_keeps_only_new_files() {
+        let below = [add("a/x", file("1")), add("a/b/y", file("2")), add("z", file("3"))];
+        let tree = tree(&[&below, &[add("a", directory()), add("a/n", file("4")), Entry::Opaque("a".to_owned())]]);
         assert_eq!(paths(&tree), ["", "a", "a/n", "z"]);
     }
 
     #[test]
-    fn a_file_replaces_a_folder_and_a_folder_keeps_its_files() {
-        let below = [made("a", folder()), made("a/x", file("1")), made("b", folder()), made("b/x", file("1"))];
-        let private = Node { mode: 0o700, ..folder() };
-        let tree = tree(&[&below, &[made("a", file("2")), made("b", private.clone())]]);
+    fn a_file_replaces_a_directory_but_directories_merge() {
+        let below = [add("a", directory()), add("a/x", file("1")), add("b", directory()), add("b/x", file("1"))];
+        let private = Node { mode: 0o700, ..directory() };
+        let tree = tree(&[&below, &[add("a", file("2")), add("b", private.clone())]]);
         assert_eq!(paths(&tree), ["", "a", "b", "b/x"]);
         assert_eq!(tree.get("b"), Some(&private));
     }
 
     #[test]
-    fn names_of_one_file() {
-        let below = [made("a", file("1")), Entry::Hard("b".to_owned(), "a".to_owned())];
+    fn hard_links_are_tracked() {
+        let below = [add("a", file("1")), Entry::HardLink("b".to_owned(), "a".to_owned())];
         let both = tree(&[&below]);
-        assert_eq!((both.others("a"), both.others("b")), (vec!["b"], vec!["a"]));
+        assert_eq!((both.hard_links("a"), both.hard_links("b")), (vec!["b"], vec!["a"]));
         // A new file under one name does not change the other.
-        let one = tree(&[&below, &[made("a", file("2")), Entry::Hard("c".to_owned(), "a".to_owned())]]);
-        assert_eq!((one.others("a"), one.others("b"), one.get("b")), (vec!["c"], vec![], Some(&file("1"))));
-        let lost = Tree::default().apply(&[Entry::Hard("b".to_owned(), "a".to_owned())]);
+        let one = tree(&[&below, &[add("a", file("2")), Entry::HardLink("c".to_owned(), "a".to_owned())]]);
+        assert_eq!((one.hard_links("a"), one.hard_links("b"), one.get("b")), (vec!["c"], vec![], Some(&file("1"))));
+        let lost = Tree::default().apply(&[Entry::HardLink("b".to_owned(), "a".to_owned())]);
         assert_eq!(lost.unwrap_err(), "/b is another name of /a, which is not there");
     }
 
     #[test]
-    fn nothing_goes_through_a_link() {
+    fn an_entry_below_a_symlink_is_rejected() {
         let link = Node { kind: Kind::Link("/etc".to_owned()), ..file("") };
-        let wrong = Tree::default().apply(&[made("a", link), made("a/x", file("1"))]);
+        let wrong = Tree::default().apply(&[add("a", link), add("a/x", file("1"))]);
         assert_eq!(wrong.unwrap_err(), "/a is no folder, and a layer puts something into it");
     }
 
@@ -321,7 +321,7 @@ mod tests {
         let xattrs = BTreeMap::from([("user.x".to_owned(), b"1".to_vec())]);
         let node = Node { kind: content_of("hi"), mode: 0o4755, owner: (1, 2), mtime: Some(3), xattrs };
         let gone = |path: &str| Entry::Whiteout(path.to_owned());
-        let expected = [made("d/a", node), gone("d/b"), Entry::Opaque("d".to_owned()), gone("c")];
-        assert_eq!(entries(&tar.into_inner().unwrap()[..]).unwrap(), expected);
+        let expected = [add("d/a", node), gone("d/b"), Entry::Opaque("d".to_owned()), gone("c")];
+        assert_eq!(read_entries(&tar.into_inner().unwrap()[..]).unwrap(), expected);
     }
 }

@@ -1,6 +1,6 @@
 //! Relative links lead to a file, and to a heading in it if they name one.
 
-use crate::{OTHERS, PAGES, PROSE, read, source};
+use crate::{LINKS_ONLY, PAGES, PROSE, read, source};
 use std::path::Path;
 
 fn without_blocks(page: &str) -> String {
@@ -27,9 +27,9 @@ fn resolves(page: &str, target: &str) -> bool {
 }
 
 #[test]
-fn none_is_dead() {
+fn no_link_is_broken() {
     assert!(!resolves("README.md", "docs/nothing.md") && !resolves("README.md", "docs/jobs.md#nothing"));
-    let pages = [PAGES, PROSE, OTHERS].concat();
+    let pages = [PAGES, PROSE, LINKS_ONLY].concat();
     let links = pages.iter().flat_map(|page| targets(page).into_iter().map(move |target| (page, target)));
     let dead: Vec<_> = links.filter(|(page, target)| !resolves(page, target)).collect();
     assert!(dead.is_empty(), "{dead:#?}");
@@ -42,7 +42,8 @@ fn the_index_and_this_test_list_the_same_pages() {
     indexed.push("README.md".to_owned());
     indexed.sort();
     indexed.dedup();
-    let mut tested: Vec<_> = [PAGES, PROSE, OTHERS].concat().into_iter().filter_map(|page| page.strip_prefix("docs/")).collect();
+    let mut tested: Vec<_> =
+        [PAGES, PROSE, LINKS_ONLY].concat().into_iter().filter_map(|page| page.strip_prefix("docs/")).collect();
     tested.sort_unstable();
     assert_eq!(indexed, tested);
 }

@@ -18,7 +18,7 @@ macro_rules! pages {
         $(#[test]
         $(#[$mark])*
         fn $test() {
-            reader::follow($path, $start);
+            reader::run_page($path, $start);
         })*
     };
 }
@@ -78,7 +78,7 @@ const PROSE: &[&str] = &[
 ];
 
 /// Only their links are checked here. The test `docker` replays the tutorial at a terminal.
-const OTHERS: &[&str] = &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/tutorial.md"];
+const LINKS_ONLY: &[&str] = &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/tutorial.md"];
 
 fn source(path: impl AsRef<Path>) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
@@ -89,7 +89,7 @@ fn read(path: impl AsRef<Path>) -> String {
 }
 
 #[test]
-fn prose_has_no_commands_that_nobody_runs() {
+fn prose_pages_have_no_runnable_commands() {
     for path in PROSE {
         assert!(page::steps(path).is_empty(), "{path} has commands: move it to pages!");
     }

@@ -3,21 +3,21 @@
 use crate::{read, source};
 
 /// Languages of blocks that hold no commands.
-const DATA: &[&str] = &["dockerfile", "json", "nft", "text", "toml", "yaml"];
+const DATA_LANGUAGES: &[&str] = &["dockerfile", "json", "nft", "text", "toml", "yaml"];
 
 /// One line for the shell.
 pub struct Step {
     /// The page and the number of the line.
-    pub place: String,
+    pub location: String,
     pub line: String,
     /// The exit code that the page promises.
     pub code: i32,
 }
 
 impl Step {
-    fn new(place: String, line: &str) -> Self {
+    fn new(location: String, line: &str) -> Self {
         let code = line.rsplit_once("# exit code ").map_or(0, |(_, code)| code.parse().unwrap());
-        Self { place, line: line.to_owned(), code }
+        Self { location, line: line.to_owned(), code }
     }
 }
 
@@ -29,9 +29,12 @@ pub fn steps(path: &str) -> Vec<Step> {
     while let Some((place, line)) = lines.next() {
         assert!(!(above.is_empty() && line.starts_with("    ")), "{place}: use a fenced block");
         if let Some(language) = line.trim_start().strip_prefix("```") {
-            assert!(language == "sh" || DATA.contains(&language), "{place}: the language must be sh or one of {DATA:?}");
+            assert!(
+                language == "sh" || DATA_LANGUAGES.contains(&language),
+                "{place}: the language must be sh or one of {DATA_LANGUAGES:?}"
+            );
             let block: Vec<_> = lines.by_ref().take_while(|(_, line)| line.trim() != "```").collect();
-            if language == "sh" && is_run(&place, above) {
+            if language == "sh" && should_run(&place, above) {
                 steps.extend(block.into_iter().map(|(place, line)| Step::new(place, line)));
             }
         } else if let Some(hidden) = marker(line, "test: ") {
@@ -47,7 +50,7 @@ fn marker<'a>(line: &'a str, word: &str) -> Option<&'a str> {
 }
 
 /// Whether the block below this line runs.
-fn is_run(place: &str, above: &str) -> bool {
+fn should_run(place: &str, above: &str) -> bool {
     let Some(reason) = marker(above, "not run: ") else { return marker(above, "long").is_none() || lab::is_long() };
     if let Some((_, test)) = reason.split_once("; see ") {
         assert!(source(test).is_file(), "{place}: there is no test {test}");

@@ -1,7 +1,7 @@
 //! Types the commands of a page as its reader would: as root on s1, in a folder with the examples.
 
 use crate::{page, source};
-use lab::{Lab, Root, Typed, binary, is_long};
+use lab::{Lab, RootFs, TestCommand, binary, is_long};
 use std::time::Duration;
 
 /// The addresses of the documents, and what they are in a sandbox.
@@ -26,12 +26,12 @@ pub enum Start {
 }
 
 /// Runs a page, and panics at the first unexpected exit code.
-pub fn follow(path: &str, start: Start) {
+pub fn run_page(path: &str, start: Start) {
     let steps = page::steps(path);
     assert!(!steps.is_empty(), "{path} has no commands");
     let mut lab = match start {
         Start::Nothing => None,
-        Start::Machines => Some(machines()),
+        Start::Machines => Some(start_machines()),
         Start::Cluster(servers) => Some(cluster(servers, &[])),
         Start::Packaged(servers, apps) => Some(cluster(servers, apps)),
     };
@@ -49,50 +49,51 @@ pub fn follow(path: &str, start: Start) {
 
 fn run(lab: &Lab, step: &page::Step) {
     let line = ADDRESSES.iter().fold(step.line.clone(), |line, (written, real)| line.replace(written, real));
-    let typed = match line.strip_prefix("roost sandbox ") {
+    let command = match line.strip_prefix("roost sandbox ") {
         Some(rest) => lab.sandbox(&rest.split_whitespace().take_while(|word| *word != "#").collect::<Vec<_>>()),
         None => shell(lab, "s1", &line),
     };
-    let out = typed.limit(Duration::from_secs(if is_long() { 900 } else { 90 })).run();
-    eprintln!("$ {line}   ({:.1?})\n{}{}", out.took, out.stdout, out.stderr);
-    assert_eq!(out.code, step.code, "{}: the exit code of {line}", step.place);
+    let out = command.timeout(Duration::from_secs(if is_long() { 900 } else { 90 })).run();
+    eprintln!("$ {line}   ({:.1?})\n{}{}", out.elapsed, out.stdout, out.stderr);
+    assert_eq!(out.code, step.code, "{}: the exit code of {line}", step.location);
     if line.starts_with("roost up ") {
-        stand_ins(lab);
+        create_stand_in_images(lab);
     }
 }
 
-fn shell(lab: &Lab, server: &str, script: &str) -> Typed {
+fn shell(lab: &Lab, server: &str, script: &str) -> TestCommand {
     let script = format!("export HOME=$0 PATH=/usr/local/bin:$PATH; unset XDG_CONFIG_HOME DOCKER_CONFIG; cd\n{script}");
-    lab.inside(server, &["bash", "-eo", "pipefail", "-c", &script, lab.files().to_str().unwrap()])
+    lab.exec_on(server, &["bash", "-eo", "pipefail", "-c", &script, lab.files().to_str().unwrap()])
 }
 
 fn install(lab: &Lab, server: &str) {
     let paths = format!("binary='{}' examples='{}'\n", binary().display(), source("examples").display());
-    shell(lab, server, &(paths + include_str!("install.sh"))).run().must(0);
+    shell(lab, server, &(paths + include_str!("install.sh"))).run().assert_code(0);
 }
 
 fn cluster(servers: u16, apps: &[&str]) -> Lab {
     let lab = Lab::up(servers);
     install(&lab, "s1");
-    stand_ins(&lab);
-    apps.iter().for_each(|app| lab.with_packaged(app));
+    create_stand_in_images(&lab);
+    apps.iter().for_each(|app| lab.import_app_image(app));
     lab
 }
 
-fn machines() -> Lab {
+fn start_machines() -> Lab {
     let lab = Lab::up(3);
     for server in lab.servers().iter().rev() {
-        lab.typed_on(server, &["down"]).run().must(0);
+        lab.command_on(server, &["down"]).run().assert_code(0);
         install(&lab, server);
-        shell(&lab, server, include_str!("sshd.sh")).run().must(0);
+        shell(&lab, server, include_str!("sshd.sh")).run().assert_code(0);
     }
     lab
 }
 
 /// BusyBox under the names of Docker Hub's images, which tests cannot pull.
-fn stand_ins(lab: &Lab) {
+fn create_stand_in_images(lab: &Lab) {
     let nginx = "#!/bin/sh\ntrap 'exit 0' TERM\nhttpd -f -h /usr/share/nginx/html & wait\n";
-    let root = Root::tiny().program("bin/nginx", nginx.as_bytes()).file("usr/share/nginx/html/index.html", "Welcome to nginx!\n");
+    let root =
+        RootFs::tiny().program("bin/nginx", nginx.as_bytes()).file("usr/share/nginx/html/index.html", "Welcome to nginx!\n");
     lab.import("alpine", root.link("sbin/init", "/bin/busybox").file("etc/inittab", "::respawn:/bin/sleep 600\n"));
-    lab.typed(&["build", "-", "-t", "nginx"]).stdin("FROM alpine\nEXPOSE 80\nCMD [\"nginx\"]\n").run().must(0);
+    lab.command(&["build", "-", "-t", "nginx"]).stdin("FROM alpine\nEXPOSE 80\nCMD [\"nginx\"]\n").run().assert_code(0);
 }

@@ -1,6 +1,6 @@
 //! `roost build`: Dockerfiles and recipes become images that run, step by step and from a cache; what fails leaves nothing.
 
-use lab::{Lab, OUTSIDE, Output, Root, Typed, eventually};
+use lab::{Lab, OUTSIDE, Output, RootFs, TestCommand, eventually};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::{
@@ -12,12 +12,12 @@ use std::{
 };
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A folder to build in.
-struct Folder(PathBuf);
+struct BuildDir(PathBuf);
 
-impl Folder {
+impl BuildDir {
     fn new(lab: &Lab, name: &str) -> Self {
         let path = lab.files().join(name);
         fs::create_dir_all(&path).unwrap();
@@ -43,62 +43,62 @@ impl Folder {
 
     /// The same, which must be refused.
     #[track_caller]
-    fn refused(&self, lab: &Lab, words: &[&str], code: i32) -> Output {
-        lab.refused(&[&["build", &self.path()], words].concat(), code)
+    fn build_fails(&self, lab: &Lab, words: &[&str], code: i32) -> Output {
+        lab.fails(&[&["build", &self.path()], words].concat(), code)
     }
 }
 
 /// What a program prints in a container of an image.
 #[track_caller]
-fn says(lab: &Lab, image: &str, words: &[&str]) -> String {
+fn run_in(lab: &Lab, image: &str, words: &[&str]) -> String {
     lab.ok(&[&["run", "--rm", image, "--"], words].concat()).stdout
 }
 
 /// The files and the configuration of an image, as others see them.
 struct Unpacked {
-    folder: PathBuf,
+    dir: PathBuf,
     layers: Vec<PathBuf>,
     config: Value,
 }
 
 impl Unpacked {
-    fn of(lab: &Lab, image: &str) -> Self {
-        let (archive, folder) = (lab.files().join(format!("{image}.tar")), lab.files().join(format!("{image}-layout")));
+    fn export(lab: &Lab, image: &str) -> Self {
+        let (archive, dir) = (lab.files().join(format!("{image}.tar")), lab.files().join(format!("{image}-layout")));
         lab.ok(&["image", "export", image, &archive.display().to_string()]);
-        fs::create_dir(&folder).unwrap();
+        fs::create_dir(&dir).unwrap();
         let mut tar = Command::new("tar");
-        tar.args(["-xf", &archive.display().to_string(), "-C", &folder.display().to_string()]);
-        Typed::new(tar).run().must(0);
+        tar.args(["-xf", &archive.display().to_string(), "-C", &dir.display().to_string()]);
+        TestCommand::new(tar).run().assert_code(0);
         let json = |path: &Path| serde_json::from_slice::<Value>(&fs::read(path).unwrap()).unwrap();
-        let blob = |digest: &Value| folder.join("blobs").join(digest.as_str().unwrap().replace(':', "/"));
-        let manifest = json(&blob(&json(&folder.join("index.json"))["manifests"][0]["digest"]));
+        let blob = |digest: &Value| dir.join("blobs").join(digest.as_str().unwrap().replace(':', "/"));
+        let manifest = json(&blob(&json(&dir.join("index.json"))["manifests"][0]["digest"]));
         let config = json(&blob(&manifest["config"]["digest"]));
         let layers = manifest["layers"].as_array().unwrap().iter().map(|layer| blob(&layer["digest"])).collect();
-        Self { layers, config, folder }
+        Self { layers, config, dir }
     }
 
     /// Names in a layer.
     fn names(&self, index: usize) -> Vec<String> {
         let mut tar = Command::new("tar");
         tar.args(["--zstd", "-tf", &self.layers[index].display().to_string()]);
-        Typed::new(tar).run().must(0).stdout.lines().map(str::to_owned).collect()
+        TestCommand::new(tar).run().assert_code(0).stdout.lines().map(str::to_owned).collect()
     }
 
     /// Whether any file of it has these bytes in it.
-    fn holds(&self, text: &str) -> bool {
+    fn contains(&self, text: &str) -> bool {
         self.layers.iter().any(|layer| {
             let mut zstd = Command::new("zstd");
             zstd.args(["-dcq", &layer.display().to_string()]);
-            Typed::new(zstd).run().must(0).stdout.contains(text)
+            TestCommand::new(zstd).run().assert_code(0).stdout.contains(text)
         }) || self.config.to_string().contains(text)
-            || !self.folder.is_dir()
+            || !self.dir.is_dir()
     }
 }
 
 #[test]
 fn a_dockerfile_becomes_an_image_that_runs() {
     let lab = Lab::with_tiny(1);
-    let folder = Folder::new(&lab, "site").file("page", "hello\n").file("sub/deep", "deep\n").file(
+    let folder = BuildDir::new(&lab, "site").file("page", "hello\n").file("sub/deep", "deep\n").file(
         "Dockerfile",
         "# a comment\nARG BASE=tiny\nFROM ${BASE}\nARG GREETING=hi\nENV WORD=$GREETING PATH=/bin\nWORKDIR /srv/app\n\
          COPY page sub/ ./\nRUN echo \"$WORD from $(pwd)\" > said && test -f deep && test -f page\nRUN <<EOF\n\
@@ -109,7 +109,7 @@ fn a_dockerfile_becomes_an_image_that_runs() {
     let out = folder.build(&lab, &["-t", "site", "--build-arg", "GREETING=hello"]);
     assert!(out.stderr.contains("RUN echo") && out.stderr.contains("site:latest@sha256:"), "{out}");
     assert_eq!(lab.ok(&["run", "--rm", "site"]).stdout, "hello from /srv/app\n");
-    let image = Unpacked::of(&lab, "site");
+    let image = Unpacked::export(&lab, "site");
     let config = &image.config["config"];
     assert_eq!(config["Env"], serde_json::json!(["PATH=/bin", "WORD=hello"]), "{config}");
     assert_eq!((&config["User"], &config["WorkingDir"]), (&"user".into(), &"/srv/app".into()));
@@ -122,17 +122,17 @@ fn a_dockerfile_becomes_an_image_that_runs() {
     assert_eq!(history.iter().filter(|line| line["empty_layer"] != Value::Bool(true)).count(), image.layers.len());
     // A command's own mounts leave nothing in its layer.
     assert_eq!(image.names(3), ["srv/", "srv/app/", "srv/app/said"]);
-    assert_eq!(says(&lab, "site", &["/srv/app/lines", "/etc/motd"]), "one\ntwo\nwelcome $nobody\n");
+    assert_eq!(run_in(&lab, "site", &["/srv/app/lines", "/etc/motd"]), "one\ntwo\nwelcome $nobody\n");
     // Who builds on it gets what it says to be done.
-    let upon = Folder::new(&lab, "upon").file("Dockerfile", "FROM site\nUSER root\nRUN cat /triggered > /again\n");
-    let out = upon.refused(&lab, &[], 1);
+    let upon = BuildDir::new(&lab, "upon").file("Dockerfile", "FROM site\nUSER root\nRUN cat /triggered > /again\n");
+    let out = upon.build_fails(&lab, &[], 1);
     assert!(out.stderr.contains("Permission denied") || out.stderr.contains("can't create"), "the trigger runs as user\n{out}");
 }
 
 #[test]
-fn a_step_that_was_done_is_not_done_again() {
+fn unchanged_steps_come_from_the_cache() {
     let lab = Lab::with_tiny(1);
-    let folder = Folder::new(&lab, "cached").file("a", "1").file(
+    let folder = BuildDir::new(&lab, "cached").file("a", "1").file(
         "Dockerfile",
         "FROM tiny AS one\nRUN cat /proc/sys/kernel/random/uuid > /one\nFROM tiny\nCOPY a /a\n\
          RUN cat /proc/sys/kernel/random/uuid > /two\nCOPY --from=one /one /one\nENV A=b\nCMD [\"/bin/cat\", \"/one\", \"/two\"]\n",
@@ -167,14 +167,14 @@ fn a_step_that_was_done_is_not_done_again() {
 #[test]
 fn files_are_copied_as_docker_copies_them() {
     let lab = Lab::with_tiny(1);
-    let folder = Folder::new(&lab, "copies");
+    let folder = BuildDir::new(&lab, "copies");
     let folder = folder.file("a.txt", "a").file("b.txt", "b").file("b.log", "l").file("dir/x", "x").file("dir/sub/y", "y");
     let folder = folder.file(".dockerignore", "*.log\nsecret\n").file("secret/key", "k");
     fs::set_permissions(folder.0.join("a.txt"), fs::Permissions::from_mode(0o4755)).unwrap();
     symlink("/etc/passwd", folder.0.join("dir/link")).unwrap();
     fs::hard_link(folder.0.join("dir/x"), folder.0.join("dir/same")).unwrap();
     fs::File::create(folder.0.join("sparse")).unwrap().set_len(50 << 20).unwrap();
-    Root::empty().file("in/archive", "tar").link("in/out", "/etc").write(&folder.0.join("files.tar"));
+    RootFs::empty().file("in/archive", "tar").link("in/out", "/etc").write(&folder.0.join("files.tar"));
     let folder = folder.file(
         "Dockerfile",
         "FROM tiny AS made\nRUN mkdir /m && echo made > /m/file && chown 1000:1000 /m/file && ln -s / /m/up\n\
@@ -184,7 +184,7 @@ fn files_are_copied_as_docker_copies_them() {
          COPY --from=made /m/up/etc/passwd /through\nCOPY --exclude=sub dir /without\nCOPY --parents dir/sub/y /kept/\n",
     );
     folder.build(&lab, &[]);
-    let stat = |path: &str| says(&lab, "copies", &["/bin/busybox", "stat", "-c", "%a %u:%g %F %s", path]);
+    let stat = |path: &str| run_in(&lab, "copies", &["/bin/busybox", "stat", "-c", "%a %u:%g %F %s", path]);
     for (path, wanted) in [
         ("/all/a.txt", "4755 0:0 regular file 1"),
         ("/one", "4755 0:0 regular file 1"),
@@ -205,23 +205,26 @@ fn files_are_copied_as_docker_copies_them() {
         let said = if said.contains("directory") { said.rsplit_once(' ').unwrap().0 } else { said };
         assert_eq!(said, wanted, "{path}");
     }
-    let links =
-        says(&lab, "copies", &["/bin/sh", "-c", "for f in /new/link /copied/up /unpacked/in/out; do busybox readlink $f; done"]);
+    let links = run_in(
+        &lab,
+        "copies",
+        &["/bin/sh", "-c", "for f in /new/link /copied/up /unpacked/in/out; do busybox readlink $f; done"],
+    );
     assert_eq!(links, "/etc/passwd\n/\n/etc\n");
-    let inodes = says(&lab, "copies", &["/bin/busybox", "stat", "-c", "%h", "/new/x"]);
+    let inodes = run_in(&lab, "copies", &["/bin/busybox", "stat", "-c", "%h", "/new/x"]);
     assert_eq!(inodes.trim(), "2", "hard links stay");
-    let absent = says(&lab, "copies", &["/bin/sh", "-c", "ls /all /without; test ! -e /secret; test -f /packed.tar"]);
+    let absent = run_in(&lab, "copies", &["/bin/sh", "-c", "ls /all /without; test ! -e /secret; test -f /packed.tar"]);
     assert!(!absent.contains("log") && !absent.contains("sub"), "{absent}");
-    let sizes = says(&lab, "copies", &["/bin/busybox", "du", "-k", "/sparse"]);
+    let sizes = run_in(&lab, "copies", &["/bin/busybox", "du", "-k", "/sparse"]);
     assert!(sizes.split_whitespace().next().unwrap().parse::<u32>().unwrap() < 1024, "holes stay holes: {sizes}");
-    assert_eq!(says(&lab, "copies", &["/bin/busybox", "head", "-n", "1", "/through"]), "root:x:0:0::/:/bin/sh\n");
+    assert_eq!(run_in(&lab, "copies", &["/bin/busybox", "head", "-n", "1", "/through"]), "root:x:0:0::/:/bin/sh\n");
 }
 
 #[test]
-fn mounts_are_there_while_a_command_runs_and_secrets_nowhere_else() {
+fn run_mounts_last_for_one_step_and_secrets_do_not_leak() {
     let lab = Lab::with_tiny(1);
     let secret = "correct horse battery staple";
-    let folder = Folder::new(&lab, "mounts").file("in/file", "context").file(
+    let folder = BuildDir::new(&lab, "mounts").file("in/file", "context").file(
         "Dockerfile",
         "FROM tiny AS other\nRUN echo other > /from-other\nFROM tiny\n\
          RUN --mount=type=secret,id=key --mount=type=secret,id=key,env=WORD test \"$(cat /run/secrets/key)\" = \"$WORD\" && \
@@ -234,17 +237,17 @@ fn mounts_are_there_while_a_command_runs_and_secrets_nowhere_else() {
     );
     fs::write(lab.files().join("key"), secret).unwrap();
     let argument = format!("id=key,src={}", lab.files().join("key").display());
-    let out = folder.refused(&lab, &[], 1);
+    let out = folder.build_fails(&lab, &[], 1);
     assert!(!out.stderr.contains("horse"), "{out}");
     let out = folder.build(&lab, &["--secret", &argument]);
     assert!(!out.stderr.contains("horse") && out.stderr.contains("| seen"), "{out}");
-    let read = |path: &str| says(&lab, "mounts", &["/bin/cat", path]);
+    let read = |path: &str| run_in(&lab, "mounts", &["/bin/cat", path]);
     assert_eq!((read("/length").trim(), read("/count").trim(), read("/bound").as_str()), ("28", "1", "contextother\n"));
     assert!(read("/tmpfs").contains("tmpfs") && !read("/links").contains("eth0"));
     folder.build(&lab, &["--secret", &argument, "--no-cache"]);
     assert_eq!(read("/count").trim(), "2", "the cache outlives a build");
-    let image = Unpacked::of(&lab, "mounts");
-    assert!(!image.holds("horse"), "a secret is in the image");
+    let image = Unpacked::export(&lab, "mounts");
+    assert!(!image.contains("horse"), "a secret is in the image");
     let all: Vec<String> = (0..image.layers.len()).flat_map(|index| image.names(index)).collect();
     for mounted in ["run/", "cache/", "in/", "o/", "t/"] {
         assert!(!all.iter().any(|name| name == mounted), "{mounted} is in a layer: {all:?}");
@@ -252,17 +255,17 @@ fn mounts_are_there_while_a_command_runs_and_secrets_nowhere_else() {
     let kept = lab.server_dir("s1");
     let mut grep = Command::new("grep");
     grep.args(["-rlF", secret, &kept.display().to_string()]);
-    assert_eq!(Typed::new(grep).run().stdout, "", "a secret was left on the server");
+    assert_eq!(TestCommand::new(grep).run().stdout, "", "a secret was left on the server");
 }
 
 #[test]
-fn what_fails_says_why_and_leaves_nothing() {
+fn a_failed_build_reports_its_cause_and_leaves_nothing() {
     let lab = Lab::with_tiny(1);
-    let before = lab.traces("s1");
+    let before = lab.inventory("s1");
     let images = || lab.ok(&["image", "list", "-q"]).stdout;
     let there = images();
-    let folder = Folder::new(&lab, "wrong").file("file", "x");
-    Root::empty().file("a", "x").link("a/up", "/").write(&folder.0.join("fine.tar"));
+    let folder = BuildDir::new(&lab, "wrong").file("file", "x");
+    RootFs::empty().file("a", "x").link("a/up", "/").write(&folder.0.join("fine.tar"));
     let mut node = tar::Builder::new(fs::File::create(folder.0.join("node.tar")).unwrap());
     let mut header = tar::Header::new_gnu();
     header.set_entry_type(tar::EntryType::Block);
@@ -293,35 +296,35 @@ fn what_fails_says_why_and_leaves_nothing() {
         ("FROM tiny\nRUN echo told; echo why >&2; exit 7\n", 1, "ended with exit code 7"),
     ] {
         fs::write(folder.0.join("Dockerfile"), text).unwrap();
-        let out = folder.refused(&lab, &[], code);
+        let out = folder.build_fails(&lab, &[], code);
         assert!(out.stderr.contains(sentence), "{text}\n{out}");
         if text.contains("told") {
             assert!(out.stderr.contains("  told\n") && out.stderr.contains("  why\n"), "the last lines\n{out}");
         }
     }
-    before.gone(&lab, "s1", SOON);
+    before.assert_no_leaks(&lab, "s1", TIMEOUT);
     assert_eq!(images(), there);
-    assert!(lab.refused(&["build", "/no/such/folder"], 3).stderr.contains("there is no /no/such/folder"));
+    assert!(lab.fails(&["build", "/no/such/folder"], 3).stderr.contains("there is no /no/such/folder"));
 }
 
 #[test]
-fn what_is_fetched_is_checked_and_unpacked_only_when_asked() {
+fn downloads_are_verified_and_unpacked_only_on_request() {
     let lab = Lab::with_tiny(1);
-    let shop = Folder::new(&lab, "shop").file("file.txt", "one");
-    Root::empty().file("in/archive", "tar").write(&shop.0.join("a.tar"));
+    let shop = BuildDir::new(&lab, "shop").file("file.txt", "one");
+    RootFs::empty().file("in/archive", "tar").write(&shop.0.join("a.tar"));
     let mut xz = Command::new("xz");
     xz.args(["-k", &shop.0.join("a.tar").display().to_string()]);
-    Typed::new(xz).run().must(0);
+    TestCommand::new(xz).run().assert_code(0);
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let mut httpd = Command::new("/bin/busybox");
     httpd.args(["httpd", "-f", "-p", &format!("127.0.0.1:{port}"), "-h", &shop.path()]);
-    let _server = Typed::new(httpd).start();
-    eventually(SOON, "the file server answers", || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());
+    let _server = TestCommand::new(httpd).start();
+    eventually(TIMEOUT, "the file server answers", || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());
     let url = format!("http://127.0.0.1:{port}");
     // Of "one".
     let sum = "7692c3ad3540bb803c020b3aee66cd8887123234ea0c6e7143c0add73ff431ed";
     fs::copy(shop.0.join("a.tar.xz"), lab.files().join("a.tar.xz")).unwrap();
-    let folder = Folder::new(&lab, "fetching").file(
+    let folder = BuildDir::new(&lab, "fetching").file(
         "Dockerfile",
         format!(
             "FROM tiny\nADD --checksum=sha256:{sum} --chmod=644 {url}/file.txt /checked\nADD {url}/file.txt /into/\n\
@@ -336,75 +339,75 @@ fn what_is_fetched_is_checked_and_unpacked_only_when_asked() {
     assert_eq!(folder.build(&lab, &[]).stderr.matches("(cached)").count(), 5);
     let shop = shop.file("file.txt", "two");
     assert_eq!(folder.build(&lab, &[]).stderr.matches("(cached)").count(), 1, "what is fetched has changed");
-    let out = folder.refused(&lab, &["--no-cache"], 2);
+    let out = folder.build_fails(&lab, &["--no-cache"], 2);
     assert!(out.stderr.contains("Dockerfile line 2: ") && out.stderr.contains("is not what its checksum says"), "{out}");
     fs::remove_file(shop.0.join("file.txt")).unwrap();
-    let out = folder.refused(&lab, &[], 1);
+    let out = folder.build_fails(&lab, &[], 1);
     assert!(out.stderr.contains("Dockerfile line 3: ") && out.stderr.contains("404"), "{out}");
 }
 
 #[test]
-fn a_build_nobody_waits_for_ends_and_so_does_one_whose_agent_was_killed() {
+fn a_build_ends_when_its_client_or_agent_is_killed() {
     let lab = Lab::with_tiny(1);
-    let before = lab.traces("s1");
-    let folder = Folder::new(&lab, "long").file("Dockerfile", "FROM tiny\nRUN echo begun && sleep 600\n");
-    let begun = |build: &lab::Background| eventually(SOON, "the command runs", || build.stderr().contains("| begun"));
-    let build = lab.typed(&["build", &folder.path()]).start();
+    let before = lab.inventory("s1");
+    let folder = BuildDir::new(&lab, "long").file("Dockerfile", "FROM tiny\nRUN echo begun && sleep 600\n");
+    let begun = |build: &lab::Background| eventually(TIMEOUT, "the command runs", || build.stderr().contains("| begun"));
+    let build = lab.command(&["build", &folder.path()]).start();
     begun(&build);
     drop(build);
-    before.gone(&lab, "s1", SOON);
-    let build = lab.typed(&["build", &folder.path()]).start();
+    before.assert_no_leaks(&lab, "s1", TIMEOUT);
+    let build = lab.command(&["build", &folder.path()]).start();
     begun(&build);
-    lab.own("s1", "agent").unwrap().signal(Signal::SIGKILL);
-    let out = build.wait(SOON);
+    lab.roost_process("s1", "agent").unwrap().signal(Signal::SIGKILL);
+    let out = build.wait(TIMEOUT);
     assert!(out.code != 0 && out.stderr.contains("error: "), "{out}");
-    before.gone(&lab, "s1", SOON);
+    before.assert_no_leaks(&lab, "s1", TIMEOUT);
     let folder = folder.file("Dockerfile", "FROM tiny\nRUN echo fine\n");
-    eventually(SOON, "the next agent builds", || lab.roost(&["build", &folder.path()]).code == 0);
+    eventually(TIMEOUT, "the next agent builds", || lab.roost(&["build", &folder.path()]).code == 0);
 }
 
 #[test]
 fn outside_of_sandboxes_commands_have_a_network_of_their_own() {
     let lab = Lab::with_tiny(1);
     // As on a machine that is no sandbox: the agent is not told of another network.
-    lab.inside("s1", &["umount", api::path::OUTER_NETWORK]).run().must(0);
-    lab.inside("s1", &["rm", api::path::OUTER_NETWORK]).run().must(0);
-    lab.own("s1", "agent").unwrap().signal(Signal::SIGKILL);
-    let before = lab.traces("s1");
-    let addresses = lab.inside(OUTSIDE, &["ip", "-brief", "-4", "address"]).run().must(0).stdout;
+    lab.exec_on("s1", &["umount", api::path::OUTER_NETWORK]).run().assert_code(0);
+    lab.exec_on("s1", &["rm", api::path::OUTER_NETWORK]).run().assert_code(0);
+    lab.roost_process("s1", "agent").unwrap().signal(Signal::SIGKILL);
+    let before = lab.inventory("s1");
+    let addresses = lab.exec_on(OUTSIDE, &["ip", "-brief", "-4", "address"]).run().assert_code(0).stdout;
     let outside = addresses.split_whitespace().find_map(|word| word.strip_suffix("/24").filter(|a| a.starts_with("10.200.")));
     let outside = outside.unwrap_or_else(|| panic!("no address: {addresses}")).to_owned();
-    let folder = Folder::new(&lab, "network").file("page", "from outside\n").file(
+    let folder = BuildDir::new(&lab, "network").file("page", "from outside\n").file(
         "Dockerfile",
         format!(
             "FROM tiny\nENV PATH=/bin\nRUN ip route && wget -q -O /page http://{outside}:8098/page && ! nc -w 1 10.200.0.1 7443 < /dev/null\n\
              CMD [\"/bin/cat\", \"/page\"]\n"
         ),
     );
-    let _server = lab.inside(OUTSIDE, &["/bin/busybox", "httpd", "-f", "-p", "8098", "-h", &folder.path()]).start();
-    eventually(SOON, "the next agent builds", || lab.roost(&["build", &folder.path(), "--no-cache"]).code == 0);
+    let _server = lab.exec_on(OUTSIDE, &["/bin/busybox", "httpd", "-f", "-p", "8098", "-h", &folder.path()]).start();
+    eventually(TIMEOUT, "the next agent builds", || lab.roost(&["build", &folder.path(), "--no-cache"]).code == 0);
     let out = folder.build(&lab, &["--no-cache"]);
     assert!(out.stderr.contains("| default via 169.254."), "{out}");
     assert_eq!(lab.ok(&["run", "--rm", "network"]).stdout, "from outside\n");
-    before.gone(&lab, "s1", SOON);
+    before.assert_no_leaks(&lab, "s1", TIMEOUT);
 }
 
 #[test]
-fn a_disk_that_is_full_in_the_middle_of_a_build() {
+fn a_build_fails_cleanly_on_a_full_disk() {
     let lab = Lab::with_tiny(1);
     let images = "/var/lib/roost/images";
     // All that is there, and not much room beside it.
     let small = format!(
         "mkdir /run/small && mount -t tmpfs -o size=12m none /run/small && cp -a {images}/. /run/small && mount --bind /run/small {images}"
     );
-    lab.inside("s1", &["/bin/sh", "-c", &small]).run().must(0);
-    let used = || lab.inside("s1", &["du", "-sk", images]).run().must(0).stdout;
+    lab.exec_on("s1", &["/bin/sh", "-c", &small]).run().assert_code(0);
+    let used = || lab.exec_on("s1", &["du", "-sk", images]).run().assert_code(0).stdout;
     let state = || (lab.ok(&["image", "list", "-q"]).stdout, used());
     // What cannot be compressed.
     let text = "FROM tiny\nCOPY little /\nRUN busybox head -c 16000000 /dev/urandom > /noise\n";
-    let folder = Folder::new(&lab, "large").file("little", "x").file("Dockerfile", text);
+    let folder = BuildDir::new(&lab, "large").file("little", "x").file("Dockerfile", text);
     let before = state();
-    let out = folder.refused(&lab, &[], 1);
+    let out = folder.build_fails(&lab, &[], 1);
     let sentence = "error: Dockerfile line 3: no space left on the file system of /var/lib/roost/images\n";
     assert!(out.stderr.ends_with(sentence), "{out}");
     let after = state();
@@ -412,26 +415,26 @@ fn a_disk_that_is_full_in_the_middle_of_a_build() {
     // The step before is kept for next time: a few files of a few bytes.
     let kilobytes = |used: &str| used.split_whitespace().next().unwrap().parse::<u64>().unwrap();
     assert!(kilobytes(&after.1) < kilobytes(&before.1) + 200, "{before:?} {after:?}");
-    lab.inside("s1", &["mount", "-o", "remount,size=64m", "/run/small"]).run().must(0);
+    lab.exec_on("s1", &["mount", "-o", "remount,size=64m", "/run/small"]).run().assert_code(0);
     folder.build(&lab, &[]);
 }
 
 #[test]
-fn two_builds_of_one_name_and_one_on_another_server() {
+fn builds_can_share_a_tag_and_run_on_another_server() {
     let lab = Lab::with_tiny(2);
-    let one = Folder::new(&lab, "one").file("Dockerfile", "FROM tiny\nRUN sleep 1; echo one > /who\n");
-    let two = Folder::new(&lab, "two").file("Dockerfile", "FROM tiny\nRUN sleep 1; echo two > /who\n");
+    let one = BuildDir::new(&lab, "one").file("Dockerfile", "FROM tiny\nRUN sleep 1; echo one > /who\n");
+    let two = BuildDir::new(&lab, "two").file("Dockerfile", "FROM tiny\nRUN sleep 1; echo two > /who\n");
     let (one_path, two_path) = (one.path(), two.path());
-    let first = lab.typed(&["build", &one_path, "-t", "same"]).start();
-    let second = lab.typed(&["build", &two_path, "-t", "same", "--server", "s2"]).start();
-    first.wait(SOON).must(0);
-    second.wait(SOON).must(0);
-    let who = says(&lab, "same", &["/bin/cat", "/who"]);
+    let first = lab.command(&["build", &one_path, "-t", "same"]).start();
+    let second = lab.command(&["build", &two_path, "-t", "same", "--server", "s2"]).start();
+    first.wait(TIMEOUT).assert_code(0);
+    second.wait(TIMEOUT).assert_code(0);
+    let who = run_in(&lab, "same", &["/bin/cat", "/who"]);
     assert!(["one\n", "two\n"].contains(&who.as_str()), "{who}");
     // What was built on another server runs on this one.
     two.build(&lab, &["-t", "far", "--server", "s2"]);
     assert_eq!(lab.ok(&["run", "--rm", "s1:here", "far", "--", "/bin/cat", "/who"]).stdout, "two\n");
-    assert_eq!(lab.refused(&["build", &one_path, "--server", "s9"], 3).stdout, "");
+    assert_eq!(lab.fails(&["build", &one_path, "--server", "s9"], 3).stdout, "");
 }
 
 /// More at once than a server has places for. Each has a name that led elsewhere before: so content is copied to other servers, and
@@ -441,8 +444,9 @@ fn builds_in_a_row_and_at_once_are_never_refused() {
     let lab = Lab::with_tiny(3);
     let (in_a_row, at_once) = if lab::is_long() { (300, 25) } else { (10, 2) };
     let build = |name: &str, number: usize| {
-        let folder =
-            Folder::new(&lab, name).file("page", format!("{name} {number}\n")).file("Dockerfile", "FROM tiny\nCOPY page /page\n");
+        let folder = BuildDir::new(&lab, name)
+            .file("page", format!("{name} {number}\n"))
+            .file("Dockerfile", "FROM tiny\nCOPY page /page\n");
         folder.build(&lab, &["-q", "-t", name]);
     };
     (0..in_a_row).for_each(|number| build("row", number));
@@ -452,20 +456,20 @@ fn builds_in_a_row_and_at_once_are_never_refused() {
             scope.spawn(move || (0..at_once).for_each(|number| build(name, number)));
         }
         // Neither is somebody who tidies up meanwhile.
-        scope.spawn(|| lab.typed(&["image", "prune"]).limit(Duration::from_secs(600)).run().must(0));
+        scope.spawn(|| lab.command(&["image", "prune"]).timeout(Duration::from_secs(600)).run().assert_code(0));
     });
-    assert_eq!(says(&lab, "row", &["/bin/cat", "/page"]), format!("row {}\n", in_a_row - 1));
+    assert_eq!(run_in(&lab, "row", &["/bin/cat", "/page"]), format!("row {}\n", in_a_row - 1));
 }
 
 #[test]
 fn a_recipe_becomes_an_app_or_a_system() {
     let lab = Lab::with_tiny(1);
-    let folder = Folder::new(&lab, "web").file("page", "served\n").file(
+    let folder = BuildDir::new(&lab, "web").file("page", "served\n").file(
         "roost.recipe",
         "FROM tiny\nENV PATH=/bin\nCOPY page /www/index.html\nRUN echo ready > /ready\nPORT 8080\nVOLUME /data\n\
          CHECK tcp 8080\nSTART [\"/bin/httpd\", \"-f\", \"-p\", \"8080\", \"-h\", \"/www\"]\n",
     );
-    let out = lab.roost(&["build", &folder.path(), "--dry-run"]).must(2);
+    let out = lab.roost(&["build", &folder.path(), "--dry-run"]).assert_code(2);
     assert!(out.stdout.starts_with("build image web:latest in "), "{out}");
     folder.build(&lab, &[]);
     let image = lab.json(&["image", "show", "web"]);

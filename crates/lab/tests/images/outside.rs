@@ -1,44 +1,46 @@
 //! Other registries: private CAs on every path that talks to one, and outages during `roost get`.
 
-use lab::{Background, Lab, OUTSIDE, Typed, binary, eventually};
+use lab::{Background, Lab, OUTSIDE, TestCommand, binary, eventually};
 use std::{fs, process::Command, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ADDRESS: &str = "10.200.0.254:5000";
 
 /// Starts Debian's registry outside the cluster. `tls` is added to the `http` section of its configuration.
-fn registry(lab: &Lab, tls: &str) -> Background {
+fn start_registry(lab: &Lab, tls: &str) -> Background {
     let (data, config) = (lab.files().join("registry"), lab.files().join("registry.yml"));
     let storage = format!("storage: {{filesystem: {{rootdirectory: {}}}}}", data.display());
     fs::write(&config, format!("version: 0.1\nlog: {{level: error}}\n{storage}\nhttp: {{addr: \"{ADDRESS}\", {tls}}}\n"))
         .unwrap();
-    let process = lab.inside(OUTSIDE, &["docker-registry", "serve", &config.display().to_string()]).start();
+    let process = lab.exec_on(OUTSIDE, &["docker-registry", "serve", &config.display().to_string()]).start();
     let url = format!("http://{ADDRESS}/v2/");
-    eventually(SOON, "the registry listens", || lab.inside(OUTSIDE, &["curl", "-s", "--max-time", "2", &url]).run().code == 0);
+    eventually(TIMEOUT, "the registry listens", || {
+        lab.exec_on(OUTSIDE, &["curl", "-s", "--max-time", "2", &url]).run().code == 0
+    });
     process
 }
 
 #[test]
-fn a_certificate_that_the_cluster_trusts_serves_every_command() {
+fn a_trusted_registry_certificate_works_for_every_command() {
     let lab = Lab::with_tiny(1);
     let file = |name: &str| lab.files().join(name).display().to_string();
     let (certificate, key) = (file("registry.crt"), file("registry.key"));
     let openssl = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=registry -addext subjectAltName=IP:10.200.0.254";
     let openssl: Vec<&str> = openssl.split(' ').chain(["-out", &certificate, "-keyout", &key]).collect();
-    lab.inside(OUTSIDE, &openssl).run().must(0);
-    let _registry = registry(&lab, &format!("tls: {{certificate: {certificate}, key: {key}}}"));
+    lab.exec_on(OUTSIDE, &openssl).run().assert_code(0);
+    let _registry = start_registry(&lab, &format!("tls: {{certificate: {certificate}, key: {key}}}"));
     let (repository, image) = (format!("{ADDRESS}/web"), format!("{ADDRESS}/web:1"));
 
-    let refused = lab.refused(&["image", "push", "tiny", &image], 1);
+    let refused = lab.fails(&["image", "push", "tiny", &image], 1);
     assert!(refused.stderr.contains("self-signed") && refused.stderr.contains("--ca FILE"), "{refused}");
     lab.ok(&["image", "push", "--insecure", "tiny", &format!("{repository}:unverified")]);
-    let refused = lab.refused(&["registry", "add", ADDRESS, "--ca", &key], 2);
+    let refused = lab.fails(&["registry", "add", ADDRESS, "--ca", &key], 2);
     assert!(refused.stderr.contains("private key"), "{refused}");
 
     lab.ok(&["registry", "add", ADDRESS, "--ca", &certificate]);
-    let login = lab.typed(&["login", ADDRESS, "-u", "me", "--password-stdin"]).env("DOCKER_CONFIG", &file("docker"));
-    login.stdin("hunter2\n").run().must(0);
+    let login = lab.command(&["login", ADDRESS, "-u", "me", "--password-stdin"]).env("DOCKER_CONFIG", &file("docker"));
+    login.stdin("hunter2\n").run().assert_code(0);
     lab.ok(&["image", "push", "tiny", &image]);
     fs::create_dir(file("context")).unwrap();
     fs::write(file("context/Dockerfile"), format!("FROM {image}\nENV BUILT=1\n")).unwrap();
@@ -51,7 +53,7 @@ fn a_certificate_that_the_cluster_trusts_serves_every_command() {
 }
 
 /// `roost get` of an app that has both an image in the registry and packages, on a machine that has its file.
-fn get(lab: &Lab) -> Typed {
+fn get_command(lab: &Lab) -> TestCommand {
     let app = format!(
         "title = \"T\"\nsummary = \"S\"\ncategory = \"C\"\nhome = \"https://example.org\"\nlicence = \"MIT\"\nimage = \"{ADDRESS}/app:1\"\n\
          ports = [\"80\"]\nknown = \"k\"\n[packages]\ninstall = [\"busybox\"]\ncommand = [\"/bin/sleep\", \"600\"]\n"
@@ -62,7 +64,7 @@ fn get(lab: &Lab) -> Typed {
     let mount = format!("mount -t overlay apps -o lowerdir=/etc,upperdir={},workdir={} /etc", upper.display(), work.display());
     let mut command = Command::new("unshare");
     command.args(["--mount", "sh", "-c", &format!("{mount} && exec \"$@\""), "sh"]).arg(binary()).args(["get", "own"]);
-    Typed::new(command).env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).limit(SOON)
+    TestCommand::new(command).env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).timeout(TIMEOUT)
 }
 
 #[test]
@@ -73,18 +75,18 @@ fn get_waits_for_a_registry_that_is_down_and_does_not_switch_to_packages() {
     fs::write(context.join("Dockerfile"), "FROM tiny\nCMD [\"/bin/httpd\", \"-f\"]\n").unwrap();
     lab.ok(&["build", &context.display().to_string(), "-t", "app"]);
     lab.ok(&["registry", "add", ADDRESS, "--insecure"]);
-    let running = registry(&lab, "");
+    let running = start_registry(&lab, "");
     lab.ok(&["image", "push", "app", &image]);
     drop(running);
 
-    let failed = get(&lab).run().must(1);
+    let failed = get_command(&lab).run().assert_code(1);
     assert!(failed.stderr.contains("connection refused") && failed.stderr.contains("add --from packages"), "{failed}");
     assert!(!failed.stderr.contains("cannot be pulled"), "{failed}");
 
-    let getting = get(&lab).start();
+    let getting = get_command(&lab).start();
     // The outage lasts for the first attempts.
     std::thread::sleep(Duration::from_secs(2));
-    let _registry = registry(&lab, "");
-    getting.wait(SOON).must(0);
+    let _registry = start_registry(&lab, "");
+    getting.wait(TIMEOUT).assert_code(0);
     assert_eq!(lab.json(&["image", "show", &image])["digest"], lab.json(&["image", "show", "app"])["digest"]);
 }

@@ -1,6 +1,6 @@
 //! Images from everywhere: archives of three kinds, registries, and from server to server only what is missing there.
 
-use lab::{Background, Lab, OUTSIDE, Output, Root, Typed, eventually};
+use lab::{Background, Lab, OUTSIDE, Output, RootFs, TestCommand, eventually};
 use std::{
     path::{Path, PathBuf},
     process::Command,
@@ -8,41 +8,41 @@ use std::{
 };
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Bytes of the layer that images share: much more than everything else that goes over the network meanwhile.
-const SHARED: usize = 8 << 20;
+const SHARED_LAYER_BYTES: usize = 8 << 20;
 
 /// A program of this machine.
 #[track_caller]
-fn tool(argv: &[&str]) -> Output {
+fn run_tool(argv: &[&str]) -> Output {
     let mut command = Command::new(argv[0]);
     command.args(&argv[1..]);
-    Typed::new(command).run().must(0)
+    TestCommand::new(command).run().assert_code(0)
 }
 
 /// Bytes that cannot be compressed.
-fn noise(size: usize) -> Vec<u8> {
+fn random_bytes(size: usize) -> Vec<u8> {
     std::iter::repeat_with(base::env::random_bytes::<1024>).take(size / 1024).flatten().collect()
 }
 
 /// OCI layouts made by `umoci`: images that share their lowest layer.
 struct Layouts {
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Layouts {
     /// The shared layer: busybox, and noise that makes it large.
     fn new(folder: &Path) -> Self {
-        let layouts = Self { folder: folder.to_owned() };
-        Root::tiny().file("shared", noise(SHARED)).write(&layouts.file("shared.tar"));
-        tool(&["umoci", "init", "--layout", &layouts.path("all")]);
-        tool(&["umoci", "new", "--image", &layouts.image("shared")]);
-        tool(&["umoci", "raw", "add-layer", "--image", &layouts.image("shared"), &layouts.path("shared.tar")]);
+        let layouts = Self { dir: folder.to_owned() };
+        RootFs::tiny().file("shared", random_bytes(SHARED_LAYER_BYTES)).write(&layouts.file("shared.tar"));
+        run_tool(&["umoci", "init", "--layout", &layouts.path("all")]);
+        run_tool(&["umoci", "new", "--image", &layouts.image("shared")]);
+        run_tool(&["umoci", "raw", "add-layer", "--image", &layouts.image("shared"), &layouts.path("shared.tar")]);
         layouts
     }
 
     fn file(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.dir.join(name)
     }
 
     fn path(&self, name: &str) -> String {
@@ -56,26 +56,32 @@ impl Layouts {
     /// An image that adds a file with its own name, runs `sleep`, and is in the environment.
     fn add(&self, tag: &str) -> &Self {
         let layer = format!("{tag}.tar");
-        Root::empty().file("marker", format!("{tag}\n")).write(&self.file(&layer));
-        tool(&["umoci", "raw", "add-layer", "--image", &self.image("shared"), "--tag", tag, &self.path(&layer)]);
+        RootFs::empty().file("marker", format!("{tag}\n")).write(&self.file(&layer));
+        run_tool(&["umoci", "raw", "add-layer", "--image", &self.image("shared"), "--tag", tag, &self.path(&layer)]);
         let words =
             ["--config.cmd", "/bin/sleep", "--config.cmd", "600", "--config.env", "PATH=/bin", "--config.env", "FROM=umoci"];
-        tool(&[&["umoci", "config", "--image", &self.image(tag)], &words[..]].concat());
+        run_tool(&[&["umoci", "config", "--image", &self.image(tag)], &words[..]].concat());
         self
     }
 
     /// One image as an archive of a layout.
-    fn archive(&self, tag: &str) -> String {
+    fn oci_archive(&self, tag: &str) -> String {
         let (layout, archive) = (self.path(&format!("layout-{tag}")), self.path(&format!("layout-{tag}.tar")));
-        tool(&["skopeo", "copy", "--quiet", &format!("oci:{}", self.image(tag)), &format!("oci:{layout}:latest")]);
-        tool(&["tar", "-C", &layout, "-cf", &archive, "."]);
+        run_tool(&["skopeo", "copy", "--quiet", &format!("oci:{}", self.image(tag)), &format!("oci:{layout}:latest")]);
+        run_tool(&["tar", "-C", &layout, "-cf", &archive, "."]);
         archive
     }
 
     /// One image as `docker save` writes it.
-    fn docker(&self, tag: &str) -> String {
+    fn docker_archive(&self, tag: &str) -> String {
         let archive = self.path(&format!("docker-{tag}.tar"));
-        tool(&["skopeo", "copy", "--quiet", &format!("oci:{}", self.image(tag)), &format!("docker-archive:{archive}:{tag}:1")]);
+        run_tool(&[
+            "skopeo",
+            "copy",
+            "--quiet",
+            &format!("oci:{}", self.image(tag)),
+            &format!("docker-archive:{archive}:{tag}:1"),
+        ]);
         archive
     }
 }
@@ -95,10 +101,10 @@ impl Registry {
             "version: 0.1\nlog: {{level: error}}\nstorage: {{filesystem: {{rootdirectory: {root}}}}}\nhttp: {{addr: \"{address}\"}}\n"
         );
         std::fs::write(&config, text).unwrap();
-        let process = lab.inside(server, &["docker-registry", "serve", &config.display().to_string()]).start();
+        let process = lab.exec_on(server, &["docker-registry", "serve", &config.display().to_string()]).start();
         let answers =
-            || lab.inside(server, &["curl", "-sf", "--max-time", "2", &format!("http://{address}/v2/")]).run().code == 0;
-        eventually(SOON, "the registry answers", answers);
+            || lab.exec_on(server, &["curl", "-sf", "--max-time", "2", &format!("http://{address}/v2/")]).run().code == 0;
+        eventually(TIMEOUT, "the registry answers", answers);
         Self { address: address.to_owned(), _process: process }
     }
 
@@ -107,28 +113,28 @@ impl Registry {
         let reference = format!("{}/{name}", self.address);
         let words =
             ["skopeo", "copy", "--quiet", "--dest-tls-verify=false", &format!("oci:{from}"), &format!("docker://{reference}")];
-        lab.inside(server, &words).run().must(0);
+        lab.exec_on(server, &words).run().assert_code(0);
         reference
     }
 }
 
-fn marker(lab: &Lab, container: &str) -> String {
+fn read_marker(lab: &Lab, container: &str) -> String {
     lab.ok(&["exec", container, "--", "/bin/cat", "/marker"]).stdout
 }
 
 #[test]
-fn archives_of_all_kinds() {
+fn every_archive_format_can_be_imported() {
     let lab = Lab::up(1);
     let layouts = Layouts::new(lab.files());
     layouts.add("oci").add("docker");
-    let root = Root::tiny().file("marker", "root\n");
+    let root = RootFs::tiny().file("marker", "root\n");
     root.write(&lab.files().join("root.tar"));
     let plain = lab.files().join("root.tar").display().to_string();
-    tool(&["gzip", "--keep", "--fast", &plain]);
-    tool(&["zstd", "--quiet", &plain]);
+    run_tool(&["gzip", "--keep", "--fast", &plain]);
+    run_tool(&["zstd", "--quiet", &plain]);
     let kinds = [
-        (layouts.archive("oci"), "oci"),
-        (layouts.docker("docker"), "docker"),
+        (layouts.oci_archive("oci"), "oci"),
+        (layouts.docker_archive("docker"), "docker"),
         (plain.clone(), "root"),
         (format!("{plain}.gz"), "root"),
         (format!("{plain}.zst"), "root"),
@@ -139,13 +145,13 @@ fn archives_of_all_kinds() {
         // What an image says of how it is run holds, where it says something.
         let words = if *expected == "root" { vec!["--", "/bin/sleep", "600"] } else { vec![] };
         lab.ok(&[&["run", "-d", &container, &image], &words[..]].concat());
-        assert_eq!(marker(&lab, &container), format!("{expected}\n"), "{file}");
+        assert_eq!(read_marker(&lab, &container), format!("{expected}\n"), "{file}");
         let env = lab.ok(&["exec", &container, "--", "/bin/env"]).stdout;
         assert_eq!(env.contains("FROM=umoci"), *expected != "root", "{env}");
     }
     // By standard input, under the file's own name, and twice the same.
     let bytes = std::fs::read(&plain).unwrap();
-    lab.typed(&["image", "import", "-", "--name", "piped"]).stdin(bytes).run().must(0);
+    lab.command(&["image", "import", "-", "--name", "piped"]).stdin(bytes).run().assert_code(0);
     lab.ok(&["image", "import", &plain]);
     let digest = |name: &str| lab.json(&["image", "show", name])["digest"].as_str().map(str::to_owned).unwrap();
     assert_eq!(digest("piped"), digest("root"));
@@ -153,32 +159,32 @@ fn archives_of_all_kinds() {
 }
 
 /// Bytes that a server has received on the underlay.
-fn received(lab: &Lab, server: &str) -> usize {
-    let out = lab.inside(server, &["cat", "/sys/class/net/eth0/statistics/rx_bytes"]).run().must(0);
+fn received_bytes(lab: &Lab, server: &str) -> usize {
+    let out = lab.exec_on(server, &["cat", "/sys/class/net/eth0/statistics/rx_bytes"]).run().assert_code(0);
     out.text().parse().unwrap()
 }
 
 #[test]
-fn another_server_fetches_only_what_it_misses() {
+fn another_server_fetches_only_missing_layers() {
     let lab = Lab::up(2);
     let layouts = Layouts::new(lab.files());
     layouts.add("first").add("second");
     // Here an image also gets its second copy in the background, while a container is made of it: what both need comes once.
     let cost = |image: &str, container: &str, import: bool| {
-        let (before, archive) = (received(&lab, "s2"), layouts.archive(image));
+        let (before, archive) = (received_bytes(&lab, "s2"), layouts.oci_archive(image));
         if import {
             lab.ok(&["image", "import", &archive, "--name", image, "--server", "s1"]);
         }
         lab.ok(&["run", "-d", &format!("s2:{container}"), image]);
-        assert_eq!(marker(&lab, container), format!("{image}\n"));
-        received(&lab, "s2") - before
+        assert_eq!(read_marker(&lab, container), format!("{image}\n"));
+        received_bytes(&lab, "s2") - before
     };
     let whole = cost("first", "c1", true);
-    assert!((SHARED..SHARED + SHARED / 2).contains(&whole), "{whole} bytes for everything");
+    assert!((SHARED_LAYER_BYTES..SHARED_LAYER_BYTES + SHARED_LAYER_BYTES / 2).contains(&whole), "{whole} bytes for everything");
     let rest = cost("second", "c2", true);
-    assert!(rest < SHARED / 8, "{rest} bytes for one small layer");
+    assert!(rest < SHARED_LAYER_BYTES / 8, "{rest} bytes for one small layer");
     let nothing = cost("second", "c3", false);
-    assert!(nothing < SHARED / 8, "{nothing} bytes for what is there");
+    assert!(nothing < SHARED_LAYER_BYTES / 8, "{nothing} bytes for what is there");
 }
 
 #[test]
@@ -191,27 +197,27 @@ fn pulls_from_registries() {
     let remote = far.push(&lab, (OUTSIDE, &layouts.image("web")), "web:2");
     // On loopback plain HTTP needs no word; elsewhere it does.
     lab.ok(&["image", "pull", &local]);
-    let out = lab.refused(&["image", "pull", &remote], 1);
+    let out = lab.fails(&["image", "pull", &remote], 1);
     assert!(out.stderr.contains("registry 10.200.0.254:5000"), "{out}");
     lab.ok(&["image", "pull", "--insecure", "--server", "s2", &remote]);
     let digest = |name: &str| lab.json(&["image", "show", name])["digest"].as_str().map(str::to_owned).unwrap();
     assert_eq!(digest(&local), digest(&remote));
     for (container, image) in [("s2:c1", &local), ("s1:c2", &remote)] {
         lab.ok(&["run", "-d", container, image]);
-        assert_eq!(marker(&lab, container), "web\n");
+        assert_eq!(read_marker(&lab, container), "web\n");
     }
     // What is not there is said in a sentence, and leaves nothing.
     let images = || lab.json(&["image", "list"]).as_array().map(Vec::len);
     let before = images();
     for missing in ["127.0.0.1:5000/team/web:9", "127.0.0.1:5000/nothing:1"] {
-        let out = lab.refused(&["image", "pull", missing], 1);
+        let out = lab.fails(&["image", "pull", missing], 1);
         assert!(out.stderr.contains("no image ") && out.stderr.contains("in registry 127.0.0.1:5000"), "{out}");
     }
     assert_eq!(images(), before);
 }
 
 #[test]
-fn what_is_to_be_run_is_pulled_first() {
+fn a_missing_image_is_pulled_before_it_runs() {
     let lab = Lab::up(2);
     let layouts = Layouts::new(lab.files());
     layouts.add("web").add("newer");
@@ -219,17 +225,17 @@ fn what_is_to_be_run_is_pulled_first() {
     let web = registry.push(&lab, ("s1", &layouts.image("web")), "web:1");
     let newer = registry.push(&lab, ("s1", &layouts.image("newer")), "web:2");
     lab.ok(&["run", "-d", "s2:c1", &web]);
-    assert_eq!(marker(&lab, "c1"), "web\n");
+    assert_eq!(read_marker(&lab, "c1"), "web\n");
     lab.ok(&["rm", "-f", "c1"]);
     lab.ok(&["image", "delete", &web]);
     lab.ok(&["addjob", &web, "2", "--name", "web", "-s", "spread", "--stop-timeout", "0"]);
-    assert_eq!((marker(&lab, "web/1"), marker(&lab, "web/2")), ("web\n".to_owned(), "web\n".to_owned()));
+    assert_eq!((read_marker(&lab, "web/1"), read_marker(&lab, "web/2")), ("web\n".to_owned(), "web\n".to_owned()));
     lab.ok(&["upgradejob", "web", "--image", &newer]);
-    assert_eq!((marker(&lab, "web/1"), marker(&lab, "web/2")), ("newer\n".to_owned(), "newer\n".to_owned()));
+    assert_eq!((read_marker(&lab, "web/1"), read_marker(&lab, "web/2")), ("newer\n".to_owned(), "newer\n".to_owned()));
 }
 
 #[test]
-fn a_full_disk_while_pulling() {
+fn a_pull_fails_cleanly_on_a_full_disk() {
     let lab = Lab::up(2);
     let layouts = Layouts::new(lab.files());
     layouts.add("web");
@@ -238,49 +244,49 @@ fn a_full_disk_while_pulling() {
     let store = "/var/lib/roost/images";
     let folders = ["blobs", "images", "layers", "staging"].map(|name| format!("{store}/{name}")).join(" ");
     let script = format!("mount -t tmpfs -o size=4m none {store} && mkdir {folders} && touch {store}/lock");
-    lab.inside("s2", &["/bin/sh", "-c", &script]).run().must(0);
-    let used = || lab.inside("s2", &["du", "-sk", store]).run().must(0).stdout;
+    lab.exec_on("s2", &["/bin/sh", "-c", &script]).run().assert_code(0);
+    let used = || lab.exec_on("s2", &["du", "-sk", store]).run().assert_code(0).stdout;
     let before = used();
     let pull = ["image", "pull", "--insecure", "--server", "s2", image.as_str()];
-    let out = lab.refused(&pull, 1);
+    let out = lab.fails(&pull, 1);
     assert!(out.stderr.contains("no space left"), "{out}");
     assert_eq!((used(), lab.json(&["image", "list"]).as_array().map(Vec::len)), (before, Some(0)));
-    lab.inside("s2", &["umount", store]).run().must(0);
+    lab.exec_on("s2", &["umount", store]).run().assert_code(0);
     lab.ok(&pull);
 }
 
 #[test]
-fn an_image_in_use_is_not_deleted_and_then_goes_everywhere() {
+fn only_an_unused_image_is_deleted_and_from_every_server() {
     let lab = Lab::up(2);
     let layouts = Layouts::new(lab.files());
     layouts.add("web");
-    lab.ok(&["image", "import", &layouts.archive("web"), "--name", "web"]);
+    lab.ok(&["image", "import", &layouts.oci_archive("web"), "--name", "web"]);
     lab.ok(&["run", "-d", "s2:c1", "web"]);
     lab.ok(&["addjob", "web", "1", "--name", "job", "--on", "s1", "--stop-timeout", "0"]);
-    let out = lab.refused(&["image", "delete", "web"], 4);
+    let out = lab.fails(&["image", "delete", "web"], 4);
     assert!(out.stderr.contains("image web:latest is used by container c1"), "{out}");
     lab.ok(&["rm", "-f", "c1"]);
-    let out = lab.refused(&["image", "delete", "web"], 4);
+    let out = lab.fails(&["image", "delete", "web"], 4);
     assert!(out.stderr.contains("image web:latest is used by job job"), "{out}");
-    assert_eq!(marker(&lab, "job/1"), "web\n");
+    assert_eq!(read_marker(&lab, "job/1"), "web\n");
     lab.ok(&["deljob", "job"]);
     lab.ok(&["image", "delete", "web"]);
     assert_eq!(lab.json(&["image", "list"]).as_array().map(Vec::len), Some(0));
     // Its content goes from every server that had it.
     let size = |server: &str| {
-        let out = lab.inside(server, &["du", "-sm", "/var/lib/roost/images"]).run().must(0);
+        let out = lab.exec_on(server, &["du", "-sm", "/var/lib/roost/images"]).run().assert_code(0);
         out.stdout.split('\t').next().and_then(|text| text.parse::<usize>().ok()).unwrap()
     };
-    eventually(SOON, "the content is gone", || lab.servers().iter().all(|server| size(server) < SHARED >> 20));
-    lab.refused(&["image", "show", "web"], 3);
+    eventually(TIMEOUT, "the content is gone", || lab.servers().iter().all(|server| size(server) < SHARED_LAYER_BYTES >> 20));
+    lab.fails(&["image", "show", "web"], 3);
 }
 
 #[test]
-fn what_an_image_lacks_or_declares_is_there() {
+fn missing_mount_points_and_declared_volumes_are_created() {
     let lab = Lab::with_tiny(1);
     let busybox = std::fs::read("/bin/busybox").unwrap();
     let names = ["sh", "cat", "ls", "mkdir", "stat", "sleep", "init"];
-    let bare = Root::empty().program("bin/busybox", &busybox);
+    let bare = RootFs::empty().program("bin/busybox", &busybox);
     let bare = names.iter().fold(bare, |root, name| root.link(&format!("bin/{name}"), "busybox"));
     lab.import("bare", bare.link("sbin/init", "../bin/busybox"));
     // One of busybox's many names is no reason to run a whole system.
@@ -301,13 +307,13 @@ fn what_an_image_lacks_or_declares_is_there() {
     for flags in [&[][..], &["--read-only"]] {
         lab.ok(&[&["run", "-d", "--type", "system", "--stop-timeout", "0"], flags, &["s", "bare"]].concat());
         let looks = || lab.roost(&["exec", "s", "--", "/bin/ls", "-d", "/proc/self", "/sys/class", "/dev/null", "/etc/hosts"]);
-        eventually(SOON, "the system runs", || looks().code == 0);
+        eventually(TIMEOUT, "the system runs", || looks().code == 0);
         lab.ok(&["rm", "-f", "s"]);
     }
 }
 
 #[test]
-fn a_tag_is_another_name() {
+fn a_tag_is_an_alias_for_a_digest() {
     let lab = Lab::with_tiny(2);
     let digests = || -> Vec<(String, String)> {
         let images = lab.json(&["image", "list"]);
@@ -320,7 +326,7 @@ fn a_tag_is_another_name() {
     assert_eq!(digests(), [("team/web:2".to_owned(), tiny.clone()), ("tiny:latest".to_owned(), tiny.clone())]);
     lab.ok(&["run", "-d", "--stop-timeout", "0", "s2:c1", "team/web:2", "--", "/bin/sleep", "600"]);
     lab.ok(&["image", "delete", "tiny"]);
-    lab.refused(&["image", "delete", "team/web:2"], 4);
+    lab.fails(&["image", "delete", "team/web:2"], 4);
     // It leads elsewhere from now on, and what runs stays as it is.
     lab.ok(&["exec", "c1", "--", "/bin/sh", "-c", "echo more >/srv/more"]);
     lab.ok(&["commit", "c1", "more"]);
@@ -331,9 +337,9 @@ fn a_tag_is_another_name() {
     assert_eq!((lab.container("c1").pid, lab.container("c1").started), (before.pid, before.started));
     lab.ok(&["image", "prune"]);
     lab.ok(&["restart", "c1"]);
-    lab.refused(&["image", "tag", "nothing", "x"], 3);
-    lab.refused(&["image", "tag", "more", "/x"], 2);
-    lab.refused(&["image", "tag", "more", &format!("x@{tiny}")], 2);
-    lab.refused(&["image", "tag", "more"], 2);
+    lab.fails(&["image", "tag", "nothing", "x"], 3);
+    lab.fails(&["image", "tag", "more", "/x"], 2);
+    lab.fails(&["image", "tag", "more", &format!("x@{tiny}")], 2);
+    lab.fails(&["image", "tag", "more"], 2);
     assert_eq!(digests(), after);
 }

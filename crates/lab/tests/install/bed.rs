@@ -1,31 +1,31 @@
 //! A cluster of s1, and beside it the machine s2 with a real sshd, sudo and apt.
 
-use crate::{SLOW, local, words};
-use lab::{Lab, OUTSIDE, Typed};
+use crate::{LONG_TIMEOUT, host_command, words};
+use lab::{Lab, OUTSIDE, TestCommand};
 use std::fs;
 
 /// Of the users `asked` and `csh`.
 pub const PASSWORD: &str = r#"it's $(a) \secret"!"#;
 
-pub struct Bed {
+pub struct Fixture {
     pub lab: Lab,
-    pub folder: String,
+    pub dir: String,
 }
 
-impl Bed {
+impl Fixture {
     pub fn new() -> Self {
         let lab = Lab::with_tiny(2);
-        lab.typed_on("s2", &["leave", "-y"]).run().must(0);
-        let bed = Self { folder: lab.files().display().to_string(), lab };
+        lab.command_on("s2", &["leave", "-y"]).run().assert_code(0);
+        let fixture = Self { dir: lab.files().display().to_string(), lab };
         let script = format!("cd \"$0\"\n{}", include_str!("machine.sh"));
-        bed.lab.inside("s2", &["sh", "-ec", &script, &bed.folder, &bird(), PASSWORD]).run().must(0);
-        bed.start_sshd();
-        bed
+        fixture.lab.exec_on("s2", &["sh", "-ec", &script, &fixture.dir, &bird_package(), PASSWORD]).run().assert_code(0);
+        fixture.start_sshd();
+        fixture
     }
 
     /// On both machines. s1 is the jump host, and `jumper` may come only from there.
     fn start_sshd(&self) {
-        let folder = &self.folder;
+        let folder = &self.dir;
         self.sh("for key in key host; do ssh-keygen -qt ed25519 -N '' -f $key; done; ssh-keygen -qt ecdsa -N '' -f second");
         let server = format!(
             "HostKey {folder}/host\nHostKey {folder}/second\nAuthorizedKeysFile /run/authorized\nStrictModes no\nMaxSessions 2\n\
@@ -44,7 +44,7 @@ impl Bed {
         fs::write(format!("{folder}/config"), client).unwrap();
         let start = "chmod 755 /run; mkdir -p /run/sshd; cp $0/key.pub /run/authorized; /usr/sbin/sshd -f $0/sshd_config -E /run/sshd.log";
         for server in ["s1", "s2"] {
-            self.lab.inside(server, &["sh", "-ec", start, folder]).run().must(0);
+            self.lab.exec_on(server, &["sh", "-ec", start, folder]).run().assert_code(0);
         }
     }
 
@@ -52,13 +52,13 @@ impl Bed {
     #[track_caller]
     pub fn sh(&self, script: &str) -> String {
         let script = format!("cd \"$0\"\n{script}");
-        self.lab.inside("s2", &["sh", "-ec", &script, &self.folder]).limit(SLOW).run().must(0).text().to_owned()
+        self.lab.exec_on("s2", &["sh", "-ec", &script, &self.dir]).timeout(LONG_TIMEOUT).run().assert_code(0).text().to_owned()
     }
 
     /// `roost server …`, typed on a machine that is no server.
-    pub fn server(&self, line: &str) -> Typed {
-        let line = format!("server {line} -F {}/config --socket {}", self.folder, self.lab.socket("s1").display());
-        self.lab.typed_on(OUTSIDE, &words(&line))
+    pub fn server(&self, line: &str) -> TestCommand {
+        let line = format!("server {line} -F {}/config --socket {}", self.dir, self.lab.socket("s1").display());
+        self.lab.command_on(OUTSIDE, &words(&line))
     }
 
     /// What was written to /etc and /usr, with times; the packages; the processes except those of logins.
@@ -69,9 +69,9 @@ impl Bed {
 }
 
 /// Debian's package of BIRD, which has a service. It is downloaded once.
-fn bird() -> String {
+fn bird_package() -> String {
     let script = "cd \"$0\"; [ -e bird2.deb ] || { apt-get -qq download bird2; mv bird2_*.deb bird2.deb; }";
     let folder = env!("CARGO_TARGET_TMPDIR");
-    local(&["flock", folder, "sh", "-ec", script, folder]).run().must(0);
+    host_command(&["flock", folder, "sh", "-ec", script, folder]).run().assert_code(0);
     format!("{folder}/bird2.deb")
 }

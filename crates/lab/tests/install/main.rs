@@ -10,25 +10,25 @@ mod ssh;
 mod systemd;
 mod vm;
 
-use lab::{Output, Typed, Window, line::words};
+use lab::{Output, TestCommand, Window, line::words};
 use std::{process::Command, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The same for downloads and emulated machines.
-const SLOW: Duration = Duration::from_secs(900);
+const LONG_TIMEOUT: Duration = Duration::from_secs(900);
 const WINDOW: Window = Window { columns: 200, rows: 50 };
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// A program on this machine.
-fn local(argv: &[&str]) -> Typed {
+fn host_command(argv: &[&str]) -> TestCommand {
     let mut command = Command::new(argv[0]);
     command.args(&argv[1..]);
-    Typed::new(command).limit(SLOW)
+    TestCommand::new(command).timeout(LONG_TIMEOUT)
 }
 
 #[track_caller]
-fn says(out: &Output, texts: &[&str]) {
+fn assert_printed(out: &Output, texts: &[&str]) {
     for text in texts {
         assert!(out.stderr.contains(text) || out.stdout.contains(text), "without {text:?}\n{out}");
     }

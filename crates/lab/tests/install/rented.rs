@@ -4,8 +4,8 @@
 //! every process of the cluster sees only Debian 13's files. `ROOST_BIN` names the binary to package. Use a static one, as
 //! releases do: only that can crash on the host's NSS modules.
 
-use crate::{SLOW, SOON, local, vm::package};
-use lab::{Root, Typed, eventually};
+use crate::{LONG_TIMEOUT, TIMEOUT, host_command, vm::build_package};
+use lab::{RootFs, TestCommand, eventually};
 use std::{
     fs,
     io::{BufRead as _, BufReader},
@@ -20,41 +20,41 @@ const REGISTRY: &str = "registry.localhost:5000";
 /// A running Debian 13 root. Dropping it removes the sandbox, and ends all of its processes and mounts.
 struct Machine {
     /// `unshare`, whose child is the machine's first process.
-    holder: Child,
+    unshare: Child,
     first_process: String,
     sandbox: String,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Machine {
     fn start() -> Self {
         let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("lab-images").join("debian-13");
-        local(&[&format!("{SCRIPTS}/make-root.sh"), cache.to_str().unwrap()]).run().must(0);
-        let (folder, sandbox) = (tempfile::tempdir().unwrap(), format!("rented{}", std::process::id()));
+        host_command(&[&format!("{SCRIPTS}/make-root.sh"), cache.to_str().unwrap()]).run().assert_code(0);
+        let (dir, sandbox) = (tempfile::tempdir().unwrap(), format!("rented{}", std::process::id()));
         let mut command = Command::new("unshare");
         command.args(["--mount", "--pid", "--fork", &format!("{SCRIPTS}/machine.sh")]);
-        command.arg(cache.join("root")).arg(folder.path()).arg(&sandbox).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut holder = command.spawn().unwrap();
+        command.arg(cache.join("root")).arg(dir.path()).arg(&sandbox).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut unshare = command.spawn().unwrap();
         let mut line = String::new();
-        BufReader::new(holder.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        BufReader::new(unshare.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
         assert_eq!(line, "ready\n");
-        let children = local(&["pgrep", "--parent", &holder.id().to_string()]).run().must(0);
-        Self { first_process: children.text().to_owned(), holder, sandbox, folder }
+        let children = host_command(&["pgrep", "--parent", &unshare.id().to_string()]).run().assert_code(0);
+        Self { first_process: children.text().to_owned(), unshare, sandbox, dir }
     }
 
     /// The machine's `/srv`, as the test sees it.
     fn disk(&self) -> PathBuf {
-        self.folder.path().join("srv")
+        self.dir.path().join("srv")
     }
 
     /// A program on the machine itself, whose network reaches the mirror.
-    fn command(&self, argv: &[&str]) -> Typed {
+    fn command(&self, argv: &[&str]) -> TestCommand {
         let enter = ["nsenter", "--target", &self.first_process, "--mount", "--pid", "env", "-i", "HOME=/root"];
-        local(&[&enter[..], &["PATH=/usr/sbin:/usr/bin", "DEBIAN_FRONTEND=noninteractive"], argv].concat())
+        host_command(&[&enter[..], &["PATH=/usr/sbin:/usr/bin", "DEBIAN_FRONTEND=noninteractive"], argv].concat())
     }
 
     /// A shell script on the server s1 of the sandbox.
-    fn script(&self, script: &str) -> Typed {
+    fn script(&self, script: &str) -> TestCommand {
         self.command(&["roost", "sandbox", "enter", "--name", &self.sandbox, "s1", "--", "sh", "-ec", script])
     }
 
@@ -62,7 +62,7 @@ impl Machine {
     #[track_caller]
     fn sh(&self, script: &str) -> String {
         let out = self.script(script).run();
-        eprintln!("{:.0?} {script}", out.took);
+        eprintln!("{:.0?} {script}", out.elapsed);
         assert!(out.code == 0, "{out}\n{}", self.script("tail -n 20 /var/lib/roost/log/*").run().stdout);
         out.text().to_owned()
     }
@@ -71,7 +71,7 @@ impl Machine {
 impl Drop for Machine {
     fn drop(&mut self) {
         // Waiting closes the first process's standard input, which makes it clean up and exit.
-        let _ = self.holder.wait();
+        let _ = self.unshare.wait();
     }
 }
 
@@ -80,8 +80,8 @@ impl Drop for Machine {
 fn the_package_works_on_a_debian_13_cloud_root() {
     let machine = &Machine::start();
     install(machine);
-    machine.command(&["roost", "sandbox", "up", "--name", &machine.sandbox, "--servers", "2"]).run().must(0);
-    Root::tiny().write(&machine.disk().join("tiny.tar"));
+    machine.command(&["roost", "sandbox", "up", "--name", &machine.sandbox, "--servers", "2"]).run().assert_code(0);
+    RootFs::tiny().write(&machine.disk().join("tiny.tar"));
     machine.sh("roost image import /srv/tiny.tar --name tiny");
     // A failure of one check does not hide the others.
     let checks = [pull_by_host_name, moosefs_volume, backup, balancer_and_site, databases, system_container];
@@ -90,12 +90,12 @@ fn the_package_works_on_a_debian_13_cloud_root() {
 }
 
 fn install(machine: &Machine) {
-    package(&machine.disk(), "1", "none");
+    build_package(&machine.disk(), "1", "none");
     let script = "apt-get -q update --error-on=any
         apt-get -qy install /srv/roost_*.deb
         apt-get -q --simulate install $(dpkg-query --show --showformat '${Suggests}' roost | tr -d ,)
         roost doctor";
-    let out = machine.command(&["sh", "-ec", script]).run().must(0);
+    let out = machine.command(&["sh", "-ec", script]).run().assert_code(0);
     for found in ["nft", "lxc", "mmdebstrap", "restic"] {
         assert!(out.stdout.contains(&format!("{found} is installed")), "{out}");
     }
@@ -105,7 +105,7 @@ fn pull_by_host_name(machine: &Machine) {
     let config = "version: 0.1\nlog: {level: error}\nstorage: {filesystem: {rootdirectory: /srv/registry}}\nhttp: {addr: '127.0.0.1:5000'}\n";
     fs::write(machine.disk().join("registry.yml"), config).unwrap();
     machine.sh("setsid --fork docker-registry serve /srv/registry.yml >/dev/null 2>&1");
-    eventually(SOON, "the registry answers", || machine.script("curl -sf 127.0.0.1:5000/v2/").run().code == 0);
+    eventually(TIMEOUT, "the registry answers", || machine.script("curl -sf 127.0.0.1:5000/v2/").run().code == 0);
     machine.sh("roost tag tiny 127.0.0.1:5000/web:1; roost image push 127.0.0.1:5000/web:1");
     let processes = || machine.sh("pgrep --full '^[^ ]+ (agent|manager)( |$)'");
     let before = processes();
@@ -120,7 +120,7 @@ fn moosefs_volume(machine: &Machine) {
     machine.sh("roost run --rm --server s1 -v shared:/v tiny -- /bin/sh -c 'echo marked >/v/file; sync'");
     assert_eq!(machine.sh("roost run --rm --server s2 -v shared:/v tiny -- /bin/cat /v/file"), "marked");
     let file = "/run/roost/mounts/tank/.volumes/shared/file";
-    eventually(SOON, "the file has two copies", || machine.sh(&format!("mfsfileinfo {file}")).matches("VALID").count() == 2);
+    eventually(TIMEOUT, "the file has two copies", || machine.sh(&format!("mfsfileinfo {file}")).matches("VALID").count() == 2);
     let out = machine.script(&format!("truncate --size 100M {file}")).run();
     assert!(out.stderr.contains("quota exceeded"), "{out}");
 }
@@ -139,7 +139,7 @@ fn balancer_and_site(machine: &Machine) {
     machine.sh("roost lb add haproxy s1 -n balancer -b web.app:80; roost publish balancer 8000:80");
     machine.sh("roost webserver add s2 -n sites; roost site add sites shop.example.org web.app:80");
     for request in ["10.200.0.1:8000", "-H Host:shop.example.org 10.200.0.2"] {
-        eventually(SOON, request, || machine.script(&format!("curl -sm 5 {request}")).run().stdout == "tiny\n");
+        eventually(TIMEOUT, request, || machine.script(&format!("curl -sm 5 {request}")).run().stdout == "tiny\n");
     }
 }
 
@@ -155,7 +155,7 @@ fn databases(machine: &Machine) {
 fn system_container(machine: &Machine) {
     machine.sh("roost create s2:box debian/bookworm --type system; roost start box");
     let is_running = || machine.script("roost exec box -- systemctl is-system-running").run().stdout == "running\n";
-    eventually(SLOW, "systemd has booted", is_running);
+    eventually(LONG_TIMEOUT, "systemd has booted", is_running);
     for user in ["root", "nobody"] {
         machine.sh(&format!("roost exec --user {user} box -- ping -c 1 -W 5 10.200.0.1"));
     }

@@ -1,6 +1,6 @@
 //! Tab completion with the cluster's names.
 
-use crate::{WINDOW, local, words};
+use crate::{WINDOW, host_command, words};
 use lab::{Lab, Terminal, binary};
 use nix::sys::signal::Signal;
 use std::time::Duration;
@@ -16,8 +16,8 @@ fn names_are_completed() {
     let lab = Lab::with_tiny(1);
     lab.ok(&words("create walrus tiny -- /bin/true"));
     lab.ok(&words("addjob tiny 1 --name penguin --stop-timeout 0 -- /bin/sleep 600"));
-    lab.typed(&words("config add motd")).stdin("hello").run().must(0);
-    let complete = |line: &str| lab.typed(&[vec!["__complete", "roost"], line.split(' ').collect()].concat());
+    lab.command(&words("config add motd")).stdin("hello").run().assert_code(0);
+    let complete = |line: &str| lab.command(&[vec!["__complete", "roost"], line.split(' ').collect()].concat());
     for (line, expected) in [
         ("exec -it -u root ", "penguin/1 walrus"),
         ("rm -f penguin/1 w", "walrus"),
@@ -31,43 +31,47 @@ fn names_are_completed() {
         ("server check -o ", "table json"),
         ("--socket /nowhere stop ", ""),
     ] {
-        assert_eq!(words(&complete(line).env("ROOST_COMPLETE_TIMEOUT", "30s").run().must(0).stdout), words(expected), "{line}");
+        assert_eq!(
+            words(&complete(line).env("ROOST_COMPLETE_TIMEOUT", "30s").run().assert_code(0).stdout),
+            words(expected),
+            "{line}"
+        );
     }
-    SHELLS.iter().for_each(|(shell, setup)| in_shell(&lab, shell, setup));
+    SHELLS.iter().for_each(|(shell, setup)| check_shell(&lab, shell, setup));
 
-    let manager = lab.own("s1", "manager").unwrap();
+    let manager = lab.roost_process("s1", "manager").unwrap();
     manager.signal(Signal::SIGSTOP);
-    let out = complete("stop ").run().must(0);
+    let out = complete("stop ").run().assert_code(0);
     manager.signal(Signal::SIGCONT);
-    eprintln!("with a hung manager: {:?}", out.took);
-    assert!(out.stdout.is_empty() && out.stderr.is_empty() && out.took < Duration::from_secs(3), "{out}");
+    eprintln!("with a hung manager: {:?}", out.elapsed);
+    assert!(out.stdout.is_empty() && out.stderr.is_empty() && out.elapsed < Duration::from_secs(3), "{out}");
 }
 
-fn in_shell(lab: &Lab, shell: &str, setup: &str) {
+fn check_shell(lab: &Lab, shell: &str, setup: &str) {
     let path = format!("{}:/usr/bin:/bin", binary().parent().unwrap().display());
-    let typed = local(&words(shell)).env("PATH", &path).env("HOME", lab.files().to_str().unwrap());
-    let typed = typed.env("ROOST_SOCKET", lab.socket("s1").to_str().unwrap()).env("ROOST_COMPLETE_TIMEOUT", "30s");
-    let mut terminal = typed.at_terminal(WINDOW);
-    terminal.keys(&format!("{setup}; echo rea''dy\n"));
-    terminal.until("ready");
+    let command = host_command(&words(shell)).env("PATH", &path).env("HOME", lab.files().to_str().unwrap());
+    let command = command.env("ROOST_SOCKET", lab.socket("s1").to_str().unwrap()).env("ROOST_COMPLETE_TIMEOUT", "30s");
+    let mut terminal = command.on_terminal(WINDOW);
+    terminal.send_keys(&format!("{setup}; echo rea''dy\n"));
+    terminal.wait_for("ready");
     let took = [
-        tab(&mut terminal, "stop s1:w", "alrus"),
-        tab(&mut terminal, "job show p", "enguin"),
-        tab(&mut terminal, "unfr", "eeze"),
-        tab(&mut terminal, "server add --sudo", "-password-stdin"),
-        tab(&mut terminal, "image import /etc/debian_v", "ersion"),
+        press_tab(&mut terminal, "stop s1:w", "alrus"),
+        press_tab(&mut terminal, "job show p", "enguin"),
+        press_tab(&mut terminal, "unfr", "eeze"),
+        press_tab(&mut terminal, "server add --sudo", "-password-stdin"),
+        press_tab(&mut terminal, "image import /etc/debian_v", "ersion"),
     ];
     eprintln!("{shell}: {took:?}");
-    terminal.keys("exit 0\n");
+    terminal.send_keys("exit 0\n");
 }
 
 /// Presses Tab, checks the line by echoing it, and returns the time until the rest of the word appeared.
-fn tab(terminal: &mut Terminal, start: &str, rest: &str) -> Duration {
+fn press_tab(terminal: &mut Terminal, start: &str, rest: &str) -> Duration {
     let began = base::env::instant();
-    terminal.keys(&format!("roost {start}\t"));
-    terminal.until(rest);
+    terminal.send_keys(&format!("roost {start}\t"));
+    terminal.wait_for(rest);
     let took = began.elapsed();
-    terminal.keys("\x01echo g''ot \n");
-    terminal.until(&format!("got roost {start}{rest}\r\n"));
+    terminal.send_keys("\x01echo g''ot \n");
+    terminal.wait_for(&format!("got roost {start}{rest}\r\n"));
     took
 }

@@ -1,9 +1,9 @@
 //! `server add`, `check` and `delete` against a real sshd. One machine goes through its whole life.
 
 use crate::{
-    WINDOW,
-    bed::{Bed, PASSWORD},
-    cloud, says, words,
+    WINDOW, assert_printed,
+    bed::{Fixture, PASSWORD},
+    cloud, words,
 };
 use std::{fs, net::TcpListener};
 
@@ -11,78 +11,87 @@ const ADD: &str = "add s2 asked@box -y --sudo-password-stdin --label disk=ssd";
 
 #[test]
 fn a_machine_is_checked_added_and_deleted() {
-    let bed = Bed::new();
-    let packages = bed.sh("dpkg-query --show");
-    let before = bed.state();
-    every_kind_of_login(&bed);
-    host_keys(&bed);
-    all_complaints_at_once(&bed);
-    nothing_happens_without_consent(&bed);
-    assert_eq!(bed.state(), before);
-    each_step_is_cut_off(&bed);
-    the_last_run_finishes(&bed);
-    deletion(&bed);
-    assert_eq!(bed.sh("dpkg-query --show"), packages);
-    cloud::user_data_joins(&bed);
+    let fixture = Fixture::new();
+    let packages = fixture.sh("dpkg-query --show");
+    let before = fixture.state();
+    check_logins(&fixture);
+    check_host_keys(&fixture);
+    all_problems_are_reported_together(&fixture);
+    nothing_happens_without_consent(&fixture);
+    assert_eq!(fixture.state(), before);
+    interrupt_each_step(&fixture);
+    the_last_run_finishes(&fixture);
+    check_deletion(&fixture);
+    assert_eq!(fixture.sh("dpkg-query --show"), packages);
+    cloud::user_data_joins(&fixture);
 }
 
-fn every_kind_of_login(bed: &Bed) {
-    let long = format!("{}/{}", bed.folder, "x".repeat(120));
+fn check_logins(fixture: &Fixture) {
+    let long = format!("{}/{}", fixture.dir, "x".repeat(120));
     fs::create_dir(&long).unwrap();
     for login in ["root@10.200.0.2", "free@box", "csh@box", "fish@box", "behind"] {
-        let out =
-            bed.server(&format!("check s2 {login} --sudo-password-stdin")).env("TMPDIR", &long).stdin(PASSWORD).run().must(0);
+        let out = fixture
+            .server(&format!("check s2 {login} --sudo-password-stdin"))
+            .env("TMPDIR", &long)
+            .stdin(PASSWORD)
+            .run()
+            .assert_code(0);
         assert!(out.stderr.contains("passes the checks") && !out.stderr.contains("grumble"), "{out}");
     }
-    says(&bed.server("check s2 jumper@box").run().must(8), &["cannot log in", "Permission denied"]);
-    says(&bed.server("check s2 root@box -p 23").run().must(8), &["Connection refused"]);
-    says(&bed.server("check s2 asked@box").run().must(5), &["--sudo-password-stdin"]);
-    says(&bed.server(ADD).stdin("wrong").run().must(5), &["sudo refuses", "1 incorrect password attempt"]);
+    assert_printed(&fixture.server("check s2 jumper@box").run().assert_code(8), &["cannot log in", "Permission denied"]);
+    assert_printed(&fixture.server("check s2 root@box -p 23").run().assert_code(8), &["Connection refused"]);
+    assert_printed(&fixture.server("check s2 asked@box").run().assert_code(5), &["--sudo-password-stdin"]);
+    assert_printed(&fixture.server(ADD).stdin("wrong").run().assert_code(5), &["sudo refuses", "1 incorrect password attempt"]);
 }
 
-fn host_keys(bed: &Bed) {
-    let [real, second, other] = ["host", "second", "key"].map(|key| bed.sh(&format!("ssh-keygen -lf {key}.pub | cut -d' ' -f2")));
-    bed.sh("echo 10.200.0.2 $(cat key.pub) >known");
-    let logins = || bed.sh("grep -c Accepted /run/sshd.log");
+fn check_host_keys(fixture: &Fixture) {
+    let [real, second, other] =
+        ["host", "second", "key"].map(|key| fixture.sh(&format!("ssh-keygen -lf {key}.pub | cut -d' ' -f2")));
+    fixture.sh("echo 10.200.0.2 $(cat key.pub) >known");
+    let logins = || fixture.sh("grep -c Accepted /run/sshd.log");
     let before = logins();
     for flags in [String::new(), format!("--host-key {other}")] {
-        let out = bed.server(&format!("add s2 root@box -y {flags}")).run().must(5);
-        says(&out, &[&format!("expected {other}"), &format!("offered  {real}")]);
+        let out = fixture.server(&format!("add s2 root@box -y {flags}")).run().assert_code(5);
+        assert_printed(&out, &[&format!("expected {other}"), &format!("offered  {real}")]);
     }
-    says(&bed.server("check s2 root@strict").run().must(8), &["strict checking"]);
+    assert_printed(&fixture.server("check s2 root@strict").run().assert_code(8), &["strict checking"]);
     assert_eq!(logins(), before);
-    bed.server(&format!("check s2 root@box --host-key {second}")).run().must(0);
-    bed.sh("rm known");
+    fixture.server(&format!("check s2 root@box --host-key {second}")).run().assert_code(0);
+    fixture.sh("rm known");
 }
 
-fn all_complaints_at_once(bed: &Bed) {
-    let _port = bed.lab.place("s2").run(|| TcpListener::bind("0.0.0.0:7444").unwrap());
-    bed.sh(
+fn all_problems_are_reported_together(fixture: &Fixture) {
+    let _port = fixture.lab.netns("s2").run(|| TcpListener::bind("0.0.0.0:7444").unwrap());
+    fixture.sh(
         "ip route add 10.0.3.0/24 dev eth0; ip route add prohibit 10.200.0.1; mount -t tmpfs -o ro,size=1m small /usr/local/bin",
     );
     let complaints = ["7444/tcp", "10.0.3.0/24 on eth0", "cannot connect", "read-only", "free in /usr/local/bin", "s1 is in use"];
-    says(&bed.server("add s1 free@box -y").run().must(1), &complaints);
-    let found: serde_json::Value = serde_json::from_str(&bed.server("check s1 root@box -o json").run().must(1).stdout).unwrap();
+    assert_printed(&fixture.server("add s1 free@box -y").run().assert_code(1), &complaints);
+    let found: serde_json::Value =
+        serde_json::from_str(&fixture.server("check s1 root@box -o json").run().assert_code(1).stdout).unwrap();
     assert_eq!(found["problems"].as_array().unwrap().len(), complaints.len(), "{found}");
-    bed.sh("ip route del 10.0.3.0/24; ip route del 10.200.0.1; umount /usr/local/bin");
+    fixture.sh("ip route del 10.0.3.0/24; ip route del 10.200.0.1; umount /usr/local/bin");
 }
 
-fn nothing_happens_without_consent(bed: &Bed) {
-    says(&bed.server("add s2 root@box").run().must(2), &["add -y"]);
-    says(&bed.server("add s2 root@box --dry-run").run().must(2), &["mask bird.service", "install bird2", "join the cluster"]);
+fn nothing_happens_without_consent(fixture: &Fixture) {
+    assert_printed(&fixture.server("add s2 root@box").run().assert_code(2), &["add -y"]);
+    assert_printed(
+        &fixture.server("add s2 root@box --dry-run").run().assert_code(2),
+        &["mask bird.service", "install bird2", "join the cluster"],
+    );
 }
 
 /// Puts a program in the way that, once, kills the whole session it runs in.
-fn cut_at(bed: &Bed, program: &str, condition: &str) {
+fn disconnect_at(fixture: &Fixture, program: &str, condition: &str) {
     let script = format!(
         "#!/bin/sh\n{condition} || exec /usr/bin/${{0##*/}} \"$@\"\nrm $0\npid=$PPID\n\
          until [ $pid = $(cat /run/sshd.pid) ]; do all=\"$pid $all\"; pid=$(ps -o ppid= -p $pid); done\nkill -9 $all"
     );
-    fs::write(format!("{}/cut", bed.folder), script).unwrap();
-    bed.sh(&format!("install cut /usr/sbin/{program}"));
+    fs::write(format!("{}/cut", fixture.dir), script).unwrap();
+    fixture.sh(&format!("install cut /usr/sbin/{program}"));
 }
 
-fn each_step_is_cut_off(bed: &Bed) {
+fn interrupt_each_step(fixture: &Fixture) {
     for (program, condition, step) in [
         ("ln", "true", "cannot mask"),
         // Within the package's own postinst, so dpkg dies too.
@@ -90,53 +99,56 @@ fn each_step_is_cut_off(bed: &Bed) {
         ("cat", "[ $# = 0 -a -z \"$DPKG_MAINTSCRIPT_NAME\" ] && head -c 99999", "cannot copy"),
         ("flock", "[ -e /usr/local/bin/roost ]", "cannot join"),
     ] {
-        cut_at(bed, program, condition);
-        says(&bed.server(ADD).stdin(PASSWORD).run().must(8), &[step, "was lost", "again"]);
+        disconnect_at(fixture, program, condition);
+        assert_printed(&fixture.server(ADD).stdin(PASSWORD).run().assert_code(8), &[step, "was lost", "again"]);
     }
     // The manager records the server, and the machine cannot keep the answer.
-    bed.sh("mkdir /var/lib/roost/config.json.new");
-    says(&bed.server("add s2 asked@box -y --sudo-password-stdin").stdin(PASSWORD).run().must(1), &["cannot join", "config.json"]);
-    assert_eq!(bed.lab.server_views().len(), 2);
+    fixture.sh("mkdir /var/lib/roost/config.json.new");
+    assert_printed(
+        &fixture.server("add s2 asked@box -y --sudo-password-stdin").stdin(PASSWORD).run().assert_code(1),
+        &["cannot join", "config.json"],
+    );
+    assert_eq!(fixture.lab.server_views().len(), 2);
     // It joins, and the daemon cannot start.
-    bed.sh("rmdir /var/lib/roost/config.json.new; touch /var/lib/roost/log");
-    says(&bed.server(ADD).stdin(PASSWORD).run().must(1), &["interrupted join", "/var/lib/roost/log"]);
-    bed.sh("rm /var/lib/roost/log");
+    fixture.sh("rmdir /var/lib/roost/config.json.new; touch /var/lib/roost/log");
+    assert_printed(&fixture.server(ADD).stdin(PASSWORD).run().assert_code(1), &["interrupted join", "/var/lib/roost/log"]);
+    fixture.sh("rm /var/lib/roost/log");
 }
 
-fn the_last_run_finishes(bed: &Bed) {
-    bed.sh(": >/run/sshd.log");
-    let mut terminal = bed.server("add s2 asked@box").at_terminal(WINDOW);
-    terminal.until("sudo password");
-    terminal.keys(&format!("{PASSWORD}\n"));
-    terminal.until("[y/N]");
-    terminal.keys("y\n");
+fn the_last_run_finishes(fixture: &Fixture) {
+    fixture.sh(": >/run/sshd.log");
+    let mut terminal = fixture.server("add s2 asked@box").on_terminal(WINDOW);
+    terminal.wait_for("sudo password");
+    terminal.send_keys(&format!("{PASSWORD}\n"));
+    terminal.wait_for("[y/N]");
+    terminal.send_keys("y\n");
     let screen = terminal.wait(0);
     assert!(screen.contains("s2 is up") && !screen.contains("secret") && screen.matches("password").count() == 1, "{screen}");
-    assert_eq!(bed.sh("grep -c Accepted /run/sshd.log"), "1");
+    assert_eq!(fixture.sh("grep -c Accepted /run/sshd.log"), "1");
     assert_eq!(
-        bed.sh("readlink /etc/systemd/system/bird.service; stat -c %a /usr/local/bin/roost; dpkg --audit bird2"),
+        fixture.sh("readlink /etc/systemd/system/bird.service; stat -c %a /usr/local/bin/roost; dpkg --audit bird2"),
         "/dev/null\n755"
     );
-    assert_eq!(bed.lab.server_views()[1].spec.labels["disk"], "ssd");
-    assert_eq!(bed.lab.ok(&words("token list -q")).stdout.lines().count(), 1, "only the sandbox's own token is left");
-    says(&bed.lab.ok(&words("server list")), &["VERSION", env!("CARGO_PKG_VERSION")]);
-    let again = bed.server("add s2 behind").run().must(0);
+    assert_eq!(fixture.lab.server_views()[1].spec.labels["disk"], "ssd");
+    assert_eq!(fixture.lab.ok(&words("token list -q")).stdout.lines().count(), 1, "only the sandbox's own token is left");
+    assert_printed(&fixture.lab.ok(&words("server list")), &["VERSION", env!("CARGO_PKG_VERSION")]);
+    let again = fixture.server("add s2 behind").run().assert_code(0);
     assert!(!again.stderr.contains("This will"), "{again}");
 }
 
-fn deletion(bed: &Bed) {
-    bed.lab.ok(&words("run -d --stop-timeout 0 -v data:/srv s2:one tiny -- /bin/sleep 600"));
-    says(&bed.server("delete s2 -y").run().must(4), &["still has 1 container\n"]);
-    bed.lab.ok(&words("rm -f one"));
-    says(&bed.server("delete s2 -y").run().must(4), &["still has volumes: data"]);
-    says(&bed.server("delete s2 root@10.200.0.1 -y --force").run().must(4), &["is not server s2"]);
-    says(&bed.server("delete s2 -y --force -p 23").run().must(8), &["--no-uninstall"]);
-    bed.sh("mkdir /home/nas /var/lib/roost/nas; touch /home/nas/precious; mount --bind /home/nas /var/lib/roost/nas");
-    cut_at(bed, "apt-mark", "true");
-    bed.server("delete s2 -y --force").run().must(8);
-    bed.server("delete s2 -y").run().must(0);
-    assert_eq!(bed.lab.server_views().len(), 1);
-    assert!(bed.lab.own("s2", "daemon").is_none());
+fn check_deletion(fixture: &Fixture) {
+    fixture.lab.ok(&words("run -d --stop-timeout 0 -v data:/srv s2:one tiny -- /bin/sleep 600"));
+    assert_printed(&fixture.server("delete s2 -y").run().assert_code(4), &["still has 1 container\n"]);
+    fixture.lab.ok(&words("rm -f one"));
+    assert_printed(&fixture.server("delete s2 -y").run().assert_code(4), &["still has volumes: data"]);
+    assert_printed(&fixture.server("delete s2 root@10.200.0.1 -y --force").run().assert_code(4), &["is not server s2"]);
+    assert_printed(&fixture.server("delete s2 -y --force -p 23").run().assert_code(8), &["--no-uninstall"]);
+    fixture.sh("mkdir /home/nas /var/lib/roost/nas; touch /home/nas/precious; mount --bind /home/nas /var/lib/roost/nas");
+    disconnect_at(fixture, "apt-mark", "true");
+    fixture.server("delete s2 -y --force").run().assert_code(8);
+    fixture.server("delete s2 -y").run().assert_code(0);
+    assert_eq!(fixture.lab.server_views().len(), 1);
+    assert!(fixture.lab.roost_process("s2", "daemon").is_none());
     let left = "find upper/usr/local /etc/systemd/system /sys/class/net -name '*roost*' ! -type c -o -name bird.service";
-    assert_eq!(bed.sh(&format!("{left}; ls -A /var/lib/roost; ls /home/nas")), "precious");
+    assert_eq!(fixture.sh(&format!("{left}; ls -A /var/lib/roost; ls /home/nas")), "precious");
 }

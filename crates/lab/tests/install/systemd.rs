@@ -1,34 +1,34 @@
 //! What the daemon tells systemd.
 
-use crate::SOON;
+use crate::TIMEOUT;
 use lab::{Lab, binary, eventually};
 use nix::sys::signal::Signal;
 use std::os::unix::net::UnixDatagram;
 
 #[test]
-fn readiness_and_watchdog_follow_the_agent_and_not_the_distant_manager() {
+fn readiness_and_watchdog_depend_on_the_agent_and_not_the_manager() {
     let lab = Lab::up(2);
-    lab.sandbox(&["kill", "s1"]).run().must(0);
-    lab.own("s2", "daemon").unwrap().signal(Signal::SIGTERM);
-    eventually(SOON, "the daemon ends", || lab.own("s2", "daemon").is_none());
+    lab.sandbox(&["kill", "s1"]).run().assert_code(0);
+    lab.roost_process("s2", "daemon").unwrap().signal(Signal::SIGTERM);
+    eventually(TIMEOUT, "the daemon ends", || lab.roost_process("s2", "daemon").is_none());
 
     let path = lab.files().join("notify");
     let systemd = UnixDatagram::bind(&path).unwrap();
-    systemd.set_read_timeout(Some(SOON)).unwrap();
+    systemd.set_read_timeout(Some(TIMEOUT)).unwrap();
     let next = || {
         let mut message = [0; 256];
         let length = systemd.recv(&mut message).unwrap();
         String::from_utf8_lossy(&message[..length]).into_owned()
     };
     let start = "NOTIFY_SOCKET=$1 WATCHDOG_USEC=400000 setsid --fork $0 daemon >/dev/null 2>&1";
-    lab.inside("s2", &["sh", "-c", start, binary().to_str().unwrap(), path.to_str().unwrap()]).run().must(0);
+    lab.exec_on("s2", &["sh", "-c", start, binary().to_str().unwrap(), path.to_str().unwrap()]).run().assert_code(0);
     assert!(next().starts_with("READY=1\n"));
     assert!(next().starts_with("WATCHDOG=1\n"));
 
-    let agent = lab.own("s2", "agent").unwrap();
+    let agent = lab.roost_process("s2", "agent").unwrap();
     assert!(!std::fs::read_to_string(format!("/proc/{}/environ", agent.pid)).unwrap().contains("NOTIFY_SOCKET"));
     agent.signal(Signal::SIGSTOP);
-    eventually(SOON, "the watchdog is not fed", || next() == "STATUS=the agent does not answer");
+    eventually(TIMEOUT, "the watchdog is not fed", || next() == "STATUS=the agent does not answer");
     agent.signal(Signal::SIGCONT);
-    eventually(SOON, "it is fed again", || next().starts_with("WATCHDOG=1\n"));
+    eventually(TIMEOUT, "it is fed again", || next().starts_with("WATCHDOG=1\n"));
 }

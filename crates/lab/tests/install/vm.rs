@@ -1,30 +1,30 @@
 //! Bare Debian systems with their own kernels and systemd, in a virtual machine.
 
-use crate::{REPOSITORY, SLOW, SOON, local, words};
-use lab::{Background, Client, Lab, OUTSIDE, Requests, Typed, Vm, binary, eventually};
+use crate::{LONG_TIMEOUT, REPOSITORY, TIMEOUT, host_command, words};
+use lab::{Background, Client, Lab, OUTSIDE, Requests, TestCommand, Vm, binary, eventually};
 use std::{fs, path::Path};
 
 const ADDRESS: &str = "10.200.0.100";
 /// Lists whatever is named after Roost: files, interfaces, cgroups, mounts and processes.
-const TRACES: &str = "find /etc /usr /var/lib /run /sys/class/net /sys/fs/cgroup -name '*roost*'; \
+const FIND_LEFTOVERS: &str = "find /etc /usr /var/lib /run /sys/class/net /sys/fs/cgroup -name '*roost*'; \
                       grep -h roost /proc/mounts /proc/[0-9]*/comm || true";
 
-struct Debian {
+struct DebianVm {
     _emulator: Background,
     lab: Lab,
     config: String,
 }
 
-impl Debian {
+impl DebianVm {
     /// Boots it, with a cable to the sandbox's switch. Its second disk holds `tiny.tar` and these revisions of the package.
     fn boot(release: &str, revisions: &[&str]) -> Self {
         let parts = format!("{}/debian-{release}", env!("CARGO_TARGET_TMPDIR"));
-        local(&[&format!("{REPOSITORY}/.ci/vm-debian"), &parts, release]).run().must(0);
+        host_command(&[&format!("{REPOSITORY}/.ci/vm-debian"), &parts, release]).run().assert_code(0);
         let (lab, tap, mut qemu) = (Lab::with_tiny(1), format!("labvm{}", std::process::id()), Vm::new().qemu());
         let folder = lab.files().display();
-        revisions.iter().for_each(|revision| drop(package(&lab.files().join("given"), revision, "none")));
+        revisions.iter().for_each(|revision| drop(build_package(&lab.files().join("given"), revision, "none")));
         let pack = "cd $0; mkdir -p given; cp tiny.tar given; mkfs.ext4 -q -d given disk 1G";
-        local(&["sh", "-ec", pack, &folder.to_string()]).run().must(0);
+        host_command(&["sh", "-ec", pack, &folder.to_string()]).run().assert_code(0);
         qemu.args(words(&format!(
             "-accel tcg -m 2048 -nographic -nodefaults -serial stdio -kernel {parts}/vmlinuz -initrd {parts}/initramfs
              -drive file={parts}/disk,format=raw,if=virtio,snapshot=on -drive file={folder}/disk,format=raw,if=virtio
@@ -32,85 +32,92 @@ impl Debian {
              -netdev tap,id=lab,ifname={tap},script=no,downscript=no -device virtio-net-pci,netdev=lab,romfile="
         )));
         qemu.args(["-append", "root=/dev/vda rw console=ttyS0 net.ifnames=0 norandmaps mitigations=off quiet"]);
-        let mut emulator = Typed::new(qemu).start();
-        eventually(SLOW, "Debian boots", || {
-            assert!(emulator.runs() && !emulator.stdout().contains("panic"), "{}{}", emulator.stdout(), emulator.stderr());
+        let mut emulator = TestCommand::new(qemu).start();
+        eventually(LONG_TIMEOUT, "Debian boots", || {
+            assert!(emulator.is_running() && !emulator.stdout().contains("panic"), "{}{}", emulator.stdout(), emulator.stderr());
             emulator.stdout().contains("login:")
         });
-        local(&words(&format!("ip link set {tap} netns {}", lab.holder(OUTSIDE)))).run().must(0);
-        lab.inside(OUTSIDE, &words(&format!("ip link set {tap} master ul0 up"))).run().must(0);
+        host_command(&words(&format!("ip link set {tap} netns {}", lab.init_pid(OUTSIDE)))).run().assert_code(0);
+        lab.exec_on(OUTSIDE, &words(&format!("ip link set {tap} master ul0 up"))).run().assert_code(0);
         let config = format!("{folder}/config");
         let settings = "User root\nStrictHostKeyChecking accept-new\nKexAlgorithms curve25519-sha256";
         fs::write(&config, format!("{settings}\nIdentityFile {parts}/key\nUserKnownHostsFile {folder}/known\n")).unwrap();
         let debian = Self { _emulator: emulator, lab, config };
-        eventually(SOON, "sshd answers", || debian.ssh("true").run().code == 0);
+        eventually(TIMEOUT, "sshd answers", || debian.ssh("true").run().code == 0);
         debian
     }
 
-    fn ssh(&self, script: &str) -> Typed {
-        self.lab.inside(OUTSIDE, &["ssh", "-F", &self.config, ADDRESS, "set -e;", script]).limit(SLOW)
+    fn ssh(&self, script: &str) -> TestCommand {
+        self.lab.exec_on(OUTSIDE, &["ssh", "-F", &self.config, ADDRESS, "set -e;", script]).timeout(LONG_TIMEOUT)
     }
 
     #[track_caller]
     fn sh(&self, script: &str) -> String {
         let out = self.ssh(script).run();
-        eprintln!("{:.0?} {script}", out.took);
+        eprintln!("{:.0?} {script}", out.elapsed);
         assert!(out.code == 0, "{out}\n{}", self.ssh("journalctl -n 30 -u roost; tail /var/lib/roost/log/*").run());
         out.text().to_owned()
     }
 
     fn server(&self, line: &str) {
         let line = format!("server {line} -y -F {}", self.config);
-        eprintln!("{}", self.lab.typed_on("s1", &words(&line)).limit(SLOW).run().must(0));
+        eprintln!("{}", self.lab.command_on("s1", &words(&line)).timeout(LONG_TIMEOUT).run().assert_code(0));
     }
 }
 
 /// Builds the Debian package of the binary under test in a folder, and returns its path.
-pub fn package(folder: &Path, revision: &str, compression: &str) -> String {
-    let build =
-        local(&[&format!("{REPOSITORY}/dist/debian/build"), binary().to_str().unwrap(), folder.to_str().unwrap(), revision]);
-    build.env("DEB_COMPRESSION", compression).run().must(0).text().to_owned()
+pub fn build_package(folder: &Path, revision: &str, compression: &str) -> String {
+    let build = host_command(&[
+        &format!("{REPOSITORY}/dist/debian/build"),
+        binary().to_str().unwrap(),
+        folder.to_str().unwrap(),
+        revision,
+    ]);
+    build.env("DEB_COMPRESSION", compression).run().assert_code(0).text().to_owned()
 }
 
 #[test]
 #[ignore = "long: the package is compressed and lintian unpacks it"]
 fn lintian_finds_no_error() {
     let folder = tempfile::tempdir().unwrap();
-    eprintln!("{}", local(&["lintian", "--fail-on", "error", &package(folder.path(), "1", "gzip")]).run().must(0));
+    eprintln!(
+        "{}",
+        host_command(&["lintian", "--fail-on", "error", &build_package(folder.path(), "1", "gzip")]).run().assert_code(0)
+    );
 }
 
 #[test]
 #[ignore = "long: Debian 12 is made and booted under emulation"]
 fn one_command_joins_a_bare_debian() {
-    let debian = Debian::boot("bookworm", &[]);
+    let debian = DebianVm::boot("bookworm", &[]);
     let installed = || debian.sh("dpkg-query --show --showformat '${Package} '; find /etc/systemd/system -type l | sort");
     let before = installed();
     // Debug information would take minutes to decrypt and hash under emulation.
     let stripped = format!("{}/roost", debian.lab.files().display());
-    local(&["strip", "-o", &stripped, binary().to_str().unwrap()]).run().must(0);
+    host_command(&["strip", "-o", &stripped, binary().to_str().unwrap()]).run().assert_code(0);
     debian.server(&format!("add vm {ADDRESS} --binary {stripped}"));
     assert_eq!(debian.sh("systemctl is-active roost bird lxc-net nftables | xargs"), "active inactive inactive inactive");
     debian.lab.ok(&words("run -d vm:web tiny -- /bin/httpd -f -h /www"));
     assert_eq!(debian.lab.ok(&words("run --rm s1:client tiny -- /bin/wget -qO- http://web.internal")).text(), "tiny");
     debian.server("delete vm --force");
-    assert_eq!(debian.sh(TRACES), "");
+    assert_eq!(debian.sh(FIND_LEFTOVERS), "");
     assert_eq!(installed(), before);
 }
 
 #[test]
 #[ignore = "long: Debian 12 is made and booted under emulation"]
 fn the_package_on_debian_12() {
-    installed_upgraded_and_purged("bookworm");
+    install_upgrade_and_purge("bookworm");
 }
 
 #[test]
 #[ignore = "long: Debian 13 is made and booted under emulation"]
 fn the_package_on_debian_13() {
-    installed_upgraded_and_purged("trixie");
+    install_upgrade_and_purge("trixie");
 }
 
-fn installed_upgraded_and_purged(release: &str) {
-    let debian = Debian::boot(release, &["1", "2"]);
+fn install_upgrade_and_purge(release: &str) {
+    let debian = DebianVm::boot(release, &["1", "2"]);
     // apt would first compute four digests of the file, which takes a minute under emulation.
     debian.sh("mount /dev/vdb /mnt; dpkg --unpack /mnt/*-1_*.deb; apt-get install -fy --no-install-recommends");
     debian.sh(&format!("roost up -d --advertise {ADDRESS}; roost image import /mnt/tiny.tar --name tiny"));
@@ -118,21 +125,21 @@ fn installed_upgraded_and_purged(release: &str) {
     let processes = || ["roost inspect -f '{{.State.Pid}}' web", "systemctl show -P MainPID roost"].map(|line| debian.sh(line));
     let [container, daemon] = processes();
 
-    let load = Requests::each(&debian.lab.place(OUTSIDE), |_| {
+    let load = Requests::start_with(&debian.lab.netns(OUTSIDE), |_| {
         // Leaves the emulated processor time for the upgrade.
         std::thread::sleep(std::time::Duration::from_millis(100));
         Client::get(format!("{ADDRESS}:8080").parse().unwrap()).map(Some).map_err(|error| error.to_string())
     });
     debian.sh("dpkg -i /mnt/*-2_*.deb; systemctl is-active roost");
-    eventually(SOON, "the container is found again", || debian.ssh("roost exec web -- /bin/true").run().code == 0);
+    eventually(TIMEOUT, "the container is found again", || debian.ssh("roost exec web -- /bin/true").run().code == 0);
     let after = processes();
     let load = load.stop();
     eprintln!("container {container}, daemon {daemon}, then {after:?}; {load:?}\n{}", debian.sh("roost events"));
-    load.none_lost(50);
+    load.assert_none_lost(50);
     assert!(after[0] == container && after[1] != daemon);
     assert_eq!(debian.sh("roost run --rm tiny -- /bin/true; systemctl show -P NRestarts roost"), "0");
 
     debian.sh(&format!("dpkg --remove roost; test -d /proc/{container} -a -d /var/lib/roost/agent/volumes/data"));
     debian.sh(&format!("dpkg --purge roost; test ! -d /proc/{container}"));
-    assert_eq!(debian.sh(&format!("nft list ruleset; {TRACES}")), "");
+    assert_eq!(debian.sh(&format!("nft list ruleset; {FIND_LEFTOVERS}")), "");
 }

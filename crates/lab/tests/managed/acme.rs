@@ -2,13 +2,13 @@
 
 mod binding;
 
-use crate::{SOON, balancers::outside, certificate, cluster, curl, file, ok, serve, words};
+use crate::{TIMEOUT, balancers::external_address, certificate, cluster, curl, file, ok, start_backend, words};
 use lab::{Background, Lab, OUTSIDE, eventually};
 use std::collections::BTreeSet;
 
 /// A running pebble.
 struct Pebble {
-    running: Background,
+    process: Background,
     /// The flags that order from it.
     flags: String,
     /// The file with the root of what it issues.
@@ -23,7 +23,7 @@ impl Pebble {
 
     /// Starts `command` with further settings.
     fn start_with(lab: &Lab, port: u16, command: &str, mut settings: serde_json::Value) -> Self {
-        let (address, name) = (outside(lab), format!("pebble{port}"));
+        let (address, name) = (external_address(lab), format!("pebble{port}"));
         let [own, key] = certificate(lab, &name, &format!("IP:{address}"));
         let common = serde_json::json!({"listenAddress": format!(":{port}"), "managementListenAddress": format!(":{}", port + 1),
             "certificate": own, "privateKey": key, "httpPort": 80, "tlsPort": 443});
@@ -33,57 +33,57 @@ impl Pebble {
             "env PEBBLE_VA_NOSLEEP=1 PEBBLE_AUTHZREUSE=0 PEBBLE_WFE_NONCEREJECT=0 {command} -config {}",
             file(lab, &name)
         );
-        let (running, root) = (lab.inside(OUTSIDE, &words(&line)).start(), file(lab, &format!("{name}.root")));
-        eventually(SOON, "pebble answers", || {
+        let (process, root) = (lab.exec_on(OUTSIDE, &words(&line)).start(), file(lab, &format!("{name}.root")));
+        eventually(TIMEOUT, "pebble answers", || {
             curl(lab, &format!("-kf -o {root} https://{address}:{}/roots/0", port + 1)).is_empty()
         });
-        Self { running, flags: format!("--acme me@example.org --acme-url https://{address}:{port}/dir --acme-ca {own}"), root }
+        Self { process, flags: format!("--acme me@example.org --acme-url https://{address}:{port}/dir --acme-ca {own}"), root }
     }
 
     /// The certificate that a server shows for a host name. openssl has verified its chain, and the site has answered.
     #[track_caller]
-    fn verified(&self, lab: &Lab, server: &str, host: &str) -> String {
+    fn verified_certificate(&self, lab: &Lab, server: &str, host: &str) -> String {
         let (at, root) = (lab.address(server), &self.root);
         let line = format!(
             "openssl s_client -ign_eof -verify_return_error -CAfile {root} -verify_hostname {host} -servername {host} -connect {at}:443"
         );
-        let out = lab.inside(OUTSIDE, &words(&line)).stdin(format!("GET / HTTP/1.0\r\nHost: {host}\r\n\r\n")).run();
+        let out = lab.exec_on(OUTSIDE, &words(&line)).stdin(format!("GET / HTTP/1.0\r\nHost: {host}\r\n\r\n")).run();
         assert!(out.stdout.contains("Verify return code: 0") && out.stdout.contains("200 OK"), "{out}");
         out.stdout.split("-----").nth(2).unwrap().to_owned()
     }
 }
 
 #[test]
-fn certificates_are_issued_shared_and_renewed_while_requests_go_on() {
+fn certificates_are_issued_shared_and_renewed_without_downtime() {
     let lab = &cluster(3, &["nginx", "haproxy"]);
     let dns = ["pebble-challtestsrv", "-defaultIPv4=10.200.0.1", "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01="];
-    let _dns = lab.inside(OUTSIDE, &dns).start();
+    let _dns = lab.exec_on(OUTSIDE, &dns).start();
     let (by_http, by_dns) = (Pebble::start(lab, 14_000, "127.0.0.1:8053"), Pebble::start(lab, 15_000, "10.200.0.1:53"));
     let point = |host, server| {
         curl(lab, &format!(r#"-d {{"host":"{host}","addresses":["{}"]}} 127.0.0.1:8055/add-a"#, lab.address(server)))
     };
-    serve(lab, "run -d --name a tiny");
+    start_backend(lab, "run -d --name a tiny");
     ["s1", "s2"].iter().for_each(|server| drop(ok(lab, &format!("addws {server}"))));
     ["nginx1", "nginx2"].iter().for_each(|name| drop(ok(lab, &format!("pubapp {name} a.example a.app:80 {}", by_http.flags))));
-    let first = by_http.verified(lab, "s1", "a.example");
+    let first = by_http.verified_certificate(lab, "s1", "a.example");
     // The other web server has to answer the challenge of the renewal.
     point("a.example", "s2");
     let failed = lab
-        .typed(&words(&format!("addlb haproxy s3 -n lb -u b.example -b a.app:80 {}", by_http.flags)))
-        .limit(SOON)
+        .command(&words(&format!("addlb haproxy s3 -n lb -u b.example -b a.app:80 {}", by_http.flags)))
+        .timeout(TIMEOUT)
         .run()
-        .must(6);
+        .assert_code(6);
     assert!(failed.stderr.contains("404") && ok(lab, "certificates").stdout.contains("404"), "{failed}");
     point("b.example", "s3");
     ok(lab, &format!("setlb lb {}", by_http.flags.trim_start_matches('-')));
-    by_http.verified(lab, "s3", "b.example");
+    by_http.verified_certificate(lab, "s3", "b.example");
     // The challenge needs no password.
-    std::fs::write(file(lab, "users"), "a:{PLAIN}b").unwrap();
+    std::fs::write(file(lab, "users"), "a:{SAFE_MODE_MASK}b").unwrap();
     ok(lab, &format!("pubapp nginx1 d.example a.app:80 --auth {} {}", file(lab, "users"), by_http.flags));
     ok(lab, &format!("pubapp nginx1 *.c.example a.app:80 --acme-dns {}", by_dns.flags));
-    by_dns.verified(lab, "s1", "any.c.example");
-    eventually(SOON, "both serve the renewed certificate", || {
-        let shown = BTreeSet::from(["s1", "s2"].map(|server| by_http.verified(lab, server, "a.example")));
+    by_dns.verified_certificate(lab, "s1", "any.c.example");
+    eventually(TIMEOUT, "both serve the renewed certificate", || {
+        let shown = BTreeSet::from(["s1", "s2"].map(|server| by_http.verified_certificate(lab, server, "a.example")));
         shown.len() == 1 && !shown.contains(&first)
     });
 }

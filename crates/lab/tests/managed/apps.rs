@@ -3,7 +3,7 @@
 mod packaged;
 
 use api::{app::AppRecord, report::Health};
-use lab::{Dice, Lab, OUTSIDE, Output, Root, Typed, binary, eventually, is_long};
+use lab::{Lab, OUTSIDE, Output, Rng, RootFs, TestCommand, binary, eventually, is_long};
 use nix::sys::signal::Signal;
 use std::{
     collections::BTreeSet,
@@ -15,12 +15,12 @@ use std::{
 };
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// An app from packages, the first time.
-const MADE: Duration = Duration::from_secs(900);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// A command on a machine that has these files in `/etc/roost/apps`, which nobody else sees.
-fn typed_with(folder: &Path, files: &[(&str, &str)], args: &[&str]) -> Typed {
+fn command_with(folder: &Path, files: &[(&str, &str)], args: &[&str]) -> TestCommand {
     static NEXT: AtomicU32 = AtomicU32::new(1);
     let folder = folder.join(format!("machine-{}", NEXT.fetch_add(1, Ordering::Relaxed)));
     let (upper, work) = (folder.join("upper"), folder.join("work"));
@@ -34,28 +34,29 @@ fn typed_with(folder: &Path, files: &[(&str, &str)], args: &[&str]) -> Typed {
     let mount = format!("mount -t overlay apps -o lowerdir=/etc,upperdir={},workdir={} /etc", upper.display(), work.display());
     let mut command = Command::new("unshare");
     command.args(["--mount", "sh", "-c", &format!("{mount} && exec \"$@\""), "sh"]).arg(binary()).args(args);
-    Typed::new(command)
+    TestCommand::new(command)
 }
 
 /// A command of Roost on a machine without a cluster.
-fn alone(args: &[&str]) -> Output {
+fn run_offline(args: &[&str]) -> Output {
     let mut command = Command::new(binary());
     command.args(args);
-    Typed::new(command).env("ROOST_SOCKET", "/nowhere").run()
+    TestCommand::new(command).env("ROOST_SOCKET", "/nowhere").run()
 }
 
 #[test]
-fn the_catalogue_is_there_without_a_cluster() {
-    let names = alone(&["apps", "-q"]).must(0);
+fn the_catalogue_works_without_a_cluster() {
+    let names = run_offline(&["apps", "-q"]).assert_code(0);
     assert!(names.stdout.lines().count() > 200 && names.stdout.lines().any(|name| name == "wordpress"), "{names}");
-    let mail: serde_json::Value = serde_json::from_str(&alone(&["apps", "mail", "-o", "json"]).must(0).stdout).unwrap();
+    let mail: serde_json::Value =
+        serde_json::from_str(&run_offline(&["apps", "mail", "-o", "json"]).assert_code(0).stdout).unwrap();
     let mail = mail.as_array().unwrap();
     assert!(mail.len() > 3 && mail.iter().all(|app| app["category"] == "Mail"), "{mail:?}");
-    let found = alone(&["search", "wiki"]).must(0);
+    let found = run_offline(&["search", "wiki"]).assert_code(0);
     assert!(found.stdout.lines().next().unwrap().starts_with("NAME"), "{found}");
     assert!(found.stdout.lines().any(|line| line.starts_with("dokuwiki ")), "{found}");
-    assert!(alone(&["apps", "show", "wordpress"]).must(0).stdout.contains("  docker.io/library/wordpress:"));
-    let shown = alone(&["apps", "show", "wordpress", "-o", "yaml"]).must(0);
+    assert!(run_offline(&["apps", "show", "wordpress"]).assert_code(0).stdout.contains("  docker.io/library/wordpress:"));
+    let shown = run_offline(&["apps", "show", "wordpress", "-o", "yaml"]).assert_code(0);
     for fact in ["image: docker.io/library/wordpress:", "WORDPRESS_DB_HOST", "- mysql", "licence: GPL-2.0-or-later"] {
         assert!(shown.stdout.contains(fact), "{fact}: {shown}");
     }
@@ -65,7 +66,7 @@ fn the_catalogue_is_there_without_a_cluster() {
         (&["apps", "show", "wordpres"], 3, "error: there is no app wordpres (did you mean wordpress?)"),
         (&["apps", "got"], 8, "error: "),
     ] {
-        let out = alone(args).must(code);
+        let out = run_offline(args).assert_code(code);
         assert!(out.stderr.starts_with(says), "{out}");
     }
 }
@@ -106,7 +107,7 @@ http = "/"
 "#;
 
 /// Takes the place of the catalogue's own.
-const STORE: &str = r#"title = "Redis"
+const FAKE_REDIS: &str = r#"title = "Redis"
 summary = "A store in a file, for tests"
 category = "Test"
 home = "https://store.example.org"
@@ -130,40 +131,41 @@ tcp = 6379
 "#;
 
 #[test]
-fn a_wrong_file_of_ones_own_is_refused_with_its_line() {
+fn an_invalid_custom_entry_is_rejected_with_its_line_number() {
     let folder = tempfile::tempdir().unwrap();
     let wrong = NOTES.replace("ports = [\"8080\"]", "ports = [\"8080\", \"70000\"]");
     for args in [&["apps"][..], &["search", "notes"], &["get", "notes"]] {
-        let out = typed_with(folder.path(), &[("notes.toml", &wrong)], args).env("ROOST_SOCKET", "/nowhere").run().must(2);
+        let out =
+            command_with(folder.path(), &[("notes.toml", &wrong)], args).env("ROOST_SOCKET", "/nowhere").run().assert_code(2);
         assert_eq!(out.stderr, "error: /etc/roost/apps/notes.toml, line 8: port 70000 is not a port: 1 to 65535\n", "{out}");
     }
-    let out = typed_with(folder.path(), &[("notes.toml", NOTES)], &["apps", "test", "-q"]).run().must(0);
+    let out = command_with(folder.path(), &[("notes.toml", NOTES)], &["apps", "test", "-q"]).run().assert_code(0);
     assert_eq!(out.stdout, "notes\n");
 }
 
 /// A cluster and a machine of its user with the two files above.
-struct Store {
+struct Fixture {
     lab: Lab,
 }
 
-impl Store {
+impl Fixture {
     fn up(servers: u16) -> Self {
         let lab = Lab::up(servers);
         let archive = lab.files().join("tiny.tar");
-        Root::tiny().file("data/first", "the image's\n").write(&archive);
+        RootFs::tiny().file("data/first", "the image's\n").write(&archive);
         lab.ok(&["image", "import", &archive.display().to_string(), "--name", "test/tiny:1"]);
         Self { lab }
     }
 
-    fn typed(&self, args: &[&str]) -> Typed {
-        let typed = typed_with(self.lab.files(), &[("notes.toml", NOTES), ("redis.toml", STORE)], args);
-        typed.env("ROOST_SOCKET", &self.lab.socket("s1").display().to_string())
+    fn command(&self, args: &[&str]) -> TestCommand {
+        let command = command_with(self.lab.files(), &[("notes.toml", NOTES), ("redis.toml", FAKE_REDIS)], args);
+        command.env("ROOST_SOCKET", &self.lab.socket("s1").display().to_string())
     }
 
-    fn refused(&self, args: &[&str], code: i32, says: &str) {
-        let out = self.typed(args).run().must(code);
-        let sentence = format!("error: {says}");
-        assert!(out.stderr.lines().any(|line| line.starts_with(&sentence)), "{says}: {out}");
+    fn assert_rejected(&self, args: &[&str], code: i32, message: &str) {
+        let out = self.command(args).run().assert_code(code);
+        let sentence = format!("error: {message}");
+        assert!(out.stderr.lines().any(|line| line.starts_with(&sentence)), "{message}: {out}");
     }
 
     /// Volumes that are on a server.
@@ -172,7 +174,7 @@ impl Store {
     }
 
     /// A file of a volume, whichever server has it.
-    fn file(&self, volume: &str, file: &str) -> String {
+    fn read_file(&self, volume: &str, file: &str) -> String {
         let place = |server: &String| self.lab.server_dir(server).join("lib/agent/volumes").join(volume).join(file);
         let found: Vec<PathBuf> = self.lab.servers().iter().map(place).filter(|path| path.exists()).collect();
         assert_eq!(found.len(), 1, "{volume}/{file} is on {found:?}");
@@ -186,65 +188,65 @@ fn volumes(lab: &Lab, server: &str) -> BTreeSet<String> {
 }
 
 /// All containers but the web server that apps share.
-fn of_apps(lab: &Lab) -> Vec<api::view::ContainerView> {
+fn app_containers(lab: &Lab) -> Vec<api::view::ContainerView> {
     lab.containers().into_iter().filter(|one| one.name != "nginx1").collect()
 }
 
 /// The server of a container.
-fn home(lab: &Lab, name: &str) -> String {
+fn server_of(lab: &Lab, name: &str) -> String {
     lab.container(name).server.unwrap().to_string()
 }
 
 /// A page at a host name, asked from outside of a server's own DNS.
-fn page(lab: &Lab, resolver: &str, (host, path): (&str, &str)) -> Output {
+fn fetch_page(lab: &Lab, resolver: &str, (host, path): (&str, &str)) -> Output {
     let address = lab.dig(resolver, host).first().copied().unwrap_or_else(|| panic!("{resolver} does not know {host}"));
     let resolve = format!("{host}:80:{address}");
     let url = format!("http://{host}{path}");
-    lab.inside(OUTSIDE, &["curl", "-sS", "--fail", "--location", "--max-time", "20", "--resolve", &resolve, &url]).run()
+    lab.exec_on(OUTSIDE, &["curl", "-sS", "--fail", "--location", "--max-time", "20", "--resolve", &resolve, &url]).run()
 }
 
 #[test]
-fn an_app_comes_with_its_database_and_is_had_again_with_its_data() {
-    let store = Store::up(2);
+fn an_app_is_installed_with_its_database_and_reinstalled_with_its_data() {
+    let store = Fixture::up(2);
     let lab = &store.lab;
-    lab.with_packaged("nginx");
-    let dry = store.typed(&["get", "notes", "-u", "notes.example", "--dry-run"]).run().must(2);
+    lab.import_app_image("nginx");
+    let dry = store.command(&["get", "notes", "-u", "notes.example", "--dry-run"]).run().assert_code(2);
     assert_eq!(dry.stdout, "make container notes-db (redis)\nmake container notes (notes)\n");
     assert!(lab.containers().is_empty());
 
-    let got = store.typed(&["get", "notes", "-u", "notes.example", "-o", "json"]).run().must(0);
+    let got = store.command(&["get", "notes", "-u", "notes.example", "-o", "json"]).run().assert_code(0);
     let shown: serde_json::Value = serde_json::from_str(&got.stdout).unwrap();
     let token = shown["secrets"]["TOKEN"].as_str().unwrap().to_owned();
     assert_eq!((shown["url"].as_str(), shown["notes"].as_str()), (Some("http://notes.example"), Some("for tests only")));
-    assert_ne!(home(lab, "notes"), home(lab, "notes-db"), "{got}");
+    assert_ne!(server_of(lab, "notes"), server_of(lab, "notes-db"), "{got}");
     for server in ["s1", "s2"] {
-        assert_eq!(page(lab, server, ("notes.example", "/")).must(0).text(), "hello from notes");
+        assert_eq!(fetch_page(lab, server, ("notes.example", "/")).assert_code(0).text(), "hello from notes");
     }
-    let password = store.file("notes-db.data", "passwords").trim().to_owned();
-    assert_eq!(store.file("notes.data", "store").trim(), format!("redis://:{password}@notes-db.internal:6379/"));
-    assert_eq!(store.file("notes.data", "first"), "the image's\n", "a new volume begins with what the image has there");
+    let password = store.read_file("notes-db.data", "passwords").trim().to_owned();
+    assert_eq!(store.read_file("notes.data", "store").trim(), format!("redis://:{password}@notes-db.internal:6379/"));
+    assert_eq!(store.read_file("notes.data", "first"), "the image's\n", "a new volume begins with what the image has there");
     lab.ok(&["exec", "notes", "--", "/bin/sh", "-c", "echo mine > /data/first"]);
-    secrets_stay_secret(lab, &[&token, &password]);
-    while_it_is_there(&store);
+    assert_secrets_not_leaked(lab, &[&token, &password]);
+    check_installed_app(&store);
 
-    let homes = [home(lab, "notes"), home(lab, "notes-db")];
+    let homes = [server_of(lab, "notes"), server_of(lab, "notes-db")];
     lab.ok(&["rm", "-f", "notes", "notes-db"]);
     assert!(lab.dig("s1", "notes.example").is_empty());
-    let again = store.typed(&["get", "notes", "-s", "GREETING=back"]).run().must(0);
+    let again = store.command(&["get", "notes", "-s", "GREETING=back"]).run().assert_code(0);
     assert!(!again.stdout.contains(&token) && again.stdout.contains("url: http://notes.example"), "{again}");
-    assert_eq!([home(lab, "notes"), home(lab, "notes-db")], homes);
-    assert_eq!(page(lab, "s2", ("notes.example", "/")).must(0).text(), "back");
-    assert_eq!(store.file("notes.data", "tokens"), format!("{token}\n{token}\n"));
-    assert_eq!(store.file("notes.data", "first"), "mine\n");
-    assert_eq!(store.file("notes-db.data", "passwords"), format!("{password}\n{password}\n"));
+    assert_eq!([server_of(lab, "notes"), server_of(lab, "notes-db")], homes);
+    assert_eq!(fetch_page(lab, "s2", ("notes.example", "/")).assert_code(0).text(), "back");
+    assert_eq!(store.read_file("notes.data", "tokens"), format!("{token}\n{token}\n"));
+    assert_eq!(store.read_file("notes.data", "first"), "mine\n");
+    assert_eq!(store.read_file("notes-db.data", "passwords"), format!("{password}\n{password}\n"));
 
     // Only itself was removed: its database stays as it is.
     let before = lab.container("notes-db").id;
     lab.ok(&["rm", "-f", "notes"]);
-    store.typed(&["get", "notes"]).run().must(0);
+    store.command(&["get", "notes"]).run().assert_code(0);
     assert_eq!(lab.container("notes-db").id, before);
 
-    let out = lab.refused(&["apps", "delete", "notes"], 4);
+    let out = lab.fails(&["apps", "delete", "notes"], 4);
     assert!(out.stderr.starts_with("error: app notes has a container notes-db\n"), "{out}");
     lab.ok(&["rm", "-f", "notes", "notes-db"]);
     lab.ok(&["apps", "delete", "notes"]);
@@ -254,15 +256,15 @@ fn an_app_comes_with_its_database_and_is_had_again_with_its_data() {
     }
 }
 
-fn while_it_is_there(store: &Store) {
+fn check_installed_app(store: &Fixture) {
     let lab = &store.lab;
-    store.refused(&["get", "notes"], 4, "app notes is there already");
-    store.refused(
+    store.assert_rejected(&["get", "notes"], 4, "app notes is there already");
+    store.assert_rejected(
         &["get", "notes", "mine", "-u", "notes.example"],
         4,
         "host name notes.example leads to container notes already",
     );
-    assert_eq!(of_apps(lab).len(), 2);
+    assert_eq!(app_containers(lab).len(), 2);
     let got: Vec<AppRecord> = lab.get(&["apps", "got"]);
     assert!(got.len() == 1 && got[0].parts.iter().all(|part| part.secrets.is_empty()), "{got:?}");
     let shown = lab.ok(&["apps", "got", "notes"]);
@@ -273,16 +275,19 @@ fn while_it_is_there(store: &Store) {
     let inside = lab.ok(&["run", "--rm", "test/tiny:1", "--", "/bin/wget", "-q", "-O", "-", "http://notes.example/"]);
     assert_eq!(inside.text(), "hello from notes");
     // A second app shares the address, and takes its site along when it goes.
-    store.typed(&["get", "notes", "safe", "-u", "safe.example", "--https", "-s", "GREETING=safe"]).run().must(0);
+    store.command(&["get", "notes", "safe", "-u", "safe.example", "--https", "-s", "GREETING=safe"]).run().assert_code(0);
     let to = format!("::{}:", lab.dig("s1", "notes.example")[0]);
-    assert_eq!(lab.inside(OUTSIDE, &["curl", "-sSk", "--connect-to", &to, "https://safe.example"]).run().must(0).text(), "safe");
+    assert_eq!(
+        lab.exec_on(OUTSIDE, &["curl", "-sSk", "--connect-to", &to, "https://safe.example"]).run().assert_code(0).text(),
+        "safe"
+    );
     lab.ok(&["rm", "-f", "safe", "safe-db"]);
     lab.ok(&["apps", "delete", "safe"]);
     assert_eq!(lab.ok(&["listapps", "nginx1", "-q"]).text(), "http://notes.example");
 }
 
 /// Nowhere but in the store, the container and its volumes.
-fn secrets_stay_secret(lab: &Lab, secrets: &[&str]) {
+fn assert_secrets_not_leaked(lab: &Lab, secrets: &[&str]) {
     let mut seen = vec![("events".to_owned(), lab.ok(&["events"]).stdout)];
     for word in ["notes", "notes-db"] {
         seen.push((format!("show {word}"), lab.ok(&["show", word, "-o", "json"]).stdout));
@@ -302,8 +307,8 @@ fn secrets_stay_secret(lab: &Lab, secrets: &[&str]) {
 }
 
 #[test]
-fn what_cannot_be_is_refused_and_leaves_nothing() {
-    let store = Store::up(1);
+fn an_invalid_or_failed_get_leaves_nothing() {
+    let store = Fixture::up(1);
     let lab = &store.lab;
     for (args, code, says) in [
         (&["get", "notess"][..], 3, "there is no app notess (did you mean notes?)"),
@@ -321,7 +326,7 @@ fn what_cannot_be_is_refused_and_leaves_nothing() {
         (&["get", "notes", "-u", "a.internal"], 2, "a.internal is in the cluster's own domain internal"),
         (&["get", "ghost"], 2, "ghost must know the address people reach it at"),
     ] {
-        store.refused(args, code, says);
+        store.assert_rejected(args, code, says);
         assert!(lab.containers().is_empty(), "{args:?}");
         assert_eq!(lab.get::<Vec<AppRecord>>(&["apps", "got"]), Vec::new(), "{args:?}");
         assert_eq!(store.volumes("s1"), BTreeSet::new(), "{args:?}");
@@ -329,8 +334,8 @@ fn what_cannot_be_is_refused_and_leaves_nothing() {
     // It fails after its database was made.
     let ends = NOTES.replace("exec httpd -f -p 8080 -h /data", "exit 3");
     let broken = || {
-        let typed = typed_with(lab.files(), &[("notes.toml", &ends), ("redis.toml", STORE)], &["get", "notes"]);
-        typed.env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).run().must(1)
+        let command = command_with(lab.files(), &[("notes.toml", &ends), ("redis.toml", FAKE_REDIS)], &["get", "notes"]);
+        command.env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).run().assert_code(1)
     };
     let out = broken();
     assert!(out.stderr.contains("error: notes ended with exit code 3\n"), "{out}");
@@ -339,25 +344,25 @@ fn what_cannot_be_is_refused_and_leaves_nothing() {
     assert_eq!(lab.get::<Vec<AppRecord>>(&["apps", "got"]), Vec::new());
     assert_eq!(store.volumes("s1"), BTreeSet::new());
     // Alone, they share the only server; a failure later leaves the data of before.
-    store.typed(&["get", "notes"]).run().must(0);
+    store.command(&["get", "notes"]).run().assert_code(0);
     lab.ok(&["rm", "-f", "notes"]);
     broken();
     assert_eq!(store.volumes("s1"), ["notes-db.data", "notes.data"].map(str::to_owned).into());
-    store.typed(&["get", "notes"]).run().must(0);
-    assert_eq!(store.file("notes.data", "index.html").trim(), "hello from notes");
+    store.command(&["get", "notes"]).run().assert_code(0);
+    assert_eq!(store.read_file("notes.data", "index.html").trim(), "hello from notes");
 }
 
 #[test]
-fn whoever_interrupts_a_get_finds_nothing_of_it() {
-    let store = Store::up(1);
+fn an_interrupted_get_is_rolled_back() {
+    let store = Fixture::up(1);
     let lab = &store.lab;
     let slow = NOTES.replace("exec httpd", "trap exit TERM; sleep 600 & wait; exec httpd");
     for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
-        let typed = typed_with(lab.files(), &[("notes.toml", &slow), ("redis.toml", STORE)], &["get", "notes"]);
-        let getting = typed.env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).start();
-        eventually(SOON, "it is being made", || lab.containers().iter().any(|one| one.name == "notes"));
+        let command = command_with(lab.files(), &[("notes.toml", &slow), ("redis.toml", FAKE_REDIS)], &["get", "notes"]);
+        let getting = command.env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).start();
+        eventually(TIMEOUT, "it is being made", || lab.containers().iter().any(|one| one.name == "notes"));
         getting.signal(signal);
-        let out = getting.wait(SOON).must(1);
+        let out = getting.wait(TIMEOUT).assert_code(1);
         let says = "error: getting notes was interrupted\n  what had been made of it was removed again\n";
         assert!(out.stderr.ends_with(says), "{signal}: {out}");
         assert!(lab.containers().is_empty(), "{signal}");
@@ -367,55 +372,55 @@ fn whoever_interrupts_a_get_finds_nothing_of_it() {
 }
 
 #[test]
-fn two_at_once_get_one_app() {
-    let store = Store::up(1);
-    let all: Vec<_> = (0..3).map(|_| store.typed(&["get", "notes"]).start()).collect();
-    let outs: Vec<Output> = all.into_iter().map(|one| one.wait(SOON)).collect();
+fn concurrent_gets_install_one_app() {
+    let store = Fixture::up(1);
+    let all: Vec<_> = (0..3).map(|_| store.command(&["get", "notes"]).start()).collect();
+    let outs: Vec<Output> = all.into_iter().map(|one| one.wait(TIMEOUT)).collect();
     let codes: Vec<i32> = outs.iter().map(|out| out.code).collect();
     assert_eq!(codes.iter().filter(|code| **code == 0).count(), 1, "{codes:?} {outs:?}");
     assert_eq!(codes.iter().filter(|code| **code == 4).count(), 2, "{codes:?} {outs:?}");
-    assert_eq!(store.file("notes.data", "index.html").trim(), "hello from notes");
-    let password = store.file("notes-db.data", "passwords").trim().to_owned();
-    assert!(store.file("notes.data", "store").contains(&password));
+    assert_eq!(store.read_file("notes.data", "index.html").trim(), "hello from notes");
+    let password = store.read_file("notes-db.data", "passwords").trim().to_owned();
+    assert!(store.read_file("notes.data", "store").contains(&password));
 }
 
 /// Whether the app is there as a whole: its containers serve, and it answers.
-fn is_whole(lab: &Lab) -> bool {
-    let all = of_apps(lab);
+fn is_fully_installed(lab: &Lab) -> bool {
+    let all = app_containers(lab);
     all.len() == 2
         && all.iter().all(|one| one.health == Some(Health::Healthy))
-        && page(lab, "s1", ("notes.example", "/")).code == 0
+        && fetch_page(lab, "s1", ("notes.example", "/")).code == 0
 }
 
 #[test]
-fn whoever_dies_during_a_get_leaves_the_app_whole_or_gone() {
-    let store = Store::up(1);
+fn killing_the_manager_or_client_never_leaves_a_partial_app() {
+    let store = Fixture::up(1);
     let lab = &store.lab;
-    lab.with_packaged("nginx");
+    lab.import_app_image("nginx");
     let (managers, people) = if is_long() { (20, 10) } else { (4, 3) };
-    let mut dice = Dice(12);
+    let mut rng = Rng(12);
     for round in 0..managers + people {
-        let getting = store.typed(&["get", "notes", "-u", "notes.example"]).start();
-        std::thread::sleep(Duration::from_millis(dice.below(900)));
+        let getting = store.command(&["get", "notes", "-u", "notes.example"]).start();
+        std::thread::sleep(Duration::from_millis(rng.next_below(900)));
         if round < managers {
-            lab.own("s1", "manager").unwrap().signal(Signal::SIGKILL);
+            lab.roost_process("s1", "manager").unwrap().signal(Signal::SIGKILL);
         } else {
             getting.signal(Signal::SIGKILL);
         }
-        let out = getting.wait(SOON);
+        let out = getting.wait(TIMEOUT);
         let (mut gone, got) = (false, || lab.get::<Vec<AppRecord>>(&["apps", "got"]).len());
-        eventually(SOON, "the app is whole or gone", || {
-            gone = lab.roost(&["apps", "got", "-q"]).code == 0 && got() == 0 && of_apps(lab).is_empty();
-            gone || is_whole(lab)
+        eventually(TIMEOUT, "the app is whole or gone", || {
+            gone = lab.roost(&["apps", "got", "-q"]).code == 0 && got() == 0 && app_containers(lab).is_empty();
+            gone || is_fully_installed(lab)
         });
         assert!(round >= managers || gone == (out.code != 0), "{out}");
         if !gone {
-            store.refused(&["get", "notes"], 4, "app notes is there already");
+            store.assert_rejected(&["get", "notes"], 4, "app notes is there already");
             lab.ok(&["rm", "-f", "notes", "notes-db"]);
             lab.ok(&["apps", "delete", "notes"]);
         }
         assert_eq!(store.volumes("s1"), BTreeSet::new(), "round {round}");
         assert_eq!(lab.roost(&["listapps", "nginx1", "-q"]).stdout, "", "round {round}");
     }
-    store.typed(&["get", "notes"]).run().must(0);
+    store.command(&["get", "notes"]).run().assert_code(0);
 }

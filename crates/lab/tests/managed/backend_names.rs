@@ -1,14 +1,14 @@
 //! Backends and other names of managed services that do not exist.
 
-use crate::{cluster, curl, ok, refused, serve};
+use crate::{assert_rejected, cluster, curl, ok, start_backend};
 use lab::Lab;
 
 /// Needs the web server `ws` with the site `other.example`, the balancers `nginx` and `haproxy`, and their backend `a`.
-pub fn are_checked(lab: &Lab) {
+pub fn check_validation(lab: &Lab) {
     ok(lab, "create --name shop --network-alias store tiny /bin/true");
     ok(lab, "service add shop orders 80");
     ok(lab, &format!("service publish legacy {}:9000", lab.container("a").address.unwrap()));
-    refused(
+    assert_rejected(
         lab,
         &[
             ("site add ws other.example shpo.app:80 --replace", 3, "did you mean shop?"),
@@ -31,7 +31,7 @@ pub fn are_checked(lab: &Lab) {
     ok(lab, "lb backends add haproxy job:shop=2");
     ok(lab, "site add ws later.example job:later --allow-missing");
     ok(lab, "site add ws later.example --rate 100");
-    serve(lab, "run -d --name later tiny");
+    start_backend(lab, "run -d --name later tiny");
     assert_eq!(curl(lab, "--connect-to ::10.200.0.1: http://later.example"), "later");
 }
 
@@ -49,5 +49,5 @@ fn a_user_or_database_that_does_not_exist_is_refused() {
         "db drop db nope",
         "db replica db nope",
     ];
-    refused(lab, &lines.map(|line| (line, 3, "nope")));
+    assert_rejected(lab, &lines.map(|line| (line, 3, "nope")));
 }

@@ -1,60 +1,62 @@
 //! HAProxy and Nginx as load balancers.
 
-use crate::{SOON, certificate, cluster, curl, ok, pages, refused, serve, words};
+use crate::{TIMEOUT, assert_rejected, certificate, cluster, curl, ok, pages, start_backend, words};
 use lab::{Lab, OUTSIDE, Requests, eventually, is_long};
 use std::net::SocketAddr;
 
 const URL: &str = "http://10.200.0.1/";
 
 #[test]
-fn haproxy_follows_its_backends_without_a_reload_and_moves_when_it_may() {
+fn haproxy_tracks_backends_without_a_reload_and_fails_over() {
     let lab = &cluster(3, &["haproxy"]);
-    made(lab, "haproxy");
+    create_balancer(lab, "haproxy");
     let worker = || lab.ok(&["exec", "lb", "sh", "-c", "grep -sl haproxy /proc/[0-9]*/comm | grep ."]).stdout;
     let before = worker();
-    follows(lab);
+    check_backend_updates(lab);
     assert_eq!(worker(), before);
     ok(lab, "setlb lb check /nothing");
-    eventually(SOON, "its checks fail", || curl(lab, URL).contains("503") && lab.roost(&["why", "lb"]).stdout.contains("L7STS"));
+    eventually(TIMEOUT, "its checks fail", || {
+        curl(lab, URL).contains("503") && lab.roost(&["why", "lb"]).stdout.contains("L7STS")
+    });
     ok(lab, "setlb lb check /");
     assert!(
         crate::curl_on(lab, "s2", &format!("http://{}:8404/metrics", lab.container("lb").address.unwrap()))
             .contains("haproxy_server_status")
     );
-    settings(lab, ["leastconn", "source"]);
-    wrong_input(lab);
-    passes_tcp(lab);
-    moves(lab);
+    check_settings(lab, ["leastconn", "source"]);
+    check_invalid_input(lab);
+    check_tcp_mode(lab);
+    check_failover(lab);
 }
 
 #[test]
 fn nginx_follows_its_backends_and_loses_no_request_by_a_reload() {
     let lab = &cluster(2, &["nginx"]);
-    made(lab, "nginx");
-    follows(lab);
-    settings(lab, ["least_conn", "ip_hash"]);
+    create_balancer(lab, "nginx");
+    check_backend_updates(lab);
+    check_settings(lab, ["least_conn", "ip_hash"]);
 }
 
-fn made(lab: &Lab, engine: &str) {
-    serve(lab, "run -d --name s1:a --network-alias also tiny");
-    serve(lab, "addjob --name web tiny 1");
+fn create_balancer(lab: &Lab, engine: &str) {
+    start_backend(lab, "run -d --name s1:a --network-alias also tiny");
+    start_backend(lab, "addjob --name web tiny 1");
     let line = format!("addlb {engine} s1 -n lb -u lb.example -b a.app:80 -p 80");
-    assert_eq!(lab.roost(&words(&format!("{line} --dry-run"))).must(2).text(), "make lb lb");
+    assert_eq!(lab.roost(&words(&format!("{line} --dry-run"))).assert_code(2).text(), "make lb lb");
     ok(lab, &line);
-    assert!(curl(lab, &format!("{URL}cgi-bin/env")).contains(&format!("X_FORWARDED_FOR={}", outside(lab))));
+    assert!(curl(lab, &format!("{URL}cgi-bin/env")).contains(&format!("X_FORWARDED_FOR={}", external_address(lab))));
 }
 
 /// The address of clients outside the cluster.
-pub fn outside(lab: &Lab) -> String {
-    let route = lab.inside(OUTSIDE, &words("ip route get 10.200.0.1")).run().stdout;
+pub fn external_address(lab: &Lab) -> String {
+    let route = lab.exec_on(OUTSIDE, &words("ip route get 10.200.0.1")).run().stdout;
     words(&route).into_iter().skip_while(|word| *word != "src").nth(1).unwrap().to_owned()
 }
 
-fn constant_requests(lab: &Lab) -> lab::Running {
-    Requests::start(&lab.place(OUTSIDE), vec![SocketAddr::from((lab.address("s1"), 80))])
+fn constant_requests(lab: &Lab) -> lab::RequestLoop {
+    Requests::start(&lab.netns(OUTSIDE), vec![SocketAddr::from((lab.address("s1"), 80))])
 }
 
-fn follows(lab: &Lab) {
+fn check_backend_updates(lab: &Lab) {
     let asking = constant_requests(lab);
     ok(lab, "addservice web site 80");
     ok(lab, "addbackends lb service:site");
@@ -66,35 +68,35 @@ fn follows(lab: &Lab) {
     }
     let a = lab.container("a").address.unwrap();
     ok(lab, &format!("pubservice site {a}:9000"));
-    eventually(SOON, "what was registered is a backend too", || pages(lab, URL, 30).len() == 4);
+    eventually(TIMEOUT, "what was registered is a backend too", || pages(lab, URL, 30).len() == 4);
     ok(lab, "delpubservice site");
-    eventually(SOON, "it is none any more", || pages(lab, URL, 30).len() == 3);
+    eventually(TIMEOUT, "it is none any more", || pages(lab, URL, 30).len() == 3);
     ok(lab, &format!("addbackends lb dead:{a}:81"));
-    eventually(SOON, "the dead one is out", || ok(lab, "listlbs").stdout.contains("3/4"));
-    let picture = lab.roost(&["why", "lb"]).must(1).stdout;
+    eventually(TIMEOUT, "the dead one is out", || ok(lab, "listlbs").stdout.contains("3/4"));
+    let picture = lab.roost(&["why", "lb"]).assert_code(1).stdout;
     assert!(picture.lines().any(|line| line.contains("backend dead:") && line.ends_with("first broken hop")), "{picture}");
     ok(lab, "delbackends lb dead");
-    asking.stop().none_lost(20);
+    asking.stop().assert_none_lost(20);
 }
 
-fn settings(lab: &Lab, modes: [&str; 2]) {
+fn check_settings(lab: &Lab, modes: [&str; 2]) {
     let asking = constant_requests(lab);
     // Only DNS knows the first name, and nobody the second.
     ok(lab, "addbackends lb also.internal:80 nobody.internal:80 --allow-missing");
-    eventually(SOON, "a name is resolved", || pages(lab, URL, 30).contains(&"a".to_owned()));
+    eventually(TIMEOUT, "a name is resolved", || pages(lab, URL, 30).contains(&"a".to_owned()));
     ok(lab, "delbackends lb also.internal:80 nobody.internal:80");
     for setting in ["workers 1", "resolvers 10.0.1.1", "log on", &format!("mode {}", modes[0]), &format!("mode {}", modes[1])] {
         ok(lab, &format!("setlb lb {setting}"));
     }
     assert_eq!(pages(lab, URL, 10).len(), 1);
-    asking.stop().none_lost(20);
+    asking.stop().assert_none_lost(20);
     let ([first, first_key], [second, second_key]) =
         (certificate(lab, "one", "IP:10.200.0.1"), certificate(lab, "two", "IP:10.200.0.1"));
     let is_served = |root: &str| {
         curl(lab, &format!("-L --proto-redir =https -w %{{scheme}} --cacert {root} {URL}")).to_lowercase().ends_with("\nhttps")
     };
     assert!(ok(lab, &format!("setlb lb cert {first}")).stderr.contains("waits for its key"));
-    refused(lab, &[(&format!("setlb lb key {second_key}"), 2, "the key belongs to another certificate")]);
+    assert_rejected(lab, &[(&format!("setlb lb key {second_key}"), 2, "the key belongs to another certificate")]);
     ok(lab, &format!("setlb lb key {first_key}"));
     ok(lab, &format!("setlb lb key {second_key}"));
     assert!(is_served(&first));
@@ -107,15 +109,15 @@ fn settings(lab: &Lab, modes: [&str; 2]) {
         std::fs::read_to_string(&second).unwrap() + "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n",
     )
     .unwrap();
-    refused(lab, &[(&format!("setlb lb cert {broken}"), 2, "lb refuses this configuration")]);
+    assert_rejected(lab, &[(&format!("setlb lb cert {broken}"), 2, "lb refuses this configuration")]);
     ok(lab, "kill lb");
-    eventually(SOON, "it starts again with the configuration that works", || {
+    eventually(TIMEOUT, "it starts again with the configuration that works", || {
         lab.container("lb").restarts == 1 && is_served(&second)
     });
 }
 
-fn wrong_input(lab: &Lab) {
-    refused(
+fn check_invalid_input(lab: &Lab) {
+    assert_rejected(
         lab,
         &[
             ("addbackends lb 10.0.1.9", 2, "and a port"),
@@ -137,23 +139,23 @@ fn wrong_input(lab: &Lab) {
     );
 }
 
-fn passes_tcp(lab: &Lab) {
+fn check_tcp_mode(lab: &Lab) {
     lab.ok(&["run", "-d", "--name", "s1:echo", "tiny", "/bin/sh", "-c", "exec nc -ll -p 7 -e busybox od -An -tu1 -j16 -N4"]);
     ok(lab, "addlb haproxy s1 -n raw --tcp --port 7 -p 7 --proxy-protocol -b echo.app:7");
     // The client's address is in these bytes of the header.
-    assert_eq!(words(&curl(lab, "telnet://10.200.0.1:7")).join("."), outside(lab));
+    assert_eq!(words(&curl(lab, "telnet://10.200.0.1:7")).join("."), external_address(lab));
     ok(lab, "dellb raw lb");
 }
 
-fn moves(lab: &Lab) {
+fn check_failover(lab: &Lab) {
     ok(lab, "addlb haproxy -n free -b a.app:80");
-    refused(lab, &[("deljob free", 2, "belongs to lb free"), ("scalejob free 2", 2, "belongs to lb free")]);
+    assert_rejected(lab, &[("deljob free", 2, "belongs to lb free"), ("scalejob free 2", 2, "belongs to lb free")]);
     let home = lab.job("free").instances[0].server.clone().unwrap();
     assert_eq!((curl(lab, URL).as_str(), home.as_str() != "s1"), ("a", true));
-    lab.sandbox(&["kill", home.as_str()]).run().must(0);
+    lab.sandbox(&["kill", home.as_str()]).run().assert_code(0);
     let lost = base::env::instant();
-    eventually(SOON, "it is back elsewhere", || curl(lab, &format!("--connect-timeout 0.2 {URL}")) == "a");
+    eventually(TIMEOUT, "it is back elsewhere", || curl(lab, &format!("--connect-timeout 0.2 {URL}")) == "a");
     println!("back {:?} after its server died", lost.elapsed());
     ok(lab, "dellb free");
-    eventually(SOON, "nothing of it is left", || ok(lab, "listjobs -q").text() == "web");
+    eventually(TIMEOUT, "nothing of it is left", || ok(lab, "listjobs -q").text() == "web");
 }

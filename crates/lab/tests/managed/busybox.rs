@@ -1,6 +1,6 @@
 //! Managed services in images that have BusyBox's tools and no bash, as images based on Alpine do.
 
-use crate::{SOON, cluster, curl, databases::keeps_its_data, file, ok, pages, refused, serve, words};
+use crate::{TIMEOUT, assert_rejected, cluster, curl, databases::check_lifecycle, file, ok, pages, start_backend, words};
 use lab::{Lab, OUTSIDE, eventually};
 use std::fs;
 
@@ -11,7 +11,7 @@ const CONVERT: &str = "for tool in $(busybox --list); do \
     sed -i s/^nogroup:x:65534:/nogroup:x:65533:/ /etc/group";
 
 /// A cluster in which the images of these apps have only BusyBox's tools.
-fn converted(servers: u16, apps: &[&str]) -> Lab {
+fn busybox_cluster(servers: u16, apps: &[&str]) -> Lab {
     let lab = cluster(servers, apps);
     let folder = file(&lab, "busybox");
     fs::create_dir(&folder).unwrap();
@@ -25,18 +25,18 @@ fn converted(servers: u16, apps: &[&str]) -> Lab {
 }
 
 #[track_caller]
-fn has_no_bash(lab: &Lab, container: &str) {
+fn assert_no_bash(lab: &Lab, container: &str) {
     assert_eq!(lab.ok(&["exec", container, "sh", "-c", "command -v bash || readlink /usr/bin/grep"]).text(), "busybox");
 }
 
 #[test]
 fn a_web_server_reloads_and_reads_its_password_files() {
-    let lab = &converted(1, &["nginx"]);
-    serve(lab, "run -d --name a tiny");
+    let lab = &busybox_cluster(1, &["nginx"]);
+    start_backend(lab, "run -d --name a tiny");
     ok(lab, "addws s1 -n ws");
-    has_no_bash(lab, "ws");
+    assert_no_bash(lab, "ws");
     ok(lab, "pub ws 80");
-    let hash = lab.inside(OUTSIDE, &words("openssl passwd -6 sesame")).run().must(0).stdout;
+    let hash = lab.exec_on(OUTSIDE, &words("openssl passwd -6 sesame")).run().assert_code(0).stdout;
     fs::write(file(lab, "users"), format!("ali:{hash}")).unwrap();
     ok(lab, &format!("pubapp ws x.example a.app:80 --auth {}", file(lab, "users")));
     let ask = |more: &str| curl(lab, &format!("-H Host:x.example {more} {}", lab.address("s1")));
@@ -49,32 +49,32 @@ fn a_web_server_reloads_and_reads_its_password_files() {
 #[test]
 fn a_balancer_with_a_floating_ip_changes_its_backends_and_reloads() {
     const ADDRESS: &str = "10.200.0.100";
-    let lab = &converted(2, &["haproxy", "keepalived"]);
-    serve(lab, "run -d --name s1:a tiny");
-    serve(lab, "run -d --name s1:b tiny");
+    let lab = &busybox_cluster(2, &["haproxy", "keepalived"]);
+    start_backend(lab, "run -d --name s1:a tiny");
+    start_backend(lab, "run -d --name s1:b tiny");
     ok(lab, &format!("addlb haproxy s1,s2 --vip {ADDRESS} -n pair -b a.app:80"));
-    ["pair-s1", "pair-vrrp-s1"].iter().for_each(|container| has_no_bash(lab, container));
+    ["pair-s1", "pair-vrrp-s1"].iter().for_each(|container| assert_no_bash(lab, container));
     assert_eq!(curl(lab, ADDRESS), "a");
     ok(lab, "addbackends pair b.app:80");
-    eventually(SOON, "both backends answer", || pages(lab, &format!("{ADDRESS}/"), 6) == ["a", "b"]);
+    eventually(TIMEOUT, "both backends answer", || pages(lab, &format!("{ADDRESS}/"), 6) == ["a", "b"]);
     ok(lab, "setlb pair mode source");
-    eventually(SOON, "one backend answers", || pages(lab, &format!("{ADDRESS}/"), 6).len() == 1);
-    refused(lab, &[("delvip pair", 4, "roost lb delete pair")]);
+    eventually(TIMEOUT, "one backend answers", || pages(lab, &format!("{ADDRESS}/"), 6).len() == 1);
+    assert_rejected(lab, &[("delvip pair", 4, "roost lb delete pair")]);
     assert_eq!(ok(lab, "listvips -q -f state=up -f holder=s1").text(), "pair");
     let accepts = |port: &str| lab.roost(&["exec", "pair-vrrp-s1", "/etc/roost/control", "accepts", port]).code == 0;
     assert!(accepts("80") && !accepts("81"));
     ok(lab, "dellb pair");
-    assert!(!lab.inside("s1", &words("ip -4 address")).run().stdout.contains(ADDRESS));
+    assert!(!lab.exec_on("s1", &words("ip -4 address")).run().stdout.contains(ADDRESS));
 }
 
 #[test]
 #[ignore = "long: the whole life of a database, with crashes, restores and a promotion"]
 fn mariadb_keeps_its_data() {
-    keeps_its_data(&converted(3, &["mariadb"]), "mysql");
+    check_lifecycle(&busybox_cluster(3, &["mariadb"]), "mysql");
 }
 
 #[test]
 #[ignore = "long: the whole life of a database, with crashes, restores and a promotion"]
 fn postgresql_keeps_its_data() {
-    keeps_its_data(&converted(3, &["postgresql"]), "postgresql");
+    check_lifecycle(&busybox_cluster(3, &["postgresql"]), "postgresql");
 }

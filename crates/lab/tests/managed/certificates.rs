@@ -1,6 +1,6 @@
 //! Certificates as users have them, and international host names, on Nginx sites, Nginx balancers and HAProxy.
 
-use crate::{cluster, curl, file, ok, refused, serve, words};
+use crate::{assert_rejected, cluster, curl, file, ok, start_backend, words};
 use lab::{Lab, OUTSIDE};
 use serde_json::json;
 use std::fs;
@@ -10,24 +10,24 @@ const P256: &str = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1";
 const HOST: &str = "xn--bcher-kva.example";
 
 /// Something that serves HTTPS: its published port, and the command line that gives it a file with a certificate.
-struct Front {
+struct Frontend {
     port: u16,
     renew: &'static str,
 }
 
-const FRONTS: [Front; 3] = [
-    Front { port: 443, renew: "site add ws Bücher.Example. -c" },
-    Front { port: 8443, renew: "lb set nginx cert" },
-    Front { port: 9443, renew: "lb set haproxy cert" },
+const FRONTENDS: [Frontend; 3] = [
+    Frontend { port: 443, renew: "site add ws Bücher.Example. -c" },
+    Frontend { port: 8443, renew: "lb set nginx cert" },
+    Frontend { port: 9443, renew: "lb set haproxy cert" },
 ];
 
 /// Replaces each `@` by the lab's folder.
-fn located(lab: &Lab, line: &str) -> String {
+fn expand_paths(lab: &Lab, line: &str) -> String {
     line.replace('@', &format!("{}/", lab.files().display()))
 }
 
 fn openssl(lab: &Lab, line: &str) -> String {
-    lab.inside(OUTSIDE, &words(&located(lab, &format!("openssl {line}")))).stdin("").run().must(0).stdout
+    lab.exec_on(OUTSIDE, &words(&expand_paths(lab, &format!("openssl {line}")))).stdin("").run().assert_code(0).stdout
 }
 
 fn cat(lab: &Lab, names: &str) -> String {
@@ -42,9 +42,9 @@ fn issue(lab: &Lab, name: &str, flags: &str) {
 }
 
 /// A web server and both balancers with the certificate `first`, which each got in another form.
-fn bed() -> Lab {
+fn start_frontends() -> Lab {
     let lab = cluster(1, &["nginx", "haproxy"]);
-    serve(&lab, "run -d --name a tiny");
+    start_backend(&lab, "run -d --name a tiny");
     openssl(&lab, &format!("req -x509 -nodes {P256} -subj /CN=root -keyout @root.key -out @root.crt"));
     openssl(
         &lab,
@@ -60,7 +60,7 @@ fn bed() -> Lab {
         "lb add nginx s1 -n nginx -u BÜCHER.example -b a.app:80 -p 8443:443 -c @mid.crt,@first.der -k @utf16.key",
         "lb add haproxy s1 -n haproxy -u bücher.example. -b a.app:80 -p 9443:443 -c @first.pem -k @first.pem",
     ] {
-        let out = ok(&lab, &located(&lab, line));
+        let out = ok(&lab, &expand_paths(&lab, line));
         assert!(!out.stderr.contains("certificate"), "{out}");
     }
     lab
@@ -68,7 +68,7 @@ fn bed() -> Lab {
 
 /// Asserts that a client which trusts only the root gets this certificate, and then its issuer.
 #[track_caller]
-fn serves(lab: &Lab, front: &Front, name: &str) {
+fn assert_serves(lab: &Lab, front: &Frontend, name: &str) {
     let algorithms = "ed448:ed25519:ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512:RSA-PSS+SHA256:rsa_pss_pss_sha256";
     let checks = format!("-CAfile @root.crt -verify_return_error -verify_hostname {HOST} -sigalgs {algorithms}");
     let seen = openssl(lab, &format!("s_client -connect 10.200.0.1:{} -servername {HOST} {checks}", front.port)).replace(' ', "");
@@ -77,7 +77,7 @@ fn serves(lab: &Lab, front: &Front, name: &str) {
 
 #[test]
 fn certificates_are_accepted_renewed_and_refused_alike_on_every_engine() {
-    let lab = &bed();
+    let lab = &start_frontends();
     issue(lab, "second", P256);
     issue(lab, "small", "-newkey rsa:1024");
     issue(lab, "same-key", "-key @second.key");
@@ -85,10 +85,10 @@ fn certificates_are_accepted_renewed_and_refused_alike_on_every_engine() {
     openssl(lab, "x509 -req -in @second.csr -CA @mid.crt -CAkey @mid.key -days -1 -out @expired.crt");
     openssl(lab, "pkcs12 -export -in @second.crt -inkey @second.key -passout pass:x -out @second.pfx");
     openssl(lab, "pkey -in @second.key -aes256 -passout pass:x -out @encrypted.key");
-    for front in &FRONTS {
-        let renew = |files: &str| located(lab, &format!("{} {files}", front.renew));
-        serves(lab, front, "first");
-        refused(
+    for front in &FRONTENDS {
+        let renew = |files: &str| expand_paths(lab, &format!("{} {files}", front.renew));
+        assert_serves(lab, front, "first");
+        assert_rejected(
             lab,
             &[
                 (&renew("@second.pfx"), 2, "is a PKCS#12"),
@@ -102,22 +102,25 @@ fn certificates_are_accepted_renewed_and_refused_alike_on_every_engine() {
         let alone = ok(lab, &renew("@second.crt,@second.key"));
         assert!(alone.stderr.contains("intermediate certificate \"mid\" is missing"), "{alone}");
         ok(lab, &renew("@same-key.crt,@mid.crt"));
-        serves(lab, front, "same-key");
+        assert_serves(lab, front, "same-key");
         assert_eq!(
-            curl(lab, &located(lab, &format!("--cacert @root.crt --connect-to ::10.200.0.1: https://{HOST}:{}", front.port))),
+            curl(
+                lab,
+                &expand_paths(lab, &format!("--cacert @root.crt --connect-to ::10.200.0.1: https://{HOST}:{}", front.port))
+            ),
             "a"
         );
     }
-    sites(lab);
-    api(lab);
-    crate::backend_names::are_checked(lab);
+    check_sites(lab);
+    check_api(lab);
+    crate::backend_names::check_validation(lab);
 }
 
-fn sites(lab: &Lab) {
+fn check_sites(lab: &Lab) {
     let site = || lab.json(&["webserver", "show", "ws"])["spec"]["sites"][HOST].clone();
     assert_eq!((&site()["backend"], site()["max_body"].is_null()), (&json!("a.app:80"), false));
-    let line = |flags: &str| located(lab, &format!("site add ws {flags}"));
-    refused(
+    let line = |flags: &str| expand_paths(lab, &format!("site add ws {flags}"));
+    assert_rejected(
         lab,
         &[
             (&line("bücher.example -c @first.key -k @first.crt"), 2, "the files are swapped"),
@@ -144,13 +147,13 @@ fn sites(lab: &Lab) {
 }
 
 /// A client of the API gets the same conversions and warnings, and a key in the certificate's field is never shown.
-fn api(lab: &Lab) {
+fn check_api(lab: &Lab) {
     let put = |sites: serde_json::Value| {
         let mut spec = lab.json(&["webserver", "show", "ws"])["spec"].clone();
         spec["sites"] = sites;
         let line =
             format!("curl -sS --unix-socket {} -X PUT --json @- http://roost/v1/webservers/ws", lab.socket("s1").display());
-        lab.inside(OUTSIDE, &words(&line)).stdin(spec.to_string()).run().must(0).stdout
+        lab.exec_on(OUTSIDE, &words(&line)).stdin(spec.to_string()).run().assert_code(0).stdout
     };
     let site = |names: &str| json!({"backend": "a.app:80", "tls": {"certificate": cat(lab, names).replace('\n', "\r\n")}});
     let answer = put(json!({"Bücher.example.": site("first.key first.crt")}));
@@ -160,13 +163,13 @@ fn api(lab: &Lab) {
     let stored = lab.json(&["webserver", "show", "ws"]);
     assert_eq!(stored["spec"]["sites"][HOST]["tls"], json!({"certificate": cat(lab, "second.crt mid.crt root.crt"), "key": {}}));
     ok(lab, "site add ws other.example a.app:80");
-    serves(lab, &FRONTS[0], "second");
+    assert_serves(lab, &FRONTENDS[0], "second");
 }
 
 #[test]
 #[ignore = "long: makes an RSA key of 8192 bits, and reloads three engines for each key type"]
 fn every_accepted_key_type_completes_a_handshake_on_every_engine() {
-    let lab = &bed();
+    let lab = &start_frontends();
     for (name, kind) in [
         ("rsa2048", "rsa:2048"),
         ("rsa8192", "rsa:8192 -pkeyopt rsa_keygen_primes:4"),
@@ -176,15 +179,18 @@ fn every_accepted_key_type_completes_a_handshake_on_every_engine() {
         ("ed448", "ed448"),
     ] {
         issue(lab, name, &format!("-newkey {kind}"));
-        for front in &FRONTS {
-            ok(lab, &located(lab, &format!("{} @{name}.pem", front.renew)));
-            serves(lab, front, name);
+        for front in &FRONTENDS {
+            ok(lab, &expand_paths(lab, &format!("{} @{name}.pem", front.renew)));
+            assert_serves(lab, front, name);
         }
     }
     // Only the engine itself can tell that an Ed448 key belongs to another certificate.
     issue(lab, "other", "-newkey ed448");
-    for front in &FRONTS {
-        refused(lab, &[(&located(lab, &format!("{} @other.crt,@ed448.key", front.renew)), 2, "refuses this configuration")]);
-        serves(lab, front, "ed448");
+    for front in &FRONTENDS {
+        assert_rejected(
+            lab,
+            &[(&expand_paths(lab, &format!("{} @other.crt,@ed448.key", front.renew)), 2, "refuses this configuration")],
+        );
+        assert_serves(lab, front, "ed448");
     }
 }

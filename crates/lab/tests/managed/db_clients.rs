@@ -1,6 +1,6 @@
 //! Jobs, networks and the cluster as the allowed clients of a database.
 
-use crate::{SOON, cluster, ok, refused, words};
+use crate::{TIMEOUT, assert_rejected, cluster, ok, words};
 use lab::{Lab, eventually};
 
 #[test]
@@ -48,8 +48,8 @@ fn admits_named_clients(engine: &str, app: &str, client: &str) {
         "-c",
         &script,
     ]);
-    eventually(SOON, "the job runs", || lab.roost(&["exec", "web/1", "true"]).code == 0);
-    explains_the_range(lab);
+    eventually(TIMEOUT, "the job runs", || lab.roost(&["exec", "web/1", "true"]).code == 0);
+    check_denial_is_explained(lab);
 
     ok(lab, "db allow db web");
     assert!(connects("web/1") && !connects("other"));
@@ -61,9 +61,9 @@ fn admits_named_clients(engine: &str, app: &str, client: &str) {
     assert_eq!(first_try(lab, "web/1"), "42");
 
     ok(lab, "db allow db --add network:blue");
-    eventually(SOON, "the network is admitted", || connects("apart"));
+    eventually(TIMEOUT, "the network is admitted", || connects("apart"));
     assert!(connects("web/2"));
-    refused(
+    assert_rejected(
         lab,
         &[("db allow db job:wbe", 3, "no job wbe"), ("db allow db --remove cluster", 3, "which has network:blue, job:web")],
     );
@@ -72,9 +72,9 @@ fn admits_named_clients(engine: &str, app: &str, client: &str) {
     assert_eq!(lab.container("db").pid, pid);
 }
 
-fn explains_the_range(lab: &Lab) {
+fn check_denial_is_explained(lab: &Lab) {
     let range = "it allows only 10.0.1.0/24 (containers on s1)";
-    let check = lab.roost(&words("network check web/1 db -o json")).must(1);
+    let check = lab.roost(&words("network check web/1 db -o json")).assert_code(1);
     assert!(check.stdout.contains(range) && check.stdout.contains("roost db allow db --add job:web"), "{check}");
     assert!(ok(lab, "why web/1").stdout.contains(range));
     assert!(ok(lab, "why db").stdout.contains("others  get no answer, such as web/1"));
@@ -82,7 +82,7 @@ fn explains_the_range(lab: &Lab) {
 
 /// What the first connection of an instance printed.
 fn first_try(lab: &Lab, instance: &str) -> String {
-    lab::eventually_some(SOON, "it has tried", || {
+    lab::eventually_some(TIMEOUT, "it has tried", || {
         Some(lab.roost(&["logs", instance]).text().to_owned()).filter(|text| !text.is_empty())
     })
 }

@@ -1,6 +1,6 @@
 //! Settings, limits and TLS of MariaDB and PostgreSQL, checked with their own clients.
 
-use crate::{Login, SOON, certificate, cluster, databases::is_ready, file, ok, refused, words};
+use crate::{Login, TIMEOUT, assert_rejected, certificate, cluster, databases::is_replica_ready, file, ok, words};
 use lab::{Lab, Output, eventually};
 use std::fs;
 
@@ -17,28 +17,28 @@ fn postgresql_takes_settings_limits_and_tls() {
 #[test]
 #[ignore = "long: several restarts of a primary and its replica, and a promotion"]
 fn a_mariadb_replica_follows_settings_and_tls() {
-    a_replica_follows(&cluster(2, &["mariadb"]), "mysql");
+    check_replica_settings(&cluster(2, &["mariadb"]), "mysql");
 }
 
 #[test]
 #[ignore = "long: several restarts of a primary and its replica, and a promotion"]
 fn a_postgresql_replica_follows_settings_and_tls() {
-    a_replica_follows(&cluster(2, &["postgresql"]), "postgresql");
+    check_replica_settings(&cluster(2, &["postgresql"]), "postgresql");
 }
 
-pub const fn ann(engine: &str) -> Login<'_> {
+pub const fn ann_login(engine: &str) -> Login<'_> {
     Login { engine, instance: "db", user: "ann", password: "secret", database: "my_shop" }
 }
 
 /// The value of a setting in a new session.
 #[track_caller]
-pub fn value(lab: &Lab, login: Login<'_>, name: &str) -> String {
+pub fn setting_value(lab: &Lab, login: Login<'_>, name: &str) -> String {
     let query = if login.engine == "mysql" { format!("SELECT @@{name}") } else { format!("SHOW {name}") };
-    login.ask(lab, "s1", &query)
+    login.query(lab, "s1", &query)
 }
 
 /// Runs the engine's client in the instance's image, which verifies the host's name against the CA in a file of the lab.
-pub fn verified(lab: &Lab, engine: &str, host: &str, ca: &str) -> Output {
+pub fn connect_verified(lab: &Lab, engine: &str, host: &str, ca: &str) -> Output {
     let client = match engine {
         "mysql" => format!(
             "MYSQL_PWD=secret mariadb -Nh {host} -u ann --ssl-ca=/tmp/ca --ssl-verify-server-cert my_shop -e \"SHOW STATUS LIKE 'Ssl_version'\""
@@ -48,12 +48,12 @@ pub fn verified(lab: &Lab, engine: &str, host: &str, ca: &str) -> Output {
         ),
     };
     let script = format!("cat > /tmp/ca; {client}");
-    lab.typed(&["exec", "-i", "db", "sh", "-c", &script]).stdin(fs::read(ca).unwrap()).run()
+    lab.command(&["exec", "-i", "db", "sh", "-c", &script]).stdin(fs::read(ca).unwrap()).run()
 }
 
 #[track_caller]
 pub fn assert_verified(lab: &Lab, engine: &str, host: &str, ca: &str) {
-    let out = verified(lab, engine, host, ca).must(0);
+    let out = connect_verified(lab, engine, host, ca).assert_code(0);
     assert!(out.stdout.contains("TLSv1."), "{out}");
 }
 
@@ -78,16 +78,16 @@ fn serial(lab: &Lab, engine: &str) -> String {
     let address = lab.container("db").address.unwrap();
     let script =
         format!("openssl s_client -starttls {protocol} -connect {address}:{port} < /dev/null | openssl x509 -noout -serial");
-    lab.inside("s1", &["sh", "-c", &script]).run().must(0).stdout
+    lab.exec_on("s1", &["sh", "-c", &script]).run().assert_code(0).stdout
 }
 
 fn takes_settings_limits_and_tls(lab: &Lab, engine: &str) {
-    let ann = ann(engine);
+    let ann = ann_login(engine);
     ok(lab, &format!("db add {engine} s1 ann my_shop -n db -p secret --set max_connections=77 --memory 512M --cpu 1.5"));
-    assert_eq!(value(lab, ann, "max_connections"), "77");
+    assert_eq!(setting_value(lab, ann, "max_connections"), "77");
     let started = lab.container("db").started;
     refuses_bad_settings(lab, engine);
-    reloads(lab, ann);
+    check_live_reload(lab, ann);
     let ca = export_ca(lab);
     assert_verified(lab, engine, "db.internal", &ca);
     assert!(accepts_plain_text(lab, engine));
@@ -99,7 +99,7 @@ fn takes_settings_limits_and_tls(lab: &Lab, engine: &str) {
 
     let (fixed, expected) = if engine == "mysql" { ("back_log=90", "90") } else { ("shared_buffers=48MB", "48MB") };
     assert!(ok(lab, &format!("db set db {fixed} --memory 400M")).stderr.contains("restarting"));
-    assert_eq!(value(lab, ann, fixed.split('=').next().unwrap()), expected);
+    assert_eq!(setting_value(lab, ann, fixed.split('=').next().unwrap()), expected);
     let limits = lab.container("db").limits_in_force.unwrap();
     assert_eq!((limits.memory, limits.cpu), (Some(api::Bytes(400 << 20)), Some(api::Cpu(1_500))));
 }
@@ -122,8 +122,8 @@ fn refuses_bad_settings(lab: &Lab, engine: &str) {
             ("db set db wal_level=minimal", 2, "replicas depend on it"),
         ],
     };
-    refused(lab, own);
-    refused(
+    assert_rejected(lab, own);
+    assert_rejected(
         lab,
         &[
             ("db set db no_such_setting=1", 2, "no_such_setting"),
@@ -137,69 +137,69 @@ fn refuses_bad_settings(lab: &Lab, engine: &str) {
     );
 }
 
-fn reloads(lab: &Lab, ann: Login<'_>) {
+fn check_live_reload(lab: &Lab, ann: Login<'_>) {
     let (name, text) =
         if ann.engine == "mysql" { ("ft_boolean_syntax", "+ -><()~*:''&|") } else { ("application_name", "it's # a \\") };
     let (other, number) = if ann.engine == "mysql" { ("max_allowed_packet", "33554432") } else { ("work_mem", "32MB") };
-    let default = value(lab, ann, other);
+    let default = setting_value(lab, ann, other);
     let size = if ann.engine == "mysql" { "32M" } else { number };
     lab.ok(&["db", "set", "db", &format!("{name}={text}"), &format!("{other}={size}")]);
-    assert_eq!(value(lab, ann, other), number);
+    assert_eq!(setting_value(lab, ann, other), number);
     let stored = match ann.engine {
-        "mysql" => value(lab, ann, name),
+        "mysql" => setting_value(lab, ann, name),
         _ => lab
-            .typed(&words("exec db sh -c").into_iter().chain([FILE_SETTING]).collect::<Vec<_>>())
+            .command(&words("exec db sh -c").into_iter().chain([FILE_SETTING]).collect::<Vec<_>>())
             .run()
-            .must(0)
+            .assert_code(0)
             .text()
             .to_owned(),
     };
     assert_eq!(stored, text);
     assert!(ok(lab, "db settings db").stdout.contains(other));
     ok(lab, &format!("db set db --unset {other},{name}"));
-    assert_eq!(value(lab, ann, other), default);
+    assert_eq!(setting_value(lab, ann, other), default);
 }
 
 /// Prints the value that PostgreSQL has read from its files. A client would override this setting.
 const FILE_SETTING: &str =
     "echo \"SELECT setting FROM pg_file_settings WHERE name = 'application_name'\" | /etc/roost/control shell -At";
 
-fn a_replica_follows(lab: &Lab, engine: &str) {
-    let (ann, replica) = (ann(engine), Login { instance: "db-replica", ..ann(engine) });
+fn check_replica_settings(lab: &Lab, engine: &str) {
+    let (ann, replica) = (ann_login(engine), Login { instance: "db-replica", ..ann_login(engine) });
     let added =
-        lab.typed(&words(&format!("db add {engine} s1 ann my_shop -n db -p secret --replica s2 --tls off --set nonsense=1")));
-    assert!(added.limit(SOON * 3).run().must(7).stderr.contains("nonsense"));
-    refused(lab, &[("db ca db", 3, "--tls on")]);
-    ann.ask(lab, "s1", "CREATE TABLE t (n INT)");
+        lab.command(&words(&format!("db add {engine} s1 ann my_shop -n db -p secret --replica s2 --tls off --set nonsense=1")));
+    assert!(added.timeout(TIMEOUT * 3).run().assert_code(7).stderr.contains("nonsense"));
+    assert_rejected(lab, &[("db ca db", 3, "--tls on")]);
+    ann.query(lab, "s1", "CREATE TABLE t (n INT)");
     let follows = |row: u32| {
-        ann.ask(lab, "s1", &format!("INSERT INTO t VALUES ({row})"));
-        eventually(SOON, "the replica follows", || {
+        ann.query(lab, "s1", &format!("INSERT INTO t VALUES ({row})"));
+        eventually(TIMEOUT, "the replica follows", || {
             replica.client(lab, "s1", "SELECT max(n) FROM t").run().text() == row.to_string()
         });
     };
     ok(lab, "db set db max_connections=200 --tls required");
     follows(1);
-    assert_eq!(value(lab, replica, "max_connections"), "200");
+    assert_eq!(setting_value(lab, replica, "max_connections"), "200");
     let ca = export_ca(lab);
     assert_verified(lab, engine, "db-replica.internal", &ca);
     // A PostgreSQL replica cannot start with a lower limit than its log has.
     ok(lab, "db set db --unset max_connections");
     follows(2);
     survives_strict_sessions(lab, ann);
-    falls_back(lab, ann);
+    check_settings_fallback(lab, ann);
     ["none", "s2"].iter().for_each(|server| drop(ok(lab, &format!("db replica db {server}"))));
     follows(3);
-    eventually(SOON, "the replica is ready", || is_ready(lab));
+    eventually(TIMEOUT, "the replica is ready", || is_replica_ready(lab));
     ["stop", "promote"].iter().for_each(|verb| drop(ok(lab, &format!("db {verb} db"))));
     assert_verified(lab, engine, "db.internal", &ca);
     assert!(!accepts_plain_text(lab, engine));
 
     let [own, key] = certificate(lab, "own", "DNS:db.internal");
     let [_, other_key] = certificate(lab, "other", "DNS:db.internal");
-    lab.refused(&words(&format!("db set db -c {own} -k {other_key}")), 2);
+    lab.fails(&words(&format!("db set db -c {own} -k {other_key}")), 2);
     ok(lab, &format!("db set db -c {own} -k {key}"));
     assert_verified(lab, engine, "db.internal", &own);
-    assert_ne!(verified(lab, engine, "db.internal", &ca).code, 0);
+    assert_ne!(connect_verified(lab, engine, "db.internal", &ca).code, 0);
     let address = lab.container("db").address.unwrap().to_string();
     ok(lab, &format!("db set db --renew-certificate --tls-name {address}"));
     assert_verified(lab, engine, &address, &ca);
@@ -219,19 +219,19 @@ fn survives_strict_sessions(lab: &Lab, ann: Login<'_>) {
     ok(lab, "why db");
     ok(lab, &format!("db set db --unset {names}"));
     for login in [ann, Login { user: "bob", ..ann }] {
-        login.ask(lab, "s1", "SELECT count(*) FROM t");
+        login.query(lab, "s1", "SELECT count(*) FROM t");
     }
 }
 
 /// No engine can check a setting while the instance is stopped and has no replica.
-fn falls_back(lab: &Lab, ann: Login<'_>) {
+fn check_settings_fallback(lab: &Lab, ann: Login<'_>) {
     let bad = if ann.engine == "mysql" { "default_storage_engine" } else { "shared_preload_libraries" };
     for line in ["db replica db none", "db stop db", &format!("db set db {bad}=missing")] {
         ok(lab, line);
     }
-    let started = lab.typed(&words("db start db")).limit(SOON).run().must(7);
+    let started = lab.command(&words("db start db")).timeout(TIMEOUT).run().assert_code(7);
     assert!(started.stderr.contains("last good ones") && started.stderr.contains("missing"), "{started}");
-    assert_eq!(ann.ask(lab, "s1", "SELECT count(*) FROM t"), "2");
+    assert_eq!(ann.query(lab, "s1", "SELECT count(*) FROM t"), "2");
     assert!(lab.roost(&["why", "db"]).to_string().contains("refused its settings"));
     ok(lab, &format!("db set db --unset {bad}"));
     ok(lab, "why db");

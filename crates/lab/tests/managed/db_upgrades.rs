@@ -1,24 +1,24 @@
 //! Upgrades of MariaDB and PostgreSQL to their next major versions.
 
 use crate::{
-    Login, SOON, cluster,
-    db_settings::{ann, assert_verified, export_ca, value},
-    file, ok, refused, words,
+    Login, TIMEOUT, assert_rejected, cluster,
+    db_settings::{ann_login, assert_verified, export_ca, setting_value},
+    file, ok, words,
 };
-use lab::{Lab, Typed, eventually};
+use lab::{Lab, TestCommand, eventually};
 use nix::sys::signal::Signal;
 use std::fs;
 
 #[test]
 #[ignore = "long: makes an image of Debian 13, and converts the data several times"]
 fn mariadb_is_upgraded_to_the_next_major_version() {
-    is_upgraded(&cluster(2, &["mariadb", "mariadb@trixie"]), "mysql", ["10.11", "11.8"]);
+    check_major_upgrade(&cluster(2, &["mariadb", "mariadb@trixie"]), "mysql", ["10.11", "11.8"]);
 }
 
 #[test]
 #[ignore = "long: makes an image of Debian 13, and converts the data several times"]
 fn postgresql_is_upgraded_to_the_next_major_version() {
-    is_upgraded(&cluster(2, &["postgresql", "postgresql@trixie"]), "postgresql", ["15", "17"]);
+    check_major_upgrade(&cluster(2, &["postgresql", "postgresql@trixie"]), "postgresql", ["15", "17"]);
 }
 
 /// Data of the user, and what an administrator has made by hand.
@@ -57,44 +57,46 @@ fn checksums(lab: &Lab, ann: Login<'_>) -> [String; 2] {
         ),
     };
     let viewer = Login { user: "viewer", password: "looks", ..ann };
-    assert_eq!(viewer.ask(lab, "s1", "SELECT count(*) FROM t"), "20000");
+    assert_eq!(viewer.query(lab, "s1", "SELECT count(*) FROM t"), "20000");
     assert_ne!(viewer.client(lab, "s1", "DELETE FROM t").run().code, 0);
-    [ann.ask(lab, "s1", rows), shell(lab, properties)]
+    [ann.query(lab, "s1", rows), shell(lab, properties)]
 }
 
 #[track_caller]
 fn shell(lab: &Lab, sql: &str) -> String {
-    lab.typed(&words("db shell db")).stdin(sql).run().must(0).stdout
+    lab.command(&words("db shell db")).stdin(sql).run().assert_code(0).stdout
 }
 
 /// `db upgrade`, typed in the directory that gets the backups.
-fn upgrade(lab: &Lab, flags: &str) -> Typed {
+fn upgrade(lab: &Lab, flags: &str) -> TestCommand {
     let line = format!("env -C {} {} db upgrade db {flags}", file(lab, "backups"), lab::binary().display());
-    lab.inside("s1", &words(&line)).limit(SOON * 6)
+    lab.exec_on("s1", &words(&line)).timeout(TIMEOUT * 6)
 }
 
 fn version(lab: &Lab, login: Login<'_>) -> String {
-    value(lab, login, if login.engine == "mysql" { "version" } else { "server_version" })
+    setting_value(lab, login, if login.engine == "mysql" { "version" } else { "server_version" })
 }
 
-fn is_upgraded(lab: &Lab, engine: &str, [old, new]: [&str; 2]) {
-    let (ann, replica) = (ann(engine), Login { instance: "db-replica", ..ann(engine) });
+fn check_major_upgrade(lab: &Lab, engine: &str, [old, new]: [&str; 2]) {
+    let (ann, replica) = (ann_login(engine), Login { instance: "db-replica", ..ann_login(engine) });
     fs::create_dir(file(lab, "backups")).unwrap();
     ok(
         lab,
         &format!("db add {engine} s1 ann my_shop -n db -p secret --replica s2 --set max_connections=77 -m 512M --tls required"),
     );
     let [own, by_hand] = if engine == "mysql" { MYSQL_DATA } else { POSTGRESQL_DATA };
-    ann.ask(lab, "s1", own);
+    ann.query(lab, "s1", own);
     shell(lab, by_hand);
     let (before, ca) = (checksums(lab, ann), export_ca(lab));
     let runs = |expected: &str| {
         assert!(version(lab, ann).starts_with(expected));
-        assert_eq!((checksums(lab, ann), value(lab, ann, "max_connections")), (before.clone(), "77".to_owned()));
+        assert_eq!((checksums(lab, ann), setting_value(lab, ann, "max_connections")), (before.clone(), "77".to_owned()));
         assert_verified(lab, engine, "db.internal", &ca);
-        ann.ask(lab, "s1", "INSERT INTO writes VALUES (0)");
+        ann.query(lab, "s1", "INSERT INTO writes VALUES (0)");
         let count = "SELECT count(*) FROM writes";
-        eventually(SOON, "the replica follows", || replica.client(lab, "s1", count).run().text() == ann.ask(lab, "s1", count));
+        eventually(TIMEOUT, "the replica follows", || {
+            replica.client(lab, "s1", count).run().text() == ann.query(lab, "s1", count)
+        });
         assert!(version(lab, replica).starts_with(expected));
     };
     runs(old);
@@ -103,18 +105,18 @@ fn is_upgraded(lab: &Lab, engine: &str, [old, new]: [&str; 2]) {
     loses_no_write(lab, ann, new);
     runs(new);
     if engine == "mysql" {
-        ann.ask(lab, "s1", "CREATE TABLE later (s TEXT) CHARACTER SET utf8mb4; SELECT 1 FROM later JOIN t USING (s)");
+        ann.query(lab, "s1", "CREATE TABLE later (s TEXT) CHARACTER SET utf8mb4; SELECT 1 FROM later JOIN t USING (s)");
     }
     let started = lab.container("db").started;
-    let downgrade = upgrade(lab, &format!("--engine-version {old} --no-backup")).run().must(7);
+    let downgrade = upgrade(lab, &format!("--engine-version {old} --no-backup")).run().assert_code(7);
     assert!(downgrade.stderr.contains("cannot be downgraded") && lab.container("db").started == started, "{downgrade}");
-    refused(lab, &[("db upgrade db --rollback", 2, "add -y")]);
-    upgrade(lab, "--rollback -y").run().must(0);
+    assert_rejected(lab, &[("db upgrade db --rollback", 2, "add -y")]);
+    upgrade(lab, "--rollback -y").run().assert_code(0);
     runs(old);
-    upgrade(lab, &format!("--engine-version {new} --no-backup")).run().must(0);
+    upgrade(lab, &format!("--engine-version {new} --no-backup")).run().assert_code(0);
     ok(lab, "db upgrade db --finalize -y");
-    eventually(SOON, "the old data is gone", || !ok(lab, "exec db ls /var/lib/database").stdout.contains("upgrade"));
-    refused(lab, &[("db upgrade db --rollback -y", 4, "no data from before")]);
+    eventually(TIMEOUT, "the old data is gone", || !ok(lab, "exec db ls /var/lib/database").stdout.contains("upgrade"));
+    assert_rejected(lab, &[("db upgrade db --rollback -y", 4, "no data from before")]);
     ["stop", "promote"].iter().for_each(|verb| drop(ok(lab, &format!("db {verb} db"))));
     assert_eq!(checksums(lab, ann), before);
 }
@@ -124,7 +126,7 @@ fn fails_safely(lab: &Lab, engine: &str, new: &str) {
     let flags = format!("--engine-version {new} --no-backup");
     let (removed, default) = if engine == "mysql" { ("innodb_defragment", "OFF") } else { ("vacuum_defer_cleanup_age", "0") };
     ok(lab, &format!("db set db {removed}={default}"));
-    let failed = upgrade(lab, &flags).run().must(7);
+    let failed = upgrade(lab, &flags).run().assert_code(7);
     assert!(failed.stderr.contains(removed), "{failed}");
     ok(lab, &format!("db set db --unset {removed}"));
 
@@ -138,14 +140,14 @@ fn fails_safely(lab: &Lab, engine: &str, new: &str) {
         _ => ("CREATE EXTENSION adminpack", "DROP EXTENSION adminpack", "lacks the extension adminpack"),
     };
     shell(lab, obstacle);
-    let failed = upgrade(lab, &flags).run().must(7);
+    let failed = upgrade(lab, &flags).run().assert_code(7);
     assert!(failed.stderr.contains(says), "{failed}");
     shell(lab, cure);
 
     let interrupted = upgrade(lab, &flags).start();
-    eventually(SOON, "the conversion begins", || interrupted.stderr().contains("stopping"));
+    eventually(TIMEOUT, "the conversion begins", || interrupted.stderr().contains("stopping"));
     interrupted.signal(Signal::SIGTERM);
-    let interrupted = interrupted.wait(SOON * 2);
+    let interrupted = interrupted.wait(TIMEOUT * 2);
     assert!(interrupted.code != 0 && interrupted.stderr.contains("was cancelled"), "{interrupted}");
 }
 
@@ -154,11 +156,11 @@ fn loses_no_write(lab: &Lab, ann: Login<'_>, new: &str) {
     let writes: String =
         (1..=20_000).map(|n| format!("INSERT INTO writes VALUES ({n});\nSELECT {n}, {sleep}(0.02);\n")).collect();
     let writer = ann.client(lab, "s1", &writes).start();
-    eventually(SOON, "it writes", || !writer.stdout().is_empty());
-    let done = upgrade(lab, &format!("--engine-version {new}")).run().must(0);
+    eventually(TIMEOUT, "it writes", || !writer.stdout().is_empty());
+    let done = upgrade(lab, &format!("--engine-version {new}")).run().assert_code(0);
     assert!(done.stderr.contains("--rollback") && done.stderr.contains("checked by restoring"), "{done}");
     assert_eq!(fs::read_dir(file(lab, "backups")).unwrap().count(), 1);
     let acknowledged = writer.stdout().lines().count();
-    let found = ann.ask(lab, "s1", &format!("SELECT count(*) FROM writes WHERE n BETWEEN 1 AND {acknowledged}"));
+    let found = ann.query(lab, "s1", &format!("SELECT count(*) FROM writes WHERE n BETWEEN 1 AND {acknowledged}"));
     assert_eq!(found, acknowledged.to_string());
 }

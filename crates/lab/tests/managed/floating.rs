@@ -1,6 +1,6 @@
 //! Floating IPs.
 
-use crate::{SOON, cluster, curl, ok, refused, serve, words};
+use crate::{TIMEOUT, assert_rejected, cluster, curl, ok, start_backend, words};
 use lab::{Lab, OUTSIDE, eventually, is_long};
 use nix::sys::signal::Signal;
 use std::time::Duration;
@@ -11,17 +11,17 @@ const ADDRESS: &str = "10.200.0.100";
 fn holders(lab: &Lab, address: &str) -> Vec<&'static str> {
     ["s2", "s3"]
         .into_iter()
-        .filter(|server| lab.inside(server, &["ip", "-4", "address"]).run().stdout.contains(&format!("{address}/")))
+        .filter(|server| lab.exec_on(server, &["ip", "-4", "address"]).run().stdout.contains(&format!("{address}/")))
         .collect()
 }
 
 #[test]
-fn an_address_has_one_holder_whatever_becomes_of_its_servers() {
+fn a_floating_ip_has_one_holder_through_server_failures() {
     let lab = &cluster(3, &["keepalived"]);
     ok(lab, &format!("addvip s2 s3 {ADDRESS}"));
     ok(lab, "addvip s3 s2 10.200.0.101");
     assert_eq!((holders(lab, ADDRESS), holders(lab, "10.200.0.101")), (vec!["s2"], vec!["s3"]));
-    refused(
+    assert_rejected(
         lab,
         &[
             ("addvip s2 s3 192.0.2.1", 2, "use a host address of 10.200.0.0/24"),
@@ -38,31 +38,31 @@ fn an_address_has_one_holder_whatever_becomes_of_its_servers() {
     ok(lab, "delvip vip2");
     hung.iter().for_each(|process| process.try_signal(Signal::SIGCONT));
     assert!(holders(lab, "10.200.0.101").is_empty());
-    fails_over(lab);
+    check_failover(lab);
     ok(lab, "kill vip1-vrrp-s2");
-    eventually(SOON, "keepalived is back", || {
+    eventually(TIMEOUT, "keepalived is back", || {
         ok(lab, "listvips -q -f state=up -f holder=s2").text() == "vip1" && holders(lab, ADDRESS) == ["s2"]
     });
-    lab.typed_on("s2", &["down", "-y"]).run().must(0);
-    eventually(SOON, "the address has gone with Roost", || holders(lab, ADDRESS) == ["s3"]);
-    eventually(SOON, "the list says so", || ok(lab, "listvips").stdout.contains("degraded"));
+    lab.command_on("s2", &["down", "-y"]).run().assert_code(0);
+    eventually(TIMEOUT, "the address has gone with Roost", || holders(lab, ADDRESS) == ["s3"]);
+    eventually(TIMEOUT, "the list says so", || ok(lab, "listvips").stdout.contains("degraded"));
 }
 
-fn fails_over(lab: &Lab) {
-    let ping = lab.inside(OUTSIDE, &words(&format!("ping -D -i 0.05 -w 3600 {ADDRESS}"))).start();
+fn check_failover(lab: &Lab) {
+    let ping = lab.exec_on(OUTSIDE, &words(&format!("ping -D -i 0.05 -w 3600 {ADDRESS}"))).start();
     let mut both = Duration::ZERO;
     let kills = std::iter::repeat_n([("kill", "s3"), ("start", "s2")], if is_long() { 100 } else { 1 });
     for (verb, holder) in kills.chain([[("cut", "s3"), ("heal", "s2")]]).flatten() {
-        lab.sandbox(&[verb, "s2"]).run().must(0);
+        lab.sandbox(&[verb, "s2"]).run().assert_code(0);
         let mut since = None;
-        eventually(SOON, &format!("{holder} holds it after {verb}"), || {
+        eventually(TIMEOUT, &format!("{holder} holds it after {verb}"), || {
             let now = holders(lab, ADDRESS);
             since = (now.len() == 2).then(|| since.unwrap_or_else(base::env::instant));
             both = both.max(since.map(|since| since.elapsed()).unwrap_or_default());
             now == [holder]
         });
         let answers = ping.stdout().matches("ttl=").count();
-        eventually(SOON, "the client is answered", || ping.stdout().matches("ttl=").count() > answers + 1);
+        eventually(TIMEOUT, "the client is answered", || ping.stdout().matches("ttl=").count() > answers + 1);
     }
     ping.signal(Signal::SIGINT);
     let times: Vec<f64> = ping
@@ -78,18 +78,18 @@ fn fails_over(lab: &Lab) {
 #[test]
 fn a_pair_of_balancers_gives_the_address_to_the_one_that_answers() {
     let lab = &cluster(3, &["keepalived", "haproxy"]);
-    serve(lab, "run -d --name s1:a tiny");
+    start_backend(lab, "run -d --name s1:a tiny");
     ok(lab, &format!("addlb haproxy s2,s3 --vip {ADDRESS} -n pair -b a.app:80"));
     assert_eq!((curl(lab, ADDRESS).as_str(), holders(lab, ADDRESS)), ("a", vec!["s2"]));
     assert_eq!(lab.dig("s1", "pair.internal").len(), 2);
-    refused(lab, &[("delvip pair", 4, "roost lb delete pair")]);
+    assert_rejected(lab, &[("delvip pair", 4, "roost lb delete pair")]);
     let typo = ok(lab, "addbackends pair job:wbe:80 --allow-missing");
     assert!(typo.stderr.contains("takes no requests now: there is no job wbe"), "{typo}");
     // Its server lives, and its balancer accepts nothing.
     let pid = lab.container("pair-s2").pid.unwrap();
     let deaf = "table ip t { chain c { type filter hook input priority 0; tcp dport 80 drop; }; }";
-    lab.inside("s2", &["nsenter", &format!("--net=/proc/{pid}/ns/net"), "nft", deaf]).run().must(0);
-    eventually(SOON, "s3 takes over", || holders(lab, ADDRESS) == ["s3"] && curl(lab, ADDRESS) == "a");
+    lab.exec_on("s2", &["nsenter", &format!("--net=/proc/{pid}/ns/net"), "nft", deaf]).run().assert_code(0);
+    eventually(TIMEOUT, "s3 takes over", || holders(lab, ADDRESS) == ["s3"] && curl(lab, ADDRESS) == "a");
     assert!(ok(lab, "show pair").stdout.contains("server s2: a checked port accepts no connection"));
     a_server_is_replaced(lab);
     ok(lab, "dellb pair");
@@ -97,7 +97,7 @@ fn a_pair_of_balancers_gives_the_address_to_the_one_that_answers() {
 }
 
 fn a_server_is_replaced(lab: &Lab) {
-    refused(
+    assert_rejected(
         lab,
         &[
             ("setlb pair servers s3", 2, "2 to 8 different servers"),
@@ -107,8 +107,8 @@ fn a_server_is_replaced(lab: &Lab) {
     );
     let before = lab.container("pair-s3").pid;
     ok(lab, "setlb pair servers s1,s3");
-    eventually(SOON, "s1 alone holds it", || holders(lab, ADDRESS).is_empty() && curl(lab, ADDRESS) == "a");
+    eventually(TIMEOUT, "s1 alone holds it", || holders(lab, ADDRESS).is_empty() && curl(lab, ADDRESS) == "a");
     assert_eq!(lab.container("pair-s3").pid, before);
     ok(lab, "setlb pair servers s3,s1");
-    eventually(SOON, "s3 holds it again", || holders(lab, ADDRESS) == ["s3"] && curl(lab, ADDRESS) == "a");
+    eventually(TIMEOUT, "s3 holds it again", || holders(lab, ADDRESS) == ["s3"] && curl(lab, ADDRESS) == "a");
 }

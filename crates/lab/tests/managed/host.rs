@@ -1,12 +1,12 @@
 //! Roost on servers that are configured unlike the machine that built it: NSS modules, and apt's sources and settings.
 
-use crate::{SOON, certificate, file, ok, words};
-use lab::{Lab, Output, Root, Typed, eventually};
+use crate::{TIMEOUT, certificate, file, ok, words};
+use lab::{Lab, Output, RootFs, TestCommand, eventually};
 use nix::sys::signal::Signal;
 use std::{fs, net::TcpListener, process::Command, time::Duration};
 
 /// The longest time to make an image from packages.
-const MADE: Duration = Duration::from_secs(900);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(900);
 const BASE: &str = "packages/debian:bookworm";
 
 /// An NSS module that appends the name of each program that loads it to the file `MARKS`.
@@ -24,17 +24,17 @@ __attribute__((constructor)) static void mark(void) {
 /// Runs a script on s1, in the test's folder. Its mounts are s1's alone.
 #[track_caller]
 fn on_server(lab: &Lab, script: &str) -> Output {
-    lab.inside("s1", &["sh", "-ec", &format!("cd {}\n{script}", lab.files().display())]).limit(SOON).run().must(0)
+    lab.exec_on("s1", &["sh", "-ec", &format!("cd {}\n{script}", lab.files().display())]).timeout(TIMEOUT).run().assert_code(0)
 }
 
 /// Kills the agent of s1, and waits until the next one has imported the image `probe`.
 fn restart_agent(lab: &Lab) {
-    let old = lab.own("s1", "agent").unwrap();
+    let old = lab.roost_process("s1", "agent").unwrap();
     old.signal(Signal::SIGKILL);
-    eventually(SOON, "the agent has ended", || !old.alive());
+    eventually(TIMEOUT, "the agent has ended", || !old.is_alive());
     let archive = lab.files().join("probe.tar");
-    Root::tiny().write(&archive);
-    eventually(SOON, "the agent works", || {
+    RootFs::tiny().write(&archive);
+    eventually(TIMEOUT, "the agent works", || {
         lab.roost(&["image", "import", &archive.display().to_string(), "--name", "probe"]).code == 0
     });
 }
@@ -56,11 +56,11 @@ fn no_nss_module_is_loaded_and_the_names_of_this_machine_resolve() {
     let names =
         [("localhost", "127.0.0.1"), ("Registry.localhost", "127.0.0.1"), ("listed.localhost", "127.0.0.9"), (&own, "0.0.0.0")];
     for (name, address) in names {
-        let listener = lab.place("s1").run(|| TcpListener::bind((address, 0)).unwrap());
+        let listener = lab.netns("s1").run(|| TcpListener::bind((address, 0)).unwrap());
         listener.set_nonblocking(true).unwrap();
         let image = format!("{name}:{}/x:1", listener.local_addr().unwrap().port());
-        let _pull = lab.typed(&["image", "pull", &image]).start();
-        eventually(SOON, &format!("the agent connects to {name}"), || listener.accept().is_ok());
+        let _pull = lab.command(&["image", "pull", &image]).start();
+        eventually(TIMEOUT, &format!("the agent connects to {name}"), || listener.accept().is_ok());
     }
     // The client finds its settings through the user database when HOME is not set.
     on_server(lab, &format!("env -u HOME {} ls", lab::binary().display()));
@@ -71,8 +71,8 @@ fn no_nss_module_is_loaded_and_the_names_of_this_machine_resolve() {
 #[test]
 fn the_daemon_logs_the_signal_that_ended_a_process() {
     let lab = &Lab::up(1);
-    lab.own("s1", "agent").unwrap().signal(Signal::SIGUSR2);
-    eventually(SOON, "the log names the signal", || {
+    lab.roost_process("s1", "agent").unwrap().signal(Signal::SIGUSR2);
+    eventually(TIMEOUT, "the log names the signal", || {
         let logs = ["console.log", "lib/log/daemon.log"]
             .map(|log| fs::read_to_string(lab.server_dir("s1").join(log)).unwrap_or_default());
         logs.concat().lines().any(|line| line.contains("agent") && line.contains("SIGUSR2"))
@@ -80,16 +80,16 @@ fn the_daemon_logs_the_signal_that_ended_a_process() {
 }
 
 /// Starts `mirror.py`, and configures s1 as a Debian 13 cloud server that reaches only this mirror. It also has a third party's source.
-fn behind_a_proxy(lab: &Lab) -> lab::Background {
+fn start_proxied_mirror(lab: &Lab) -> lab::Background {
     let [certificate, key] = certificate(lab, "mirror", "DNS:mirror.example.org");
     let upstream =
         on_server(lab, "apt-get indextargets --no-release-info --format '$(RELEASE) $(REPO_URI)' 'Component: main'").stdout;
     let upstream = upstream.lines().filter_map(|line| line.split_once(' ')).find(|(suite, _)| !suite.contains('-')).unwrap().1;
     let mut python = Command::new("python3");
     python.args([concat!(env!("CARGO_MANIFEST_DIR"), "/tests/managed/mirror.py"), upstream, &certificate, &key]);
-    python.arg(format!("/proc/{}/ns/net", lab.holder("s1")));
-    let mirror = Typed::new(python).start();
-    eventually(SOON, "the proxy listens", || mirror.stdout().contains("listening"));
+    python.arg(format!("/proc/{}/ns/net", lab.init_pid("s1")));
+    let mirror = TestCommand::new(python).start();
+    eventually(TIMEOUT, "the proxy listens", || mirror.stdout().contains("listening"));
     // The last two lines turn off the sandbox's way out and the tests' cache of base systems.
     let script = r#"mkdir -p apt/sources.list.d apt/apt.conf.d apt/auth.conf.d vendor empty
         printf 'https://down.example.org/debian\nhttps://mirror.example.org/debian\n' > apt/mirrors
@@ -112,9 +112,9 @@ fn behind_a_proxy(lab: &Lab) -> lab::Background {
 #[ignore = "long: a base system and a balancer are made from packages"]
 fn a_balancer_is_made_through_a_proxy_and_a_broken_base_is_replaced() {
     let lab = &Lab::up(1);
-    let mirror = behind_a_proxy(lab);
+    let mirror = start_proxied_mirror(lab);
     ok(lab, &format!("tag probe {BASE}"));
-    let made = lab.typed(&words("addlb haproxy s1 -n lb")).limit(MADE).run().must(0);
+    let made = lab.command(&words("addlb haproxy s1 -n lb")).timeout(BUILD_TIMEOUT).run().assert_code(0);
     assert!(made.stderr.contains("cannot install packages, so it is made again"), "{made}");
 
     let inside = |script: &str| lab.ok(&["exec", "lb", "sh", "-c", script]).stdout;
@@ -127,10 +127,10 @@ fn a_balancer_is_made_through_a_proxy_and_a_broken_base_is_replaced() {
 
     // A Dockerfile cannot ask for the server's settings by itself.
     let dockerfile = "FROM probe\nRUN --mount=type=secret,id=roost-server-apt.0 test ! -e /run/roost-apt\n";
-    lab.typed(&words("build - -t curious")).stdin(dockerfile).limit(SOON).run().must(0);
+    lab.command(&words("build - -t curious")).stdin(dockerfile).timeout(TIMEOUT).run().assert_code(0);
 
     drop(mirror);
-    let failed = lab.typed(&words("addws s1")).limit(MADE).run().must(1);
+    let failed = lab.command(&words("addws s1")).timeout(BUILD_TIMEOUT).run().assert_code(1);
     assert!(failed.stderr.contains("default mirror") && !failed.to_string().contains("-password"), "{failed}");
     assert!(!ok(lab, "images -q").stdout.contains(BASE));
 }

@@ -1,6 +1,6 @@
 //! Backends that send 1xx responses before the final one, behind every kind of HTTP proxy.
 
-use crate::{SOON, certificate, cluster, curl, ok};
+use crate::{TIMEOUT, certificate, cluster, curl, ok};
 use lab::{Lab, eventually};
 use std::{
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
@@ -35,7 +35,7 @@ fn packets(path: &str) -> Vec<String> {
 }
 
 /// Answers the requests of one connection, which stays open between them.
-fn answer(mut stream: &TcpStream) -> io::Result<()> {
+fn serve_connection(mut stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut reader = BufReader::new(stream);
     loop {
@@ -55,7 +55,7 @@ fn answer(mut stream: &TcpStream) -> io::Result<()> {
 #[track_caller]
 fn final_responses_arrive(lab: &Lab, flags: &str, url: &str) {
     let ask = |more: &str, path: &str| curl(lab, &format!("-k --connect-to ::10.200.0.1: {flags} {more} {url}/{path}"));
-    eventually(SOON, url, || ask("", "plain") == "ok");
+    eventually(TIMEOUT, url, || ask("", "plain") == "ok");
     for method in ["", "-d body"] {
         let answers = ask(&format!("{method} -w :%{{http_code}}:%header{{x-final}},"), &format!("{{{}}}", PATHS.join(",")));
         assert_eq!(answers, "ok:404:yes,".repeat(PATHS.len()), "{flags} {method} {url}");
@@ -64,8 +64,8 @@ fn final_responses_arrive(lab: &Lab, flags: &str, url: &str) {
 
 /// A WebSocket handshake that follows hints still succeeds, and later bytes are not taken for HTTP.
 fn upgrades_still_work(lab: &Lab) {
-    let mut stream = lab.place(lab::OUTSIDE).run(|| TcpStream::connect("10.200.0.1:80")).unwrap();
-    stream.set_read_timeout(Some(SOON)).unwrap();
+    let mut stream = lab.netns(lab::OUTSIDE).run(|| TcpStream::connect("10.200.0.1:80")).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream
         .write_all(b"GET /upgrade HTTP/1.1\r\nHost: plain.example\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
         .unwrap();
@@ -77,9 +77,9 @@ fn upgrades_still_work(lab: &Lab) {
 fn the_final_response_arrives_after_interim_ones() {
     let lab = &cluster(1, &["nginx", "haproxy"]);
     ok(lab, "run -d --name app --network-alias alias --stop-timeout 0 tiny /bin/sleep 900");
-    let listener = lab.network_of("s1", &["/bin/sleep", "900"]).run(|| TcpListener::bind("0.0.0.0:80")).unwrap();
+    let listener = lab.container_netns("s1", &["/bin/sleep", "900"]).run(|| TcpListener::bind("0.0.0.0:80")).unwrap();
     std::thread::spawn(move || {
-        listener.incoming().flatten().for_each(|stream| drop(std::thread::spawn(move || answer(&stream))))
+        listener.incoming().flatten().for_each(|stream| drop(std::thread::spawn(move || serve_connection(&stream))))
     });
     let address = lab.container("app").address.unwrap();
     let [certificate, key] = certificate(lab, "lb", "DNS:lb.example");

@@ -1,20 +1,23 @@
 //! The kernel as a load balancer.
 
-use crate::{balancers::outside, cluster, curl, ok, pages, refused, serve};
+use crate::{assert_rejected, balancers::external_address, cluster, curl, ok, pages, start_backend};
 use lab::is_long;
 
 #[test]
 fn connections_are_spread_by_weight_or_source_and_keep_their_address() {
     let lab = &cluster(2, &[]);
-    serve(lab, "run -d --name s1:a tiny");
-    serve(lab, "run -d --name s2:b tiny");
+    start_backend(lab, "run -d --name s1:a tiny");
+    start_backend(lab, "run -d --name s2:b tiny");
     ok(lab, &format!("addlb l4 s1 -n k --port 8000 -b {}:80=3 b.app:80", lab.container("a").address.unwrap()));
     let (url, count) = ("http://10.200.0.1:8000/", if is_long() { 10_000 } else { 400 });
     let all: String = (0..count / 400).map(|_| curl(lab, &format!("{url}?[1-400]")) + "\n").collect();
     assert_eq!(["a", "b"].map(|page| all.lines().filter(|line| *line == page).count()), [count / 4 * 3, count / 4]);
-    assert_eq!(curl(lab, &format!("{url}cgi-bin/env?[1-4]")).matches(&format!("REMOTE_ADDR={}", outside(lab))).count(), 4);
+    assert_eq!(
+        curl(lab, &format!("{url}cgi-bin/env?[1-4]")).matches(&format!("REMOTE_ADDR={}", external_address(lab))).count(),
+        4
+    );
     assert!(curl(lab, "http://10.200.0.2:8000/").contains("connect"));
-    refused(
+    assert_rejected(
         lab,
         &[
             ("addbackends k 192.0.2.1:80", 2, "not a container"),

@@ -30,32 +30,32 @@ use lab::{Lab, OUTSIDE, Output, line::words};
 use std::time::Duration;
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// Serves a page with the host name at the ports 80, 9000 and 9425, and the variables of a request at /cgi-bin/env.
-const SERVE: &str = r#"mkdir -p /srv/cgi-bin /srv/api; hostname | busybox tee /srv/index.html > /srv/api/index.html
+const BACKEND_SCRIPT: &str = r#"mkdir -p /srv/cgi-bin /srv/api; hostname | busybox tee /srv/index.html > /srv/api/index.html
     printf '#!/bin/sh\necho "Content-Type: text/plain"; echo; busybox env' > /srv/cgi-bin/env; busybox chmod +x /srv/cgi-bin/env
     httpd -p 9000 -h /srv; httpd -p 9425 -h /srv; exec httpd -f -p 0.0.0.0:80 -h /srv"#;
 
 /// A cluster with the images of these apps.
 fn cluster(servers: u16, apps: &[&str]) -> Lab {
     let lab = Lab::with_tiny(servers);
-    apps.iter().for_each(|app| lab.with_packaged(app));
+    apps.iter().for_each(|app| lab.import_app_image(app));
     lab
 }
 
 /// Types a line that must succeed.
 #[track_caller]
 fn ok(lab: &Lab, line: &str) -> Output {
-    lab.typed(&words(line)).limit(SOON * 3).run().must(0)
+    lab.command(&words(line)).timeout(TIMEOUT * 3).run().assert_code(0)
 }
 
 /// Each line is refused with its exit code and its words, and the records of managed services stay as they were.
 #[track_caller]
-fn refused(lab: &Lab, table: &[(&str, i32, &str)]) {
+fn assert_rejected(lab: &Lab, table: &[(&str, i32, &str)]) {
     let revision = || ok(lab, "events").stdout.matches("made or changed").count();
     let before = revision();
     for (line, code, says) in table {
-        let out = lab.refused(&words(line), *code);
+        let out = lab.fails(&words(line), *code);
         assert!(out.stderr.contains(says), "{line}: {out}");
     }
     assert_eq!(revision(), before);
@@ -63,9 +63,10 @@ fn refused(lab: &Lab, table: &[(&str, i32, &str)]) {
 
 /// Starts backends with `run -d --name a` or `addjob --name a`, and what else stands in the line.
 #[track_caller]
-fn serve(lab: &Lab, line: &str) {
+fn start_backend(lab: &Lab, line: &str) {
     let (verb, rest) = line.split_once(' ').unwrap();
-    lab.ok(&[&[verb, "--stop-timeout", "0", "--health-tcp", "80"], &words(rest)[..], &["--", "/bin/sh", "-c", SERVE]].concat());
+    lab.ok(&[&[verb, "--stop-timeout", "0", "--health-tcp", "80"], &words(rest)[..], &["--", "/bin/sh", "-c", BACKEND_SCRIPT]]
+        .concat());
 }
 
 /// What curl prints, run outside the cluster.
@@ -74,7 +75,7 @@ fn curl(lab: &Lab, line: &str) -> String {
 }
 
 fn curl_on(lab: &Lab, server: &str, line: &str) -> String {
-    let out = lab.inside(server, &words(&format!("curl -sS --max-time 10 {line}"))).run();
+    let out = lab.exec_on(server, &words(&format!("curl -sS --max-time 10 {line}"))).run();
     format!("{}{}", out.text(), out.stderr)
 }
 
@@ -90,7 +91,7 @@ fn certificate(lab: &Lab, name: &str, subject: &str) -> [String; 2] {
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 9 -subj /CN={name} -addext subjectAltName={subject} \
          -addext basicConstraints=CA:FALSE -keyout {key} -out {certificate}"
     );
-    lab.inside(OUTSIDE, &words(&line)).run().must(0);
+    lab.exec_on(OUTSIDE, &words(&line)).run().assert_code(0);
     [certificate, key]
 }
 
@@ -112,17 +113,17 @@ struct Login<'a> {
 
 impl Login<'_> {
     /// The engine's own client on a server, with these statements as its input.
-    fn client(&self, lab: &Lab, server: &str, sql: &str) -> lab::Typed {
+    fn client(&self, lab: &Lab, server: &str, sql: &str) -> lab::TestCommand {
         let (Self { user, database, .. }, address) = (self, lab.container(self.instance).address.unwrap());
         let (variable, line) = match self.engine {
             "mysql" => ("MYSQL_PWD", format!("mysql --connect-timeout=3 -Nn -h {address} -u {user} {database}")),
             _ => ("PGPASSWORD", format!("PGCONNECT_TIMEOUT=3 psql -XqAtw -v ON_ERROR_STOP=1 -h {address} -U {user} {database}")),
         };
-        lab.inside(server, &[&["env", &format!("{variable}={}", self.password)], &words(&line)[..]].concat()).stdin(sql)
+        lab.exec_on(server, &[&["env", &format!("{variable}={}", self.password)], &words(&line)[..]].concat()).stdin(sql)
     }
 
     #[track_caller]
-    fn ask(&self, lab: &Lab, server: &str, sql: &str) -> String {
-        self.client(lab, server, sql).run().must(0).text().to_owned()
+    fn query(&self, lab: &Lab, server: &str, sql: &str) -> String {
+        self.client(lab, server, sql).run().assert_code(0).text().to_owned()
     }
 }

@@ -1,6 +1,6 @@
 //! The manager refuses a promotion that loses transactions, whichever client asks for it.
 
-use crate::{Login, SOON, cluster, databases::is_ready, ok, refused, words};
+use crate::{Login, TIMEOUT, assert_rejected, cluster, databases::is_replica_ready, ok, words};
 use lab::{Lab, OUTSIDE, eventually};
 
 const ROWS: &str = "SELECT count(*) FROM t";
@@ -9,19 +9,20 @@ const ROWS: &str = "SELECT count(*) FROM t";
 fn with_replica_behind<'a>(lab: &Lab, engine: &'a str) -> Login<'a> {
     ok(lab, &format!("adddb {engine} s1 ann shop -n db -p secret --replica s2"));
     let ann = Login { engine, instance: "db", user: "ann", password: "secret", database: "shop" };
-    let has_one_row = || Login { instance: "db-replica", ..ann }.client(lab, "s1", ROWS).run().text() == "1" && is_ready(lab);
-    ann.ask(lab, "s1", "CREATE TABLE t (n INT); INSERT INTO t VALUES (1)");
-    eventually(SOON, "the replica follows", has_one_row);
+    let has_one_row =
+        || Login { instance: "db-replica", ..ann }.client(lab, "s1", ROWS).run().text() == "1" && is_replica_ready(lab);
+    ann.query(lab, "s1", "CREATE TABLE t (n INT); INSERT INTO t VALUES (1)");
+    eventually(TIMEOUT, "the replica follows", has_one_row);
     // The row may have reached the replica and not yet its disk.
     ok(lab, "exec db-replica /etc/roost/control catch_up");
     let before = lab.container("db-replica").pid;
-    lab.sandbox(&["kill", "s2"]).run().must(0);
-    ann.ask(lab, "s1", "INSERT INTO t VALUES (2)");
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    ann.query(lab, "s1", "INSERT INTO t VALUES (2)");
     ok(lab, "db stop db");
-    lab.sandbox(&["start", "s2"]).run().must(0);
-    eventually(SOON, "the replica is back", || {
+    lab.sandbox(&["start", "s2"]).run().assert_code(0);
+    eventually(TIMEOUT, "the replica is back", || {
         let replica = lab.container("db-replica");
-        replica.pid != before && !replica.is_unheard() && has_one_row()
+        replica.pid != before && !replica.is_server_lost() && has_one_row()
     });
     ann
 }
@@ -29,7 +30,7 @@ fn with_replica_behind<'a>(lab: &Lab, engine: &'a str) -> Login<'a> {
 /// Sends a request about the instance to the API. Returns what curl prints.
 fn request(lab: &Lab, query: &str, more: &[&str]) -> String {
     let line = format!("curl -sS --unix-socket {} http://roost/v1/dbs/db{query}", lab.socket("s1").display());
-    lab.inside(OUTSIDE, &[&words(&line)[..], more].concat()).limit(SOON).run().must(0).stdout
+    lab.exec_on(OUTSIDE, &[&words(&line)[..], more].concat()).timeout(TIMEOUT).run().assert_code(0).stdout
 }
 
 #[test]
@@ -46,14 +47,14 @@ fn the_api_promotes_a_replica_that_lacks_transactions_only_by_force() {
         let answer = put(query);
         assert!(answer.ends_with(" 409") && answer.contains("lacks the primary's last transactions"), "{query}: {answer}");
     }
-    refused(lab, &[("db promote db", 4, "lacks"), ("db promote db --dry-run", 4, "lacks")]);
+    assert_rejected(lab, &[("db promote db", 4, "lacks"), ("db promote db --dry-run", 4, "lacks")]);
     assert_eq!(lab.container("db").server.unwrap().as_str(), "s1");
-    lab.roost(&words("db promote db --force --dry-run")).must(2);
+    lab.roost(&words("db promote db --force --dry-run")).assert_code(2);
 
     let answer = put("?force=true");
     assert!(answer.ends_with(" 200"), "{answer}");
     ok(lab, "db start db");
-    assert_eq!((ann.ask(lab, "s1", ROWS).as_str(), lab.container("db").server.unwrap().as_str()), ("1", "s2"));
+    assert_eq!((ann.query(lab, "s1", ROWS).as_str(), lab.container("db").server.unwrap().as_str()), ("1", "s2"));
 }
 
 #[test]
@@ -61,7 +62,7 @@ fn the_api_promotes_a_replica_that_lacks_transactions_only_by_force() {
 fn the_command_promotes_a_replica_that_lacks_transactions_only_by_force() {
     let lab = &cluster(2, &["mariadb"]);
     let ann = with_replica_behind(lab, "mysql");
-    refused(lab, &[("db promote db", 4, "lacks")]);
+    assert_rejected(lab, &[("db promote db", 4, "lacks")]);
     ok(lab, "db promote db --force");
-    assert_eq!((ann.ask(lab, "s1", ROWS).as_str(), lab.container("db").server.unwrap().as_str()), ("1", "s2"));
+    assert_eq!((ann.query(lab, "s1", ROWS).as_str(), lab.container("db").server.unwrap().as_str()), ("1", "s2"));
 }

@@ -3,8 +3,8 @@
 mod common;
 mod site;
 
-use crate::{SOON, balancers::outside, certificate, cluster, file, ok, words};
-use lab::{Background, Lab, OUTSIDE, Output, Typed, eventually};
+use crate::{TIMEOUT, balancers::external_address, certificate, cluster, file, ok, words};
+use lab::{Background, Lab, OUTSIDE, Output, TestCommand, eventually};
 use serde_json::Value;
 use std::cell::RefCell;
 
@@ -25,14 +25,14 @@ struct Setup {
 impl Setup {
     fn new() -> Self {
         let lab = cluster(1, &["nginx", "haproxy"]);
-        let (outside, [chain, key]) = (outside(&lab), backend_certificate(&lab));
-        let backends = lab.inside(OUTSIDE, &[PYTHON, &format!("{SCRIPTS}/backends.py"), &outside, &chain, &key]).start();
-        eventually(SOON, "the backends listen", || backends.stdout().contains("ready"));
+        let (outside, [chain, key]) = (external_address(&lab), backend_certificate(&lab));
+        let backends = lab.exec_on(OUTSIDE, &[PYTHON, &format!("{SCRIPTS}/backends.py"), &outside, &chain, &key]).start();
+        eventually(TIMEOUT, "the backends listen", || backends.stdout().contains("ready"));
         Self { _backends: backends, certificate: certificate(&lab, "app", "DNS:app.example"), lab, outside }
     }
 
     /// Publishes `app.example` with a certificate on a web server and on a balancer of each engine.
-    fn fronts(&self) -> [Front<'_>; 3] {
+    fn start_frontends(&self) -> [Frontend<'_>; 3] {
         let ([certificate, key], backend) = (&self.certificate, format!("{}:8000", self.outside));
         let tls = format!("-c {certificate} -k {key}");
         ok(&self.lab, "webserver add s1 -n site -p 1080:80 -p 1443:443");
@@ -41,7 +41,7 @@ impl Setup {
             let ports = format!("-p {number}080:80 -p {number}443:443");
             ok(&self.lab, &format!("lb add {engine} s1 -n {engine} -u app.example -b {backend} {ports} {tls}"));
         }
-        [("site", 1_000), ("nginx", 2_000), ("haproxy", 3_000)].map(|(name, base)| Front {
+        [("site", 1_000), ("nginx", 2_000), ("haproxy", 3_000)].map(|(name, base)| Frontend {
             setup: self,
             name,
             http: base + 80,
@@ -53,12 +53,12 @@ impl Setup {
     /// Runs curl outside the cluster, with every name leading to `s1`.
     fn curl(&self, args: &[&str]) -> Output {
         let common = words("curl -sSk --max-time 20 --path-as-is --connect-to ::10.200.0.1:");
-        self.lab.inside(OUTSIDE, &[&common[..], args].concat()).run()
+        self.lab.exec_on(OUTSIDE, &[&common[..], args].concat()).run()
     }
 
     /// The request as the backend saw it.
     #[track_caller]
-    fn seen(&self, args: &[&str]) -> Value {
+    fn echo(&self, args: &[&str]) -> Value {
         let out = self.curl(args);
         serde_json::from_str(&out.stdout).unwrap_or_else(|_| panic!("{args:?}: {out}"))
     }
@@ -70,9 +70,9 @@ impl Setup {
     }
 
     /// A client of `client.py`. `root` is a certificate, or `-` for no TLS.
-    fn client(&self, client: &str, port: u16, root: &str, pause: u64) -> Typed {
+    fn client(&self, client: &str, port: u16, root: &str, pause: u64) -> TestCommand {
         let line = format!("{PYTHON} {SCRIPTS}/client.py {client} 10.200.0.1 {port} {root} {pause}");
-        self.lab.inside(OUTSIDE, &words(&line)).limit(SOON * 2)
+        self.lab.exec_on(OUTSIDE, &words(&line)).timeout(TIMEOUT * 2)
     }
 }
 
@@ -87,7 +87,7 @@ fn backend_certificate(lab: &Lab) -> [String; 2] {
             "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 9 -subj /CN={name} \
              -keyout {key} -out {certificate} {issuer} {extensions}"
         );
-        lab.inside(OUTSIDE, &words(&line)).run().must(0);
+        lab.exec_on(OUTSIDE, &words(&line)).run().assert_code(0);
         issuer = format!("-CA {certificate} -CAkey {key}");
         chain.insert_str(0, &std::fs::read_to_string(certificate).unwrap());
     }
@@ -96,7 +96,7 @@ fn backend_certificate(lab: &Lab) -> [String; 2] {
 }
 
 /// A site or a balancer that serves `app.example`.
-struct Front<'a> {
+struct Frontend<'a> {
     setup: &'a Setup,
     name: &'static str,
     http: u16,
@@ -104,7 +104,7 @@ struct Front<'a> {
     backend: RefCell<String>,
 }
 
-impl Front<'_> {
+impl Frontend<'_> {
     fn url(&self, path: &str) -> String {
         format!("https://app.example:{}{path}", self.https)
     }
@@ -114,22 +114,22 @@ impl Front<'_> {
     }
 
     /// The command that changes its HTTP options.
-    fn command(&self, flags: &[&str]) -> Output {
+    fn try_set(&self, flags: &[&str]) -> Output {
         let line = match self.name {
             "site" => format!("site add site app.example {} --replace", self.backend.borrow()),
             name => format!("lb set {name}"),
         };
-        self.setup.lab.typed(&[&words(&line)[..], flags].concat()).limit(SOON).run()
+        self.setup.lab.command(&[&words(&line)[..], flags].concat()).timeout(TIMEOUT).run()
     }
 
     #[track_caller]
     fn set(&self, flags: &str) {
-        self.command(&words(flags)).must(0);
+        self.try_set(&words(flags)).assert_code(0);
     }
 
     /// Replaces its backend.
     #[track_caller]
-    fn point_at(&self, backend: &str) {
+    fn set_backend(&self, backend: &str) {
         let (before, lab, name) = (self.backend.replace(backend.to_owned()), &self.setup.lab, self.name);
         if name == "site" {
             return self.set("");
@@ -139,7 +139,7 @@ impl Front<'_> {
         ok(lab, &format!("lb backends add {name} {backend}"));
     }
 
-    fn client(&self, client: &str, pause: u64) -> Typed {
+    fn client(&self, client: &str, pause: u64) -> TestCommand {
         self.setup.client(client, self.https, &self.setup.certificate[0], pause)
     }
 }
@@ -147,7 +147,7 @@ impl Front<'_> {
 #[test]
 fn sites_and_balancers_pass_http_alike() {
     let setup = Setup::new();
-    let fronts = setup.fronts();
+    let fronts = setup.start_frontends();
     let forward =
         format!("nc -ll -p 8001 -e nc {0} 8001 & nc -ll -p 8002 -e nc {0} 8002 & nc -ll -p 8003 -e nc {0} 8003", setup.outside);
     // Only DNS knows the alias, so Nginx reaches it through a relay.
@@ -168,16 +168,16 @@ fn sites_and_balancers_pass_http_alike() {
 fn uploads_streams_and_websockets_may_pause_for_more_than_a_minute() {
     const PAUSE: u64 = 70;
     let setup = Setup::new();
-    let fronts = setup.fronts();
+    let fronts = setup.start_frontends();
     let mut clients: Vec<Background> =
         fronts.iter().flat_map(|front| ["upload", "websocket"].map(|client| front.client(client, PAUSE).start())).collect();
     // The paused requests also outlive this reload.
     std::thread::sleep(std::time::Duration::from_secs(5));
     for front in &fronts {
-        front.point_at(&format!("grpc://{}:8002", setup.outside));
+        front.set_backend(&format!("grpc://{}:8002", setup.outside));
         clients.push(front.client("grpc", PAUSE).start());
     }
     for client in clients {
-        client.wait(SOON * 2).must(0);
+        client.wait(TIMEOUT * 2).assert_code(0);
     }
 }

@@ -1,7 +1,7 @@
 //! Jobs are upgraded, rolled back and scaled down under load, and no request fails or stalls.
 
-use crate::{SOON, cluster, ok, words};
-use lab::{Client, Lab, OUTSIDE, Requests, Root, eventually};
+use crate::{TIMEOUT, cluster, ok, words};
+use lab::{Client, Lab, OUTSIDE, Requests, RootFs, eventually};
 use std::{net::SocketAddr, sync::mpsc, time::Duration};
 
 const HOST: &str = "shop.example";
@@ -13,7 +13,7 @@ const STALL: Duration = Duration::from_secs(2);
 /// Adds the job `web`, whose three instances take `seconds` for a request. Their stop kills them, so they finish no request after it.
 fn add_job(lab: &Lab, seconds: &str, options: &str) {
     let page = format!("#!/bin/sh\nsleep {seconds}\nprintf 'Content-Type: text/plain\\r\\n\\r\\n%s' \"$VERSION\"\n");
-    lab.import("app", Root::tiny().folder("srv/cgi-bin").program("srv/cgi-bin/index.cgi", page.as_bytes()));
+    lab.import("app", RootFs::tiny().dir("srv/cgi-bin").program("srv/cgi-bin/index.cgi", page.as_bytes()));
     ok(
         lab,
         &format!(
@@ -24,14 +24,14 @@ fn add_job(lab: &Lab, seconds: &str, options: &str) {
 
 /// Runs the commands while clients ask these ports of s1. No request may fail, and on no port may one take more than ten times the median.
 /// Returns the versions that answered.
-fn under_load(lab: &Lab, ports: &[u16], commands: &[&str]) -> Vec<String> {
+fn run_under_load(lab: &Lab, ports: &[u16], commands: &[&str]) -> Vec<String> {
     let (sender, receiver) = mpsc::channel();
     let start = |port: u16| {
         let (to, sender) = (SocketAddr::from((lab.address("s1"), port)), sender.clone());
-        eventually(SOON, "the frontend answers", || lab.place(OUTSIDE).run(|| Client::page(to, HOST).is_ok()));
-        Requests::each(&lab.place(OUTSIDE), move |_| {
+        eventually(TIMEOUT, "the frontend answers", || lab.netns(OUTSIDE).run(|| Client::get_with_host(to, HOST).is_ok()));
+        Requests::start_with(&lab.netns(OUTSIDE), move |_| {
             let begun = base::env::instant();
-            let page = Client::page(to, HOST).map_err(|error| format!("{to}: {error}"))?;
+            let page = Client::get_with_host(to, HOST).map_err(|error| format!("{to}: {error}"))?;
             sender.send((port, begun.elapsed())).unwrap();
             Ok(Some(page))
         })
@@ -41,8 +41,8 @@ fn under_load(lab: &Lab, ports: &[u16], commands: &[&str]) -> Vec<String> {
         ok(lab, command);
         wait_until_drained(lab);
     }
-    let results: Vec<Requests> = clients.into_iter().map(lab::Running::stop).collect();
-    results.iter().for_each(|requests| requests.none_lost(2));
+    let results: Vec<Requests> = clients.into_iter().map(lab::RequestLoop::stop).collect();
+    results.iter().for_each(|requests| requests.assert_none_lost(2));
     let times: Vec<(u16, Duration)> = receiver.try_iter().collect();
     for port in ports {
         let mut own: Vec<Duration> = times.iter().filter(|(at, _)| at == port).map(|(_, time)| *time).collect();
@@ -57,7 +57,7 @@ fn under_load(lab: &Lab, ports: &[u16], commands: &[&str]) -> Vec<String> {
 }
 
 fn wait_until_drained(lab: &Lab) {
-    eventually(SOON, "the old instances are gone", || {
+    eventually(TIMEOUT, "the old instances are gone", || {
         let job = lab.job("web");
         job.instances.len() == job.spec.count as usize
     });
@@ -80,13 +80,13 @@ fn a_job_with_volumes_is_upgraded_under_load_behind_a_site() {
     let lab = &cluster(3, &["nginx"]);
     add_job(lab, "0.15", "-v data:/data");
     add_site(lab, "job:web:8000");
-    assert_eq!(under_load(lab, &[80], &["job upgrade web -e VERSION=2 --monitor 0"]), ["1", "2"]);
+    assert_eq!(run_under_load(lab, &[80], &["job upgrade web -e VERSION=2 --monitor 0"]), ["1", "2"]);
     assert_no_upstream_error(lab, "ws");
 }
 
 #[test]
 #[ignore = "long: four changes behind four frontends"]
-fn every_frontend_lets_go_of_an_instance_before_it_stops() {
+fn every_frontend_removes_an_instance_before_it_stops() {
     let lab = &cluster(3, &["nginx", "haproxy"]);
     add_job(lab, "0.3", "-v /data -p 84:8000");
     for line in [
@@ -103,7 +103,7 @@ fn every_frontend_lets_go_of_an_instance_before_it_stops() {
         "job scale web 2",
         "job upgrade web -e VERSION=3 --monitor 0",
     ];
-    assert_eq!(under_load(lab, &[81, 82, 83, 84], &commands), ["1", "2", "3"]);
+    assert_eq!(run_under_load(lab, &[81, 82, 83, 84], &commands), ["1", "2", "3"]);
     assert_no_upstream_error(lab, "ng");
 }
 
@@ -113,7 +113,7 @@ fn slow_requests_finish_in_the_host_network() {
     let lab = &cluster(3, &["nginx"]);
     add_job(lab, "3", "--network host --init");
     add_site(lab, "job:web:8000");
-    assert_eq!(under_load(lab, &[80], &["job upgrade web -e VERSION=2 --monitor 0"]), ["1", "2"]);
+    assert_eq!(run_under_load(lab, &[80], &["job upgrade web -e VERSION=2 --monitor 0"]), ["1", "2"]);
     assert_no_upstream_error(lab, "ws");
 }
 
@@ -123,10 +123,10 @@ fn a_slow_balancer_is_waited_for_and_one_that_hangs_blocks_no_rollout() {
     let lab = &cluster(3, &["nginx"]);
     add_job(lab, "0.15", "--drain-timeout 1m");
     add_site(lab, "job:web:8000");
-    assert_eq!(under_load(lab, &[80], &["server drain s2", "server undrain s2"]), ["1"]);
+    assert_eq!(run_under_load(lab, &[80], &["server drain s2", "server undrain s2"]), ["1"]);
     // The workers go on with the old backends while their master process is stopped.
     let master = lab.container("ws").pid.unwrap();
-    let signal = |name: &str| lab.inside("s1", &words(&format!("kill -{name} {master}"))).run().must(0);
+    let signal = |name: &str| lab.exec_on("s1", &words(&format!("kill -{name} {master}"))).run().assert_code(0);
     signal("STOP");
     let begun = base::env::instant();
     ok(lab, "job scale web 2");

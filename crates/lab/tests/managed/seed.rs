@@ -1,6 +1,6 @@
 //! Flockport's own description of its managed services: each command line in order, and what the text says it does.
 
-use crate::{Login, SOON, certificate, cluster, curl, curl_on, file, ok, pages, serve, words};
+use crate::{Login, TIMEOUT, certificate, cluster, curl, curl_on, file, ok, pages, start_backend, words};
 use lab::{Lab, OUTSIDE, eventually};
 use std::{collections::BTreeMap, fs};
 
@@ -8,18 +8,18 @@ const TEXT: &str = include_str!("seed/managed.txt");
 const HOSTS: &str = "127.0.0.1\tlocalhost";
 
 /// Servers and containers at the addresses of the text.
-fn bed() -> Lab {
+fn start_example_cluster() -> Lab {
     let lab = cluster(3, &["keepalived", "haproxy", "nginx", "postgresql", "mariadb"]);
     for (server, third) in [("s1", 4), ("s2", 5), ("s3", 7)] {
         ok(&lab, &format!("setsubnet {server} 10.0.{third}.0/24"));
     }
     for (server, last, link) in [("s1", 11, "eth0"), ("s2", 12, "eth0"), (OUTSIDE, 1, "ul0")] {
-        lab.inside(server, &words(&format!("ip address add 192.168.122.{last}/24 dev {link}"))).run().must(0);
+        lab.exec_on(server, &words(&format!("ip address add 192.168.122.{last}/24 dev {link}"))).run().assert_code(0);
     }
     for (name, end) in
         [("wordpress", "4.10"), ("c2", "5.10"), ("c3", "4.20"), ("minio", "5.20"), ("c5", "7.20"), ("mattermost", "7.40")]
     {
-        serve(&lab, &format!("run -d --name {name} --ip 10.0.{end} tiny"));
+        start_backend(&lab, &format!("run -d --name {name} --ip 10.0.{end} tiny"));
     }
     ok(&lab, "addservice minio minio 9000");
     fs::write(file(&lab, "hosts"), HOSTS).unwrap();
@@ -27,8 +27,8 @@ fn bed() -> Lab {
 }
 
 #[test]
-fn every_command_line_of_the_text_does_what_the_text_says() {
-    let lab = &bed();
+fn every_flockport_command_line_works_as_documented() {
+    let lab = &start_example_cluster();
     let [cert, key] = certificate(lab, "own", "DNS:mywordpress.org,DNS:myminio.org");
     // What the text only assumes: files, and names that are taken from the lists.
     let mut real = BTreeMap::from([("cert", cert), ("key", key)]);
@@ -42,7 +42,8 @@ fn every_command_line_of_the_text_does_what_the_text_says() {
         let meant =
             |word: &str| word.split(':').map(|part| real.get(part).map_or(part, String::as_str)).collect::<Vec<_>>().join(":");
         let typed = words(line).into_iter().map(meant).collect::<Vec<_>>().join(" ");
-        let out = lab.typed(&words(&typed)).env("ROOST_HOSTS_FILE", &file(lab, "hosts")).limit(SOON * 3).run().must(0);
+        let out =
+            lab.command(&words(&typed)).env("ROOST_HOSTS_FILE", &file(lab, "hosts")).timeout(TIMEOUT * 3).run().assert_code(0);
         let listed = |list: &str| ok(lab, list).text().to_owned();
         match words(line)[..] {
             ["addlb", "haproxy", "s1"] => drop(real.insert("ha1", listed("listlbs -q"))),
@@ -52,17 +53,17 @@ fn every_command_line_of_the_text_does_what_the_text_says() {
             [list] => assert!(out.stdout.contains("s1"), "{list}: {out}"),
             _ => {}
         }
-        promise(lab, &words(&typed));
+        check_documented_effect(lab, &words(&typed));
     }
 }
 
-fn promise(lab: &Lab, typed: &[&str]) {
+fn check_documented_effect(lab: &Lab, args: &[&str]) {
     let site = |url: &str| curl(lab, &format!("--cacert {} --connect-to ::192.168.122.11: {url}", file(lab, "own.crt")));
     let balanced = |name| {
         let to = format!("--cacert {} --connect-to ::{}:", file(lab, "own.crt"), lab.container(name).address.unwrap());
         curl_on(lab, "s3", &format!("{to} https://mywordpress.org/?[1-6]"))
     };
-    match *typed {
+    match *args {
         ["pub", name, "80"] if name.contains("haproxy") => {
             assert_eq!(pages(lab, "http://192.168.122.11/", 9), ["c3", "c5", "minio"])
         }
@@ -86,26 +87,26 @@ fn promise(lab: &Lab, typed: &[&str]) {
         }
         ["adddb" | "addb", engine, server, user, database, ..] => {
             let listed = ok(lab, &format!("listdbs -q -f engine={engine}"));
-            let instance = typed.get(6).copied().unwrap_or(listed.text());
+            let instance = args.get(6).copied().unwrap_or(listed.text());
             let password = ok(lab, &format!("db show {instance} --password"));
             let login = Login { engine, instance, user, password: password.text(), database };
-            assert_eq!(login.ask(lab, server, "CREATE TABLE t (n INT); INSERT INTO t VALUES (7); SELECT n FROM t"), "7");
+            assert_eq!(login.query(lab, server, "CREATE TABLE t (n INT); INSERT INTO t VALUES (7); SELECT n FROM t"), "7");
             assert_ne!(login.client(lab, "s3", "SELECT 1").run().code, 0);
         }
-        ["listvips"] => fails_over(lab),
-        ["delvip", _] => assert!(!lab.inside("s2", &["ip", "address"]).run().stdout.contains("192.168.122.100")),
+        ["listvips"] => check_failover(lab),
+        ["delvip", _] => assert!(!lab.exec_on("s2", &["ip", "address"]).run().stdout.contains("192.168.122.100")),
         _ => {}
     }
 }
 
-fn fails_over(lab: &Lab) {
+fn check_failover(lab: &Lab) {
     ["wordpress", "c2"].iter().for_each(|name| drop(ok(lab, &format!("pub {name} 8080:80"))));
     let page = || curl(lab, "--connect-timeout 1 http://192.168.122.100:8080/");
     assert_eq!(page(), "wordpress");
     // With it goes the manager.
-    lab.sandbox(&["kill", "s1"]).run().must(0);
-    eventually(SOON, "s2 answers", || page() == "c2");
-    lab.sandbox(&["start", "s1"]).run().must(0);
-    lab.inside("s1", &words("ip address add 192.168.122.11/24 dev eth0")).run().must(0);
-    eventually(SOON, "s1 answers again", || page() == "wordpress");
+    lab.sandbox(&["kill", "s1"]).run().assert_code(0);
+    eventually(TIMEOUT, "s2 answers", || page() == "c2");
+    lab.sandbox(&["start", "s1"]).run().assert_code(0);
+    lab.exec_on("s1", &words("ip address add 192.168.122.11/24 dev eth0")).run().assert_code(0);
+    eventually(TIMEOUT, "s1 answers again", || page() == "wordpress");
 }

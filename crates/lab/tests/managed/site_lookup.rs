@@ -1,14 +1,14 @@
 //! The `site` commands without the name of a web server.
 
-use crate::{cluster, curl, ok, refused, serve};
+use crate::{assert_rejected, cluster, curl, ok, start_backend};
 use serde_json::json;
 
 #[test]
-fn the_web_server_is_left_out_where_only_one_can_be_meant() {
+fn the_web_server_can_be_omitted_when_it_is_unambiguous() {
     let lab = &cluster(1, &["nginx"]);
-    serve(lab, "run -d --name a tiny");
+    start_backend(lab, "run -d --name a tiny");
     assert_eq!(lab.json(&["site", "list"]), json!([]));
-    refused(lab, &[("site add a.example a.app:80", 3, "there is no web server")]);
+    assert_rejected(lab, &[("site add a.example a.app:80", 3, "there is no web server")]);
     ok(lab, "webserver add s1 -n one");
     ok(lab, "site add a.example a.app:80");
     ok(lab, "site add both.example --redirect http://a.example");
@@ -19,7 +19,7 @@ fn the_web_server_is_left_out_where_only_one_can_be_meant() {
     assert_eq!(lab.json(&["site", "list", "two"])[1], json!({"url": "b.example/api", "backend": "a.app:80", "https": false}));
     assert_eq!(lab.json(&["site", "list"])[0]["webserver"], "one");
     assert!(ok(lab, "site list").stdout.contains("WEBSERVER") && !ok(lab, "site list one").stdout.contains("WEBSERVER"));
-    refused(
+    assert_rejected(
         lab,
         &[
             ("site add c.example a.app:80", 2, "the web servers one,two"),

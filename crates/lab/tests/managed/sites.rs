@@ -1,17 +1,17 @@
 //! What sites of a web server can do beyond leading to a backend.
 
-use crate::{cluster, curl, file, ok, refused, serve, words};
+use crate::{assert_rejected, cluster, curl, file, ok, start_backend, words};
 use lab::{Lab, OUTSIDE};
 
 #[test]
 fn sites_have_paths_redirects_limits_and_users() {
     let lab = &cluster(1, &["nginx"]);
-    ["a", "b"].iter().for_each(|name| serve(lab, &format!("run -d --name {name} tiny")));
+    ["a", "b"].iter().for_each(|name| start_backend(lab, &format!("run -d --name {name} tiny")));
     ok(lab, "addws s1 -n ws");
     let ask = |line: &str| curl(lab, &format!("--connect-to ::10.200.0.1: {line}"));
     ok(lab, "pubapp ws x.example a.app:80 --max-body 1K");
     ok(lab, "pubapp ws x.example/api b.app:80");
-    lab::line::refused(lab, "rename b c", 4, "webserver ws has b as a backend");
+    lab::line::fails(lab, "rename b c", 4, "webserver ws has b as a backend");
     for line in ["network add blue", "run -d --name apart --network blue tiny /bin/sleep 600", "pubapp ws z.example apart.app:80"]
     {
         ok(lab, line);
@@ -27,7 +27,7 @@ fn sites_have_paths_redirects_limits_and_users() {
     let forged =
         ask("--request-target http://x.example/cgi-bin/env -H Host:admin.example:81 -H Proxy:evil -H Forwarded:evil x.example");
     assert!(forged.contains("HTTP_HOST=x.example:81") && !forged.contains("evil"), "{forged}");
-    let hash = lab.inside(OUTSIDE, &words("openssl passwd -6 open-sesame")).run().must(0).stdout;
+    let hash = lab.exec_on(OUTSIDE, &words("openssl passwd -6 open-sesame")).run().assert_code(0).stdout;
     std::fs::write(file(lab, "users"), format!("ali:{hash}")).unwrap();
     ok(lab, &format!("pubapp ws x.example a.app:80 --auth {}", file(lab, "users")));
     assert!(ask("x.example/api/").contains("401") && ask("-u ali:open-sesame x.example/api/") == "b");
@@ -36,7 +36,7 @@ fn sites_have_paths_redirects_limits_and_users() {
     ok(lab, "pubapp ws x.example a.app:80 --auth none --rate 2");
     let many = ask("x.example/api/?[1-30]");
     assert!(many.starts_with("a\n") && many.contains("429"), "{many}");
-    refused(
+    assert_rejected(
         lab,
         &[
             ("pubapp ws https://z.example b.app:80", 2, "has no certificate"),
@@ -49,12 +49,12 @@ fn sites_have_paths_redirects_limits_and_users() {
             ("why z.example", 3, "has the site z.example"),
         ],
     );
-    explained(lab);
+    check_why_output(lab);
 }
 
-fn explained(lab: &Lab) {
+fn check_why_output(lab: &Lab) {
     ok(lab, "pubapp ws x.example b.app:81 --replace --rate 0");
-    let picture = lab.typed_on("s1", &["why", "http://x.example/"]).run().must(1).stdout;
+    let picture = lab.command_on("s1", &["why", "http://x.example/"]).run().assert_code(1).stdout;
     for line in ["cannot resolve it: point it to 10.200.0.1  ← first", "container ws", "nothing listens on port 81", "status 502"]
     {
         assert!(picture.contains(line), "{line}: {picture}");

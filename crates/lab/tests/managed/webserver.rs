@@ -5,20 +5,20 @@ use nix::sys::signal::Signal;
 use std::{net::SocketAddr, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// An image from packages, the first time.
-const MADE: Duration = Duration::from_secs(600);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A page of a site, asked from outside at a server's address.
-fn page(lab: &Lab, server: &str, url: &str) -> Output {
+fn fetch_page(lab: &Lab, server: &str, url: &str) -> Output {
     let (scheme, host) = url.split_once("://").unwrap();
     let port = if scheme == "https" { 443 } else { 80 };
     let resolve = format!("{host}:{port}:{}", lab.address(server));
-    lab.inside(OUTSIDE, &["curl", "-sS", "-k", "--fail", "--max-time", "10", "--resolve", &resolve, url]).run()
+    lab.exec_on(OUTSIDE, &["curl", "-sS", "-k", "--fail", "--max-time", "10", "--resolve", &resolve, url]).run()
 }
 
 /// A container that serves a page which names it.
-fn serves(lab: &Lab, name: &str, server: &str) {
+fn start_backend(lab: &Lab, name: &str, server: &str) {
     let script = "mkdir -p /srv/w; echo $0 > /srv/w/index.html; exec httpd -f -p 8000 -h /srv/w";
     let at = format!("{server}:{name}");
     lab.ok(&[
@@ -37,28 +37,28 @@ fn serves(lab: &Lab, name: &str, server: &str) {
 }
 
 #[test]
-fn sites_come_and_go_while_requests_go_on() {
+fn sites_are_added_and_removed_without_losing_requests() {
     let lab = Lab::with_tiny(2);
-    let made = lab.typed(&["addws", "s1"]).limit(MADE).run().must(0);
+    let made = lab.command(&["addws", "s1"]).timeout(BUILD_TIMEOUT).run().assert_code(0);
     assert!(made.stderr.contains("nginx1 running on s1"), "{made}");
-    ["wordpress", "minio"].into_iter().zip(["s2", "s1"]).for_each(|(name, server)| serves(&lab, name, server));
+    ["wordpress", "minio"].into_iter().zip(["s2", "s1"]).for_each(|(name, server)| start_backend(&lab, name, server));
     let address = lab.container("minio").address.unwrap();
     lab.ok(&["pubapp", "nginx1", "mywordpress.org", "wordpress.app:8000"]);
     lab.ok(&["pubapp", "nginx1", "http://MyMinio.org/", &format!("{address}:8000")]);
     // A command is done when it is true: nobody has to wait and ask again.
-    assert_eq!(page(&lab, "s1", "http://mywordpress.org").must(0).text(), "wordpress");
-    assert_eq!(page(&lab, "s1", "http://myminio.org").must(0).text(), "minio");
-    assert_ne!(page(&lab, "s1", "http://other.org").code, 0);
+    assert_eq!(fetch_page(&lab, "s1", "http://mywordpress.org").assert_code(0).text(), "wordpress");
+    assert_eq!(fetch_page(&lab, "s1", "http://myminio.org").assert_code(0).text(), "minio");
+    assert_ne!(fetch_page(&lab, "s1", "http://other.org").code, 0);
     connections_close_only_during_a_reload(&lab);
-    many_sites(&lab);
-    secure(&lab);
+    check_many_sites(&lab);
+    check_https(&lab);
     follows_its_container(&lab);
-    a_change_that_failed_halfway_is_taken_back(&lab);
-    refusals(&lab);
+    a_half_applied_change_can_be_reverted(&lab);
+    check_invalid_input(&lab);
     let listed = lab.json(&["listws"]);
     assert_eq!((&listed[0]["runs"][0]["state"], &listed[0]["spec"]["server"]), (&"running".into(), &"s1".into()));
     lab.ok(&["delws", "nginx1"]);
-    eventually(SOON, "it is gone", || lab.containers().len() == 2);
+    eventually(TIMEOUT, "it is gone", || lab.containers().len() == 2);
     lab.ok(&["run", "-d", "-p", "80:8000", "--name", "s1:after", "tiny", "sleep", "600"]);
 }
 
@@ -66,7 +66,7 @@ fn sites_come_and_go_while_requests_go_on() {
 fn connections_close_only_during_a_reload(lab: &Lab) {
     let urls = format!("http://{}/?[1-200]", lab.address("s1"));
     let closed = || {
-        let answers = lab.inside(OUTSIDE, &["curl", "-sSi", "-H", "Host: myminio.org", &urls]).run().must(0);
+        let answers = lab.exec_on(OUTSIDE, &["curl", "-sSi", "-H", "Host: myminio.org", &urls]).run().assert_code(0);
         answers.stdout.matches("Connection: close").count()
     };
     assert_eq!(closed(), 0);
@@ -76,35 +76,35 @@ fn connections_close_only_during_a_reload(lab: &Lab) {
     assert_eq!(closed(), 0);
 }
 
-fn many_sites(lab: &Lab) {
+fn check_many_sites(lab: &Lab) {
     let to = SocketAddr::from((lab.address("s1"), 80));
-    let asking = Requests::each(&lab.place(OUTSIDE), move |_| {
-        Client::page(to, "mywordpress.org").map(Some).map_err(|error| error.to_string())
+    let asking = Requests::start_with(&lab.netns(OUTSIDE), move |_| {
+        Client::get_with_host(to, "mywordpress.org").map(Some).map_err(|error| error.to_string())
     });
     let count = if is_long() { 300 } else { 15 };
     let site = |number: usize| format!("site{number}.example");
     for number in 0..count {
         lab.ok(&["pubapp", "nginx1", &site(number), "minio.app:8000"]);
-        assert_eq!(page(lab, "s1", &format!("http://{}", site(number))).must(0).text(), "minio");
+        assert_eq!(fetch_page(lab, "s1", &format!("http://{}", site(number))).assert_code(0).text(), "minio");
     }
     assert_eq!(lab.ok(&["listapps", "nginx1", "-q"]).stdout.lines().count(), count + 2);
     let all: Vec<String> = (0..count).map(site).collect();
     lab.ok(&[&["delapp", "nginx1"][..], &all.iter().map(String::as_str).collect::<Vec<_>>()].concat());
-    assert_ne!(page(lab, "s1", "http://site1.example").code, 0);
-    asking.stop().none_lost(20);
+    assert_ne!(fetch_page(lab, "s1", "http://site1.example").code, 0);
+    asking.stop().assert_none_lost(20);
 }
 
-fn secure(lab: &Lab) {
+fn check_https(lab: &Lab) {
     lab.ok(&["pubapp", "nginx1", "safe.example", "wordpress:8000", "-s"]);
-    assert_eq!(page(lab, "s1", "https://safe.example").must(0).text(), "wordpress");
+    assert_eq!(fetch_page(lab, "s1", "https://safe.example").assert_code(0).text(), "wordpress");
     let to = SocketAddr::from((lab.address("s1"), 80));
-    let moved = lab.place(OUTSIDE).run(|| Client::page(to, "safe.example")).unwrap_err().to_string();
+    let moved = lab.netns(OUTSIDE).run(|| Client::get_with_host(to, "safe.example")).unwrap_err().to_string();
     assert!(moved.contains("301") && moved.contains("https://safe.example/"), "{moved}");
     // Its key is seen by nobody, and stays when something else changes.
     let shown = lab.ok(&["webserver", "show", "nginx1", "-o", "json"]).stdout;
     assert!(shown.contains("BEGIN CERTIFICATE") && !shown.contains("PRIVATE KEY") && !shown.contains("sealed"), "{shown}");
     lab.ok(&["pubapp", "nginx1", "more.example", "minio.app:8000"]);
-    assert_eq!(page(lab, "s1", "https://safe.example").must(0).text(), "wordpress");
+    assert_eq!(fetch_page(lab, "s1", "https://safe.example").assert_code(0).text(), "wordpress");
     // One's own certificate.
     let file = |name: &str| lab.files().join(name).display().to_string();
     for name in ["one", "two"] {
@@ -112,44 +112,44 @@ fn secure(lab: &Lab) {
         let words =
             ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "9"];
         let more = ["-subj", "/CN=own.example", "-keyout", &key, "-out", &certificate];
-        lab.inside(OUTSIDE, &[&words[..], &more].concat()).run().must(0);
+        lab.exec_on(OUTSIDE, &[&words[..], &more].concat()).run().assert_code(0);
     }
     let own = ["pubapp", "nginx1", "own.example", "minio.app:8000", "-c", &file("one.crt"), "-k"];
-    let refused = lab.refused(&[&own[..], &[&file("two.key")]].concat(), 2);
+    let refused = lab.fails(&[&own[..], &[&file("two.key")]].concat(), 2);
     assert!(refused.stderr.contains("the key belongs to another certificate"), "{refused}");
     lab.ok(&[&own[..], &[&file("one.key")]].concat());
-    assert_eq!(page(lab, "s1", "https://own.example").must(0).text(), "minio");
+    assert_eq!(fetch_page(lab, "s1", "https://own.example").assert_code(0).text(), "minio");
 }
 
 /// By its name, wherever that leads.
 fn follows_its_container(lab: &Lab) {
     let before = lab.container("wordpress").address;
     lab.ok(&["rm", "-f", "wordpress"]);
-    serves(lab, "wordpress", "s1");
+    start_backend(lab, "wordpress", "s1");
     assert_ne!(lab.container("wordpress").address, before);
-    eventually(SOON, "the site follows", || page(lab, "s1", "http://mywordpress.org").text() == "wordpress");
-    lab.sandbox(&["kill", "s1"]).run().must(0);
-    lab.sandbox(&["start", "s1"]).run().must(0);
-    eventually(SOON, "it is there after a start", || page(lab, "s1", "https://safe.example").text() == "wordpress");
+    eventually(TIMEOUT, "the site follows", || fetch_page(lab, "s1", "http://mywordpress.org").text() == "wordpress");
+    lab.sandbox(&["kill", "s1"]).run().assert_code(0);
+    lab.sandbox(&["start", "s1"]).run().assert_code(0);
+    eventually(TIMEOUT, "it is there after a start", || fetch_page(lab, "s1", "https://safe.example").text() == "wordpress");
 }
 
 /// Nginx has read the new files, but the agent was told that it has not. The files after that are the old ones again.
-fn a_change_that_failed_halfway_is_taken_back(lab: &Lab) {
+fn a_half_applied_change_can_be_reverted(lab: &Lab) {
     for agent_dies in [false, true] {
         lab.ok(&["exec", "nginx1", "mv", "/bin/grep", "/bin/away"]);
-        lab.refused(&["pubapp", "nginx1", "half.example", "minio.app:8000"], 1);
+        lab.fails(&["pubapp", "nginx1", "half.example", "minio.app:8000"], 1);
         lab.ok(&["exec", "nginx1", "sh", "-c", "kill -HUP 1"]);
-        eventually(SOON, "the site is served", || page(lab, "s1", "http://half.example").code == 0);
+        eventually(TIMEOUT, "the site is served", || fetch_page(lab, "s1", "http://half.example").code == 0);
         if agent_dies {
-            lab.own("s1", "agent").unwrap().signal(Signal::SIGKILL);
+            lab.roost_process("s1", "agent").unwrap().signal(Signal::SIGKILL);
         }
         lab.roost(&["delapp", "nginx1", "half.example"]);
-        eventually(SOON, "grep is back", || lab.roost(&["exec", "nginx1", "mv", "/bin/away", "/bin/grep"]).code == 0);
-        eventually(SOON, "the site is gone", || page(lab, "s1", "http://half.example").code != 0);
+        eventually(TIMEOUT, "grep is back", || lab.roost(&["exec", "nginx1", "mv", "/bin/away", "/bin/grep"]).code == 0);
+        eventually(TIMEOUT, "the site is gone", || fetch_page(lab, "s1", "http://half.example").code != 0);
     }
 }
 
-fn refusals(lab: &Lab) {
+fn check_invalid_input(lab: &Lab) {
     for (words, code, says) in [
         (&["addws", "s9"][..], 3, "no server s9"),
         (&["addws", "s2", "-n", "minio"], 4, "there is a container minio already"),
@@ -161,8 +161,8 @@ fn refusals(lab: &Lab) {
         (&["delapp", "nginx1", "a.example"], 3, "has no site a.example"),
         (&["rm", "-f", "nginx1"], 2, "nginx1 belongs to webserver nginx1"),
     ] {
-        let refused = lab.refused(words, code);
+        let refused = lab.fails(words, code);
         assert!(refused.stderr.contains(says), "{words:?}: {refused}");
     }
-    assert_eq!(page(lab, "s1", "http://myminio.org").must(0).text(), "minio");
+    assert_eq!(fetch_page(lab, "s1", "http://myminio.org").assert_code(0).text(), "minio");
 }

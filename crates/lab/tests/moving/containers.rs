@@ -1,21 +1,24 @@
 //! What travels, what stays, and what is refused.
 
-use crate::{MEGABYTE, ended, ok, place, random, refused, script, stored, transfer, tree, volume, words};
-use lab::{Lab, Root};
+use crate::{
+    MEGABYTE, fails, ok, random_bytes, script, server_and_state, stored_paths, tree, volume_dir, wait_for_transfer,
+    wait_until_ended, words,
+};
+use lab::{Lab, RootFs};
 use std::{fs, path::PathBuf};
 
 #[test]
-fn containers_travel_with_all_their_files() {
+fn containers_move_with_all_their_files() {
     // Images are copied to three servers, so one lacks them.
     let lab = Lab::up(4);
-    let root = Root::tiny().folder("sbin").link("sbin/init", "/bin/busybox").file("etc/inittab", "::respawn:/bin/sleep 600\n");
+    let root = RootFs::tiny().dir("sbin").link("sbin/init", "/bin/busybox").file("etc/inittab", "::respawn:/bin/sleep 600\n");
     lab.import("tiny", root);
     ok(&lab, "network add back --type vxlan");
     let flags = "--stop-timeout 0 --network default --network back -p 8080:80 -v app:/data";
     script(&lab, &format!("run -d {flags} s2:app tiny"), "echo started; exec httpd -f -h /www");
     let back = || script(&lab, "exec app", "ip -4 -o addr show eth1 | awk '{print $4}'");
     let address = back();
-    travels(&lab, "app");
+    check_transfers(&lab, "app");
     assert!(!address.is_empty() && back() == address, "it keeps its address in a network that spans the servers");
     assert_eq!(lab.curl(&format!("http://{}:8080/new", lab.address("s3"))).text(), "new");
     assert_eq!(lab.dig("s1", "app.internal"), [lab.container("app").address.unwrap()]);
@@ -23,24 +26,25 @@ fn containers_travel_with_all_their_files() {
 
     ok(&lab, "run -d --type system --stop-timeout 0 -v sys:/data s2:sys tiny");
     script(&lab, "exec sys", "echo own >/etc/hostname");
-    travels(&lab, "sys");
+    check_transfers(&lab, "sys");
     assert_eq!(script(&lab, "exec sys", "cat /etc/hostname"), "own\n");
 
-    refusals(&lab);
+    check_rejections(&lab);
     a_cancelled_move_leaves_nothing(&lab);
     a_container_that_fails_on_the_target_comes_back(&lab);
-    only_missing_layers_travel(&lab);
+    only_missing_layers_are_sent(&lab);
 }
 
-fn upper(lab: &Lab, name: &str) -> PathBuf {
+fn upper_dir(lab: &Lab, name: &str) -> PathBuf {
     let view = lab.container(name);
     lab.server_dir(view.server.unwrap().as_str()).join(format!("lib/pods/{}/c/main/upper", view.id.unwrap()))
 }
 
 /// Moves a running container from s2 to s3, pushes a copy to s4, and pulls that to s1.
-fn travels(lab: &Lab, name: &str) {
+fn check_transfers(lab: &Lab, name: &str) {
     script(lab, &format!("exec {name}"), "rm -r /www /bin/yes /bin/seq && mkdir /www /own && echo new >/www/new");
-    let trees = |container: &str, server: &str, data: &str| [upper(lab, container).join("own"), volume(lab, server, data)];
+    let trees =
+        |container: &str, server: &str, data: &str| [upper_dir(lab, container).join("own"), volume_dir(lab, server, data)];
     trees(name, "s2", name).iter().for_each(|top| tree::fill(top));
     let described = |container: &str, server: &str, data: &str| trees(container, server, data).map(|top| tree::describe(&top));
     let inside = |container: &str| script(lab, &format!("exec {container}"), "ls /bin /www; ls -ln /www/new /data/program");
@@ -48,7 +52,7 @@ fn travels(lab: &Lab, name: &str) {
 
     let out = ok(lab, &format!("move {name} s3"));
     assert!(out.stderr.contains("down for "), "{out}");
-    assert_eq!((place(lab, name), stored(lab, "s2")), ("s3 running".to_owned(), vec![]));
+    assert_eq!((server_and_state(lab, name), stored_paths(lab, "s2")), ("s3 running".to_owned(), vec![]));
     assert_eq!((&described(name, "s3", name), &inside(name)), (&files, &seen));
 
     let (pid, copy, data) = (lab.container(name).pid, format!("{name}-s4"), format!("{name}-s4-{name}"));
@@ -57,53 +61,53 @@ fn travels(lab: &Lab, name: &str) {
     assert_eq!(described(&copy, "s4", &data), files);
     assert!(ok(lab, &format!("diff {copy}")).stdout.contains("D /bin/yes"));
 
-    lab.typed_on("s1", &words(&format!("pull -m s4:{copy} twin"))).run().must(0);
-    assert_eq!((described("twin", "s1", &data), stored(lab, "s4")), (files, vec![]));
+    lab.command_on("s1", &words(&format!("pull -m s4:{copy} twin"))).run().assert_code(0);
+    assert_eq!((described("twin", "s1", &data), stored_paths(lab, "s4")), (files, vec![]));
     ok(lab, "start twin");
     assert_eq!(inside("twin"), seen);
     ok(lab, "rm -f twin");
 }
 
-fn refusals(lab: &Lab) {
-    let before = ended(lab).id;
-    refused(lab, "move app s9", 3, "no server s9");
-    refused(lab, "pull s2:app", 3, "is on s3, not on s2");
-    refused(lab, "push app s2:sys", 4, "there is a container sys");
-    refused(lab, "push -m app", 2, "for a container");
-    refused(lab, "transfer cancel app", 3, "no transfer of app");
-    assert_eq!(lab.roost(&words("move app s2 --dry-run")).must(2).text(), "move s3:app to s2:app");
+fn check_rejections(lab: &Lab) {
+    let before = wait_until_ended(lab).id;
+    fails(lab, "move app s9", 3, "no server s9");
+    fails(lab, "pull s2:app", 3, "is on s3, not on s2");
+    fails(lab, "push app s2:sys", 4, "there is a container sys");
+    fails(lab, "push -m app", 2, "for a container");
+    fails(lab, "transfer cancel app", 3, "no transfer of app");
+    assert_eq!(lab.roost(&words("move app s2 --dry-run")).assert_code(2).text(), "move s3:app to s2:app");
     assert!(ok(lab, "move app s3").stderr.contains("on s3 already"));
     script(lab, "run -d --rm -v app:/data s3:other tiny", "sleep 600");
-    refused(lab, "move app s2", 4, "also used by other");
-    refused(lab, "move other s2", 4, "--rm");
+    fails(lab, "move app s2", 4, "also used by other");
+    fails(lab, "move other s2", 4, "--rm");
     ok(lab, "rm -f other");
     script(lab, "run -d -p 8080:80 -v sys:/data s2:other tiny", "sleep 600");
-    refused(lab, "move app s2", 6, "8080");
+    fails(lab, "move app s2", 6, "8080");
     ok(lab, "rm -f other");
-    refused(lab, "move sys s2", 4, "has a volume sys already");
+    fails(lab, "move sys s2", 4, "has a volume sys already");
     ok(lab, "volume delete sys --server s2");
-    assert_eq!(ended(lab).id, before);
+    assert_eq!(wait_until_ended(lab).id, before);
 }
 
 fn a_cancelled_move_leaves_nothing(lab: &Lab) {
-    fs::write(volume(lab, "s3", "app").join("big"), vec![1; 32 << 20]).unwrap();
+    fs::write(volume_dir(lab, "s3", "app").join("big"), vec![1; 32 << 20]).unwrap();
     let pid = lab.container("app").pid;
     ok(lab, "move app s2 --bwlimit 256K --detach");
-    let first = transfer(lab, "files arrive", |view| view.progress.sent.0 > 0);
+    let first = wait_for_transfer(lab, "files arrive", |view| view.progress.sent.0 > 0);
     ok(lab, "move app s2 --detach");
     for line in ["rm -f app", "stop app", "rename app other", "move app s4"] {
-        refused(lab, line, 4, "app is being moved to s2");
+        fails(lab, line, 4, "app is being moved to s2");
     }
     ok(lab, "transfer cancel app");
-    assert_eq!((ended(lab).id, stored(lab, "s2")), (first.id, vec![]));
+    assert_eq!((wait_until_ended(lab).id, stored_paths(lab, "s2")), (first.id, vec![]));
 
     // The volumes are on a disk of their own, which is too small.
     let volumes = "/var/lib/roost/agent/volumes";
-    lab.inside("s2", &["mount", "-t", "tmpfs", "-o", "size=4m", "small", volumes]).run().must(0);
-    refused(lab, "move app s2", 7, "the disk is nearly full");
-    assert_eq!(lab.inside("s2", &["ls", "-A", volumes]).run().must(0).text(), "");
-    lab.inside("s2", &["umount", "--lazy", volumes]).run().must(0);
-    assert_eq!((lab.container("app").pid, stored(lab, "s2")), (pid, vec![]));
+    lab.exec_on("s2", &["mount", "-t", "tmpfs", "-o", "size=4m", "small", volumes]).run().assert_code(0);
+    fails(lab, "move app s2", 7, "the disk is nearly full");
+    assert_eq!(lab.exec_on("s2", &["ls", "-A", volumes]).run().assert_code(0).text(), "");
+    lab.exec_on("s2", &["umount", "--lazy", volumes]).run().assert_code(0);
+    assert_eq!((lab.container("app").pid, stored_paths(lab, "s2")), (pid, vec![]));
 }
 
 fn a_container_that_fails_on_the_target_comes_back(lab: &Lab) {
@@ -111,22 +115,22 @@ fn a_container_that_fails_on_the_target_comes_back(lab: &Lab) {
     let program = "echo run >>/data/runs; cat /server/licence && exec sleep 600";
     script(lab, "run -d --stop-timeout 0 --network back -v /run:/server -v runs:/data s3:picky tiny", program);
     let before = lab.container("picky");
-    refused(lab, "move picky s2", 4, "--skip-binds");
-    refused(lab, "move picky s2:renamed --skip-binds", 7, "picky stays on s3");
+    fails(lab, "move picky s2", 4, "--skip-binds");
+    fails(lab, "move picky s2:renamed --skip-binds", 7, "picky stays on s3");
     let after = lab.container("picky");
-    assert_eq!((after.id, after.address, stored(lab, "s2")), (before.id, before.address, vec![]));
+    assert_eq!((after.id, after.address, stored_paths(lab, "s2")), (before.id, before.address, vec![]));
     assert_eq!(script(lab, "exec picky", "cat /data/runs"), "run\nrun\n");
     script(lab, "exec app", &format!("ping -c 1 -W 10 {}", after.address.unwrap()));
-    lab.refused(&["show", "renamed"], 3);
+    lab.fails(&["show", "renamed"], 3);
 }
 
 /// Every server has the base layer by now, which is larger than a megabyte.
-fn only_missing_layers_travel(lab: &Lab) {
+fn only_missing_layers_are_sent(lab: &Lab) {
     let layer = MEGABYTE / 4;
-    fs::write(volume(lab, "s3", "runs").join("layer"), random(layer)).unwrap();
+    fs::write(volume_dir(lab, "s3", "runs").join("layer"), random_bytes(layer)).unwrap();
     script(lab, "exec picky", "cat /data/layer >/layer");
     ok(lab, "commit picky thick");
-    let lacking = lab::eventually_some(crate::SOON, "the image has its copies", || {
+    let lacking = lab::eventually_some(crate::TIMEOUT, "the image has its copies", || {
         let events = ok(lab, "events").stdout;
         let has = |server| events.lines().any(|line| line.contains("thick") && line.contains(&format!("copied to {server}")));
         <[_; 1]>::try_from(["s1", "s2", "s4"].into_iter().filter(|server| !has(*server)).collect::<Vec<_>>()).ok()
@@ -135,7 +139,7 @@ fn only_missing_layers_travel(lab: &Lab) {
     // The container keeps its image although the name means another one.
     ok(lab, "tag tiny thick");
     let received = || {
-        let table = fs::read_to_string(format!("/proc/{}/net/dev", lab.holder(lacking))).unwrap();
+        let table = fs::read_to_string(format!("/proc/{}/net/dev", lab.init_pid(lacking))).unwrap();
         table.split(" eth0:").nth(1).unwrap().split_whitespace().next().unwrap().parse::<u64>().unwrap()
     };
     let before = received();

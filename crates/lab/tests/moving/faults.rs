@@ -1,6 +1,9 @@
 //! Moves under writes, while parts of the cluster are killed.
 
-use crate::{MEGABYTE, SOON, ended, ok, place, random, script, stored, transfer, tree, volume, words};
+use crate::{
+    MEGABYTE, TIMEOUT, ok, random_bytes, script, server_and_state, stored_paths, tree, volume_dir, wait_for_transfer,
+    wait_until_ended, words,
+};
 use api::transfer::{TransferState as State, TransferView};
 use lab::{Background, Lab, eventually};
 use nix::sys::signal::Signal;
@@ -22,7 +25,7 @@ enum Victim {
     Network,
 }
 
-fn points() -> Vec<(State, Victim)> {
+fn fault_points() -> Vec<(State, Victim)> {
     use {State::*, Victim::*};
     if !lab::is_long() {
         return vec![(Copying, TargetAgent), (Stopping, Manager), (Starting, Manager)];
@@ -32,7 +35,7 @@ fn points() -> Vec<(State, Victim)> {
 }
 
 #[test]
-fn there_is_one_whole_container_whoever_is_killed() {
+fn exactly_one_intact_container_remains_after_any_fault() {
     let lab = Lab::with_tiny(3);
     let line = format!(
         "run -d --stop-timeout 60 -v data:/data -v {}:/test --health-interval 500ms --health-start-interval 100ms",
@@ -52,12 +55,12 @@ fn there_is_one_whole_container_whoever_is_killed() {
     ];
     lab.ok(&[&words(&line)[..], &rest].concat());
     script(&lab, "exec db", "echo mine >/layer");
-    let fixed = |server| volume(&lab, server, "data").join("fixed");
+    let fixed = |server| volume_dir(&lab, server, "data").join("fixed");
     tree::fill(&fixed("s2"));
-    fs::write(fixed("s2").join("big"), random(6 * MEGABYTE)).unwrap();
+    fs::write(fixed("s2").join("big"), random_bytes(6 * MEGABYTE)).unwrap();
     let (files, mut servers) = (tree::describe(&fixed("s2")), ["s2", "s3"]);
-    for point in points() {
-        let view = interrupted(&lab, servers, point);
+    for point in fault_points() {
+        let view = move_with_fault(&lab, servers, point);
         eprintln!(
             "{point:?}: {} interruptions, {} sent after them, down {:?}",
             view.interruptions, view.progress.sent, view.down
@@ -66,10 +69,10 @@ fn there_is_one_whole_container_whoever_is_killed() {
         assert!(view.down.unwrap().0 < 60_000, "it missed SIGTERM and was killed");
         assert!(view.interruptions == 0 || point.0 == State::Starting || view.progress.sent.0 < 6 * MEGABYTE, "it began anew");
         let [from, to] = servers;
-        eventually(SOON, "it serves", || !lab.dig("s1", "db.internal").is_empty());
-        assert_eq!((lab.containers().len(), place(&lab, "db")), (1, format!("{to} running")));
-        assert_eq!((stored(&lab, from), stored(&lab, to).len()), (vec![], 3));
-        assert!(counts(&lab, to) && !counts(&lab, from));
+        eventually(TIMEOUT, "it serves", || !lab.dig("s1", "db.internal").is_empty());
+        assert_eq!((lab.containers().len(), server_and_state(&lab, "db")), (1, format!("{to} running")));
+        assert_eq!((stored_paths(&lab, from), stored_paths(&lab, to).len()), (vec![], 3));
+        assert!(is_counter_running(&lab, to) && !is_counter_running(&lab, from));
         assert_eq!((&tree::describe(&fixed(to)), script(&lab, "exec db", "cat /layer").as_str()), (&files, "mine\n"));
         let told: Vec<u64> = fs::read_to_string(lab.files().join("count")).unwrap().lines().flat_map(str::parse).collect();
         assert!(told.len() > 2 && told.is_sorted_by(|one, next| one < next), "{told:?}");
@@ -80,34 +83,34 @@ fn there_is_one_whole_container_whoever_is_killed() {
 }
 
 fn a_lost_target_is_waited_for_until_it_is_deleted(lab: &Lab, [from, to]: [&str; 2]) {
-    let client = held(lab, to, State::Starting);
-    lab.sandbox(&["kill", to]).run().must(0);
+    let client = start_move_and_hold(lab, to, State::Starting);
+    lab.sandbox(&["kill", to]).run().assert_code(0);
     fs::remove_file(lab.files().join("Starting")).unwrap();
-    assert_eq!(transfer(lab, "the target is lost", |view| view.waiting_for.is_some()).state, State::Starting);
-    assert!(!counts(lab, from));
+    assert_eq!(wait_for_transfer(lab, "the target is lost", |view| view.waiting_for.is_some()).state, State::Starting);
+    assert!(!is_counter_running(lab, from));
     ok(lab, &format!("server delete {to} --force"));
-    client.wait(SOON).must(7);
-    eventually(SOON, "the source runs", || counts(lab, from));
+    client.wait(TIMEOUT).assert_code(7);
+    eventually(TIMEOUT, "the source runs", || is_counter_running(lab, from));
 }
 
-fn counts(lab: &Lab, server: &str) -> bool {
+fn is_counter_running(lab: &Lab, server: &str) -> bool {
     lab.processes(server).iter().any(|process| process.argv.contains(&COUNTER.to_owned()))
 }
 
 /// Begins a move, and returns when it is in a state. A file of that state's name keeps it there.
-fn held(lab: &Lab, to: &str, state: State) -> Background {
+fn start_move_and_hold(lab: &Lab, to: &str, state: State) -> Background {
     // The source waits in its stop so that only the target fails its health check.
     let hold = |state: State| lab.files().join(format!("{state:?}"));
     if matches!(state, State::Stopping | State::Starting) {
         fs::write(hold(State::Stopping), "").unwrap();
     }
     let limit = if state == State::Copying { "4M" } else { "1G" };
-    let client = lab.typed(&["move", "db", to, "--skip-binds", "--bwlimit", limit]).start();
+    let client = lab.command(&["move", "db", to, "--skip-binds", "--bwlimit", limit]).start();
     if state == State::Starting {
-        transfer(lab, "the source stops", |view| view.state == State::Stopping);
+        wait_for_transfer(lab, "the source stops", |view| view.state == State::Stopping);
         fs::rename(hold(State::Stopping), hold(State::Starting)).unwrap();
     }
-    transfer(lab, "the point is reached", |view| match state {
+    wait_for_transfer(lab, "the point is reached", |view| match state {
         _ if view.to.as_str() != to => false,
         State::Copying => view.progress.sent.0 > 2 * MEGABYTE,
         // Cleaning is too short to be hit. From here on, it is all that is left.
@@ -117,10 +120,10 @@ fn held(lab: &Lab, to: &str, state: State) -> Background {
     client
 }
 
-fn interrupted(lab: &Lab, [from, to]: [&str; 2], (state, victim): (State, Victim)) -> TransferView {
-    let client = held(lab, to, state);
-    let kill = |server, part| lab.own(server, part).unwrap().signal(Signal::SIGKILL);
-    let reboot = |server| ["kill", "start"].into_iter().for_each(|verb| drop(lab.sandbox(&[verb, server]).run().must(0)));
+fn move_with_fault(lab: &Lab, [from, to]: [&str; 2], (state, victim): (State, Victim)) -> TransferView {
+    let client = start_move_and_hold(lab, to, state);
+    let kill = |server, part| lab.roost_process(server, part).unwrap().signal(Signal::SIGKILL);
+    let reboot = |server| ["kill", "start"].into_iter().for_each(|verb| drop(lab.sandbox(&[verb, server]).run().assert_code(0)));
     match victim {
         Victim::Client => client.signal(Signal::SIGKILL),
         Victim::Manager => kill("s1", "manager"),
@@ -129,15 +132,15 @@ fn interrupted(lab: &Lab, [from, to]: [&str; 2], (state, victim): (State, Victim
         Victim::Source => reboot(from),
         Victim::Target => reboot(to),
         Victim::Network => {
-            lab.sandbox(&["cut", to]).run().must(0);
-            transfer(lab, "the cut is noticed", |view| view.interruptions > 0 || state == State::Cleaning);
-            lab.sandbox(&["heal", to]).run().must(0);
+            lab.sandbox(&["cut", to]).run().assert_code(0);
+            wait_for_transfer(lab, "the cut is noticed", |view| view.interruptions > 0 || state == State::Cleaning);
+            lab.sandbox(&["heal", to]).run().assert_code(0);
         }
     }
     let _ = fs::remove_file(lab.files().join(format!("{state:?}")));
-    let out = client.wait(SOON);
+    let out = client.wait(TIMEOUT);
     assert!(out.code == 0 || victim == Victim::Client, "{state:?} {victim:?}\n{out}");
-    ended(lab)
+    wait_until_ended(lab)
 }
 
 /// The worst case: all data is in one file that keeps changing, so the last round reads all of it.
@@ -151,17 +154,19 @@ fn a_large_file_moves_under_writes() {
         megabytes * 256
     );
     script(&lab, &format!("run -d -v data:/data -v {}:/test s2:db tiny", lab.files().display()), &writer);
-    let (twin, block) = (lab.files().join("big"), random(MEGABYTE));
-    for path in [&twin, &volume(&lab, "s2", "data").join("big")] {
+    let (twin, block) = (lab.files().join("big"), random_bytes(MEGABYTE));
+    for path in [&twin, &volume_dir(&lab, "s2", "data").join("big")] {
         let mut file = fs::File::create(path).unwrap();
         (0..megabytes).for_each(|_| file.write_all(&block).unwrap());
     }
     fs::write(lab.files().join("go"), "").unwrap();
-    let out = lab.typed(&words("move db s3 --skip-binds")).limit(Duration::from_secs(600)).run().must(0);
+    let out = lab.command(&words("move db s3 --skip-binds")).timeout(Duration::from_secs(600)).run().assert_code(0);
     ok(&lab, "stop db");
-    let (view, writes) = (ended(&lab), fs::metadata(lab.files().join("go")).unwrap().len());
+    let (view, writes) = (wait_until_ended(&lab), fs::metadata(lab.files().join("go")).unwrap().len());
     eprintln!("{}{writes} writes, {} rounds", out.stderr, view.progress.round);
-    assert!(writes > 0 && Command::new("cmp").arg(twin).arg(volume(&lab, "s3", "data").join("big")).status().unwrap().success());
+    assert!(
+        writes > 0 && Command::new("cmp").arg(twin).arg(volume_dir(&lab, "s3", "data").join("big")).status().unwrap().success()
+    );
     assert!(view.progress.sent.0 < megabytes * MEGABYTE + (writes + 8) * (128 << 10), "only changed blocks are sent again");
     assert!(!lab::is_long() || view.down.unwrap().0 <= 3_000, "{out}");
 }

@@ -10,33 +10,33 @@ mod tree;
 use api::transfer::{TransferState, TransferView};
 use lab::{
     Lab, eventually_some,
-    line::{ok, refused, script, words},
+    line::{fails, ok, script, words},
 };
 use std::{fs, io::Read as _, path::PathBuf, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const MEGABYTE: u64 = 1 << 20;
 
 /// The server and the state of a container: `s2 running`.
-fn place(lab: &Lab, name: &str) -> String {
+fn server_and_state(lab: &Lab, name: &str) -> String {
     let view = lab.container(name);
     format!("{} {}", view.server.unwrap(), view.state)
 }
 
-fn volume(lab: &Lab, server: &str, name: &str) -> PathBuf {
+fn volume_dir(lab: &Lab, server: &str, name: &str) -> PathBuf {
     lab.server_dir(server).join("lib/agent/volumes").join(name)
 }
 
 /// The volumes, writable layers and logs on a server, including hidden ones.
-fn stored(lab: &Lab, server: &str) -> Vec<PathBuf> {
+fn stored_paths(lab: &Lab, server: &str) -> Vec<PathBuf> {
     let folders = ["agent/volumes", "pods", "pod-logs"].map(|folder| lab.server_dir(server).join("lib").join(folder));
     let mut all: Vec<_> = folders.iter().flat_map(fs::read_dir).flatten().map(|entry| entry.unwrap().path()).collect();
     all.sort();
     all
 }
 
-fn random(bytes: u64) -> Vec<u8> {
+fn random_bytes(bytes: u64) -> Vec<u8> {
     let mut content = Vec::new();
     fs::File::open("/dev/urandom").unwrap().take(bytes).read_to_end(&mut content).unwrap();
     content
@@ -44,12 +44,12 @@ fn random(bytes: u64) -> Vec<u8> {
 
 /// Waits until the newest transfer is so. The manager may be away meanwhile.
 #[track_caller]
-fn transfer(lab: &Lab, what: &str, is_so: impl Fn(&TransferView) -> bool) -> TransferView {
+fn wait_for_transfer(lab: &Lab, what: &str, predicate: impl Fn(&TransferView) -> bool) -> TransferView {
     let newest = || serde_json::from_str::<Vec<TransferView>>(&lab.roost(&words("transfer list -o json")).stdout).ok()?.pop();
-    eventually_some(SOON, what, || newest().filter(&is_so))
+    eventually_some(TIMEOUT, what, || newest().filter(&predicate))
 }
 
 #[track_caller]
-fn ended(lab: &Lab) -> TransferView {
-    transfer(lab, "the transfer ends", |view| matches!(view.state, TransferState::Done | TransferState::Failed))
+fn wait_until_ended(lab: &Lab) -> TransferView {
+    wait_for_transfer(lab, "the transfer ends", |view| matches!(view.state, TransferState::Done | TransferState::Failed))
 }

@@ -1,39 +1,39 @@
 //! Encrypted networks: nobody between the servers reads them, what carries them comes back when it was killed, and goes with the last one.
 
-use crate::further::{all_reach, members, run};
+use crate::further::{assert_connected, members, run_httpd};
 use lab::{Lab, eventually, frames::Link};
 use nix::sys::signal::Signal;
 use std::time::Duration;
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const SECRET: &str = "the-quick-brown-fox";
 /// UDP port of encrypted links, as it stands in packets.
 const PORT: [u8; 2] = 51820_u16.to_be_bytes();
 
-fn has(frame: &[u8], text: &[u8]) -> bool {
+fn contains_bytes(frame: &[u8], text: &[u8]) -> bool {
     frame.windows(text.len()).any(|part| part == text)
 }
 
-fn write() -> String {
+fn write_secret_script() -> String {
     format!("for i in $(seq 1000); do echo {SECRET}; done > /www/secret")
 }
 
 /// What passes between servers while a container gets a page of another: whether the page can be read, and how many frames were encrypted.
-fn overheard(lab: &Lab, [from, to]: [&str; 2]) -> (bool, usize) {
-    let wire = Link::open(&lab.place("s1"), "eth0");
+fn capture_fetch(lab: &Lab, [from, to]: [&str; 2]) -> (bool, usize) {
+    let wire = Link::open(&lab.netns("s1"), "eth0");
     let page = lab.ok(&["exec", from, "--", "/bin/wget", "-q", "-O", "-", &format!("http://{to}/secret")]);
     assert_eq!(page.stdout.matches(SECRET).count(), 1000);
-    let frames = wire.seen();
+    let frames = wire.drain();
     // Behind the headers of Ethernet and IPv4 is that of UDP: from, to.
     let encrypted = frames.iter().filter(|frame| frame.get(36..38) == Some(&PORT[..]) && frame[23] == 17).count();
-    (frames.iter().any(|frame| has(frame, SECRET.as_bytes())), encrypted)
+    (frames.iter().any(|frame| contains_bytes(frame, SECRET.as_bytes())), encrypted)
 }
 
 #[test]
-fn nobody_between_servers_reads_an_encrypted_network() {
+fn encrypted_traffic_is_unreadable_between_servers() {
     let lab = Lab::with_tiny(3);
-    let before = lab.servers().iter().map(|server| lab.traces(server)).collect::<Vec<_>>();
+    let before = lab.servers().iter().map(|server| lab.inventory(server)).collect::<Vec<_>>();
     lab.ok(&["network", "add", "safe", "--type", "wireguard"]);
     let listed = lab.ok(&["network", "list"]).stdout;
     assert!(
@@ -41,27 +41,27 @@ fn nobody_between_servers_reads_an_encrypted_network() {
         "{listed}"
     );
     for number in 1..=3 {
-        run(&lab, &format!("s{number}:safe{number}"), &["--network", "safe"]);
-        run(&lab, &format!("s{number}:open{number}"), &[]);
+        run_httpd(&lab, &format!("s{number}:safe{number}"), &["--network", "safe"]);
+        run_httpd(&lab, &format!("s{number}:open{number}"), &[]);
     }
-    all_reach(&lab, "safe", &members("safe"));
-    ["safe2", "open2"].iter().for_each(|to| drop(lab.ok(&["exec", to, "--", "/bin/sh", "-c", &write()])));
-    let (is_read, encrypted) = overheard(&lab, ["safe1", "safe2"]);
+    assert_connected(&lab, "safe", &members("safe"));
+    ["safe2", "open2"].iter().for_each(|to| drop(lab.ok(&["exec", to, "--", "/bin/sh", "-c", &write_secret_script()])));
+    let (is_read, encrypted) = capture_fetch(&lab, ["safe1", "safe2"]);
     assert!(!is_read && encrypted >= 10, "{encrypted} encrypted frames");
-    assert!(overheard(&lab, ["open1", "open2"]).0, "who listens would hear it");
+    assert!(capture_fetch(&lab, ["open1", "open2"]).0, "who listens would hear it");
     assert_eq!(lab.roost(&["network", "check", "safe1", "safe2"]).code, 0);
-    let carrier = || lab.own("s2", "wireguard");
+    let carrier = || lab.roost_process("s2", "wireguard");
     if let Some(former) = carrier() {
         former.signal(Signal::SIGKILL);
-        eventually(SOON, "another carries the link", || carrier().is_some_and(|now| now != former));
-        all_reach(&lab, "safe", &members("safe"));
+        eventually(TIMEOUT, "another carries the link", || carrier().is_some_and(|now| now != former));
+        assert_connected(&lab, "safe", &members("safe"));
     }
     let all: Vec<String> = ["safe", "open"].iter().flat_map(|network| members(network)).collect();
     lab.ok(&[&["rm", "-f"][..], &all.iter().map(String::as_str).collect::<Vec<_>>()].concat());
     lab.ok(&["network", "delete", "safe"]);
     for (server, before) in lab.servers().iter().zip(&before) {
-        before.gone(&lab, server, SOON);
-        let routes = lab.inside(server, &["ip", "route"]).run().must(0).stdout;
+        before.assert_no_leaks(&lab, server, TIMEOUT);
+        let routes = lab.exec_on(server, &["ip", "route"]).run().assert_code(0).stdout;
         assert!(!routes.contains("roost-wg"), "{routes}");
     }
 }
@@ -70,13 +70,13 @@ fn nobody_between_servers_reads_an_encrypted_network() {
 fn a_closed_port_of_encrypted_links_is_found() {
     let lab = Lab::with_tiny(2);
     lab.ok(&["network", "add", "safe", "--type", "wireguard"]);
-    ["s1:safe1", "s2:safe2"].iter().for_each(|at| run(&lab, at, &["--network", "safe"]));
-    let on_s2 = |line: &str| lab.inside("s2", &line.split(' ').collect::<Vec<_>>()).run().must(0);
+    ["s1:safe1", "s2:safe2"].iter().for_each(|at| run_httpd(&lab, at, &["--network", "safe"]));
+    let on_s2 = |line: &str| lab.exec_on("s2", &line.split(' ').collect::<Vec<_>>()).run().assert_code(0);
     on_s2("nft add table ip fw");
     on_s2("nft add chain ip fw in { type filter hook input priority 0; }");
     on_s2("nft add rule ip fw in udp dport 51820 drop");
     let found = lab.roost(&["network", "check", "safe1", "safe2"]);
     assert!(found.code == 1 && found.stdout.contains("udp") && found.stdout.contains("51820"), "{found}");
     on_s2("nft delete table ip fw");
-    eventually(SOON, "all is well again", || lab.roost(&["network", "check", "safe1", "safe2"]).code == 0);
+    eventually(TIMEOUT, "all is well again", || lab.roost(&["network", "check", "safe1", "safe2"]).code == 0);
 }

@@ -4,11 +4,11 @@ use lab::{Lab, eventually};
 use std::time::Duration;
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const HTTPD: [&str; 7] = ["tiny", "/bin/httpd", "-f", "-p", "80", "-h", "/www"];
 
-pub fn run(lab: &Lab, at: &str, more: &[&str]) {
-    lab.ok(&[&["run", "-d", "--stop-timeout", "300ms", "--name", at], more, &HTTPD].concat());
+pub fn run_httpd(lab: &Lab, name: &str, more: &[&str]) {
+    lab.ok(&[&["run", "-d", "--stop-timeout", "300ms", "--name", name], more, &HTTPD].concat());
 }
 
 /// Whether packets of a container come to another and back, by its name or address.
@@ -22,11 +22,11 @@ fn address(lab: &Lab, container: &str, network: &str) -> String {
 }
 
 /// Everybody of a network reaches everybody else by name and address.
-pub fn all_reach(lab: &Lab, network: &str, members: &[String]) {
+pub fn assert_connected(lab: &Lab, network: &str, members: &[String]) {
     for from in members {
         for to in members.iter().filter(|to| *to != from) {
             let address = address(lab, to, network);
-            eventually(SOON, &format!("{from} reaches {to} in {network}"), || {
+            eventually(TIMEOUT, &format!("{from} reaches {to} in {network}"), || {
                 reaches(lab, from, to) && reaches(lab, from, &address)
             });
         }
@@ -41,75 +41,75 @@ pub fn members(network: &str) -> Vec<String> {
 const TYPES: [&str; 4] = ["vxlan", "routed", "bgp", "wireguard"];
 
 #[test]
-fn containers_of_a_network_reach_each_other_whatever_happens() {
+fn containers_stay_connected_after_a_partition_reboot_and_rejoin() {
     let lab = Lab::with_tiny(3);
     for network in TYPES {
         lab.ok(&["addnetwork", network, "--type", network]);
         for number in 1..=3 {
-            run(&lab, &format!("s{number}:{network}{number}"), &["--network", network]);
+            run_httpd(&lab, &format!("s{number}:{network}{number}"), &["--network", network]);
         }
     }
-    let all = || TYPES.iter().for_each(|network| all_reach(&lab, network, &members(network)));
+    let all = || TYPES.iter().for_each(|network| assert_connected(&lab, network, &members(network)));
     all();
     for (from, to) in [("vxlan", "routed"), ("routed", "vxlan"), ("wireguard", "routed"), ("vxlan", "wireguard")] {
         let address = address(&lab, &format!("{to}2"), to);
         assert!(!reaches(&lab, &format!("{from}1"), &address), "{from} reaches {to}");
     }
     let before = lab.container("vxlan2").leases;
-    lab.sandbox(&["cut", "s2"]).run().must(0);
+    lab.sandbox(&["cut", "s2"]).run().assert_code(0);
     std::thread::sleep(Duration::from_secs(3));
-    lab.sandbox(&["heal", "s2"]).run().must(0);
+    lab.sandbox(&["heal", "s2"]).run().assert_code(0);
     all();
-    lab.sandbox(&["kill", "s2"]).run().must(0);
-    lab.sandbox(&["start", "s2"]).run().must(0);
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    lab.sandbox(&["start", "s2"]).run().assert_code(0);
     all();
     assert_eq!(lab.container("vxlan2").leases, before, "it keeps its address");
     let last = TYPES.map(|network| format!("{network}3"));
     lab.ok(&[&["rm", "-f"][..], &last.each_ref().map(String::as_str)].concat());
-    eventually(SOON, "they are gone", || lab.containers().len() == 2 * TYPES.len());
-    lab.typed_on("s3", &["leave", "-y"]).run().must(0);
+    eventually(TIMEOUT, "they are gone", || lab.containers().len() == 2 * TYPES.len());
+    lab.command_on("s3", &["leave", "-y"]).run().assert_code(0);
     let token = lab.ok(&["token", "create"]).text().to_owned();
-    lab.typed_on("s3", &["join", &token, "--name", "s3"]).run().must(0);
-    TYPES.iter().for_each(|network| run(&lab, &format!("s3:{network}3"), &["--network", network]));
+    lab.command_on("s3", &["join", &token, "--name", "s3"]).run().assert_code(0);
+    TYPES.iter().for_each(|network| run_httpd(&lab, &format!("s3:{network}3"), &["--network", network]));
     all();
 }
 
 #[test]
-fn networks_are_made_joined_left_and_deleted_while_containers_run() {
+fn networks_are_created_joined_left_and_deleted_while_containers_run() {
     let lab = Lab::with_tiny(2);
     lab.ok(&["network", "create", "--subnet", "10.9.0.0/24", "blue"]);
     lab.ok(&["network", "add", "home", "--type", "bridge"]);
-    run(&lab, "s1:a", &["--network", "blue", "--ip", "10.9.0.50", "--network-alias", "db", "-p", "8080:80"]);
-    run(&lab, "s2:b", &["--network", "blue"]);
-    run(&lab, "s2:c", &[]);
+    run_httpd(&lab, "s1:a", &["--network", "blue", "--ip", "10.9.0.50", "--network-alias", "db", "-p", "8080:80"]);
+    run_httpd(&lab, "s2:b", &["--network", "blue"]);
+    run_httpd(&lab, "s2:c", &[]);
     let pids = || ["a", "b", "c"].map(|name| lab.container(name).pid);
     let before = pids();
     assert!(reaches(&lab, "b", "10.9.0.50") && reaches(&lab, "b", "db") && reaches(&lab, "b", "a"));
     assert!(!reaches(&lab, "c", "10.9.0.50"), "a stranger reaches it");
-    assert_eq!(lab.curl(&format!("http://{}:8080/", lab.address("s1"))).must(0).stdout, "tiny\n", "a published port");
+    assert_eq!(lab.curl(&format!("http://{}:8080/", lab.address("s1"))).assert_code(0).stdout, "tiny\n", "a published port");
     lab.ok(&["network", "connect", "--ip", "10.9.0.60", "--alias", "sea", "blue", "c"]);
     assert!(reaches(&lab, "c", "10.9.0.50") && reaches(&lab, "a", "10.9.0.60") && reaches(&lab, "a", "sea"));
     lab.ok(&["network", "join", "home", "c"]);
     lab.ok(&["network", "join", "home", "b"]);
     assert!(reaches(&lab, "b", &address(&lab, "c", "home")), "on one server");
-    refusals(&lab);
+    check_invalid_input(&lab);
     lab.ok(&["network", "disconnect", "blue", "c"]);
     assert!(!reaches(&lab, "c", "10.9.0.50") && !reaches(&lab, "a", "10.9.0.60"));
     assert_eq!(pids(), before, "nobody was started again");
     let world = lab.roost(&["exec", "b", "ping", "-c", "1", "-W", "2", "10.200.0.1"]);
     assert!(world.code == 0 || world.stderr.contains("permission"), "{world}");
     lab.ok(&["rm", "-f", "a", "b", "c"]);
-    eventually(SOON, "they are gone", || lab.containers().is_empty());
+    eventually(TIMEOUT, "they are gone", || lab.containers().is_empty());
     lab.ok(&["delnetwork", "blue", "home"]);
     for server in lab.servers() {
-        eventually(SOON, "nothing is left of them", || {
-            let links = lab.inside(&server, &["ip", "-br", "link"]).run().must(0).stdout;
+        eventually(TIMEOUT, "nothing is left of them", || {
+            let links = lab.exec_on(&server, &["ip", "-br", "link"]).run().assert_code(0).stdout;
             !links.lines().any(|line| ["rn", "rt", "rx"].iter().any(|own| line.starts_with(own)))
         });
     }
 }
 
-fn refusals(lab: &Lab) {
+fn check_invalid_input(lab: &Lab) {
     for (line, code, said) in [
         ("network add red --subnet 10.200.0.64/26", 4, "overlaps 10.200.0.0/24, which server s1 is connected to"),
         ("network add red --subnet 10.9.0.0/25", 4, "subnet 10.9.0.0/25 of network red overlaps 10.9.0.0/24 of network blue"),
@@ -130,7 +130,7 @@ fn refusals(lab: &Lab) {
         ("network leave home a", 3, "a is not in network home"),
     ] {
         let words: Vec<&str> = line.split(' ').collect();
-        let out = lab.refused(&words, code);
+        let out = lab.fails(&words, code);
         assert!(out.stderr.contains(said), "{line}: {out}");
     }
     let listed = lab.ok(&["listnetworks"]).stdout;
@@ -140,14 +140,14 @@ fn refusals(lab: &Lab) {
 }
 
 #[test]
-fn the_hop_that_is_broken_is_found_and_what_to_do() {
+fn network_check_finds_the_broken_hop() {
     let lab = Lab::with_tiny(2);
-    run(&lab, "s1:a", &[]);
-    run(&lab, "s2:b", &[]);
+    run_httpd(&lab, "s1:a", &[]);
+    run_httpd(&lab, "s2:b", &[]);
     let check = |ends: &[&str]| lab.roost(&[&["network", "check"], ends].concat());
     let fine = check(&["a", "b"]);
     assert!(fine.code == 0 && fine.stdout.lines().count() == 5, "{fine}");
-    let on_s2 = |line: &str| lab.inside("s2", &line.split(' ').collect::<Vec<_>>()).run().must(0);
+    let on_s2 = |line: &str| lab.exec_on("s2", &line.split(' ').collect::<Vec<_>>()).run().assert_code(0);
     on_s2("nft add table ip fw");
     on_s2("nft add chain ip fw in { type filter hook input priority 0; }");
     on_s2("nft add rule ip fw in udp dport 4789 drop");
@@ -156,16 +156,22 @@ fn the_hop_that_is_broken_is_found_and_what_to_do() {
     on_s2("nft flush table ip fw");
     on_s2("nft add chain ip fw through { type filter hook forward priority 0; policy drop; }");
     // An agent looks for other firewalls when it starts, and seldom afterwards.
-    lab.own("s2", "agent").unwrap().signal(nix::sys::signal::Signal::SIGKILL);
-    eventually(SOON, "the chain is named", || check(&[]).stdout.contains("table ip fw, chain through"));
-    assert!(check(&["a", "b"]).must(1).stdout.lines().any(|line| line.contains("do not arrive") && line.contains("s2 reports")));
+    lab.roost_process("s2", "agent").unwrap().signal(nix::sys::signal::Signal::SIGKILL);
+    eventually(TIMEOUT, "the chain is named", || check(&[]).stdout.contains("table ip fw, chain through"));
+    assert!(
+        check(&["a", "b"])
+            .assert_code(1)
+            .stdout
+            .lines()
+            .any(|line| line.contains("do not arrive") && line.contains("s2 reports"))
+    );
     on_s2("nft delete table ip fw");
-    lab.sandbox(&["cut", "s2"]).run().must(0);
-    eventually(SOON, "s2 is cut off", || {
+    lab.sandbox(&["cut", "s2"]).run().assert_code(0);
+    eventually(TIMEOUT, "s2 is cut off", || {
         let found = check(&[]);
         found.code == 1 && found.stdout.contains("link") && found.stdout.contains("agent")
     });
-    lab.sandbox(&["heal", "s2"]).run().must(0);
-    eventually(SOON, "all is well again", || check(&[]).code == 0);
-    lab.refused(&["network", "check", "a", "nobody"], 3);
+    lab.sandbox(&["heal", "s2"]).run().assert_code(0);
+    eventually(TIMEOUT, "all is well again", || check(&[]).code == 0);
+    lab.fails(&["network", "check", "a", "nobody"], 3);
 }

@@ -1,6 +1,6 @@
 //! IPv6 beside IPv4: on every type of network, between networks, to the world, and against forged packets.
 
-use crate::{SOON, further::run};
+use crate::{TIMEOUT, further::run_httpd};
 use lab::{
     Lab, OUTSIDE, eventually,
     frames::{Link, frame},
@@ -22,7 +22,7 @@ fn connects(lab: &Lab, from: &str, to: Ipv6Addr) -> bool {
 }
 
 pub fn shell(lab: &Lab, place: &str, script: &str) -> String {
-    lab.inside(place, &["sh", "-ec", script]).run().must(0).stdout
+    lab.exec_on(place, &["sh", "-ec", script]).run().assert_code(0).stdout
 }
 
 #[test]
@@ -34,12 +34,12 @@ fn containers_reach_each_other_on_every_type_and_other_networks_by_rules() {
     let types = ["bgp", "vxlan", "routed", "wireguard"];
     for network in types {
         lab.ok(&["network", "add", network, "--type", network, "--ipv6"]);
-        (1..=2).for_each(|number| run(&lab, &format!("s{number}:{network}{number}"), &["--network", network]));
+        (1..=2).for_each(|number| run_httpd(&lab, &format!("s{number}:{network}{number}"), &["--network", network]));
     }
     let far = |network: &str| address(&lab, &format!("{network}2"), network);
     for network in types {
         let (one, two) = (format!("{network}1"), format!("{network}2"));
-        eventually(SOON, &format!("{one} reaches {two} by name"), || pings(&lab, &one, &two));
+        eventually(TIMEOUT, &format!("{one} reaches {two} by name"), || pings(&lab, &one, &two));
         lab.ok(&["exec", &two, "sh", "-c", "dd if=/dev/zero of=/www/big bs=1000 count=500"]);
         let fetch = format!("wget -q -O - http://[{}]/big | wc -c", far(network));
         assert_eq!(lab.ok(&["exec", &one, "sh", "-c", &fetch]).text(), "500000", "{network}");
@@ -48,38 +48,38 @@ fn containers_reach_each_other_on_every_type_and_other_networks_by_rules() {
         assert!(!connects(&lab, from, far(to)), "{from} reaches {to}");
     }
     lab.ok(&["rule", "add", "allow", "vxlan", "routed", "80"]);
-    eventually(SOON, "the port is open", || connects(&lab, "vxlan1", far("routed")));
+    eventually(TIMEOUT, "the port is open", || connects(&lab, "vxlan1", far("routed")));
     assert!(!pings(&lab, "vxlan1", far("routed")) && !connects(&lab, "routed1", far("vxlan")), "more than the rule says");
     lab.ok(&["network", "join", "routed", "bgp2"]);
-    eventually(SOON, "a second interface answers", || connects(&lab, "vxlan1", address(&lab, "bgp2", "routed")));
+    eventually(TIMEOUT, "a second interface answers", || connects(&lab, "vxlan1", address(&lab, "bgp2", "routed")));
     lab.ok(&["rule", "add", "deny", "vxlan", "routed"]);
     assert!(!connects(&lab, "vxlan1", far("routed")), "deny wins");
     lab.ok(&["rule", "delete", "vxlan-routed", "vxlan-routed-80"]);
     types.iter().for_each(|network| drop(lab.ok(&["rm", "-f", &format!("{network}1"), &format!("{network}2")])));
     lab.ok(&[&["network", "delete"][..], &types].concat());
-    eventually(SOON, "no address or route is left", || left() == before);
+    eventually(TIMEOUT, "no address or route is left", || left() == before);
 }
 
 #[test]
-fn the_first_network_can_have_ipv6() {
+fn the_default_network_can_have_ipv6() {
     let lab = Lab::up_with(2, &["--ipv6", "--network", "wireguard"]);
-    lab.import("tiny", lab::Root::tiny());
-    run(&lab, "s1:one", &[]);
-    run(&lab, "s1:near", &[]);
-    run(&lab, "s2:far", &[]);
-    eventually(SOON, "they reach each other by name", || pings(&lab, "one", "near") && pings(&lab, "one", "far"));
+    lab.import("tiny", lab::RootFs::tiny());
+    run_httpd(&lab, "s1:one", &[]);
+    run_httpd(&lab, "s1:near", &[]);
+    run_httpd(&lab, "s2:far", &[]);
+    eventually(TIMEOUT, "they reach each other by name", || pings(&lab, "one", "near") && pings(&lab, "one", "far"));
     lab.ok(&["network", "add", "blue", "--ipv6"]);
-    run(&lab, "s2:other", &["--network", "blue"]);
+    run_httpd(&lab, "s2:other", &["--network", "blue"]);
     let (one, other) = (address(&lab, "one", "default"), address(&lab, "other", "blue"));
     assert!(!connects(&lab, "far", other) && !connects(&lab, "other", one), "without a rule");
     lab.ok(&["rule", "add", "allow", "default", "blue"]);
-    eventually(SOON, "the rule holds", || connects(&lab, "one", other));
+    eventually(TIMEOUT, "the rule holds", || connects(&lab, "one", other));
     assert!(!connects(&lab, "other", one), "against the rule");
     shell(&lab, "s1", "ip link delete roost-vx; ip link delete roost0");
-    eventually(SOON, "interfaces are repaired", || pings(&lab, "one", "far"));
-    lab.sandbox(&["kill", "s2"]).run().must(0);
-    lab.sandbox(&["start", "s2"]).run().must(0);
-    eventually(SOON, "the server is back", || pings(&lab, "one", "far") && connects(&lab, "one", other));
+    eventually(TIMEOUT, "interfaces are repaired", || pings(&lab, "one", "far"));
+    lab.sandbox(&["kill", "s2"]).run().assert_code(0);
+    lab.sandbox(&["start", "s2"]).run().assert_code(0);
+    eventually(TIMEOUT, "the server is back", || pings(&lab, "one", "far") && connects(&lab, "one", other));
 }
 
 /// A frame with an ICMPv6 message to all nodes.
@@ -110,18 +110,18 @@ fn the_server_keeps_its_default_route_and_containers_use_it() {
     // A neighbour that does not say it is a router loses its routes.
     shell(&lab, OUTSIDE, "echo 1 > /proc/sys/net/ipv6/conf/all/forwarding");
     shell(&lab, "s1", &format!("{enable}; ip address add 2001:db8::2/64 dev eth0 nodad"));
-    let router = Link::open(&lab.place(OUTSIDE), "ul0");
+    let router = Link::open(&lab.netns(OUTSIDE), "ul0");
     router.send(&advertisement(&router, "fe80::1"));
     let has_route = || shell(&lab, "s1", "ip -6 route show default").contains("proto ra");
-    eventually(SOON, "the server has a default route", has_route);
+    eventually(TIMEOUT, "the server has a default route", has_route);
     lab.ok(&["network", "create", "--type", "bridge", "--ipv6", "--subnet", "fd00:9::/64", "--subnet", "10.9.0.0/24", "six"]);
-    run(&lab, "web", &["--network", "six", "--ip", "10.9.0.5"]);
-    eventually(SOON, "the world answers", || pings(&lab, "web", "2001:db8:7::1"));
+    run_httpd(&lab, "web", &["--network", "six", "--ip", "10.9.0.5"]);
+    eventually(TIMEOUT, "the world answers", || pings(&lab, "web", "2001:db8:7::1"));
     assert!(has_route());
     assert!(lab.ok(&["network", "show", "six"]).stdout.contains("fd00:9::/64"));
     assert_eq!(lab.ok(&["inspect", "-f", "{{.NetworkSettings.Networks.six.GlobalIPv6Address}}", "web"]).text(), "fd00:9::a09:5");
     shell(&lab, OUTSIDE, "ip route add fd00:9::/64 via 2001:db8::2");
-    let fetch = |place| lab.inside(place, &["curl", "-sm", "1", "--noproxy", "*", "http://[fd00:9::a09:5]/"]).run().code;
+    let fetch = |place| lab.exec_on(place, &["curl", "-sm", "1", "--noproxy", "*", "http://[fd00:9::a09:5]/"]).run().code;
     assert!(fetch("s1") == 0 && fetch(OUTSIDE) != 0, "only its server reaches it");
     forged_packets_are_dropped(&lab);
     for (flags, code, why) in [
@@ -129,7 +129,7 @@ fn the_server_keeps_its_default_route_and_containers_use_it() {
         (&["--subnet", "fd00:8::/112"], 2, "96 or less"),
         (&["--ipv6", "--mtu", "1000"], 2, "1280 or more"),
     ] {
-        assert!(lab.refused(&[&["network", "add", "other"], flags].concat(), code).stderr.contains(why), "{flags:?}");
+        assert!(lab.fails(&[&["network", "add", "other"], flags].concat(), code).stderr.contains(why), "{flags:?}");
     }
 }
 
@@ -150,7 +150,7 @@ fn forged_packets_are_dropped(lab: &Lab) {
             "/bin/sleep",
             seconds,
         ]);
-        Link::open(&lab.network_of("s1", &["/bin/sleep", seconds]), "eth0")
+        Link::open(&lab.container_netns("s1", &["/bin/sleep", seconds]), "eth0")
     });
     assert!(pings(lab, "forger", "victim"));
     let (own, other) = (address(lab, "forger", "six"), address(lab, "web", "six"));
@@ -158,6 +158,6 @@ fn forged_packets_are_dropped(lab: &Lab) {
     let forged = [icmp(&forger, other, 128, &[0; 4]), neighbour(other), advertisement(&forger, "fe80::5253:a09:6")];
     forged.iter().for_each(|frame| forger.send(frame));
     forger.send(&neighbour(own));
-    let heard = victim.hear(&neighbour(own));
+    let heard = victim.receive_until(&neighbour(own));
     assert_eq!(forged.map(|frame| heard.contains(&frame)), [false; 3]);
 }

@@ -1,9 +1,9 @@
 //! Ranges of thousands of published ports. Threads of the test listen in the containers' networks and answer with their name and port.
 
-use super::SOON;
+use super::TIMEOUT;
 use lab::{
-    Lab, OUTSIDE, Place, eventually,
-    line::{ok, refused},
+    Lab, Netns, OUTSIDE, eventually,
+    line::{fails, ok},
 };
 use serde_json::json;
 use std::{
@@ -15,10 +15,10 @@ use std::{
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Answers TCP connections and UDP datagrams at these ports until the test ends.
-fn listen(place: &Place, name: &str, ports: &[u16]) {
+fn listen(netns: &Netns, name: &str, ports: &[u16]) {
     for &port in ports {
         let any = (Ipv4Addr::UNSPECIFIED, port);
-        let (tcp, udp) = place.run(|| (TcpListener::bind(any).unwrap(), UdpSocket::bind(any).unwrap()));
+        let (tcp, udp) = netns.run(|| (TcpListener::bind(any).unwrap(), UdpSocket::bind(any).unwrap()));
         let [text, same] = [(); 2].map(|()| format!("{name} {port}"));
         std::thread::spawn(move || tcp.incoming().flatten().for_each(|mut client| drop(client.write_all(text.as_bytes()))));
         std::thread::spawn(move || {
@@ -29,15 +29,15 @@ fn listen(place: &Place, name: &str, ports: &[u16]) {
     }
 }
 
-fn tcp(from: &Place, address: Ipv4Addr, port: u16) -> Option<String> {
+fn tcp_reply(from: &Netns, address: Ipv4Addr, port: u16) -> Option<String> {
     let mut stream = from.run(|| TcpStream::connect_timeout(&(address, port).into(), ANSWER_TIMEOUT)).ok()?;
     let mut text = String::new();
-    stream.set_read_timeout(Some(SOON)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.read_to_string(&mut text).ok().map(|_| text)
 }
 
 /// A client that keeps its source port, so that all its datagrams are one tracked flow.
-fn udp_flow(from: &Place, address: Ipv4Addr, port: u16) -> impl Fn() -> Option<String> + use<> {
+fn udp_flow(from: &Netns, address: Ipv4Addr, port: u16) -> impl Fn() -> Option<String> + use<> {
     let socket = from.run(|| UdpSocket::bind("0.0.0.0:0").unwrap());
     socket.connect(SocketAddr::from((address, port))).unwrap();
     socket.set_read_timeout(Some(ANSWER_TIMEOUT)).unwrap();
@@ -49,20 +49,20 @@ fn udp_flow(from: &Place, address: Ipv4Addr, port: u16) -> impl Fn() -> Option<S
 }
 
 #[track_caller]
-fn answers(expected: &str, ask: impl Fn() -> Option<String>) {
-    eventually(SOON, expected, || ask().as_deref() == Some(expected));
+fn wait_for_reply(expected: &str, request: impl Fn() -> Option<String>) {
+    eventually(TIMEOUT, expected, || request().as_deref() == Some(expected));
 }
 
 /// Starts a container or job on s1 that sleeps for `seconds`, and returns its network.
-fn start(lab: &Lab, line: &str, seconds: &str) -> Place {
+fn start(lab: &Lab, line: &str, seconds: &str) -> Netns {
     ok(lab, &format!("{line} --stop-timeout 0 -- /bin/sleep {seconds}"));
-    lab.network_of("s1", &["/bin/sleep", seconds])
+    lab.container_netns("s1", &["/bin/sleep", seconds])
 }
 
 #[test]
 fn ranges_are_published_as_one_rule_each() {
     let lab = Lab::with_tiny(2);
-    let (s1, outside, server) = (lab.address("s1"), lab.place(OUTSIDE), lab.place("s1"));
+    let (s1, outside, server) = (lab.address("s1"), lab.netns(OUTSIDE), lab.netns("s1"));
     listen(&server, "server", &[60_000]);
     let early = udp_flow(&outside, s1, 65_535);
     assert_eq!(early(), None);
@@ -70,17 +70,17 @@ fn ranges_are_published_as_one_rule_each() {
     let first = start(&lab, &format!("run -d s1:a tiny {ports}"), "901");
     listen(&first, "a", &[20_000, 20_999, 24_999, 49_152, 51_820, 60_000, 65_535]);
 
-    answers("a 65535", &early);
+    wait_for_reply("a 65535", &early);
     for (from, address) in [(&outside, s1), (&server, s1), (&server, Ipv4Addr::LOCALHOST), (&first, s1)] {
-        answers("a 49152", udp_flow(from, address, 49_152));
-        answers("a 20000", || tcp(from, address, 10_000));
-        answers("a 24999", || tcp(from, address, 14_999));
+        wait_for_reply("a 49152", udp_flow(from, address, 49_152));
+        wait_for_reply("a 20000", || tcp_reply(from, address, 10_000));
+        wait_for_reply("a 24999", || tcp_reply(from, address, 14_999));
     }
-    answers("a 20999", udp_flow(&server, Ipv4Addr::LOCALHOST, 15_999));
+    wait_for_reply("a 20999", udp_flow(&server, Ipv4Addr::LOCALHOST, 15_999));
     assert_eq!([15_999, 51_820].map(|port| udp_flow(&outside, s1, port)()), [None, None]);
-    assert_eq!([15_000, 49_152].map(|port| tcp(&outside, s1, port)), [None, None]);
-    answers("server 60000", udp_flow(&outside, s1, 60_000));
-    let rules = lab.inside("s1", &["nft", "list", "chain", "inet", "roost", "ranges"]).run().must(0);
+    assert_eq!([15_000, 49_152].map(|port| tcp_reply(&outside, s1, port)), [None, None]);
+    wait_for_reply("server 60000", udp_flow(&outside, s1, 60_000));
+    let rules = lab.exec_on("s1", &["nft", "list", "chain", "inet", "roost", "ranges"]).run().assert_code(0);
     assert_eq!(rules.stdout.matches("dnat").count(), 3, "{rules}");
 
     shown_as_ranges(&lab);
@@ -88,14 +88,14 @@ fn ranges_are_published_as_one_rule_each() {
 
     // A flow that never pauses follows its port to the next container.
     ok(&lab, "unpublish a 65000-65535/udp");
-    eventually(SOON, "the flow ends", || early().is_none());
-    answers("a 49152", udp_flow(&outside, s1, 49_152));
+    eventually(TIMEOUT, "the flow ends", || early().is_none());
+    wait_for_reply("a 49152", udp_flow(&outside, s1, 49_152));
     listen(&start(&lab, "run -d s1:b tiny", "902"), "b", &[1535]);
     ok(&lab, "publish b 65000-65535:1000-1535/udp");
-    answers("b 1535", &early);
+    wait_for_reply("b 1535", &early);
 
     listen(&server, "server", &[10_000]);
-    answers("server 10000", || tcp(&outside, s1, 10_000));
+    wait_for_reply("server 10000", || tcp_reply(&outside, s1, 10_000));
     ranges_of_a_job(&lab);
 }
 
@@ -119,7 +119,7 @@ fn overlaps_are_refused(lab: &Lab) {
         ("publish a 14000-14100:1000-1100", 2, "port range 14000-14100 is published twice"),
         ("unpublish a 30000-31000", 3, "port range 30000-31000 does not lead to a"),
     ] {
-        refused(lab, &format!("{line}{}", if line.contains("tiny") { " -- /bin/sleep 9" } else { "" }), code, says);
+        fails(lab, &format!("{line}{}", if line.contains("tiny") { " -- /bin/sleep 9" } else { "" }), code, says);
     }
     ok(lab, "publish a 10005-10006:20005-20006");
     assert_eq!(lab.container("a").publish.len(), 3, "those ports were published already");
@@ -128,15 +128,15 @@ fn overlaps_are_refused(lab: &Lab) {
 fn ranges_of_a_job(lab: &Lab) {
     let line = "job add tiny 2 --name j -r 1 --vip 10.0.0.9 -p 16000-16999:17000-17999 -p 16000-16999:16000-16999/udp";
     listen(&start(lab, line, "903"), "near", &[16_500, 17_500]);
-    listen(&lab.network_of("s2", &["/bin/sleep", "903"]), "far", &[16_500, 17_500]);
-    let (outside, inside) = (lab.place(OUTSIDE), lab.network_of("s1", &["/bin/sleep", "902"]));
+    listen(&lab.container_netns("s2", &["/bin/sleep", "903"]), "far", &[16_500, 17_500]);
+    let (outside, inside) = (lab.netns(OUTSIDE), lab.container_netns("s1", &["/bin/sleep", "902"]));
     for name in ["near", "far"] {
-        answers(&format!("{name} 17500"), || tcp(&outside, lab.address("s2"), 16_500));
-        answers(&format!("{name} 16500"), || udp_flow(&outside, lab.address("s2"), 16_500)());
-        answers(&format!("{name} 17500"), || tcp(&inside, Ipv4Addr::new(10, 0, 0, 9), 17_500));
+        wait_for_reply(&format!("{name} 17500"), || tcp_reply(&outside, lab.address("s2"), 16_500));
+        wait_for_reply(&format!("{name} 16500"), || udp_flow(&outside, lab.address("s2"), 16_500)());
+        wait_for_reply(&format!("{name} 17500"), || tcp_reply(&inside, Ipv4Addr::new(10, 0, 0, 9), 17_500));
     }
     ok(lab, "job delete j");
-    eventually(SOON, "the rules and maps are gone", || {
-        !lab.inside("s2", &["nft", "list", "table", "inet", "roost"]).run().must(0).stdout.contains("16000")
+    eventually(TIMEOUT, "the rules and maps are gone", || {
+        !lab.exec_on("s2", &["nft", "list", "table", "inet", "roost"]).run().assert_code(0).stdout.contains("16000")
     });
 }

@@ -1,11 +1,11 @@
 //! Rules between networks: who connects to whom, from every kind of network to every other, on one server and on two.
 
-use crate::further::run;
+use crate::further::run_httpd;
 use lab::{Lab, eventually};
 use std::time::Duration;
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn address(lab: &Lab, container: &str) -> String {
     let one = lab.container(container);
@@ -13,7 +13,7 @@ fn address(lab: &Lab, container: &str) -> String {
 }
 
 /// Whether a page of one comes to another, which nobody waits for when it does not.
-fn reads(lab: &Lab, from: &str, to: &str, port: &str) -> bool {
+fn connects(lab: &Lab, from: &str, to: &str, port: &str) -> bool {
     lab.roost(&["exec", from, "--", "/bin/sh", "-c", &format!("echo | nc -w 1 {to} {port}")]).code == 0
 }
 
@@ -29,14 +29,14 @@ fn cluster(networks: &[&str]) -> Lab {
             lab.ok(&["network", "add", network, "--type", network]);
         }
         for server in 1..=2 {
-            run(&lab, &format!("s{server}:{network}{server}"), &["--network", network]);
+            run_httpd(&lab, &format!("s{server}:{network}{server}"), &["--network", network]);
         }
     }
     lab
 }
 
 #[test]
-fn who_may_connect_does_wherever_it_is_and_nobody_else() {
+fn only_allowed_networks_connect_on_any_server() {
     let networks = ["default", "vxlan", "routed", "bgp"];
     let lab = cluster(&networks);
     let far = |to: &str| address(&lab, &format!("{to}2"));
@@ -50,41 +50,41 @@ fn who_may_connect_does_wherever_it_is_and_nobody_else() {
     for (from, to) in pairs().filter(|(from, to)| from < to) {
         for number in 1..=2 {
             let (client, server) = (format!("{from}1"), address(&lab, &format!("{to}{number}")));
-            eventually(SOON, &format!("{client} reaches {to}{number}"), || {
-                pings(&lab, &client, &server) && reads(&lab, &client, &server, "80")
+            eventually(TIMEOUT, &format!("{client} reaches {to}{number}"), || {
+                pings(&lab, &client, &server) && connects(&lab, &client, &server, "80")
             });
         }
-        assert!(!reads(&lab, &format!("{to}1"), &far(from), "80"), "{to} connects to {from}, which was not said");
+        assert!(!connects(&lab, &format!("{to}1"), &far(from), "80"), "{to} connects to {from}, which was not said");
     }
 }
 
 #[test]
-fn a_rule_can_be_about_one_port_and_refuse_what_another_allows() {
+fn a_rule_can_cover_one_port_and_deny_overrides_allow() {
     let lab = cluster(&["vxlan", "routed"]);
     let to = address(&lab, "routed2");
     lab.ok(&["rule", "add", "allow", "vxlan", "routed", "80"]);
-    eventually(SOON, "the port is open", || reads(&lab, "vxlan1", &to, "80"));
+    eventually(TIMEOUT, "the port is open", || connects(&lab, "vxlan1", &to, "80"));
     assert!(!pings(&lab, "vxlan1", &to), "only the port");
-    let check = || lab.typed_on("s1", &["network", "check", "vxlan1", "routed2"]).run();
-    check().must(0);
+    let check = || lab.command_on("s1", &["network", "check", "vxlan1", "routed2"]).run();
+    check().assert_code(0);
     lab.ok(&["rule", "add", "deny", "routed", "vxlan"]);
-    assert!(reads(&lab, "vxlan1", &to, "80"), "answers come back");
+    assert!(connects(&lab, "vxlan1", &to, "80"), "answers come back");
     lab.ok(&["rule", "add", "deny", "vxlan", "routed"]);
-    assert!(check().must(1).to_string().contains("rule vxlan-routed denies it"));
-    eventually(SOON, "it is not any more", || !reads(&lab, "vxlan1", &to, "80"));
+    assert!(check().assert_code(1).to_string().contains("rule vxlan-routed denies it"));
+    eventually(TIMEOUT, "it is not any more", || !connects(&lab, "vxlan1", &to, "80"));
     lab.ok(&["rule", "delete", "vxlan-routed"]);
-    eventually(SOON, "it is again", || reads(&lab, "vxlan1", &to, "80"));
+    eventually(TIMEOUT, "it is again", || connects(&lab, "vxlan1", &to, "80"));
     let rules = lab.ok(&["rule", "list"]).stdout;
     assert!(
         rules.lines().any(|line| line.split_whitespace().eq(["vxlan-routed-80", "allow", "vxlan", "routed", "80"])),
         "{rules}"
     );
     lab.ok(&["rule", "delete", "vxlan-routed-80"]);
-    eventually(SOON, "all is as before", || !reads(&lab, "vxlan1", &to, "80"));
+    eventually(TIMEOUT, "all is as before", || !connects(&lab, "vxlan1", &to, "80"));
     lab.ok(&["network", "add", "safe", "--type", "wireguard"]);
     lab.ok(&["network", "add", "empty"]);
     lab.ok(&["rule", "add", "allow", "empty", "vxlan"]);
-    assert!(lab.refused(&["network", "delete", "empty"], 4).stderr.contains("empty-vxlan"));
+    assert!(lab.fails(&["network", "delete", "empty"], 4).stderr.contains("empty-vxlan"));
     for (words, code, why) in [
         (&["allow", "vxlan", "blue"][..], 3, "no network blue"),
         (&["allow", "vxlan", "vxlan"], 2, "between two networks"),
@@ -92,7 +92,7 @@ fn a_rule_can_be_about_one_port_and_refuse_what_another_allows() {
         (&["allow", "vxlan", "routed", "http"], 2, "5432 or 53/udp"),
         (&["allow", "vxlan", "safe"], 4, "encrypted"),
     ] {
-        assert!(lab.refused(&[&["rule", "add"], words].concat(), code).stderr.contains(why), "{words:?}");
+        assert!(lab.fails(&[&["rule", "add"], words].concat(), code).stderr.contains(why), "{words:?}");
     }
 }
 
@@ -104,23 +104,23 @@ fn a_denial_holds_for_open_connections_and_virtual_addresses() {
     {
         lab::line::ok(lab, line);
     }
-    run(lab, "client", &["--network", "blue"]);
-    eventually(SOON, "the virtual address answers", || reads(lab, "client", "10.0.0.80", "80"));
-    let ping = lab.typed(&["exec", "client", "ping", "-i", "0.1", "-w", "100", &address(lab, "web/1")]).start();
-    eventually(SOON, "the flow is open", || ping.stdout().matches("ttl=").count() > 2);
+    run_httpd(lab, "client", &["--network", "blue"]);
+    eventually(TIMEOUT, "the virtual address answers", || connects(lab, "client", "10.0.0.80", "80"));
+    let ping = lab.command(&["exec", "client", "ping", "-i", "0.1", "-w", "100", &address(lab, "web/1")]).start();
+    eventually(TIMEOUT, "the flow is open", || ping.stdout().matches("ttl=").count() > 2);
     lab.ok(&["rule", "add", "deny", "blue", "default", "--name", "closed"]);
-    eventually(SOON, "the virtual address is closed", || !reads(lab, "client", "10.0.0.80", "80"));
+    eventually(TIMEOUT, "the virtual address is closed", || !connects(lab, "client", "10.0.0.80", "80"));
     let before = ping.stdout();
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(ping.stdout(), before);
 }
 
 #[test]
-fn changes_that_come_at_once_are_checked_against_each_other() {
+fn concurrent_changes_are_checked_against_each_other() {
     let lab = Lab::up(1);
     let accepted = |line: &str| {
-        let start = |n: u8| lab.typed(&line.replace('#', &n.to_string()).split(' ').collect::<Vec<_>>()).start();
-        [1, 2, 3, 4, 5, 6].map(start).map(|one| one.wait(SOON).code).iter().filter(|code| **code == 0).count()
+        let start = |n: u8| lab.command(&line.replace('#', &n.to_string()).split(' ').collect::<Vec<_>>()).start();
+        [1, 2, 3, 4, 5, 6].map(start).map(|one| one.wait(TIMEOUT).code).iter().filter(|code| **code == 0).count()
     };
     assert_eq!(accepted("network add same# --subnet 172.30.0.0/24"), 1);
     assert_eq!(accepted("addlb l4 -n lb# --port 8000"), 1);

@@ -1,27 +1,27 @@
 //! Docker's volume commands, mounts, wrong input, schedules, and snapshots of containers with their volumes.
 
-use crate::{SOON, details, drivers::IDLE, ok, refused, script, snapshots, volume};
+use crate::{TIMEOUT, details, drivers::IDLE, fails, ok, script, snapshots, volume_dir};
 use lab::{Lab, eventually, eventually_some};
 
 #[test]
 fn volumes_are_created_mounted_scheduled_and_pruned() {
     let lab = Lab::with_tiny(2);
-    a_new_volume_goes_to_its_first_container(&lab);
+    a_new_volume_is_placed_with_its_first_container(&lab);
     wrong_input_is_refused(&lab);
     subpaths_stay_inside(&lab);
     a_container_is_restored_with_its_volumes(&lab);
-    schedules_take_and_expire(&lab);
-    prune_spares_what_is_used(&lab);
+    scheduled_snapshots_are_taken_and_expire(&lab);
+    prune_keeps_volumes_in_use(&lab);
 }
 
-fn a_new_volume_goes_to_its_first_container(lab: &Lab) {
+fn a_new_volume_is_placed_with_its_first_container(lab: &Lab) {
     assert_eq!(ok(lab, "volume create -d local --label team=a data").text(), "data");
     ok(lab, "volume create data");
     assert_eq!(script(lab, "run --rm --server s2 -v data:/www:Z,nocopy tiny", "ls /www; echo kept >/www/f"), "");
     assert_eq!(script(lab, "run --rm -v data:/d:ro tiny", "touch /d/g || cat /d/f"), "kept\n");
-    refused(lab, "create --server s1 -v data:/d tiny", 6, "volume data is on s2");
-    eventually(SOON, "the containers are gone", || lab.containers().is_empty());
-    refused(lab, "server delete s2", 4, "has the data of volume data");
+    fails(lab, "create --server s1 -v data:/d tiny", 6, "volume data is on s2");
+    eventually(TIMEOUT, "the containers are gone", || lab.containers().is_empty());
+    fails(lab, "server delete s2", 4, "has the data of volume data");
     assert_eq!(ok(lab, "volume inspect -f {{.Driver}}:{{.Mountpoint}} data").text(), "local:/var/lib/roost/agent/volumes/data");
     assert_eq!(ok(lab, "volume ls -f label=team=a --format {{.Name}}").text(), "data");
     assert!(ok(lab, "volume show data").stdout.contains("this driver cannot enforce one"));
@@ -49,10 +49,10 @@ fn wrong_input_is_refused(lab: &Lab) {
         ("move data --cancel", 4, "is not being moved"),
         ("failover data", 4, "has no copies"),
     ] {
-        refused(lab, &format!("volume {line}"), code, says);
+        fails(lab, &format!("volume {line}"), code, says);
     }
     for line in ["add x", "move data s1", "set data --copies 2", "snapshot data", "clone data x"] {
-        assert!(!lab.roost(&crate::words(&format!("volume {line} --dry-run"))).must(2).stdout.is_empty());
+        assert!(!lab.roost(&crate::words(&format!("volume {line} --dry-run"))).assert_code(2).stdout.is_empty());
     }
     assert_eq!(
         (ok(lab, "volume ls -q").text(), details(lab, "data").view.record, snapshots(lab, "data")),
@@ -63,7 +63,7 @@ fn wrong_input_is_refused(lab: &Lab) {
 fn subpaths_stay_inside(lab: &Lab) {
     let line = "run --rm --mount type=volume,src=data,dst=/d,volume-subpath=new/dir -v data:/www/index.html:subpath=f tiny";
     script(lab, line, "cat /www/index.html >/d/copy; ln -s /etc /d/out");
-    assert_eq!(std::fs::read_to_string(volume(lab, "s2", "data").join("new/dir/copy")).unwrap(), "kept\n");
+    assert_eq!(std::fs::read_to_string(volume_dir(lab, "s2", "data").join("new/dir/copy")).unwrap(), "kept\n");
     for (subpath, says) in [("new/dir/out", "inside the volume"), ("../other", "relative path inside")] {
         let out = lab.roost(&["run", "--rm", "-v", &format!("data:/d:subpath={subpath}"), "tiny", "ls", "/d"]);
         assert!(out.code != 0 && out.stdout.is_empty() && out.stderr.contains(says), "{out}");
@@ -88,38 +88,38 @@ fn a_container_is_restored_with_its_volumes(lab: &Lab) {
     assert!(!snapshots(lab, "b").contains(&"s2:app.all".to_owned()));
 }
 
-fn schedules_take_and_expire(lab: &Lab) {
+fn scheduled_snapshots_are_taken_and_expire(lab: &Lab) {
     // There is no schedule yet, and nothing else changes in the cluster.
     ok(lab, "snapshot schedule app --every 0");
     ok(lab, "volume snapshot data mine");
     ok(lab, "volume set data --snapshot-every 1s --snapshot-expire 1s");
     ok(lab, "snapshot schedule app --every 1s --expire 1s --volumes");
     let scheduled = |name| snapshots(lab, name).into_iter().find(|one| one.contains("auto-"));
-    for (name, first) in ["data", "a"].map(|name| (name, eventually_some(SOON, "one is taken", || scheduled(name)))) {
-        eventually(SOON, "it is replaced", || scheduled(name).is_some_and(|oldest| oldest != first));
+    for (name, first) in ["data", "a"].map(|name| (name, eventually_some(TIMEOUT, "one is taken", || scheduled(name)))) {
+        eventually(TIMEOUT, "it is replaced", || scheduled(name).is_some_and(|oldest| oldest != first));
     }
     // Each snapshot freezes the container for a moment, and commands wait for its end.
-    let snapshotting = lab.typed(&crate::words("snapshot app during --volumes")).start();
+    let snapshotting = lab.command(&crate::words("snapshot app during --volumes")).start();
     (0..20).for_each(|_| drop(ok(lab, "exec app true")));
-    snapshotting.wait(SOON).must(0);
+    snapshotting.wait(TIMEOUT).assert_code(0);
     ok(lab, "snapshot delete app during");
     ok(lab, "volume set data --snapshot-every 0");
     ok(lab, "rename app renamed");
-    eventually(SOON, "the schedule follows", || !ok(lab, "snapshot list renamed -q").stdout.is_empty());
+    eventually(TIMEOUT, "the schedule follows", || !ok(lab, "snapshot list renamed -q").stdout.is_empty());
     ok(lab, "snapshot schedule renamed --every 0");
     ok(lab, "rename renamed app");
-    eventually(SOON, "all have expired", || {
+    eventually(TIMEOUT, "all have expired", || {
         snapshots(lab, "data") == ["s2:mine"] && ok(lab, "snapshot list app -q").stdout.is_empty()
     });
 }
 
-fn prune_spares_what_is_used(lab: &Lab) {
+fn prune_keeps_volumes_in_use(lab: &Lab) {
     ok(lab, "prune --force");
     ok(lab, "stop app");
     script(lab, "addjob tiny 1 --name idle -v j:/j", IDLE);
     ok(lab, "scalejob idle 0");
     assert_eq!(ok(lab, "volume prune -f").stdout, "");
-    refused(lab, "volume prune -a", 2, "this deletes data with");
+    fails(lab, "volume prune -a", 2, "this deletes data with");
     assert_eq!(ok(lab, "volume prune -af").text(), "data");
     assert_eq!(ok(lab, "volume ls -q").text(), "a\nb\nj");
 }

@@ -20,19 +20,19 @@ fn build(lab: &Lab, name: &str, lines: &str) {
 }
 
 /// Writes a mark into each of these directories of a container.
-fn mark(lab: &Lab, container: &str, directories: &str, text: &str) {
+fn write_marks(lab: &Lab, container: &str, directories: &str, text: &str) {
     script(lab, &format!("exec {container}"), &format!("set -e; for d in {directories}; do echo {text} >$d/mark; done"));
 }
 
 /// The marks in these directories of a container, with `-` for each that is missing.
-fn marks(lab: &Lab, container: &str, directories: &str) -> String {
+fn read_marks(lab: &Lab, container: &str, directories: &str) -> String {
     let read = format!("for d in {directories}; do cat $d/mark || echo -; done");
     script(lab, &format!("exec {container}"), &read).split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// Runs a line that must succeed and say this.
 #[track_caller]
-fn says(lab: &Lab, line: &str, text: &str) {
+fn assert_prints(lab: &Lab, line: &str, text: &str) {
     let out = ok(lab, line);
     assert!(out.stderr.contains(text), "{out}");
 }

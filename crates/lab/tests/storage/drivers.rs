@@ -1,31 +1,31 @@
 //! One suite for the local drivers, on each kind of disk that they treat differently.
 
-use crate::{SOON, details, ok, refused, script, snapshots, tree, volume};
+use crate::{TIMEOUT, details, fails, ok, script, snapshots, tree, volume_dir};
 use lab::{Lab, eventually};
 use std::{fs, os::unix::fs::MetadataExt as _, path::PathBuf};
 
 pub const IDLE: &str = "trap exit TERM; sleep 9999 & wait";
 
 /// Runs a script on a server.
-pub fn on(lab: &Lab, server: &str, script: &str) -> String {
-    lab.inside(server, &["sh", "-ec", &format!("cd /var/lib/roost/agent; {script}")]).run().must(0).stdout
+pub fn shell_on(lab: &Lab, server: &str, script: &str) -> String {
+    lab.exec_on(server, &["sh", "-ec", &format!("cd /var/lib/roost/agent; {script}")]).run().assert_code(0).stdout
 }
 
 /// All that a server keeps of volumes.
-pub fn stored(lab: &Lab, server: &str) -> Vec<PathBuf> {
-    let entries = ["", ".store"].into_iter().flat_map(|folder| fs::read_dir(volume(lab, server, folder))).flatten();
+pub fn stored_paths(lab: &Lab, server: &str) -> Vec<PathBuf> {
+    let entries = ["", ".store"].into_iter().flat_map(|folder| fs::read_dir(volume_dir(lab, server, folder))).flatten();
     entries.map(|entry| entry.unwrap().path()).filter(|path| !path.ends_with(".store")).collect()
 }
 
-fn suite(lab: &Lab, flags: &str) {
+fn check_driver(lab: &Lab, flags: &str) {
     ok(lab, &format!("volume add v --server s1 --owner 1000:7 --mode 2750 {flags}"));
     script(lab, "run -d -v v:/www c tiny", IDLE);
     assert_eq!(
         script(lab, "exec c", "busybox stat -c '%u:%g %a' /www; cat /www/index.html; echo mine >/layer"),
         "1000:7 2750\ntiny\n"
     );
-    let files = |server, name| tree::describe(&volume(lab, server, name));
-    tree::fill(&volume(lab, "s1", "v"));
+    let files = |server, name| tree::describe(&volume_dir(lab, server, name));
+    tree::fill(&volume_dir(lab, "s1", "v"));
     let first = files("s1", "v");
     assert_eq!(ok(lab, "volume snapshot v --expire 1h").text(), "snap0");
     script(lab, "exec c", "rm -r /www/shared; echo changed >>/www/index.html");
@@ -37,7 +37,7 @@ fn suite(lab: &Lab, flags: &str) {
     ok(lab, "volume move v s2");
     assert_eq!((&files("s2", "v"), script(lab, "exec s2:c", "cat /layer").as_str()), (&second, "mine\n"));
     eventually(
-        SOON,
+        TIMEOUT,
         "the source keeps only the last state",
         || matches!(&snapshots(lab, "v")[..], [first, kept] if first == "s2:snap0" && kept.starts_with("s1:moved-")),
     );
@@ -52,13 +52,13 @@ fn suite(lab: &Lab, flags: &str) {
     assert_eq!(files("s1", "v"), first);
     ok(lab, "rm -f c");
     ok(lab, "volume rm v old new undone");
-    assert_eq!([stored(lab, "s1"), stored(lab, "s2")].concat(), Vec::<PathBuf>::new());
+    assert_eq!([stored_paths(lab, "s1"), stored_paths(lab, "s2")].concat(), Vec::<PathBuf>::new());
 }
 
 /// Puts the volumes of both servers on a new file system. It ends with the sandbox.
-fn format(lab: &Lab, kind: &str) {
+fn mount_new_filesystem(lab: &Lab, kind: &str) {
     for server in ["s1", "s2"] {
-        on(
+        shell_on(
             lab,
             server,
             &format!("truncate -s 400M {kind}; mkfs.{kind} -q {kind}; mkdir -p volumes; mount -o loop {kind} volumes"),
@@ -69,48 +69,48 @@ fn format(lab: &Lab, kind: &str) {
 #[test]
 fn dir_keeps_every_file_and_uses_reflinks_where_it_can() {
     let lab = Lab::with_tiny(2);
-    suite(&lab, "--driver dir");
-    format(&lab, "xfs");
+    check_driver(&lab, "--driver dir");
+    mount_new_filesystem(&lab, "xfs");
     if lab::is_long() {
-        suite(&lab, "--driver dir");
+        check_driver(&lab, "--driver dir");
     }
     for line in ["volume add void --server s1", "run --rm -v void:/www tiny rm /www/index.html", "volume clone void void2"] {
         ok(&lab, line);
     }
     assert_eq!(ok(&lab, "run --rm -v void2:/www tiny ls /www").stdout, "", "a clone is not filled from the image");
     ok(&lab, "volume add big --server s1");
-    on(&lab, "s1", "yes | head -c 30M >volumes/big/f; sync -f volumes");
-    tree::fill(&volume(&lab, "s1", "big"));
+    shell_on(&lab, "s1", "yes | head -c 30M >volumes/big/f; sync -f volumes");
+    tree::fill(&volume_dir(&lab, "s1", "big"));
     let free = details(&lab, "big").free.unwrap().0;
     ok(&lab, "volume clone big twin");
     assert!(free.saturating_sub(details(&lab, "big").free.unwrap().0) < 10 << 20);
-    assert_eq!(tree::describe(&volume(&lab, "s1", "twin")), tree::describe(&volume(&lab, "s1", "big")));
-    fs::create_dir_all(volume(&lab, "s1", "big").join("d/".repeat(300))).unwrap();
-    refused(&lab, "volume snapshot big", 1, "directories deep");
+    assert_eq!(tree::describe(&volume_dir(&lab, "s1", "twin")), tree::describe(&volume_dir(&lab, "s1", "big")));
+    fs::create_dir_all(volume_dir(&lab, "s1", "big").join("d/".repeat(300))).unwrap();
+    fails(&lab, "volume snapshot big", 1, "directories deep");
 }
 
 #[test]
-fn btrfs_keeps_every_file_and_holds_its_size() {
+fn btrfs_keeps_every_file_and_enforces_its_size() {
     let lab = Lab::with_tiny(2);
-    suite(&lab, "--size 64M");
+    check_driver(&lab, "--size 64M");
     the_size_holds_after_a_snapshot_and_grows(&lab);
     a_vanished_pool_never_becomes_an_empty_volume(&lab);
-    format(&lab, "btrfs");
+    mount_new_filesystem(&lab, "btrfs");
     if lab::is_long() {
-        suite(&lab, "--driver btrfs");
+        check_driver(&lab, "--driver btrfs");
     }
     ok(&lab, "volume add nest --server s1 --driver btrfs");
-    on(&lab, "s1", "btrfs subvolume create volumes/nest/inner; echo deep >volumes/nest/inner/f");
+    shell_on(&lab, "s1", "btrfs subvolume create volumes/nest/inner; echo deep >volumes/nest/inner/f");
     ok(&lab, "volume snapshot nest");
     ok(&lab, "volume restore nest snap0");
-    assert_eq!(on(&lab, "s1", "cat volumes/nest/inner/f"), "deep\n");
-    on(
+    assert_eq!(shell_on(&lab, "s1", "cat volumes/nest/inner/f"), "deep\n");
+    shell_on(
         &lab,
         "s1",
         "cd volumes/nest; btrfs subvolume create w; echo x >w/f; btrfs subvolume snapshot -r w r; touch i; chattr +i i",
     );
     ok(&lab, "volume rm nest");
-    assert!(stored(&lab, "s1").is_empty());
+    assert!(stored_paths(&lab, "s1").is_empty());
 }
 
 fn the_size_holds_after_a_snapshot_and_grows(lab: &Lab) {
@@ -123,48 +123,48 @@ fn the_size_holds_after_a_snapshot_and_grows(lab: &Lab) {
     script(lab, "exec c", "for n in $(seq 2000); do head -c 3000 /dev/zero >/q/s$n || break; done; sync");
     ok(lab, "volume delete q@snap0");
     assert!(snapshots(lab, "q").is_empty());
-    refused(lab, "volume grow q 40M", 2, "cannot shrink");
-    refused(lab, "volume grow q 900T", 1, "to spare");
-    refused(lab, "volume grow q 128M", 2, "less than 256M");
+    fails(lab, "volume grow q 40M", 2, "cannot shrink");
+    fails(lab, "volume grow q 900T", 1, "to spare");
+    fails(lab, "volume grow q 128M", 2, "less than 256M");
     ok(lab, "volume grow q 256M");
     script(lab, "exec c", "rm -f /q/s*");
     assert!(fits("b"));
-    assert!(volume(lab, "s2", ".store").join("q/pool.img").metadata().unwrap().blocks() * 512 >= 256 << 20);
+    assert!(volume_dir(lab, "s2", ".store").join("q/pool.img").metadata().unwrap().blocks() * 512 >= 256 << 20);
 }
 
 fn a_vanished_pool_never_becomes_an_empty_volume(lab: &Lab) {
     ok(lab, "stop c");
-    on(lab, "s2", "mv volumes/.store/q/pool.img away; umount -l volumes/.store/q/trees");
+    shell_on(lab, "s2", "mv volumes/.store/q/pool.img away; umount -l volumes/.store/q/trees");
     ok(lab, "start c --detach");
-    eventually(SOON, "it says why it waits", || lab.roost(&["why", "c"]).stdout.contains("volume q on s2: cannot open"));
-    refused(lab, "volume snapshot q", 1, "pool.img");
-    on(lab, "s2", "mv away volumes/.store/q/pool.img");
-    eventually(SOON, "it runs with its data", || lab.roost(&["exec", "c", "ls", "/q"]).stdout == "a\nb\n");
+    eventually(TIMEOUT, "it says why it waits", || lab.roost(&["why", "c"]).stdout.contains("volume q on s2: cannot open"));
+    fails(lab, "volume snapshot q", 1, "pool.img");
+    shell_on(lab, "s2", "mv away volumes/.store/q/pool.img");
+    eventually(TIMEOUT, "it runs with its data", || lab.roost(&["exec", "c", "ls", "/q"]).stdout == "a\nb\n");
     ok(lab, "rm -f c");
     ok(lab, "volume rm q");
 }
 
 #[test]
-fn a_full_disk_leaves_nothing_half_made() {
+fn a_full_disk_leaves_no_partial_volume() {
     let lab = Lab::with_tiny(2);
-    on(&lab, "s1", "mkdir -p volumes; mount -t tmpfs -o size=64m small volumes");
-    refused(&lab, "volume add huge --server s1 --size 1G", 1, "it needs 1G");
-    refused(&lab, "volume add bare --server s1 --driver btrfs", 1, "give --size");
-    assert!(stored(&lab, "s1").is_empty() && ok(&lab, "volume ls -q").stdout.is_empty());
+    shell_on(&lab, "s1", "mkdir -p volumes; mount -t tmpfs -o size=64m small volumes");
+    fails(&lab, "volume add huge --server s1 --size 1G", 1, "it needs 1G");
+    fails(&lab, "volume add bare --server s1 --driver btrfs", 1, "give --size");
+    assert!(stored_paths(&lab, "s1").is_empty() && ok(&lab, "volume ls -q").stdout.is_empty());
     ok(&lab, "volume add pool --server s1 --size 40M");
     for (server, name) in [("s1", "here"), ("s2", "far")] {
         script(&lab, &format!("run -d -v {name}:/d {server}:{name} tiny"), IDLE);
-        on(&lab, server, &format!("yes | head -c 13M >volumes/{name}/f"));
+        shell_on(&lab, server, &format!("yes | head -c 13M >volumes/{name}/f"));
     }
     let free = || details(&lab, "here").free.unwrap().0 >> 20;
     let before = free();
-    refused(&lab, "volume snapshot here", 1, "the disk is nearly full");
-    refused(&lab, "volume clone here twin", 1, "the disk is nearly full");
-    refused(&lab, "volume move far s1", 7, "the disk is nearly full");
-    eventually(SOON, "the room is free again", || free() == before);
+    fails(&lab, "volume snapshot here", 1, "the disk is nearly full");
+    fails(&lab, "volume clone here twin", 1, "the disk is nearly full");
+    fails(&lab, "volume move far s1", 7, "the disk is nearly full");
+    eventually(TIMEOUT, "the room is free again", || free() == before);
     assert_eq!((ok(&lab, "volume ls -q").text(), snapshots(&lab, "here").len()), ("far\nhere\npool", 0));
     assert_eq!(script(&lab, "exec s2:far", "wc -c </d/f").trim(), (13 << 20).to_string());
-    on(
+    shell_on(
         &lab,
         "s1",
         "yes >volumes/here/rest || true; yes | head -c 20M >volumes/pool/f; sync volumes/pool/f; btrfs scrub start -B volumes/pool/",

@@ -4,7 +4,7 @@ use lab::{Lab, eventually};
 use std::{fs, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often the server is lost: once, and with `ROOST_LONG` as often as is promised.
 fn rounds() -> u32 {
@@ -12,12 +12,12 @@ fn rounds() -> u32 {
 }
 
 #[test]
-fn folders_of_the_server_stay_when_their_container_goes_and_are_followed_when_they_are_replaced() {
+fn bind_sources_outlive_their_container_and_are_remounted_when_replaced() {
     let lab = Lab::with_tiny(1);
     let folder = lab.files().join("own");
     let put = |text: &str| fs::create_dir(&folder).and_then(|()| fs::write(folder.join("file"), text)).unwrap();
     // Without those of Roost's own: the first container makes a place for all.
-    let mounts = || lab.inside("s1", &["grep", "-v", " /run/roost/", "/proc/mounts"]).run().must(0).stdout;
+    let mounts = || lab.exec_on("s1", &["grep", "-v", " /run/roost/", "/proc/mounts"]).run().assert_code(0).stdout;
     put("first");
     let (before, own) = (mounts(), format!("{}:/own", folder.display()));
     lab.ok(&["run", "-d", "--stop-timeout", "300ms", "-v", "/:/server", "-v", &own, "c1", "tiny", "--", "/bin/sleep", "600"]);
@@ -66,27 +66,27 @@ fn a_job_with_a_volume_waits_for_its_server_and_has_its_data_again() {
     let home = lab.job("db").instances[0].server.clone().unwrap().to_string();
     let other = if home == "s2" { "s3" } else { "s2" };
     lab.ok(&["exec", "db/1", "--", "/bin/sh", "-c", "echo mine >/data/file"]);
-    let out = lab.refused(&["drain", &home, "--timeout", "1s"], 6);
+    let out = lab.fails(&["drain", &home, "--timeout", "1s"], 6);
     assert!(out.stderr.contains("db/1 still there"), "{out}");
     lab.ok(&["undrain", &home]);
     for round in 1..=rounds() {
-        lab.sandbox(&["kill", &home]).run().must(0);
+        lab.sandbox(&["kill", &home]).run().assert_code(0);
         let why = || lab.roost(&["why", "db/1"]).stdout;
-        eventually(SOON, "it waits", || why().contains(&format!("is waiting for {home}, which has its data")));
+        eventually(TIMEOUT, "it waits", || why().contains(&format!("is waiting for {home}, which has its data")));
         assert!(why().contains(&format!("volume data is on {home}")), "{}", why());
         assert!(lab.instances_on("db", other).is_empty(), "round {round}: it was begun without its data");
-        lab.sandbox(&["start", &home]).run().must(0);
-        eventually(SOON, "it runs with its data", || {
+        lab.sandbox(&["start", &home]).run().assert_code(0);
+        eventually(TIMEOUT, "it runs with its data", || {
             lab.roost(&["exec", "db/1", "--", "/bin/cat", "/data/file"]).stdout == "mine\n"
         });
     }
     // An upgrade has one user of the volume at a time, and finds what is in it.
     lab.ok(&["upgradejob", "db", "-e", "A=1", "--monitor", "1s"]);
     assert_eq!(lab.ok(&["exec", "db/1", "--", "/bin/cat", "/data/file"]).stdout, "mine\n");
-    let out = lab.refused(&["job", "start-empty", "db/1"], 4);
+    let out = lab.fails(&["job", "start-empty", "db/1"], 4);
     assert!(out.stderr.contains("nothing has to be given up"), "{out}");
-    lab.sandbox(&["kill", &home]).run().must(0);
-    eventually(SOON, "it is lost", || lab.roost(&["why", "db/1"]).stdout.contains("is waiting for"));
+    lab.sandbox(&["kill", &home]).run().assert_code(0);
+    eventually(TIMEOUT, "it is lost", || lab.roost(&["why", "db/1"]).stdout.contains("is waiting for"));
     lab.ok(&["job", "start-empty", "db/1"]);
     assert_eq!(lab.instances_on("db", other).len(), 1);
     assert_eq!(lab.ok(&["exec", "db/1", "--", "/bin/ls", "/data"]).stdout, "starts\n");
@@ -97,11 +97,11 @@ fn of_two_volumes_with_one_name_none_is_picked_by_chance() {
     let lab = Lab::with_tiny(2);
     let run = |server| lab.ok(&["run", "--rm", "--server", server, "-v", "data:/data", "tiny", "/bin/true"]).stderr;
     assert_eq!(run("s1"), "");
-    eventually(SOON, "it is listed", || lab.ok(&["volume", "list"]).stdout.contains("data"));
+    eventually(TIMEOUT, "it is listed", || lab.ok(&["volume", "list"]).stdout.contains("data"));
     assert_eq!(
         (run("s1").as_str(), run("s2").trim()),
         ("", "the data of volume data is on s1; s2 gets a new volume of that name")
     );
-    eventually(SOON, "both are listed", || lab.ok(&["volume", "list"]).stdout.matches("data").count() == 2);
-    assert!(lab.refused(&["run", "--rm", "-v", "data:/data", "tiny", "/bin/true"], 2).stderr.contains("each have a volume"));
+    eventually(TIMEOUT, "both are listed", || lab.ok(&["volume", "list"]).stdout.matches("data").count() == 2);
+    assert!(lab.fails(&["run", "--rm", "-v", "data:/data", "tiny", "/bin/true"], 2).stderr.contains("each have a volume"));
 }

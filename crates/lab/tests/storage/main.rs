@@ -15,16 +15,16 @@ mod shared;
 
 use lab::{
     Lab,
-    line::{ok, refused, script, words},
+    line::{fails, ok, script, words},
 };
 use std::{path::PathBuf, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The data of a volume on a running server, through that server's mounts.
-fn volume(lab: &Lab, server: &str, name: &str) -> PathBuf {
-    format!("/proc/{}/root/var/lib/roost/agent/volumes/{name}/", lab.own(server, "daemon").unwrap().pid).into()
+fn volume_dir(lab: &Lab, server: &str, name: &str) -> PathBuf {
+    format!("/proc/{}/root/var/lib/roost/agent/volumes/{name}/", lab.roost_process(server, "daemon").unwrap().pid).into()
 }
 
 fn details(lab: &Lab, name: &str) -> api::volume::request::VolumeDetails {
@@ -37,7 +37,7 @@ fn snapshots(lab: &Lab, name: &str) -> Vec<String> {
 }
 
 /// One round, or with `ROOST_LONG` all that are promised.
-fn rounds(promised: u64) -> std::ops::Range<u64> {
+fn rounds(long_rounds: u64) -> std::ops::Range<u64> {
     let percent = std::env::var("ROOST_STORAGE_PERCENT").map_or(100, |text| text.parse().unwrap());
-    0..if lab::is_long() { (promised * percent).div_ceil(100) } else { 1 }
+    0..if lab::is_long() { (long_rounds * percent).div_ceil(100) } else { 1 }
 }

@@ -4,7 +4,7 @@ mod faults;
 mod kernel;
 mod refusals;
 
-use crate::{SOON, ok, refused, script, tree, volume, words};
+use crate::{TIMEOUT, fails, ok, script, tree, volume_dir, words};
 use api::noun::{
     RecordView,
     health::{StorageHealth, StorageState},
@@ -28,10 +28,10 @@ fn health(lab: &Lab, name: &str) -> StorageHealth {
 }
 
 #[track_caller]
-fn until(lab: &Lab, name: &str, is_so: impl Fn(&StorageHealth) -> bool) {
+fn wait_for_health(lab: &Lab, name: &str, predicate: impl Fn(&StorageHealth) -> bool) {
     let begun = base::env::instant();
-    while !is_so(&health(lab, name)) {
-        assert!(begun.elapsed() < SOON * 2, "{name}: {:?}", health(lab, name));
+    while !predicate(&health(lab, name)) {
+        assert!(begun.elapsed() < TIMEOUT * 2, "{name}: {:?}", health(lab, name));
         std::thread::sleep(Duration::from_millis(250));
     }
 }
@@ -40,8 +40,8 @@ fn is_healthy(health: &StorageHealth) -> bool {
     health.settled && health.state == StorageState::Healthy
 }
 
-fn on(lab: &Lab, server: &str, line: &str) -> Output {
-    lab.inside(server, &words(line)).run()
+fn run_on(lab: &Lab, server: &str, line: &str) -> Output {
+    lab.exec_on(server, &words(line)).run()
 }
 
 fn cluster(replicas: u8) -> Lab {
@@ -51,8 +51,8 @@ fn cluster(replicas: u8) -> Lab {
         format!("pool add moo moosefs {}", parts(&lab, "s2 s3 s4", "moo")),
         format!("addshare media s3 {}/media", lab.files().display()),
     ];
-    for adding in lines.map(|line| lab.typed(&words(&line)).start()) {
-        adding.wait(SOON * 2).must(0);
+    for adding in lines.map(|line| lab.command(&words(&line)).start()) {
+        adding.wait(TIMEOUT * 2).assert_code(0);
     }
     lab
 }
@@ -60,22 +60,22 @@ fn cluster(replicas: u8) -> Lab {
 #[test]
 fn shares_and_pools_serve_volumes_and_survive_a_server() {
     let lab = &cluster(2);
-    refusals::wrong_input(lab);
+    refusals::check_invalid_input(lab);
     for (source, servers) in [("gl", ["s1", "s4"]), ("moo", ["s1", "s4"]), ("media", ["s3", "s3"])] {
-        suite(lab, source, servers);
+        check_driver(lab, source, servers);
     }
-    share_flow(lab);
-    refusals::planted_links(lab);
-    fences(lab);
-    faults::one_server_dies(lab);
+    check_sharing(lab);
+    refusals::check_planted_links(lab);
+    check_firewall(lab);
+    faults::check_server_loss(lab);
     ok(lab, "pool delete --force gl moo");
     ok(lab, "delshare media");
     for server in ["s1", "s3", "s4"] {
-        eventually(SOON, "nothing is left", || !on(lab, server, "nft list tables").stdout.contains("roost-shared"));
-        assert!(daemons(lab, server).is_empty() && !on(lab, server, "cat /proc/mounts").stdout.contains("roost/mounts"));
+        eventually(TIMEOUT, "nothing is left", || !run_on(lab, server, "nft list tables").stdout.contains("roost-shared"));
+        assert!(daemons(lab, server).is_empty() && !run_on(lab, server, "cat /proc/mounts").stdout.contains("roost/mounts"));
     }
     assert!(lab.files().join("media/song").exists());
-    refused(lab, &format!("pool add gl gluster {}", parts(lab, "s1 s3 s4", "gl")), 4, "is not empty");
+    fails(lab, &format!("pool add gl gluster {}", parts(lab, "s1 s3 s4", "gl")), 4, "is not empty");
 }
 
 fn daemons(lab: &Lab, server: &str) -> Vec<lab::Process> {
@@ -84,13 +84,13 @@ fn daemons(lab: &Lab, server: &str) -> Vec<lab::Process> {
 }
 
 /// The volume's own path is an absolute link, which would lead out of the server.
-fn data(lab: &Lab, server: &str, name: &str) -> std::path::PathBuf {
-    let target = volume(lab, server, name).components().as_path().read_link().unwrap();
-    format!("/proc/{}/root{}", lab.holder(server), target.display()).into()
+fn data_dir(lab: &Lab, server: &str, name: &str) -> std::path::PathBuf {
+    let target = volume_dir(lab, server, name).components().as_path().read_link().unwrap();
+    format!("/proc/{}/root{}", lab.init_pid(server), target.display()).into()
 }
 
 /// What every shared driver does, between two servers.
-fn suite(lab: &Lab, source: &str, [first, second]: [&str; 2]) {
+fn check_driver(lab: &Lab, source: &str, [first, second]: [&str; 2]) {
     let size = if source == "moo" { " --size 256M" } else { "" };
     ok(lab, &format!("volume add v --source {source} --owner 1000:1000 --mode 0750{size}"));
     let run = |server: &str, flags: &str, text: &str| script(lab, &format!("run --rm --server {server} {flags} tiny"), text);
@@ -99,27 +99,30 @@ fn suite(lab: &Lab, source: &str, [first, second]: [&str; 2]) {
     assert_eq!(run(second, "-u 1001 -v v:/v", "cat /v/file || echo refused"), "refused\n");
     // NFS 4 carries neither POSIX ACLs nor file capabilities.
     if first == second || POOLS.contains(&source) {
-        let (here, there, local) =
-            (data(lab, first, "v").join("tree"), data(lab, second, "v").join("tree"), lab.files().join(format!("tree-{source}")));
+        let (here, there, local) = (
+            data_dir(lab, first, "v").join("tree"),
+            data_dir(lab, second, "v").join("tree"),
+            lab.files().join(format!("tree-{source}")),
+        );
         [&here, &local].into_iter().for_each(|top| tree::fill(top));
-        assert_eq!(comparable(&there), comparable(&local), "{source}");
+        assert_eq!(comparable_tree(&there), comparable_tree(&local), "{source}");
     }
     if source == "moo" {
-        let grow = || fs::File::create(data(lab, first, "v").join("large")).unwrap().set_len(300 << 20);
+        let grow = || fs::File::create(data_dir(lab, first, "v").join("large")).unwrap().set_len(300 << 20);
         assert_eq!(grow().unwrap_err().kind(), std::io::ErrorKind::QuotaExceeded);
         ok(lab, "volume grow v 1G");
         grow().unwrap();
     }
-    refused(lab, "volume snapshot v", 2, "takes no snapshots");
-    refused(lab, "volume move v s2", 2, "is shared");
-    eventually(SOON, "the containers are gone", || lab.containers().is_empty());
+    fails(lab, "volume snapshot v", 2, "takes no snapshots");
+    fails(lab, "volume move v s2", 2, "is shared");
+    eventually(TIMEOUT, "the containers are gone", || lab.containers().is_empty());
     ok(lab, "volume delete v");
-    assert_eq!(on(lab, second, &format!("ls -A /run/roost/mounts/{source}/.volumes")).must(0).stdout, "");
-    eventually(SOON, "no server has it", || !ok(lab, "volume list -q").stdout.lines().any(|name| name == "v"));
+    assert_eq!(run_on(lab, second, &format!("ls -A /run/roost/mounts/{source}/.volumes")).assert_code(0).stdout, "");
+    eventually(TIMEOUT, "no server has it", || !ok(lab, "volume list -q").stdout.lines().any(|name| name == "v"));
 }
 
 /// Without times, since the trees were not made at once, and without block counts, which MooseFS derives from the length.
-fn comparable(top: &std::path::Path) -> Vec<String> {
+fn comparable_tree(top: &std::path::Path) -> Vec<String> {
     let cut = |line: &String| {
         let (before, rest) = line.split_once("SystemTime").unwrap();
         format!("{before}{}", rest.split_once('}').unwrap().1.replace("true))", "false))"))
@@ -135,35 +138,35 @@ fn comparable(top: &std::path::Path) -> Vec<String> {
     tree::describe(top).iter().map(cut).chain(acls).collect()
 }
 
-fn share_flow(lab: &Lab) {
+fn check_sharing(lab: &Lab) {
     script(lab, "run --rm -v media:/m tiny", "echo la >/m/song");
-    let reads = |server| on(lab, server, "nfs-cat nfs://10.200.0.3/media/song?version=4&nfsport=7449").stdout == "la\n";
+    let reads = |server| run_on(lab, server, "nfs-cat nfs://10.200.0.3/media/song?version=4&nfsport=7449").stdout == "la\n";
     assert!(reads("s3") && !reads("s1"));
     ok(lab, "share media s1 s4 --allow-only");
-    eventually(SOON, "both read", || reads("s1") && reads("s4"));
+    eventually(TIMEOUT, "both read", || reads("s1") && reads("s4"));
     ok(lab, "unshare media s1");
-    eventually(SOON, "one reads", || !reads("s1") && reads("s4"));
+    eventually(TIMEOUT, "one reads", || !reads("s1") && reads("s4"));
     assert!(ok(lab, "listshares").stdout.contains("healthy"));
-    refused(lab, "run --rm --server s1 -v media:/m tiny -- /bin/true", 6, "volume media is on s3");
-    refused(lab, "volume delete media", 4, "roost share delete media");
+    fails(lab, "run --rm --server s1 -v media:/m tiny -- /bin/true", 6, "volume media is on s3");
+    fails(lab, "volume delete media", 4, "roost share delete media");
     ok(lab, "volume prune --all --force");
     assert!(reads("s4"));
 }
 
 /// Only root on a server reaches the daemons, also after a firewall's reload.
-fn fences(lab: &Lab) {
+fn check_firewall(lab: &Lab) {
     let master = lab.json(&words("pool show moo"))["spec"]["master"]["clients"].clone();
     let on_s3 = ["gl", "moo", "media"]
         .map(|name| health(lab, name).parts.into_iter().find(|part| part.server.as_str() == "s3").unwrap().port);
     let targets = on_s3.iter().map(|port| format!("10.200.0.3 {port}")).chain([format!("10.200.0.2 {master}")]);
     let knock: String =
         targets.map(|target| format!("busybox nc -w 5 {target} -e /bin/true && echo -n open, || echo -n shut,; ")).collect();
-    let by = |server, user| lab.inside(server, &["setpriv", "--reuid", user, "sh", "-c", &knock]).run().stdout;
+    let by = |server, user| lab.exec_on(server, &["setpriv", "--reuid", user, "sh", "-c", &knock]).run().stdout;
     let shut = "shut,".repeat(4);
     assert_eq!([by("s4", "0"), by("s4", "1000"), by(OUTSIDE, "0")], ["open,".repeat(4), shut.clone(), shut.clone()]);
     for server in ["s1", "s3"] {
         assert_eq!(script(lab, &format!("run --rm --server {server} tiny"), &knock), shut);
     }
-    on(lab, "s3", "nft flush ruleset").must(0);
-    eventually(SOON, "the fences are back", || by(OUTSIDE, "0") == shut);
+    run_on(lab, "s3", "nft flush ruleset").assert_code(0);
+    eventually(TIMEOUT, "the fences are back", || by(OUTSIDE, "0") == shut);
 }

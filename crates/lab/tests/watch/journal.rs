@@ -1,6 +1,6 @@
 //! Logs in a real journald, which is also absent, stuck and restarted.
 
-use crate::{SOON, ok, tool, words};
+use crate::{TIMEOUT, host_command, ok, words};
 use lab::{Lab, Process, eventually, eventually_some};
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -9,52 +9,52 @@ use std::{fs, os::unix::net::UnixDatagram};
 const JOURNALD: &str = "/lib/systemd/systemd-journald";
 
 /// A journald that keeps everything in the server's own `/run`, and ends with the server.
-fn start(lab: &Lab) -> Process {
+fn start_journald(lab: &Lab) -> Process {
     let systemd = lab.server_dir("s1").join("run/systemd");
     fs::create_dir_all(systemd.join("journald.conf.d")).unwrap();
     fs::write(systemd.join("journald.conf.d/lab.conf"), "[Journal]\nStorage=volatile\nReadKMsg=no\nAudit=\n").unwrap();
-    lab.inside("s1", &["sh", "-c", "setsid -f $0 >/dev/null 2>&1 </dev/null", JOURNALD]).run().must(0);
-    eventually(SOON, "journald listens", || UnixDatagram::unbound().unwrap().connect(systemd.join("journal/socket")).is_ok());
+    lab.exec_on("s1", &["sh", "-c", "setsid -f $0 >/dev/null 2>&1 </dev/null", JOURNALD]).run().assert_code(0);
+    eventually(TIMEOUT, "journald listens", || UnixDatagram::unbound().unwrap().connect(systemd.join("journal/socket")).is_ok());
     lab.processes("s1").into_iter().find(|process| process.argv == [JOURNALD]).unwrap()
 }
 
 /// The entries of the container, once this message is among them. The journal may still be busy, so it is repeated.
 fn entries(lab: &Lab, last: &str) -> Vec<Value> {
     let folder = lab.server_dir("s1").join("run/log/journal").display().to_string();
-    eventually_some(SOON, last, || {
-        say(lab, &format!("echo {last}"));
-        let out = tool(&["journalctl", "-D", &folder, "--all", "-o", "json", "CONTAINER_NAME=web/1"]).run();
+    eventually_some(TIMEOUT, last, || {
+        log_from_container(lab, &format!("echo {last}"));
+        let out = host_command(&["journalctl", "-D", &folder, "--all", "-o", "json", "CONTAINER_NAME=web/1"]).run();
         let all: Vec<Value> = out.stdout.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
         all.iter().any(|entry| entry["MESSAGE"] == last).then_some(all)
     })
 }
 
-fn say(lab: &Lab, script: &str) {
+fn log_from_container(lab: &Lab, script: &str) {
     lab.ok(&["exec", "web/1", "/bin/sh", "-c", &format!("exec >/proc/1/fd/1 2>/proc/1/fd/2; {script}")]);
 }
 
 #[test]
 fn lines_reach_the_journal_under_dockers_names_and_a_broken_journal_stops_nothing() {
     let lab = &Lab::with_tiny(1);
-    lab.refused(&words("run -d --log-driver journald --log-opt tag={{.Nope}} tiny sleep 1"), 2);
+    lab.fails(&words("run -d --log-driver journald --log-opt tag={{.Nope}} tiny sleep 1"), 2);
     ok(lab, "addjob tiny 1 --name web --log-driver journald --log-opt tag=app-{{.Name}} -- /bin/sleep 600");
-    say(lab, "echo early; echo early");
-    eventually(SOON, "its own log", || ok(lab, "logs web/1").stdout == "early\nearly\n");
-    let journald = start(lab);
+    log_from_container(lab, "echo early; echo early");
+    eventually(TIMEOUT, "its own log", || ok(lab, "logs web/1").stdout == "early\nearly\n");
+    let journald = start_journald(lab);
     assert_eq!(entries(lab, "first")[0]["MESSAGE"], "the journal missed 2 lines, see: roost logs");
-    say(lab, "echo bad >&2; head -c 20000 /dev/zero | tr '\\0' x; echo");
-    fields(lab, &entries(lab, "second"));
+    log_from_container(lab, "echo bad >&2; head -c 20000 /dev/zero | tr '\\0' x; echo");
+    check_fields(lab, &entries(lab, "second"));
     journald.signal(Signal::SIGSTOP);
     // More than the pipe and the socket hold.
-    say(lab, "seq 30000");
-    eventually(SOON, "its own log is whole", || ok(lab, "logs --tail 1 web/1").text() == "30000");
+    log_from_container(lab, "seq 30000");
+    eventually(TIMEOUT, "its own log is whole", || ok(lab, "logs --tail 1 web/1").text() == "30000");
     journald.signal(Signal::SIGKILL);
-    eventually(SOON, "the end of journald", || !journald.alive());
-    start(lab);
+    eventually(TIMEOUT, "the end of journald", || !journald.is_alive());
+    start_journald(lab);
     assert_eq!(entries(lab, "third").iter().filter(|entry| entry["PRIORITY"] == "4").count(), 2);
 }
 
-fn fields(lab: &Lab, all: &[Value]) {
+fn check_fields(lab: &Lab, all: &[Value]) {
     let (bad, view) = (all.iter().find(|entry| entry["MESSAGE"] == "bad").unwrap(), lab.container("web/1"));
     let id = view.id.unwrap().to_string();
     let names =

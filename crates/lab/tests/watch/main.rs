@@ -8,7 +8,7 @@ mod secrets;
 mod webhooks;
 
 use lab::{
-    Lab, Output, Typed, eventually, eventually_some,
+    Lab, Output, TestCommand, eventually, eventually_some,
     line::{ok, words},
 };
 use nix::sys::signal::Signal;
@@ -16,28 +16,28 @@ use serde_json::Value;
 use std::{process::Command, time::Duration};
 
 /// Longer than anything takes on a loaded machine.
-const SOON: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A command with this on its standard input.
-fn fed(lab: &Lab, line: &str, input: &str) -> Output {
-    lab.typed(&words(line)).stdin(input).run()
+fn run_with_stdin(lab: &Lab, line: &str, input: &str) -> Output {
+    lab.command(&words(line)).stdin(input).run()
 }
 
 /// A program of this machine.
-fn tool(argv: &[&str]) -> Typed {
+fn host_command(argv: &[&str]) -> TestCommand {
     let mut command = Command::new(argv[0]);
     command.args(&argv[1..]);
-    Typed::new(command)
+    TestCommand::new(command)
 }
 
 fn base64(text: &str) -> String {
-    tool(&["base64", "-w0"]).stdin(text).run().must(0).stdout
+    host_command(&["base64", "-w0"]).stdin(text).run().assert_code(0).stdout
 }
 
 /// Puts a record, or many with a range such as `[1-9]` in the path.
 fn put(lab: &Lab, path: &str, spec: &Value) {
     let (socket, url) = (lab.socket("s1").display().to_string(), format!("http://roost/v1/{path}"));
-    tool(&[
+    host_command(&[
         "curl",
         "-sS",
         "--fail-with-body",
@@ -51,17 +51,17 @@ fn put(lab: &Lab, path: &str, spec: &Value) {
         &url,
     ])
     .run()
-    .must(0);
+    .assert_code(0);
 }
 
 /// Kills the manager or an agent, which the daemon starts again.
 fn kill(lab: &Lab, server: &str, part: &str) {
-    let process = eventually_some(SOON, part, || lab.own(server, part));
+    let process = eventually_some(TIMEOUT, part, || lab.roost_process(server, part));
     process.signal(Signal::SIGKILL);
-    eventually(SOON, "its end", || !process.alive());
+    eventually(TIMEOUT, "its end", || !process.is_alive());
 }
 
 fn restart_manager(lab: &Lab) {
     kill(lab, "s1", "manager");
-    eventually(SOON, "the next manager", || lab.roost(&["secret", "list"]).code == 0);
+    eventually(TIMEOUT, "the next manager", || lab.roost(&["secret", "list"]).code == 0);
 }

@@ -1,6 +1,6 @@
 //! Webhooks, with a receiver that answers each request as the test says. OpenSSL checks the signatures.
 
-use crate::{SOON, fed, ok, restart_manager, tool};
+use crate::{TIMEOUT, host_command, ok, restart_manager, run_with_stdin};
 use lab::{Lab, eventually, eventually_some};
 use serde_json::Value;
 use std::{
@@ -19,7 +19,7 @@ struct Receiver {
 
 impl Receiver {
     fn add(lab: &Lab, name: &str) -> Self {
-        let listener = lab.place("s1").run(|| TcpListener::bind("127.0.0.1:0").unwrap());
+        let listener = lab.netns("s1").run(|| TcpListener::bind("127.0.0.1:0").unwrap());
         listener.set_nonblocking(true).unwrap();
         let added = ok(lab, &format!("webhook add {name} http://{}/in?token=t0 --event config", listener.local_addr().unwrap()));
         Self { listener, secret: added.text().to_owned() }
@@ -27,8 +27,8 @@ impl Receiver {
 
     /// Takes the next request, which must be signed and about `name`, and answers it. Gives its id.
     #[track_caller]
-    fn answer(&self, name: &str, status: u16) -> String {
-        let (stream, _) = eventually_some(SOON, "a request", || self.listener.accept().ok());
+    fn respond(&self, name: &str, status: u16) -> String {
+        let (stream, _) = eventually_some(TIMEOUT, "a request", || self.listener.accept().ok());
         let mut reader = BufReader::new(&stream);
         let head: Vec<String> = reader.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
         assert_eq!(head[0], "POST /in?token=t0 HTTP/1.1");
@@ -36,7 +36,7 @@ impl Receiver {
             (head.iter().filter_map(|line| line.split_once(": ")).collect(), String::new());
         reader.take(headers["content-length"].parse().unwrap()).read_to_string(&mut body).unwrap();
         let (id, at) = (headers["webhook-id"], headers["webhook-timestamp"]);
-        let signature = tool(&["sh", "-c", VERIFY, &self.secret]).stdin(format!("{id}.{at}.{body}")).run().must(0);
+        let signature = host_command(&["sh", "-c", VERIFY, &self.secret]).stdin(format!("{id}.{at}.{body}")).run().assert_code(0);
         assert_eq!(headers["webhook-signature"], format!("v1,{}", signature.text()));
         assert!(at.parse::<u64>().unwrap().abs_diff(base::env::now_millis() / 1000) < 300);
         assert_eq!(serde_json::from_str::<Value>(&body).unwrap()["data"]["name"], name);
@@ -50,35 +50,35 @@ impl Receiver {
 #[test]
 fn events_arrive_signed_and_in_order_whatever_the_receiver_does() {
     let lab = &Lab::up(1);
-    let event = |name: &str| fed(lab, &format!("config add {name}"), "x").must(0);
+    let event = |name: &str| run_with_stdin(lab, &format!("config add {name}"), "x").assert_code(0);
     let status = || lab.json(&["webhook", "status"])[0].clone();
     event("before");
     let (_never_answers, ops) = (Receiver::add(lab, "stuck"), Receiver::add(lab, "ops"));
-    fed(lab, "secret add unwanted", "x").must(0);
+    run_with_stdin(lab, "secret add unwanted", "x").assert_code(0);
     event("a");
     event("b");
-    assert_eq!(ops.answer("a", 307), ops.answer("a", 204), "a redirect is not followed, and the retry has the same id");
-    let waiting = ops.answer("b", 410);
-    eventually(SOON, "it is disabled", || status()["disabled"] == true);
+    assert_eq!(ops.respond("a", 307), ops.respond("a", 204), "a redirect is not followed, and the retry has the same id");
+    let waiting = ops.respond("b", 410);
+    eventually(TIMEOUT, "it is disabled", || status()["disabled"] == true);
     event("c");
     ok(lab, "secret key rotate");
     restart_manager(lab);
-    eventually(SOON, "it stays disabled", || status()["disabled"] == true);
+    eventually(TIMEOUT, "it stays disabled", || status()["disabled"] == true);
     ok(lab, "webhook set ops");
-    assert_eq!(ops.answer("b", 200), waiting);
-    assert_ne!(ops.answer("c", 200), waiting);
-    eventually(SOON, "both are counted", || status()["delivered"] == 2);
+    assert_eq!(ops.respond("b", 200), waiting);
+    assert_ne!(ops.respond("c", 200), waiting);
+    eventually(TIMEOUT, "both are counted", || status()["delivered"] == 2);
     for (answer, code) in [(200, 0), (500, 1)] {
-        let test = lab.typed(&["webhook", "test", "ops"]).start();
-        ops.answer("ops", answer);
-        test.wait(SOON).must(code);
+        let test = lab.command(&["webhook", "test", "ops"]).start();
+        ops.respond("ops", answer);
+        test.wait(TIMEOUT).assert_code(code);
     }
-    refusals(lab);
+    check_invalid_input(lab);
     ok(lab, "webhook delete ops stuck");
     assert!(status().is_null());
 }
 
-fn refusals(lab: &Lab) {
+fn check_invalid_input(lab: &Lab) {
     for (line, code, said) in [
         ("add x ftp://a.example", 2, "http:// or https://"),
         ("add x http://a.example:99999/", 2, "invalid port"),
@@ -88,7 +88,7 @@ fn refusals(lab: &Lab) {
         ("add ops http://a.example", 4, "already"),
         ("test x", 3, "no webhook x"),
     ] {
-        let out = fed(lab, &format!("webhook {line}"), "whsec_c2hvcnQ=").must(code);
+        let out = run_with_stdin(lab, &format!("webhook {line}"), "whsec_c2hvcnQ=").assert_code(code);
         assert!(out.stderr.contains(said) && out.stdout.is_empty(), "{out}");
     }
 }

@@ -4,12 +4,12 @@
 //! through the tunnel. They carry clients' packets, and everything for a server that has no BGP route.
 
 use crate::paths::DIRECT_TABLE;
-use api::dataplane::{Beyond, Dataplane, Segment};
+use api::dataplane::{Dataplane, Segment, Uplink};
 use ipnet::Ipv4Net;
 
 /// The first network in the form that further networks have, if it has the type `bgp`.
 pub fn segment(dataplane: &Dataplane) -> Option<Segment> {
-    let beyond = Beyond::Announced(dataplane.speaker.clone()?);
+    let beyond = Uplink::Announced(dataplane.speaker.clone()?);
     Some(Segment {
         number: 0,
         range: dataplane.range,

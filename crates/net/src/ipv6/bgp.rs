@@ -3,7 +3,7 @@
 //! IPv6 has sessions of its own, between the servers' transit addresses: a further channel would restart the sessions of IPv4.
 
 use api::{
-    dataplane::{Beyond, Segment},
+    dataplane::{Segment, Uplink},
     ipv6::TRANSIT,
 };
 use std::{collections::BTreeMap, fmt::Write as _, net::Ipv4Addr};
@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, fmt::Write as _, net::Ipv4Addr};
 pub fn config(segments: &[Segment], session: &str, metric: u32) -> String {
     let (mut own, mut ranges, mut servers) = (None, Vec::new(), BTreeMap::<Ipv4Addr, bool>::new());
     for segment in segments {
-        let (Beyond::Announced(speaker), Some(prefix)) = (&segment.beyond, segment.ipv6) else { continue };
+        let (Uplink::Announced(speaker), Some(prefix)) = (&segment.beyond, segment.ipv6) else { continue };
         own = Some((TRANSIT.address(speaker.address), speaker.number));
         ranges.push(format!("{}+", prefix.subnet(segment.range)));
         speaker.servers.iter().for_each(|(other, is_client)| *servers.entry(*other).or_default() |= is_client);

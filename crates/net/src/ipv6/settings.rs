@@ -13,7 +13,7 @@ fn name(interface: &str, setting: &str) -> String {
 }
 
 /// False also for an interface that has gone, or has no IPv6.
-fn is(interface: &str, setting: &str, value: u8) -> bool {
+fn has_value(interface: &str, setting: &str, value: u8) -> bool {
     sysctl::read(&name(interface, setting)).is_ok_and(|seen| seen == value)
 }
 
@@ -24,7 +24,7 @@ pub fn is_supported() -> bool {
 
 /// Enables IPv6 on an interface. One that is ours, or had it disabled, gets no addresses and routes but ours.
 pub fn enable(interface: &str, is_ours: bool) -> Result<()> {
-    if is_ours || is(interface, "disable_ipv6", 1) {
+    if is_ours || has_value(interface, "disable_ipv6", 1) {
         for (setting, value) in [("accept_ra", 0), ("addr_gen_mode", NO_ADDRESS), ("disable_ipv6", 0)] {
             sysctl::ensure(&name(interface, setting), value)?;
         }
@@ -34,12 +34,12 @@ pub fn enable(interface: &str, is_ours: bool) -> Result<()> {
 
 /// Turns forwarding on. The kernel then deletes default routes from router advertisements and ignores new ones, so interfaces that accept
 /// them now, and future ones, are first told to go on accepting them.
-pub fn forward(links: &[Link]) -> Result<usize> {
-    if is("all", "forwarding", 1) {
+pub fn enable_forwarding(links: &[Link]) -> Result<usize> {
+    if has_value("all", "forwarding", 1) {
         return Ok(0);
     }
     for interface in links.iter().map(|link| link.name.as_str()).chain(["default"]) {
-        if is(interface, "accept_ra", UNLESS_FORWARDING) && is(interface, "forwarding", 0) {
+        if has_value(interface, "accept_ra", UNLESS_FORWARDING) && has_value(interface, "forwarding", 0) {
             sysctl::ensure(&name(interface, "accept_ra"), ALWAYS)?;
         }
     }

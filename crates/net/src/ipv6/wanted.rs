@@ -1,8 +1,8 @@
 //! The IPv6 settings of a server and its pods, derived from those of IPv4. Pure.
 
-use crate::{kernel::ipv6::Item, ours::address_mac, paths::MAIN_TABLE, wires::Wire};
+use crate::{kernel::ipv6::Item, ours::address_mac, paths::MAIN_TABLE, wires::PodInterface};
 use api::{
-    dataplane::{Beyond, Dataplane, LinkIpv6, Remote, Segment},
+    dataplane::{Dataplane, LinkIpv6, Remote, Segment, Uplink},
     ipv6::{LINK_LOCAL, Prefix, TRANSIT},
     wireguard::WireGuardLink,
 };
@@ -22,8 +22,8 @@ pub enum Interface {
 }
 
 /// What each interface of a server needs.
-pub fn of_server(dataplane: &Dataplane) -> BTreeMap<Interface, Vec<Item>> {
-    let mut all = dataplane.ipv6.map(|prefix| of_first(dataplane, prefix)).unwrap_or_default();
+pub fn server_items(dataplane: &Dataplane) -> BTreeMap<Interface, Vec<Item>> {
+    let mut all = dataplane.ipv6.map(|prefix| default_network_items(dataplane, prefix)).unwrap_or_default();
     let local = dataplane.overlay.as_ref().and_then(|overlay| ipv4(overlay.local));
     for segment in &dataplane.segments {
         let Some(prefix) = segment.ipv6 else { continue };
@@ -31,15 +31,15 @@ pub fn of_server(dataplane: &Dataplane) -> BTreeMap<Interface, Vec<Item>> {
         all.insert(Interface::Named(bridge.name), addresses(prefix, bridge.address, bridge.subnet.prefix_len()));
         let transit = |local| addresses(TRANSIT, local, 0);
         match (&segment.beyond, local) {
-            (Beyond::Tunnel { remotes, .. }, _) => {
+            (Uplink::Tunnel { remotes, .. }, _) => {
                 let neighbours = remotes.keys().map(|remote| Item::Neighbour(prefix.address(*remote), address_mac(*remote)));
                 all.insert(Interface::Named(segment.tunnel()), neighbours.collect());
             }
-            (Beyond::Routes(slices), Some(local)) => {
+            (Uplink::Routes(slices), Some(local)) => {
                 let routes = slices.iter().filter_map(|(to, via)| Some(route(prefix.subnet(*to), TRANSIT.address(ipv4(*via)?))));
                 all.entry(Interface::Underlay(local)).or_insert_with(|| transit(local)).extend(routes);
             }
-            (Beyond::Announced(_), Some(local)) => {
+            (Uplink::Announced(_), Some(local)) => {
                 all.entry(Interface::Underlay(local)).or_insert_with(|| transit(local));
             }
             _ => {}
@@ -49,7 +49,7 @@ pub fn of_server(dataplane: &Dataplane) -> BTreeMap<Interface, Vec<Item>> {
 }
 
 /// The cluster's own network. Its IPv6 goes through the tunnel with every type, so it needs nothing of the servers' interfaces.
-fn of_first(Dataplane { bridge, overlay, .. }: &Dataplane, prefix: Prefix) -> BTreeMap<Interface, Vec<Item>> {
+fn default_network_items(Dataplane { bridge, overlay, .. }: &Dataplane, prefix: Prefix) -> BTreeMap<Interface, Vec<Item>> {
     let to = |remote: &Remote| {
         let via = LINK_LOCAL.address(remote.address);
         [Item::Neighbour(via, remote.mac), route(prefix.subnet(remote.subnet.trunc()), via)]
@@ -61,21 +61,21 @@ fn of_first(Dataplane { bridge, overlay, .. }: &Dataplane, prefix: Prefix) -> BT
 }
 
 /// What a pod's interface needs. Without the default route it has a table of its own, for packets from the address that is returned.
-pub fn of_pod(wire: &Wire<'_>, LinkIpv6 { prefix, routes }: &LinkIpv6) -> (Vec<Item>, Option<Ipv6Addr>) {
-    let gateway = prefix.address(wire.gateway);
-    let mut items = addresses(*prefix, wire.address, wire.prefix);
+pub fn pod_items(interface: &PodInterface<'_>, LinkIpv6 { prefix, routes }: &LinkIpv6) -> (Vec<Item>, Option<Ipv6Addr>) {
+    let gateway = prefix.address(interface.gateway);
+    let mut items = addresses(*prefix, interface.address, interface.prefix);
     items.extend(routes.iter().map(|to| route(*to, gateway)));
     if routes.contains(&Ipv6Net::default()) {
         return (items, None);
     }
-    let (table, own) = (wire.table(), prefix.subnet(Ipv4Net::new_assert(wire.address, wire.prefix)));
+    let (table, own) = (interface.table(), prefix.subnet(Ipv4Net::new_assert(interface.address, interface.prefix)));
     items.push(Item::Route { table, to: own.trunc(), via: None });
     items.push(Item::Route { table, to: Ipv6Net::default(), via: Some(gateway) });
     (items, Some(own.addr()))
 }
 
 /// Adds the IPv6 counterpart of each address and allowed subnet to an encrypted link.
-pub fn of_encrypted(mut link: WireGuardLink, segments: &[Segment]) -> WireGuardLink {
+pub fn extend_wireguard_link(mut link: WireGuardLink, segments: &[Segment]) -> WireGuardLink {
     let networks: Vec<(Ipv4Net, Prefix)> = segments.iter().filter_map(|segment| Some((segment.range, segment.ipv6?))).collect();
     let counterpart = |subnet: &IpNet| {
         let IpNet::V4(subnet) = subnet else { return None };
@@ -114,7 +114,7 @@ mod tests {
             "segments": [{"number": 1, "range": "10.8.0.0/24", "subnet": "10.8.0.0/24", "beyond": "nowhere"},
                 {"number": 2, "range": "10.9.0.0/16", "subnet": "10.9.1.0/24", "ipv6": "fd00::/64",
                  "beyond": {"routes": {"10.9.2.0/24": "192.168.0.2"}}}]}"#;
-        let all = of_server(&serde_json::from_str(text).unwrap());
+        let all = server_items(&serde_json::from_str(text).unwrap());
         let address = |text: &str| Item::Address(text.parse().unwrap());
         let far = route("fd00::a09:200/120".parse().unwrap(), "fd52:6f6f:7374::c0a8:2".parse().unwrap());
         let bridge = vec![address("fd00::a09:101/120"), address("fe80::5253:a09:101/64")];

@@ -1,6 +1,6 @@
 //! Netlink messages about IPv6 addresses, neighbours, routes and policy rules.
 
-use super::order::{Change, address_request, neighbour_message, neighbour_order, subnet_request};
+use super::order::{Change, address_request, neighbour_message, subnet_request, wrap_neighbour_message};
 use crate::{
     error::Result,
     netlink::{Netlink, Request},
@@ -39,7 +39,7 @@ pub fn request(change: Change, index: u32, item: Item) -> Request {
             let mut message = neighbour_message(index, mac);
             message.header.family = AddressFamily::Inet6;
             message.attributes.push(NeighbourAttribute::Destination(NeighbourAddress::Inet6(address)));
-            change.request(&format!("neighbour {address}"), neighbour_order(change, message))
+            change.request(&format!("neighbour {address}"), wrap_neighbour_message(change, message))
         }
         Item::Route { table, to, via } => {
             let mut request = subnet_request(change, index, to.into());

@@ -70,24 +70,24 @@ impl Netlink {
         let mut ask = LinkMessage::default();
         ask.attributes.push(LinkAttribute::IfName(name.to_owned()));
         ask.attributes.push(LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]));
-        self.ask_link(&format!("look for link {name}"), ask)
+        self.query_link(&format!("look for link {name}"), ask)
     }
 
     /// The link with this name, counters included.
     pub fn link_with_counters(&self, name: &str) -> Result<Option<Link>> {
         let mut ask = LinkMessage::default();
         ask.attributes.push(LinkAttribute::IfName(name.to_owned()));
-        self.ask_link(&format!("look for link {name}"), ask)
+        self.query_link(&format!("look for link {name}"), ask)
     }
 
     /// The link with this number.
     pub fn link_by_index(&self, index: u32) -> Result<Option<Link>> {
         let mut ask = LinkMessage::default();
         ask.header.index = index;
-        self.ask_link(&format!("look for link number {index}"), ask)
+        self.query_link(&format!("look for link number {index}"), ask)
     }
 
-    fn ask_link(&self, what: &str, ask: LinkMessage) -> Result<Option<Link>> {
+    fn query_link(&self, what: &str, ask: LinkMessage) -> Result<Option<Link>> {
         Ok(match self.get(what, RouteNetlinkMessage::GetLink(ask))? {
             Some(RouteNetlinkMessage::NewLink(message)) => Some(read_link(message)),
             _ => None,
@@ -115,7 +115,7 @@ impl Netlink {
     }
 
     /// Number of the link that packets to `to` leave by, if there is a way.
-    pub fn way_out(&self, to: Ipv4Addr) -> Result<Option<u32>> {
+    pub fn egress_link(&self, to: Ipv4Addr) -> Result<Option<u32>> {
         let mut ask = RouteMessage::default();
         ask.header.address_family = AddressFamily::Inet;
         ask.header.destination_prefix_length = 32;
@@ -148,7 +148,7 @@ impl Netlink {
         let mut ask = NeighbourMessage::default();
         ask.header.family = AddressFamily::Inet;
         let mut all: BTreeMap<u32, BTreeSet<Neighbour>> = BTreeMap::new();
-        for Entry { link, mac, to } in self.permanent(ask)? {
+        for Entry { link, mac, to } in self.permanent_entries(ask)? {
             all.entry(link).or_default().extend(to.and_then(v4).map(|to| (to, mac)));
         }
         Ok(all)
@@ -159,7 +159,7 @@ impl Netlink {
         let mut ask = NeighbourMessage::default();
         ask.header.family = AddressFamily::Bridge;
         let mut all: BTreeMap<u32, BTreeSet<Forwarding>> = BTreeMap::new();
-        for Entry { link, mac, to } in self.permanent(ask)? {
+        for Entry { link, mac, to } in self.permanent_entries(ask)? {
             all.entry(link).or_default().extend(to.map(|to| (mac, to)));
         }
         Ok(all)
@@ -169,15 +169,15 @@ impl Netlink {
     pub fn neighbours6(&self) -> Result<Vec<(u32, IpAddr, [u8; 6])>> {
         let mut ask = NeighbourMessage::default();
         ask.header.family = AddressFamily::Inet6;
-        Ok(self.permanent(ask)?.into_iter().filter_map(|Entry { link, mac, to }| Some((link, to?, mac))).collect())
+        Ok(self.permanent_entries(ask)?.into_iter().filter_map(|Entry { link, mac, to }| Some((link, to?, mac))).collect())
     }
 
     fn read_neighbours(&self, index: u32, ask: NeighbourMessage) -> Result<Vec<([u8; 6], Option<IpAddr>)>> {
-        let own = self.permanent(ask)?.into_iter().filter(|entry| entry.link == index);
+        let own = self.permanent_entries(ask)?.into_iter().filter(|entry| entry.link == index);
         Ok(own.map(|entry| (entry.mac, entry.to)).collect())
     }
 
-    fn permanent(&self, ask: NeighbourMessage) -> Result<Vec<Entry>> {
+    fn permanent_entries(&self, ask: NeighbourMessage) -> Result<Vec<Entry>> {
         let found = self.dump("list neighbours", RouteNetlinkMessage::GetNeighbour(ask))?;
         let ours = found.into_iter().filter_map(|message| match message {
             RouteNetlinkMessage::NewNeighbour(m) if m.header.state == NeighbourState::Permanent => Some(m),

@@ -38,7 +38,7 @@ impl Change {
     }
 
     /// Error numbers that mean that it was so already.
-    const fn forgiven(self) -> &'static [i32] {
+    const fn ignored_errnos(self) -> &'static [i32] {
         match self {
             Self::Add => &[libc::EEXIST],
             Self::Remove => &[libc::ENOENT, libc::ESRCH, libc::EADDRNOTAVAIL, libc::ENODEV],
@@ -53,7 +53,7 @@ impl Change {
     }
 
     pub(super) fn request(self, what: &str, message: RouteNetlinkMessage) -> Request {
-        Request { what: format!("{} {what}", self.verb()), message, flags: self.flags(), forgiven: self.forgiven() }
+        Request { what: format!("{} {what}", self.verb()), message, flags: self.flags(), ignored_errnos: self.ignored_errnos() }
     }
 }
 
@@ -62,7 +62,7 @@ pub fn neighbour_request(change: Change, index: u32, (address, mac): Neighbour) 
     let mut message = neighbour_message(index, mac);
     message.header.family = AddressFamily::Inet;
     message.attributes.push(NeighbourAttribute::Destination(NeighbourAddress::Inet(address)));
-    change.request(&format!("neighbour {address}"), neighbour_order(change, message))
+    change.request(&format!("neighbour {address}"), wrap_neighbour_message(change, message))
 }
 
 /// A forwarding entry on VXLAN link `index`.
@@ -75,7 +75,7 @@ pub fn forwarding_request(change: Change, index: u32, (mac, underlay): Forwardin
         IpAddr::V6(address) => NeighbourAddress::Inet6(address),
     };
     message.attributes.push(NeighbourAttribute::Destination(to));
-    change.request(&format!("forwarding entry for {underlay}"), neighbour_order(change, message))
+    change.request(&format!("forwarding entry for {underlay}"), wrap_neighbour_message(change, message))
 }
 
 /// Says behind which port of a bridge a link address is, so that it need not be learnt there, nor can be elsewhere.
@@ -96,7 +96,7 @@ pub(super) fn neighbour_message(index: u32, mac: [u8; 6]) -> NeighbourMessage {
     message
 }
 
-pub(super) fn neighbour_order(change: Change, message: NeighbourMessage) -> RouteNetlinkMessage {
+pub(super) fn wrap_neighbour_message(change: Change, message: NeighbourMessage) -> RouteNetlinkMessage {
     match change {
         Change::Add => RouteNetlinkMessage::NewNeighbour(message),
         Change::Remove => RouteNetlinkMessage::DelNeighbour(message),
@@ -225,7 +225,7 @@ pub fn remove_link_request(name: &str) -> Request {
 /// Changes a link that is there, or makes one.
 pub fn link_request(what: String, message: LinkMessage, flags: u16) -> Request {
     let order = if flags == 0 { RouteNetlinkMessage::SetLink(message) } else { RouteNetlinkMessage::NewLink(message) };
-    Request { what, message: order, flags, forgiven: &[] }
+    Request { what, message: order, flags, ignored_errnos: &[] }
 }
 
 /// The message that makes a link of a kind.
@@ -238,7 +238,7 @@ pub fn new_link(name: &str, kind: InfoKind, data: Option<InfoData>) -> LinkMessa
 }
 
 /// Switches a link on, in a message that may say more.
-pub fn switch_on(message: &mut LinkMessage) {
+pub fn set_up_flag(message: &mut LinkMessage) {
     message.header.flags = LinkFlags::Up;
     message.header.change_mask = LinkFlags::Up;
 }

@@ -12,7 +12,7 @@ use crate::{
     netlink::Netlink,
     ours::address_mac,
     repairs::link_repairs,
-    wires::Wire,
+    wires::PodInterface,
 };
 use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_EXCL},
@@ -21,17 +21,17 @@ use rtnetlink::{
 
 /// Returns whether both interfaces of a link exist in the relay.
 pub fn is_connected(port: &Port<'_>, relay: &Namespace) -> Result<bool> {
-    Ok(relay.netlink.link(&port.wire.host)?.is_some() && relay.netlink.link(&port.wire.inside)?.is_some())
+    Ok(relay.netlink.link(&port.interface.host)?.is_some() && relay.netlink.link(&port.interface.inside)?.is_some())
 }
 
 /// Creates the macvlan in the relay, and the veth pair from the relay to the pod. Both stay down.
 pub fn connect(port: &Port<'_>, relay: &Namespace) -> Result<()> {
-    let Wire { host, inside, .. } = port.wire;
+    let PodInterface { host, inside, .. } = port.interface;
     relay.netlink.batch(vec![remove_link_request(host), remove_link_request(inside)])?;
     port.netlink.batch(vec![port.macvlan(relay)])?;
     let mut peer = LinkMessage::default();
     peer.attributes.push(LinkAttribute::IfName(inside.clone()));
-    peer.attributes.extend(port.placed_in(port.namespace));
+    peer.attributes.extend(port.placement_attributes(port.namespace));
     let pair = new_link(inside, InfoKind::Veth, Some(InfoData::Veth(InfoVeth::Peer(peer))));
     // The macvlan cannot know which multicast groups the pod joins.
     let mut multicast = LinkMessage::default();
@@ -45,15 +45,17 @@ pub fn connect(port: &Port<'_>, relay: &Namespace) -> Result<()> {
 
 /// Sets both interfaces of a link up. The relay's rules must be loaded first.
 pub fn set_up(port: &Port<'_>, relay: &Namespace) -> Result<()> {
-    let Wire { host, inside, address, .. } = port.wire;
+    let PodInterface { host, inside, address, .. } = port.interface;
     [(host, address_mac(*address)), (inside, host_mac(port.parent))]
         .into_iter()
         .try_for_each(|(name, mac)| relay.netlink.batch(link_repairs(&existing(&relay.netlink, name)?, mac, port.mtu()).0))
 }
 
 /// Removes the interfaces of all links except `kept`. The pod's end of a veth pair goes with the relay's.
-pub fn remove_others(relay: &Netlink, kept: &[Wire<'_>]) -> Result<()> {
-    let is_kept = |name: &String| kept.iter().any(|wire| wire.lan.is_some() && [&wire.host, &wire.inside].contains(&name));
+pub fn remove_others(relay: &Netlink, kept: &[PodInterface<'_>]) -> Result<()> {
+    let is_kept = |name: &String| {
+        kept.iter().any(|interface| interface.lan.is_some() && [&interface.host, &interface.inside].contains(&name))
+    };
     let others = relay.links()?.into_iter().filter(|link| [MACVLAN, VETH].contains(&&*link.kind) && !is_kept(&link.name));
     relay.batch(others.map(|link| remove_link_request(&link.name)).collect())
 }

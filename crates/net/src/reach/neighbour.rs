@@ -19,7 +19,7 @@ use std::{
 
 /// Probes that are sent, and the wait after each. An answer on a link takes about a millisecond.
 const PROBES: u32 = 3;
-const PATIENCE: Duration = Duration::from_millis(150);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(150);
 /// The Ethernet type of ARP, and the start of a request about IPv4 over Ethernet (RFC 826).
 const REQUEST: [u8; 10] = [8, 6, 0, 1, 8, 0, 6, 4, 0, 1];
 
@@ -37,7 +37,7 @@ pub fn connected_subnets() -> Vec<Ipv4Net> {
 }
 
 /// Fine: somebody has the address, perhaps this server. Silent: nobody has. Refused: no machine on these links can have it.
-pub fn ask(address: Ipv4Addr) -> io::Result<Outcome> {
+pub fn check_address(address: Ipv4Addr) -> io::Result<Outcome> {
     let all = own_links()?;
     let subnets: Vec<(&str, Ipv4Net)> =
         all.iter().filter_map(|one| Some((one.interface_name.split(':').next()?, subnet(one)?))).collect();
@@ -63,14 +63,14 @@ fn subnet(one: &InterfaceAddress) -> Option<Ipv4Net> {
 fn probe(link: &LinkAddr, address: Ipv4Addr) -> io::Result<Outcome> {
     let raw = UdpSocket::from(socket(AddressFamily::Packet, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::EthAll)?);
     bind(raw.as_raw_fd(), link)?;
-    raw.set_read_timeout(Some(PATIENCE))?;
+    raw.set_read_timeout(Some(REPLY_TIMEOUT))?;
     let mac = link.addr().unwrap_or_default();
     // The sender's address is 0.0.0.0, so that the probe changes nobody's ARP cache.
     let request = [&[0xff; 6][..], &mac, &REQUEST, &mac, &[0; 10], &address.octets()].concat();
     for _ in 0..PROBES {
         sendto(raw.as_raw_fd(), &request, link, MsgFlags::empty())?;
         let (sent, mut frame) = (base::env::instant(), [0; 42]);
-        while sent.elapsed() < PATIENCE && raw.recv(&mut frame).is_ok() {
+        while sent.elapsed() < REPLY_TIMEOUT && raw.recv(&mut frame).is_ok() {
             if frame[12..14] == REQUEST[..2] && frame[28..32] == address.octets() {
                 return Ok(Outcome::Fine);
             }

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_pod_there_can_be_is_in_the_table_and_nobody_else() {
+    fn the_table_lists_exactly_the_possible_pods() {
         insta::assert_snapshot!(render("10.88.1.0/29".parse().unwrap(), [10, 88, 1, 1].into()));
         let usual = render("10.88.1.0/24".parse().unwrap(), [10, 88, 1, 1].into());
         assert_eq!(usual.matches(" . 10.88.1.").count(), 253);

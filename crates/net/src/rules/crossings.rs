@@ -1,6 +1,6 @@
 //! Who connects to whom from one network to another. Pure.
 
-use api::{dataplane::Crossing, spec::Protocol};
+use api::{dataplane::CrossNetworkRule, spec::Protocol};
 use std::collections::BTreeSet;
 
 /// What [`elements`] fills, and the chain of `deny` rules. That chain also sees open connections and those to virtual addresses.
@@ -26,14 +26,14 @@ pub const CHAIN: &str = "    tcp flags & (syn | ack) != syn ip daddr . ip saddr 
 ";
 
 /// Pairs of networks that meet, both ways: who crosses keeps its address.
-pub fn crossed(crossings: &BTreeSet<Crossing>) -> BTreeSet<String> {
+pub fn crossed(crossings: &BTreeSet<CrossNetworkRule>) -> BTreeSet<String> {
     let allowed = crossings.iter().filter(|one| one.allowed);
     allowed.flat_map(|one| [format!("{} . {}", one.from, one.to), format!("{} . {}", one.to, one.from)]).collect()
 }
 
 /// Elements of the sets.
-pub fn elements(crossings: &BTreeSet<Crossing>) -> Vec<(&'static str, BTreeSet<String>)> {
-    let text = |one: &Crossing| {
+pub fn elements(crossings: &BTreeSet<CrossNetworkRule>) -> Vec<(&'static str, BTreeSet<String>)> {
+    let text = |one: &CrossNetworkRule| {
         let pair = format!("{} . {}", one.from, one.to);
         one.port.map_or(pair.clone(), |(protocol, port)| {
             format!("{pair} . {} . {port}", if protocol == Protocol::Udp { "udp" } else { "tcp" })

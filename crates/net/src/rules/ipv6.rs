@@ -1,9 +1,9 @@
 //! Rules for IPv6, which do what those of IPv4 do. They are in the tables only while a network here has IPv6. Pure.
 
-use super::{Fixed, Ruleset};
+use super::{Ruleset, TableConfig};
 use crate::ours::address_mac;
 use api::{
-    dataplane::{Crossing, ENCRYPTED, SEGMENT_PREFIX},
+    dataplane::{CrossNetworkRule, SEGMENT_PREFIX, WIREGUARD_INTERFACE},
     ipv6::{LINK_LOCAL, Prefix, TRANSIT},
     spec::Protocol,
 };
@@ -55,10 +55,11 @@ pub fn elements(rules: &Ruleset) -> Vec<(&'static str, BTreeSet<String>)> {
     }
     let range = |range: &Ipv4Net| Some(rules.ipv6.get(range)?.subnet(*range).to_string());
     let pair = |from: &Ipv4Net, to: &Ipv4Net| Some(format!("{} . {}", range(from)?, range(to)?));
-    let text =
-        |one: &Crossing| Some(pair(&one.from, &one.to)? + &one.port.map(|(_, port)| format!(" . {port}")).unwrap_or_default());
+    let text = |one: &CrossNetworkRule| {
+        Some(pair(&one.from, &one.to)? + &one.port.map(|(_, port)| format!(" . {port}")).unwrap_or_default())
+    };
     let those = |allowed: bool, protocol: Option<Protocol>| {
-        let fits = |one: &&Crossing| (one.allowed, one.port.map(|(protocol, _)| protocol)) == (allowed, protocol);
+        let fits = |one: &&CrossNetworkRule| (one.allowed, one.port.map(|(protocol, _)| protocol)) == (allowed, protocol);
         rules.crossings.iter().filter(fits).filter_map(text).collect()
     };
     vec![
@@ -99,7 +100,7 @@ const CROSSINGS: &str = "    tcp flags & (syn | ack) != syn ip6 daddr . ip6 sadd
     ip6 daddr . ip6 saddr . udp sport @allowed_udp6 accept
 ";
 
-impl Fixed {
+impl TableConfig {
     /// Matches the IPv6 packets that cannot come from a pod.
     pub(super) fn foreign6(&self) -> String {
         if self.ipv6 { format!("ip6 saddr != @networks6 ip6 saddr != {LINK_LOCAL}") } else { "meta nfproto ipv6".to_owned() }
@@ -113,14 +114,15 @@ impl Fixed {
         }
         let (bridges, port) = (format!("\"{SEGMENT_PREFIX}*\""), self.tunnel_port);
         let (first, foreign) = (&self.bridge, self.foreign6());
-        let input = self.no_control("ip6 saddr @networks6") + &self.no_control(&format!("ip6 saddr {LINK_LOCAL}"));
-        let forward = self.no_control("ip6 saddr @networks6 ip6 daddr @peers6");
+        let input =
+            self.block_control_ports("ip6 saddr @networks6") + &self.block_control_ports(&format!("ip6 saddr {LINK_LOCAL}"));
+        let forward = self.block_control_ports("ip6 saddr @networks6 ip6 daddr @peers6");
         format!(
             r#"{SETS}  chain fence6 {{
     iifname {bridges} {foreign} drop
     iifname {bridges} ip6 daddr {TRANSIT} drop
     iifname "{first}" ip6 daddr {TRANSIT} drop
-    iifname != "lo" iifname != {bridges} iifname != "{ENCRYPTED}" ip6 saddr @encrypted6 ip6 daddr @encrypted6 drop
+    iifname != "lo" iifname != {bridges} iifname != "{WIREGUARD_INTERFACE}" ip6 saddr @encrypted6 ip6 daddr @encrypted6 drop
   }}
   chain shield6 {{
     type filter hook input priority filter; policy accept;{input}
@@ -132,13 +134,13 @@ impl Fixed {
   }}
   chain apart6 {{{forward}
     ip6 saddr @networks6 ip6 daddr @peers6 udp dport {port} drop
-    oifname != {bridges} oifname != "{ENCRYPTED}" ip6 saddr @encrypted6 ip6 daddr @encrypted6 drop
+    oifname != {bridges} oifname != "{WIREGUARD_INTERFACE}" ip6 saddr @encrypted6 ip6 daddr @encrypted6 drop
     ct state established ct direction original jump denials6
     ct state established,related accept
     ip6 saddr fe80::/10 accept
     ip6 daddr {{ fe80::/10, ff00::/8 }} accept
 {CROSSINGS}    ip6 saddr . ip6 daddr @within6 accept
-    iifname "{ENCRYPTED}" drop
+    iifname "{WIREGUARD_INTERFACE}" drop
     ip6 daddr @networks6 drop
   }}
   chain hide6 {{

@@ -2,15 +2,15 @@
 //!
 //! On the server they match only the veth pairs to these containers, never addresses of the LAN: the servers may have such addresses too.
 
-use super::Fixed;
+use super::TableConfig;
 use crate::{
     ours::address_mac,
-    wires::{FURTHER_PREFIX, Wire},
+    wires::{ADDITIONAL_PREFIX, PodInterface},
 };
 use api::dataplane::VXLAN_PORT;
 use ipnet::Ipv4Net;
 
-impl Fixed {
+impl TableConfig {
     /// The veth pair leads to the server and its published ports, and no further. What the server sends by it has the server's gateway address
     /// as its source, so that the answer comes back the same way. Other interfaces of this prefix are ports of bridges, which these hooks do
     /// not see.
@@ -19,8 +19,8 @@ impl Fixed {
             return String::new();
         }
         let Self { gateway, tunnel_port, .. } = self;
-        let from = format!("iifname \"{FURTHER_PREFIX}*\"");
-        let input = self.no_control(&from);
+        let from = format!("iifname \"{ADDITIONAL_PREFIX}*\"");
+        let input = self.block_control_ports(&from);
         format!(
             r#"  chain lan_guard {{
     type filter hook prerouting priority raw; policy accept;
@@ -40,7 +40,7 @@ impl Fixed {
   }}
   chain lan_source {{
     type nat hook postrouting priority srcnat - 1; policy accept;
-    oifname "{FURTHER_PREFIX}*" snat ip to {gateway}
+    oifname "{ADDITIONAL_PREFIX}*" snat ip to {gateway}
     {from} ct status dnat snat ip to {gateway}
   }}
 "#
@@ -52,27 +52,27 @@ impl Fixed {
 const CLEAR: &str = "add table netdev roost\ndelete table netdev roost\n";
 
 /// The table in a pod's own namespace, since the server's rules do not see what it sends to the LAN.
-pub fn of_pod(wires: &[Wire<'_>], control_ports: &[u16]) -> String {
+pub fn render_pod_table(wires: &[PodInterface<'_>], control_ports: &[u16]) -> String {
     let mut out = String::from(CLEAR);
-    for wire in wires.iter().filter(|wire| wire.lan.is_some()) {
-        out += &chain("egress", &wire.inside, &filter(wire, control_ports, "accept"));
+    for interface in wires.iter().filter(|interface| interface.lan.is_some()) {
+        out += &chain("egress", &interface.inside, &filter(interface, control_ports, "accept"));
     }
     out
 }
 
 /// The table in a pod's [relay](crate::lan::relay), which forwards frames between each macvlan and its veth pair to the pod.
-pub fn of_relay(wires: &[Wire<'_>], control_ports: &[u16]) -> String {
+pub fn render_relay_table(wires: &[PodInterface<'_>], control_ports: &[u16]) -> String {
     let mut out = String::from(CLEAR);
-    for wire in wires.iter().filter(|wire| wire.lan.is_some()) {
-        out += &chain("ingress", &wire.inside, &filter(wire, control_ports, &format!("fwd to \"{}\"", wire.host)));
-        out += &chain("ingress", &wire.host, &[format!("fwd to \"{}\"", wire.inside)]);
+    for interface in wires.iter().filter(|interface| interface.lan.is_some()) {
+        out += &chain("ingress", &interface.inside, &filter(interface, control_ports, &format!("fwd to \"{}\"", interface.host)));
+        out += &chain("ingress", &interface.host, &[format!("fwd to \"{}\"", interface.inside)]);
     }
     out
 }
 
 /// Rules that apply `pass` only to IPv4 and ARP from the pod's own addresses, and to nothing for tunnels, managers or agents.
-fn filter(wire: &Wire<'_>, control_ports: &[u16], pass: &str) -> Vec<String> {
-    let Wire { address, prefix, .. } = *wire;
+fn filter(interface: &PodInterface<'_>, control_ports: &[u16], pass: &str) -> Vec<String> {
+    let PodInterface { address, prefix, .. } = *interface;
     let mac = address_mac(address).map(|byte| format!("{byte:02x}")).join(":");
     let subnet = Ipv4Net::new_assert(address, prefix).trunc();
     let mut rules = vec![format!("ether saddr != {mac} drop"), format!("udp dport {VXLAN_PORT} drop")];

@@ -4,7 +4,7 @@
 //! changes. nftables cannot add an offset to a port, so a range whose ports differ in the container has a map that translates them.
 
 use super::spread::spread_addresses;
-use crate::nfnetlink::UdpLeads;
+use crate::nfnetlink::UdpTargets;
 use api::{
     assignment::{Backend, Route},
     spec::Protocol,
@@ -47,7 +47,7 @@ fn backends(route: &Route) -> Vec<Backend> {
 }
 
 fn rules(route: &Route) -> String {
-    let (protocol, backends) = (route.protocol.word(), backends(route));
+    let (protocol, backends) = (route.protocol.as_str(), backends(route));
     let destination = match (route.vip, route.address) {
         (Some(vip), _) => format!("ip daddr {vip}"),
         (None, Some(address)) => format!("ip daddr {address} fib daddr type local"),
@@ -74,8 +74,8 @@ fn rules(route: &Route) -> String {
 }
 
 /// The backends of each UDP port in these ranges.
-pub(super) fn udp_leads(routes: &[Route]) -> UdpLeads {
-    let mut leads = UdpLeads::new();
+pub(super) fn udp_targets(routes: &[Route]) -> UdpTargets {
+    let mut leads = UdpTargets::new();
     for route in routes.iter().filter(|route| route.protocol == Protocol::Udp) {
         let backends = backends(route);
         for port in route.ports().numbers().filter(|port| !route.except.contains(port)) {
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn each_udp_port_leads_to_its_own_port_in_the_container() {
-        let leads = udp_leads(&[Route { except: vec![81], ..range(80, 3, &["10.0.1.2:90", "10.0.1.3:95"]) }]);
+        let leads = udp_targets(&[Route { except: vec![81], ..range(80, 3, &["10.0.1.2:90", "10.0.1.3:95"]) }]);
         let to = |text: &str| vec![text.parse::<SocketAddrV4>().unwrap()];
         assert_eq!(leads, [((None, 80), to("10.0.1.2:90")), ((None, 82), to("10.0.1.2:92"))].into());
     }

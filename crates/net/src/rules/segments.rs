@@ -2,8 +2,8 @@
 //!
 //! They are in the table only while there are such networks here; which there are is in sets, so that one that comes or goes changes these.
 
-use super::{Fixed, Ruleset, bridge::pair, crossings};
-use api::dataplane::{Beyond, ENCRYPTED, SEGMENT_PREFIX, Segment};
+use super::{Ruleset, TableConfig, bridge::pair, crossings};
+use api::dataplane::{SEGMENT_PREFIX, Segment, Uplink, WIREGUARD_INTERFACE};
 use ipnet::Ipv4Net;
 use std::{collections::BTreeSet, fmt::Write as _};
 
@@ -12,13 +12,13 @@ pub const BRIDGE: &str = "add rule bridge roost hear iifname \"rx*\" goto pod\n"
 
 /// Whole ranges of those that are encrypted.
 pub fn encrypted(segments: &[Segment]) -> BTreeSet<Ipv4Net> {
-    let encrypted = segments.iter().filter(|segment| matches!(segment.beyond, Beyond::Encrypted(_)));
+    let encrypted = segments.iter().filter(|segment| matches!(segment.beyond, Uplink::Encrypted(_)));
     encrypted.map(|segment| segment.range.trunc()).collect()
 }
 
 /// Whole ranges of those to which routers outside lead.
 pub fn open(segments: &[Segment]) -> BTreeSet<Ipv4Net> {
-    let has_routers = |segment: &&Segment| matches!(&segment.beyond, Beyond::Announced(speaker) if !speaker.routers.is_empty());
+    let has_routers = |segment: &&Segment| matches!(&segment.beyond, Uplink::Announced(speaker) if !speaker.routers.is_empty());
     segments.iter().filter(has_routers).map(|segment| segment.range.trunc()).collect()
 }
 
@@ -47,14 +47,14 @@ pub fn pairs(old: &BTreeSet<(Ipv4Net, Ipv4Net)>, new: &BTreeSet<(Ipv4Net, Ipv4Ne
     out
 }
 
-impl Fixed {
+impl TableConfig {
     /// `fence` drops what can only be forged. `apart` keeps networks from each other, and from managers and agents. `hide` does what `leave`
     /// does. What is within an encrypted network comes from a container here or by the encrypted link, and goes nowhere else; and nothing
     /// else goes by that link. An open network is reached from outside the cluster, and its containers are seen there as who they are; other
     /// containers are still kept from it, by the server that they are on.
     pub(super) fn segments(&self) -> String {
         let (links, port) = (self.links(), self.tunnel_port);
-        let (sets, crossings, outside) = (crossings::SETS, crossings::CHAIN, self.outside());
+        let (sets, crossings, outside) = (crossings::SETS, crossings::CHAIN, self.external_match());
         let (range, gateway) = (self.range, self.gateway);
         let relayed = super::carried::relayed();
         let here = format!("iifname \"{SEGMENT_PREFIX}*\"");
@@ -62,7 +62,8 @@ impl Fixed {
             if self.ipv6 { "meta nfproto ipv6 goto fence6".to_owned() } else { format!("{here} meta nfproto ipv6 drop") };
         let apart6 = if self.ipv6 { "\n    meta nfproto ipv6 goto apart6" } else { "" };
         // From containers on other servers too, who see the bridge's address as a neighbour's.
-        let (input, forward) = (self.no_control("ip saddr @networks"), self.no_control(&format!("{here} ip daddr @peers")));
+        let (input, forward) =
+            (self.block_control_ports("ip saddr @networks"), self.block_control_ports(&format!("{here} ip daddr @peers")));
         format!(
             r#"  set networks {{ type ipv4_addr; flags interval; }}
   set within {{ type ipv4_addr . ipv4_addr; flags interval; }}
@@ -73,7 +74,7 @@ impl Fixed {
     {fence6}
     {here} ip saddr != @networks ip saddr . ip daddr != @crossed drop
     {here} ip daddr 127.0.0.0/8 drop
-    iifname != "lo" iifname != "{SEGMENT_PREFIX}*" iifname != "{ENCRYPTED}" ip saddr . ip daddr @encrypted drop
+    iifname != "lo" iifname != "{SEGMENT_PREFIX}*" iifname != "{WIREGUARD_INTERFACE}" ip saddr . ip daddr @encrypted drop
   }}
   chain shield {{
     type filter hook input priority filter; policy accept;{input}
@@ -83,7 +84,7 @@ impl Fixed {
   chain apart {{
     type filter hook forward priority filter; policy accept;{apart6}{forward}
     {here} ip daddr @peers udp dport {port} drop
-    oifname != "{SEGMENT_PREFIX}*" oifname != "{ENCRYPTED}" ip saddr . ip daddr @encrypted drop
+    oifname != "{SEGMENT_PREFIX}*" oifname != "{WIREGUARD_INTERFACE}" ip saddr . ip daddr @encrypted drop
     ct state established ct direction original ct status & dnat == 0 jump denials
     ct status dnat ct direction original ct original ip daddr {range} ct original ip daddr != {gateway} jump denials
     ct state established,related accept
@@ -91,10 +92,10 @@ impl Fixed {
 {crossings}    ip saddr . ip daddr @within accept
     iifname {links} ip daddr @open drop
     {here} ip daddr @open drop
-    iifname != "{ENCRYPTED}" ip daddr @open accept
+    iifname != "{WIREGUARD_INTERFACE}" ip daddr @open accept
     {relayed}
-    iifname "{ENCRYPTED}" drop
-    oifname "{ENCRYPTED}" drop
+    iifname "{WIREGUARD_INTERFACE}" drop
+    oifname "{WIREGUARD_INTERFACE}" drop
     {here} oifname {links} drop
     oifname "{SEGMENT_PREFIX}*" drop
     ct state invalid {here} ip saddr != @open drop
@@ -113,11 +114,11 @@ impl Fixed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wires::FURTHER_PREFIX;
+    use crate::wires::ADDITIONAL_PREFIX;
 
     #[test]
-    fn the_links_of_pods_are_those_that_are_held_to_their_addresses() {
-        assert!(BRIDGE.contains(&format!("\"{FURTHER_PREFIX}*\"")));
+    fn the_anti_spoofing_rule_matches_the_links_of_pods() {
+        assert!(BRIDGE.contains(&format!("\"{ADDITIONAL_PREFIX}*\"")));
     }
 
     #[test]

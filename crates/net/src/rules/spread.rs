@@ -11,7 +11,8 @@ pub fn spread(backends: &[Backend], how: Spread) -> String {
     if let [only] = backends {
         return format!("dnat ip to {}", only.address);
     }
-    let turns: Vec<_> = turns(backends).iter().enumerate().map(|(i, to)| format!("{i} : {} . {}", to.ip(), to.port())).collect();
+    let turns: Vec<_> =
+        weighted_round(backends).iter().enumerate().map(|(i, to)| format!("{i} : {} . {}", to.ip(), to.port())).collect();
     format!("dnat ip addr . port to {}", choice(&turns, how))
 }
 
@@ -20,7 +21,7 @@ pub fn spread_addresses(backends: &[Backend], how: Spread) -> String {
     if let [only] = backends {
         return only.address.ip().to_string();
     }
-    choice(&turns(backends).iter().enumerate().map(|(i, to)| format!("{i} : {}", to.ip())).collect::<Vec<_>>(), how)
+    choice(&weighted_round(backends).iter().enumerate().map(|(i, to)| format!("{i} : {}", to.ip())).collect::<Vec<_>>(), how)
 }
 
 fn choice(turns: &[String], how: Spread) -> String {
@@ -29,7 +30,7 @@ fn choice(turns: &[String], how: Spread) -> String {
 }
 
 /// One round. A backend has as many turns as its weight, at even distances, so that a heavy one gets no bursts.
-fn turns(backends: &[Backend]) -> Vec<SocketAddrV4> {
+fn weighted_round(backends: &[Backend]) -> Vec<SocketAddrV4> {
     let weight = |backend: &Backend| u64::from(backend.weight.get());
     let total = backends.iter().map(weight).sum::<u64>().max(TURNS_MAX);
     let places = |backend: &Backend| {
@@ -47,7 +48,7 @@ mod tests {
 
     fn round(weights: &[u16]) -> Vec<u16> {
         let backend = |(weight, port)| format!("10.0.0.1:{port} weight={weight}").parse().unwrap();
-        turns(&weights.iter().zip(1..).map(backend).collect::<Vec<_>>()).iter().map(SocketAddrV4::port).collect()
+        weighted_round(&weights.iter().zip(1..).map(backend).collect::<Vec<_>>()).iter().map(SocketAddrV4::port).collect()
     }
 
     #[test]

@@ -72,7 +72,7 @@ fn the_whole_table() {
 }
 
 #[test]
-fn a_change_says_what_changed_and_nothing_else() {
+fn a_transaction_contains_only_the_changes() {
     let old = ruleset(
         vec![remote(2)],
         vec![
@@ -124,7 +124,7 @@ fn a_change_says_what_changed_and_nothing_else() {
 }
 
 #[test]
-fn another_place_in_the_cluster_makes_a_new_table() {
+fn a_new_subnet_replaces_the_whole_table() {
     let old = ruleset(vec![remote(2)], vec![]);
     let mut moved = dataplane(vec![remote(2)], vec![]);
     moved.bridge.subnet = "10.88.9.0/24".parse().unwrap();

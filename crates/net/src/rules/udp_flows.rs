@@ -1,21 +1,21 @@
 //! Finds the published UDP ports whose tracked flows a change of rules leaves stale. Pure.
 
 use super::{Proto, Ruleset, ranges};
-use crate::nfnetlink::UdpLeads;
+use crate::nfnetlink::UdpTargets;
 use api::spec::Protocol;
 
 impl Ruleset {
     /// The published UDP ports whose targets differ from those in `former`, with their new targets. Existing flows would keep the old
     /// target for as long as their client sends. Returns all UDP ports if the former rules are not known.
-    pub(crate) fn udp_changes(&self, former: Option<&Self>) -> UdpLeads {
+    pub(crate) fn udp_changes(&self, former: Option<&Self>) -> UdpTargets {
         // Listing the ports of a range takes milliseconds, so that is done only after a change.
         if former.is_some_and(|former| former.routes == self.routes && former.ranges == self.ranges) {
-            return UdpLeads::new();
+            return UdpTargets::new();
         }
-        let udp = |ruleset: &Self| -> UdpLeads {
+        let udp = |ruleset: &Self| -> UdpTargets {
             let routes = ruleset.routes.iter().filter(|(published, _)| published.protocol == Proto::Udp);
-            let mut all = ranges::udp_leads(&ruleset.ranges);
-            all.extend(routes.map(|(own, lead)| ((own.vip, own.port), lead.targets.iter().map(|to| to.address).collect())));
+            let mut all = ranges::udp_targets(&ruleset.ranges);
+            all.extend(routes.map(|(own, forward)| ((own.vip, own.port), forward.targets.iter().map(|to| to.address).collect())));
             all
         };
         let (mut changes, former) = (udp(self), former.map(udp).unwrap_or_default());

@@ -1,9 +1,9 @@
 //! The kernel's own WireGuard, asked by generic netlink (`linux/wireguard.h`).
 
-use super::state::{LinkOrder, LinkState, PeerOrder, PeerState};
+use super::state::{LinkState, LinkUpdate, PeerState, PeerUpdate};
 use crate::{
     error::{Error, Result},
-    plain::{NESTED, NLM_F_ACK, NLM_F_DUMP, NLMSG_ERROR, PlainSocket, attribute, attributes, error_of, nested},
+    plain::{NESTED, NLM_F_ACK, NLM_F_DUMP, NLMSG_ERROR, RawSocket, attribute, attributes, nested, parse_error},
 };
 use api::wireguard::PublicKey;
 use base::sync::IgnorePoison as _;
@@ -52,11 +52,11 @@ const SUBNETS_MAX: usize = 1000;
 const MESSAGES_MAX: usize = 1 << 20;
 
 /// Speaks with the kernel's WireGuard in the namespace in which it was opened.
-pub struct Kernel(Mutex<PlainSocket>);
+pub struct Kernel(Mutex<RawSocket>);
 
 impl Kernel {
     pub fn open() -> Result<Self> {
-        let socket = PlainSocket::open(NETLINK_GENERIC).map_err(|e| Error::kernel("open a generic netlink socket", e))?;
+        let socket = RawSocket::open(NETLINK_GENERIC).map_err(|e| Error::kernel("open a generic netlink socket", e))?;
         Ok(Self(Mutex::new(socket)))
     }
 
@@ -65,7 +65,7 @@ impl Kernel {
         let mut socket = self.0.lock().ignore_poison();
         let asked = family(&mut socket).and_then(|family| {
             socket.send(family, NLM_F_DUMP, [GET_DEVICE, 1, 0, 0], &link_name(name))?;
-            socket.list(MESSAGES_MAX)
+            socket.receive_dump(MESSAGES_MAX)
         });
         let messages = asked.map_err(|e| Error::kernel(format!("look at WireGuard link {name}"), e))?;
         let mut state = LinkState::default();
@@ -75,14 +75,14 @@ impl Kernel {
     }
 
     /// Changes a link.
-    pub fn order(&self, name: &str, order: &LinkOrder) -> Result<()> {
+    pub fn update(&self, name: &str, order: &LinkUpdate) -> Result<()> {
         let mut socket = self.0.lock().ignore_poison();
         let mut done = || -> io::Result<()> {
             let family = family(&mut socket)?;
-            for content in contents(order) {
+            for content in encode_update(order) {
                 let content = [link_name(name), content].concat();
                 socket.send(family, NLM_F_ACK, [SET_DEVICE, 1, 0, 0], &content)?;
-                acknowledged(&mut socket)?;
+                wait_for_ack(&mut socket)?;
             }
             Ok(())
         };
@@ -95,11 +95,11 @@ fn link_name(name: &str) -> Vec<u8> {
 }
 
 /// The number that WireGuard has on this kernel since it was loaded.
-fn family(socket: &mut PlainSocket) -> io::Result<u16> {
+fn family(socket: &mut RawSocket) -> io::Result<u16> {
     socket.send(CONTROLLER, 0, [GET_FAMILY, 1, 0, 0], &attribute(FAMILY_NAME, FAMILY))?;
     let answers = socket.receive()?;
     if let Some((_, body)) = answers.iter().find(|(kind, _)| *kind == NLMSG_ERROR) {
-        return Err(error_of(body));
+        return Err(parse_error(body));
     }
     let id = answers.iter().find_map(|(_, body)| Some(find(body, FAMILY_ID)?.try_into().ok().map(u16::from_ne_bytes)));
     id.flatten().ok_or_else(|| io::Error::other("no answer that can be understood"))
@@ -110,13 +110,13 @@ fn find(body: &[u8], wanted: u16) -> Option<&[u8]> {
 }
 
 /// An acknowledgement is an error with the number 0.
-fn acknowledged(socket: &mut PlainSocket) -> io::Result<()> {
-    let refused = socket.receive()?.iter().map(|(_, body)| error_of(body)).find(|error| error.raw_os_error() != Some(0));
+fn wait_for_ack(socket: &mut RawSocket) -> io::Result<()> {
+    let refused = socket.receive()?.iter().map(|(_, body)| parse_error(body)).find(|error| error.raw_os_error() != Some(0));
     refused.map_or(Ok(()), Err)
 }
 
 /// What makes an order, in messages that are not too long. Removals are first: what is taken from one peer may be given to another.
-fn contents(order: &LinkOrder) -> Vec<Vec<u8>> {
+fn encode_update(order: &LinkUpdate) -> Vec<Vec<u8>> {
     let key = order.private_key.iter().map(|key| attribute(DEVICE_PRIVATE_KEY, key.bytes()));
     let port = order.listen_port.iter().map(|port| attribute(DEVICE_PORT, &port.to_ne_bytes()));
     let mut contents = vec![key.chain(port).flatten().collect::<Vec<_>>()];
@@ -132,14 +132,14 @@ fn contents(order: &LinkOrder) -> Vec<Vec<u8>> {
 }
 
 /// A peer as one element of a list, or several that each add to it.
-fn write_peer(order: &PeerOrder) -> Vec<Vec<u8>> {
+fn write_peer(order: &PeerUpdate) -> Vec<Vec<u8>> {
     let element = |key: &PublicKey, flags: u32, rest: &[u8]| {
         let own = [attribute(PEER_KEY, &key.0), attribute(PEER_FLAGS, &flags.to_ne_bytes())].concat();
         attribute(NESTED, &[&own, rest].concat())
     };
     let (key, endpoint, allowed, keep_alive) = match order {
-        PeerOrder::Remove(key) => return vec![element(key, REMOVE, &[])],
-        PeerOrder::Put { key, endpoint, allowed, keep_alive } => (key, endpoint, allowed, keep_alive),
+        PeerUpdate::Remove(key) => return vec![element(key, REMOVE, &[])],
+        PeerUpdate::Put { key, endpoint, allowed, keep_alive } => (key, endpoint, allowed, keep_alive),
     };
     let endpoint = endpoint.iter().flat_map(|endpoint| attribute(PEER_ENDPOINT, &write_endpoint(*endpoint)));
     let first: Vec<u8> = endpoint.chain(attribute(PEER_KEEP_ALIVE, &keep_alive.to_ne_bytes())).collect();
@@ -233,7 +233,7 @@ mod tests {
         let peers: Vec<_> = [("10.0.0.1:7", 0), ("[fd00::1]:8", 25)]
             .iter()
             .zip(1..)
-            .map(|((endpoint, keep_alive), number)| PeerOrder::Put {
+            .map(|((endpoint, keep_alive), number)| PeerUpdate::Put {
                 key: PublicKey([number; 32]),
                 endpoint: endpoint.parse().ok(),
                 allowed: if number == 1 { allowed.clone() } else { vec!["fd00:1::/64".parse().unwrap()] },
@@ -241,7 +241,7 @@ mod tests {
             })
             .collect();
         let mut state = LinkState::default();
-        let messages = contents(&LinkOrder { private_key: None, listen_port: Some(51820), peers });
+        let messages = encode_update(&LinkUpdate { private_key: None, listen_port: Some(51820), peers });
         assert!(messages.len() > 2 && messages.iter().all(|message| message.len() < 65_536));
         for message in messages {
             read_link(&mut state, &[vec![0; 4], message].concat(), 0);

@@ -2,7 +2,7 @@
 
 use crate::error::{Error, Result};
 use api::{
-    dataplane::ENCRYPTED,
+    dataplane::WIREGUARD_INTERFACE,
     mesh::{OwnKeys, Rotation},
     wireguard::PublicKey,
 };
@@ -70,16 +70,16 @@ impl Keys {
     }
 
     /// Takes the next pair into use, and forgets the old one. The link has it after its next `ensure`. Without a next pair nothing changes.
-    pub fn take_over(&self, link: &str) -> Result<PublicKey> {
+    pub fn promote_next(&self, link: &str) -> Result<PublicKey> {
         let (next, own) = (self.directory.join(format!("{link}.next")), self.directory.join(format!("{link}.key")));
-        match fs::rename(&next, own).and_then(|()| self.settle()) {
+        match fs::rename(&next, own).and_then(|()| self.sync_directory()) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("take over", &next)(error)),
             _ => self.public(link),
         }
     }
 
     /// Removes all keys of a link.
-    pub fn forget(&self, link: &str) -> Result<()> {
+    pub fn remove(&self, link: &str) -> Result<()> {
         for file in [format!("{link}.next"), format!("{link}.key")] {
             let path = self.directory.join(file);
             match fs::remove_file(&path) {
@@ -107,7 +107,7 @@ impl Keys {
     fn ensure(&self, file: &str) -> Result<PrivateKey> {
         let path = self.directory.join(file);
         let bytes = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return self.make(file),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return self.generate(file),
             bytes => bytes.map_err(failed("read", &path))?,
         };
         let key = bytes.try_into().map_err(|_| io::Error::other("it should have 32 bytes"));
@@ -115,7 +115,7 @@ impl Keys {
     }
 
     /// Complete and on the disk before it has its name: what others were told of it must still be true after a crash.
-    fn make(&self, file: &str) -> Result<PrivateKey> {
+    fn generate(&self, file: &str) -> Result<PrivateKey> {
         let (key, path) = (PrivateKey::random(), self.directory.join(file));
         let new = self.directory.join(format!("{file}.new"));
         let written = || -> io::Result<()> {
@@ -124,30 +124,30 @@ impl Keys {
             kept.write_all(key.bytes())?;
             kept.sync_all()?;
             fs::rename(&new, &path)?;
-            self.settle()
+            self.sync_directory()
         };
         written().map_err(failed("keep a key at", &path))?;
         Ok(key)
     }
 
-    fn settle(&self) -> io::Result<()> {
+    fn sync_directory(&self) -> io::Result<()> {
         fs::File::open(&self.directory)?.sync_all()
     }
 }
 
 impl driver::LinkKeys for Keys {
     fn current(&self) -> driver::Result<PublicKey> {
-        Ok(self.public(ENCRYPTED)?)
+        Ok(self.public(WIREGUARD_INTERFACE)?)
     }
 
     fn rotate(&self, rotation: &Rotation) -> driver::Result<OwnKeys> {
-        let current = self.public(ENCRYPTED)?;
+        let current = self.public(WIREGUARD_INTERFACE)?;
         if current != rotation.old {
             return Ok(OwnKeys { current, next: None });
         }
-        let next = Some(self.next(ENCRYPTED)?);
+        let next = Some(self.next(WIREGUARD_INTERFACE)?);
         if rotation.accepted && rotation.new == next {
-            return Ok(OwnKeys { current: self.take_over(ENCRYPTED)?, next: None });
+            return Ok(OwnKeys { current: self.promote_next(WIREGUARD_INTERFACE)?, next: None });
         }
         Ok(OwnKeys { current, next })
     }
@@ -169,16 +169,16 @@ mod tests {
         assert_eq!(keys.links().unwrap(), Vec::<String>::new());
         let first = keys.public("wg0").unwrap();
         assert_eq!(keys.public("wg0").unwrap(), first);
-        assert_eq!(keys.take_over("wg0").unwrap(), first, "there is no other yet");
+        assert_eq!(keys.promote_next("wg0").unwrap(), first, "there is no other yet");
         let next = keys.next("wg0").unwrap();
         assert_ne!(next, first);
         assert_eq!((keys.next("wg0").unwrap(), keys.public("wg0").unwrap()), (next, first));
-        assert_eq!(keys.take_over("wg0").unwrap(), next);
+        assert_eq!(keys.promote_next("wg0").unwrap(), next);
         assert_ne!(keys.next("wg0").unwrap(), next);
         assert_eq!(keys.links().unwrap(), ["wg0"]);
         let mode = |path: PathBuf| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(directory.path().join("keys")), mode(directory.path().join("keys/wg0.key"))), (0o700, 0o600));
-        keys.forget("wg0").unwrap();
+        keys.remove("wg0").unwrap();
         assert_eq!(fs::read_dir(directory.path().join("keys")).unwrap().count(), 0);
     }
 

@@ -4,7 +4,7 @@ use crate::{
     error::{Error, Result},
     kernel::{
         observe::Link,
-        order::{Change, address_request, link_request, subnet_request, switch_on},
+        order::{Change, address_request, link_request, set_up_flag, subnet_request},
     },
     netlink::{Netlink, Request},
     paths::{Difference, difference},
@@ -52,7 +52,7 @@ fn settings(link: &Link, mtu: u32) -> Vec<Request> {
     let mut message = LinkMessage::default();
     message.header.index = link.index;
     message.attributes.push(LinkAttribute::Mtu(mtu));
-    switch_on(&mut message);
+    set_up_flag(&mut message);
     vec![without_ipv6(&link.name, link.index), link_request(format!("set link {}", link.name), message, 0)]
 }
 

@@ -1,6 +1,6 @@
 //! A link's own process, as the driver sees it: started when it is missing, and spoken with through its socket.
 
-use super::state::{LinkOrder, LinkState, Request};
+use super::state::{LinkState, LinkUpdate, Request};
 use crate::error::{Error, Result};
 use std::{
     ffi::OsString,
@@ -13,7 +13,7 @@ use std::{
 };
 
 /// It answers within a millisecond. One that does not is none.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where links' processes are found, and how they are started.
 #[derive(Clone, Debug)]
@@ -31,26 +31,26 @@ impl Processes {
 
     /// How a link is. Its process is started if it is not there, in the calling thread's network namespace.
     pub fn state(&self, link: &str) -> Result<LinkState> {
-        if let Ok(state) = self.ask(link, &Request::State) {
+        if let Ok(state) = self.send_request(link, &Request::State) {
             return Ok(state.unwrap_or_default());
         }
         self.start(link)?;
-        Ok(self.ask(link, &Request::State)?.unwrap_or_default())
+        Ok(self.send_request(link, &Request::State)?.unwrap_or_default())
     }
 
     /// How a link is; None if it has no process.
-    pub fn look(&self, link: &str) -> Option<LinkState> {
-        self.ask(link, &Request::State).ok().flatten()
+    pub fn state_if_running(&self, link: &str) -> Option<LinkState> {
+        self.send_request(link, &Request::State).ok().flatten()
     }
 
     /// Changes a link.
-    pub fn order(&self, link: &str, order: &LinkOrder) -> Result<()> {
-        self.ask(link, &Request::Order(order.clone())).map(drop)
+    pub fn update(&self, link: &str, order: &LinkUpdate) -> Result<()> {
+        self.send_request(link, &Request::Order(order.clone())).map(drop)
     }
 
     /// Ends a link's process. None there is fine.
-    pub fn end(&self, link: &str) -> Result<()> {
-        let _ = self.ask(link, &Request::End);
+    pub fn stop(&self, link: &str) -> Result<()> {
+        let _ = self.send_request(link, &Request::End);
         let socket = self.socket(link);
         match fs::remove_file(&socket) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -64,11 +64,11 @@ impl Processes {
         }
     }
 
-    fn ask(&self, link: &str, request: &Request) -> Result<Option<LinkState>> {
-        let asked = || -> io::Result<super::state::Answer> {
+    fn send_request(&self, link: &str, request: &Request) -> Result<Option<LinkState>> {
+        let asked = || -> io::Result<super::state::Response> {
             let mut stream = UnixStream::connect(self.socket(link))?;
-            stream.set_read_timeout(Some(PATIENCE))?;
-            stream.set_write_timeout(Some(PATIENCE))?;
+            stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+            stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
             stream.write_all(format!("{}\n", serde_json::to_string(request)?).as_bytes())?;
             let mut answer = String::new();
             stream.read_to_string(&mut answer)?;

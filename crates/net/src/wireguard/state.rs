@@ -42,15 +42,15 @@ pub struct PeerState {
 
 /// What is to change about a link.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LinkOrder {
+pub struct LinkUpdate {
     pub private_key: Option<PrivateKey>,
     pub listen_port: Option<u16>,
-    pub peers: Vec<PeerOrder>,
+    pub peers: Vec<PeerUpdate>,
 }
 
 /// What is to change about a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum PeerOrder {
+pub enum PeerUpdate {
     Remove(PublicKey),
     /// It is there from now on, and has these subnets and no others. Without an endpoint it stays where it is.
     Put {
@@ -61,7 +61,7 @@ pub enum PeerOrder {
     },
 }
 
-impl LinkOrder {
+impl LinkUpdate {
     /// Whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -76,72 +76,73 @@ impl LinkOrder {
 /// What a link's process is asked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
-    Order(LinkOrder),
+    Order(LinkUpdate),
     State,
     End,
 }
 
 /// What it answers: a state if that was asked, or why not.
-pub type Answer = Result<Option<LinkState>, String>;
+pub type Response = Result<Option<LinkState>, String>;
 
 /// What makes `seen` be as `wanted`. `before` is what was wanted last: a peer that has moved is left where it is, unless it is wanted
 /// elsewhere than before, or has had no session for so long that it cannot be there.
-pub fn orders(wanted: &WireGuardLink, private_key: &PrivateKey, seen: &LinkState, before: &Known) -> LinkOrder {
+pub fn compute_update(wanted: &WireGuardLink, private_key: &PrivateKey, seen: &LinkState, before: &PeerHistory) -> LinkUpdate {
     let gone = seen.peers.keys().filter(|key| wanted.peers.iter().all(|peer| peer.public_key != **key));
-    let changed = wanted.peers.iter().filter_map(|peer| peer_order(peer, seen.peers.get(&peer.public_key), before));
-    LinkOrder {
+    let changed = wanted.peers.iter().filter_map(|peer| peer_update(peer, seen.peers.get(&peer.public_key), before));
+    LinkUpdate {
         private_key: (seen.public_key != Some(private_key.public())).then(|| private_key.clone()),
         listen_port: (seen.listen_port != wanted.listen_port).then_some(wanted.listen_port),
-        peers: gone.copied().map(PeerOrder::Remove).chain(changed).collect(),
+        peers: gone.copied().map(PeerUpdate::Remove).chain(changed).collect(),
     }
 }
 
-fn peer_order(wanted: &WireGuardPeer, seen: Option<&PeerState>, before: &Known) -> Option<PeerOrder> {
+fn peer_update(wanted: &WireGuardPeer, seen: Option<&PeerState>, before: &PeerHistory) -> Option<PeerUpdate> {
     let (key, keep_alive) = (wanted.public_key, wanted.keep_alive.unwrap_or(0));
     let allowed: BTreeSet<_> = wanted.allowed.iter().map(IpNet::trunc).collect();
     let is_elsewhere = before.wanted.get(&key).is_some_and(|before| *before != wanted.endpoint);
     let endpoint = match seen {
         // One that was there before is where it was last: the link's process was started again.
-        None => before.places.get(&key).copied().filter(|_| !is_elsewhere).or(wanted.endpoint),
+        None => before.observed.get(&key).copied().filter(|_| !is_elsewhere).or(wanted.endpoint),
         Some(seen) => {
             let is_lost = seen.session_seconds.is_none_or(|seconds| seconds >= SESSION_SECONDS);
             wanted.endpoint.filter(|wanted| seen.endpoint != Some(*wanted) && (is_lost || is_elsewhere))
         }
     };
     let is_so = seen.is_some_and(|seen| seen.allowed == allowed && seen.keep_alive == keep_alive) && endpoint.is_none();
-    (!is_so).then(|| PeerOrder::Put { key, endpoint, allowed: allowed.into_iter().collect(), keep_alive })
+    (!is_so).then(|| PeerUpdate::Put { key, endpoint, allowed: allowed.into_iter().collect(), keep_alive })
 }
 
 /// Makes the kernel begin a session with every peer, which tells them of a new private key. It has no command for that, but sends a packet
 /// when a keepalive is switched on.
-pub fn handshakes(link: &WireGuardLink) -> LinkOrder {
+pub fn handshakes(link: &WireGuardLink) -> LinkUpdate {
     let toggle = |peer: &WireGuardPeer| {
-        let put = |keep_alive| PeerOrder::Put { key: peer.public_key, endpoint: None, allowed: peer.allowed.clone(), keep_alive };
+        let put =
+            |keep_alive| PeerUpdate::Put { key: peer.public_key, endpoint: None, allowed: peer.allowed.clone(), keep_alive };
         [0, 1, peer.keep_alive.unwrap_or(0)].map(put)
     };
-    LinkOrder { peers: link.peers.iter().flat_map(toggle).collect(), ..LinkOrder::default() }
+    LinkUpdate { peers: link.peers.iter().flat_map(toggle).collect(), ..LinkUpdate::default() }
 }
 
 /// What is remembered of a link's peers from one look to the next.
 #[derive(Clone, Debug, Default)]
-pub struct Known {
+pub struct PeerHistory {
     /// Where each was wanted.
     pub wanted: BTreeMap<PublicKey, Option<SocketAddr>>,
     /// Where each was seen.
-    pub places: BTreeMap<PublicKey, SocketAddr>,
+    pub observed: BTreeMap<PublicKey, SocketAddr>,
 }
 
-impl Known {
+impl PeerHistory {
     /// Where the peers were seen that have no configured endpoint.
-    pub fn learnt(&self) -> BTreeMap<PublicKey, SocketAddr> {
-        self.places.iter().filter(|(key, _)| self.wanted.get(key) == Some(&None)).map(|(key, place)| (*key, *place)).collect()
+    pub fn learnt_endpoints(&self) -> BTreeMap<PublicKey, SocketAddr> {
+        self.observed.iter().filter(|(key, _)| self.wanted.get(key) == Some(&None)).map(|(key, place)| (*key, *place)).collect()
     }
 
     /// Remembers a look. Peers that were not seen are where they were.
-    pub fn note(&mut self, wanted: &WireGuardLink, seen: &LinkState) {
+    pub fn record(&mut self, wanted: &WireGuardLink, seen: &LinkState) {
         self.wanted = wanted.peers.iter().map(|peer| (peer.public_key, peer.endpoint)).collect();
-        self.places.extend(seen.peers.iter().filter_map(|(key, peer)| Some((*key, peer.endpoint?))));
-        self.places.retain(|key, _| self.wanted.contains_key(key));
+        self.observed.extend(seen.peers.iter().filter_map(|(key, peer)| Some((*key, peer.endpoint?))));
+        self.observed.retain(|key, _| self.wanted.contains_key(key));
     }
 }
 
@@ -149,8 +150,8 @@ impl Known {
 mod tests {
     use super::*;
 
-    const HERE: &str = "10.0.0.2:51820";
-    const THERE: &str = "10.0.0.9:4000";
+    const CONFIGURED: &str = "10.0.0.2:51820";
+    const ROAMED: &str = "10.0.0.9:4000";
 
     fn link(endpoint: &str) -> WireGuardLink {
         let allowed = vec!["10.1.2.0/24".parse().unwrap()];
@@ -165,45 +166,55 @@ mod tests {
     }
 
     /// Where an order puts the peer; None if there is no order.
-    fn put(order: &LinkOrder) -> Option<Option<SocketAddr>> {
+    fn updated_endpoint(order: &LinkUpdate) -> Option<Option<SocketAddr>> {
         match &order.peers[..] {
             [] => None,
-            [PeerOrder::Put { endpoint, .. }] => Some(*endpoint),
+            [PeerUpdate::Put { endpoint, .. }] => Some(*endpoint),
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn a_new_link_is_told_everything_and_one_that_is_right_nothing() {
+    fn a_new_link_gets_a_full_update_and_a_correct_one_none() {
         let key = PrivateKey::random();
-        let order = orders(&link(HERE), &key, &LinkState::default(), &Known::default());
-        assert_eq!((order.len(), put(&order)), (3, Some(HERE.parse().ok())));
-        assert!(orders(&link(HERE), &key, &state(&key, HERE, None), &Known::default()).is_empty());
-        let other = orders(&link(HERE), &PrivateKey::random(), &state(&key, HERE, None), &Known::default());
+        let order = compute_update(&link(CONFIGURED), &key, &LinkState::default(), &PeerHistory::default());
+        assert_eq!((order.len(), updated_endpoint(&order)), (3, Some(CONFIGURED.parse().ok())));
+        assert!(compute_update(&link(CONFIGURED), &key, &state(&key, CONFIGURED, None), &PeerHistory::default()).is_empty());
+        let other =
+            compute_update(&link(CONFIGURED), &PrivateKey::random(), &state(&key, CONFIGURED, None), &PeerHistory::default());
         assert!(other.private_key.is_some() && other.peers.is_empty());
     }
 
     #[test]
     fn a_peer_that_moved_is_left_there_unless_it_is_lost_or_wanted_elsewhere() {
         let key = PrivateKey::random();
-        let mut known = Known::default();
-        known.note(&link(HERE), &state(&key, HERE, Some(5)));
-        assert!(orders(&link(HERE), &key, &state(&key, THERE, Some(5)), &known).is_empty());
-        assert_eq!(put(&orders(&link(HERE), &key, &state(&key, THERE, Some(200)), &known)), Some(HERE.parse().ok()));
-        assert_eq!(put(&orders(&link("10.0.0.3:1"), &key, &state(&key, HERE, Some(5)), &known)), Some("10.0.0.3:1".parse().ok()));
+        let mut known = PeerHistory::default();
+        known.record(&link(CONFIGURED), &state(&key, CONFIGURED, Some(5)));
+        assert!(compute_update(&link(CONFIGURED), &key, &state(&key, ROAMED, Some(5)), &known).is_empty());
+        assert_eq!(
+            updated_endpoint(&compute_update(&link(CONFIGURED), &key, &state(&key, ROAMED, Some(200)), &known)),
+            Some(CONFIGURED.parse().ok())
+        );
+        assert_eq!(
+            updated_endpoint(&compute_update(&link("10.0.0.3:1"), &key, &state(&key, CONFIGURED, Some(5)), &known)),
+            Some("10.0.0.3:1".parse().ok())
+        );
         // After its process was started again it is where it was seen last.
-        known.note(&link(HERE), &state(&key, THERE, Some(5)));
-        known.note(&link(HERE), &LinkState::default());
-        assert_eq!(put(&orders(&link(HERE), &key, &LinkState::default(), &known)), Some(THERE.parse().ok()));
+        known.record(&link(CONFIGURED), &state(&key, ROAMED, Some(5)));
+        known.record(&link(CONFIGURED), &LinkState::default());
+        assert_eq!(
+            updated_endpoint(&compute_update(&link(CONFIGURED), &key, &LinkState::default(), &known)),
+            Some(ROAMED.parse().ok())
+        );
     }
 
     #[test]
-    fn peers_that_nobody_wants_are_removed_first() {
+    fn unwanted_peers_are_removed_first() {
         let key = PrivateKey::random();
-        let mut seen = state(&key, HERE, None);
+        let mut seen = state(&key, CONFIGURED, None);
         let former = seen.peers.pop_first().unwrap().1;
         seen.peers.insert(PublicKey([3; 32]), former);
-        let order = orders(&link(HERE), &key, &seen, &Known::default());
-        assert!(matches!(&order.peers[..], [PeerOrder::Remove(key), PeerOrder::Put { .. }] if key.0 == [3; 32]), "{order:?}");
+        let order = compute_update(&link(CONFIGURED), &key, &seen, &PeerHistory::default());
+        assert!(matches!(&order.peers[..], [PeerUpdate::Remove(key), PeerUpdate::Put { .. }] if key.0 == [3; 32]), "{order:?}");
     }
 }

@@ -21,7 +21,7 @@ mod udp;
 
 use super::{
     keys::PrivateKey,
-    state::{Answer, LinkOrder, LinkState, Request},
+    state::{LinkState, LinkUpdate, Request, Response},
 };
 use crate::error::{Error, Result};
 use boringtun::noise::TunnResult;
@@ -35,24 +35,24 @@ use tun::Tun;
 use udp::{Inbox, Udp};
 
 /// How often sessions are looked at. They are timed by seconds.
-const TICK: Duration = Duration::from_millis(250);
+const TIMER_INTERVAL: Duration = Duration::from_millis(250);
 /// First byte of a message that asks to prove an address.
 const COOKIE: u8 = 3;
 /// Large packets that are taken from one side before the other has its turn.
-const TURN: usize = 16;
+const READS_PER_TURN: usize = 16;
 
 /// Carries a link until it is told to end, or the link is removed. Returns at once: what is left behind is a process of nobody. The
 /// exit code says whether it stands; if not, why is on standard error.
 pub fn main(arguments: &[OsString]) -> ExitCode {
-    let [name, socket] = arguments else { return complain("usage: wireguard <link> <socket>") };
-    let Some(name) = name.to_str() else { return complain("the link's name is no text") };
+    let [name, socket] = arguments else { return report_failure("usage: wireguard <link> <socket>") };
+    let Some(name) = name.to_str() else { return report_failure("the link's name is no text") };
     match start(name, Path::new(socket)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => complain(&error.to_string()),
+        Err(error) => report_failure(&error.to_string()),
     }
 }
 
-fn complain(why: &str) -> ExitCode {
+fn report_failure(why: &str) -> ExitCode {
     use std::io::Write as _;
     let _ = writeln!(std::io::stderr(), "{why}");
     ExitCode::FAILURE
@@ -60,7 +60,7 @@ fn complain(why: &str) -> ExitCode {
 
 fn start(name: &str, socket: &Path) -> Result<()> {
     // The link first: the kernel gives it to one process only.
-    let mut carrier = Carrier::new(Tun::open(name)?)?;
+    let mut carrier = Forwarder::new(Tun::open(name)?)?;
     let control = Control::open(socket)?;
     // Whoever called waits for the first process; the second goes on here. There is one thread yet.
     nix::unistd::daemon(false, false).map_err(|e| Error::kernel("leave the caller", e))?;
@@ -71,7 +71,7 @@ fn start(name: &str, socket: &Path) -> Result<()> {
 }
 
 /// Everything between the link and its peers.
-struct Carrier {
+struct Forwarder {
     tun: Tun,
     udp: Udp,
     inbox: Inbox,
@@ -80,7 +80,7 @@ struct Carrier {
     peers: Peers,
 }
 
-impl Carrier {
+impl Forwarder {
     /// One with a key and a port of no meaning, until it is told others.
     fn new(tun: Tun) -> Result<Self> {
         let peers = Peers::new(&PrivateKey::random());
@@ -91,11 +91,11 @@ impl Carrier {
     fn run(&mut self, calls: &Calls) -> Result<()> {
         let mut due = base::env::instant();
         loop {
-            let busy = self.carry_out()? | self.carry_in();
+            let busy = self.forward_outbound()? | self.forward_inbound();
             let now = base::env::instant();
             if now >= due {
                 self.peers.tick(&mut self.udp);
-                due = now + TICK;
+                due = now + TIMER_INTERVAL;
             }
             while let Some(call) = calls.next() {
                 if matches!(call.request, Request::End) {
@@ -103,8 +103,8 @@ impl Carrier {
                     std::mem::forget(call);
                     return Ok(());
                 }
-                let answer = self.obey(&call.request);
-                call.answer(answer);
+                let answer = self.handle_request(&call.request);
+                call.respond(answer);
             }
             if !busy {
                 self.wait(calls, due.saturating_duration_since(now));
@@ -112,31 +112,31 @@ impl Carrier {
         }
     }
 
-    fn wait(&self, calls: &Calls, patience: Duration) {
+    fn wait(&self, calls: &Calls, timeout: Duration) {
         let of = |descriptor| PollFd::new(descriptor, PollFlags::POLLIN);
         let mut all = [of(self.tun.as_fd()), of(self.udp.as_fd()), of(calls.as_fd())];
         // One more, so that it is not a little too early.
-        let millis = u16::try_from(patience.as_millis() + 1).unwrap_or(u16::MAX);
+        let millis = u16::try_from(timeout.as_millis() + 1).unwrap_or(u16::MAX);
         let _ = poll(&mut all, PollTimeout::from(millis));
     }
 
     /// From the link to peers. Says whether there may be more.
-    fn carry_out(&mut self) -> Result<bool> {
-        for _ in 0..TURN {
-            let Some((division, packet)) = self.tun.read()? else {
+    fn forward_outbound(&mut self) -> Result<bool> {
+        for _ in 0..READS_PER_TURN {
+            let Some((header, packet)) = self.tun.read()? else {
                 self.outbox.flush(&mut self.udp);
                 return Ok(false);
             };
-            let Some(peer) = self.peers.towards(packet) else { continue };
-            division.divide(packet, |part| peer.send(part, &mut self.outbox, &mut self.udp));
+            let Some(peer) = self.peers.route_packet(packet) else { continue };
+            header.segment(packet, |part| peer.send(part, &mut self.outbox, &mut self.udp));
         }
         self.outbox.flush(&mut self.udp);
         Ok(true)
     }
 
     /// From peers to the link. Says whether there may be more.
-    fn carry_in(&mut self) -> bool {
-        let mut way_in = WayIn {
+    fn forward_inbound(&mut self) -> bool {
+        let mut inbound = Inbound {
             tun: &self.tun,
             udp: &mut self.udp,
             outbox: &mut self.outbox,
@@ -144,21 +144,21 @@ impl Carrier {
             peers: &mut self.peers,
         };
         let mut more = true;
-        for _ in 0..TURN {
-            let Some(received) = self.inbox.receive(way_in.udp) else {
+        for _ in 0..READS_PER_TURN {
+            let Some(received) = self.inbox.receive(inbound.udp) else {
                 more = false;
                 break;
             };
-            received.datagrams.for_each(|datagram| way_in.take(received.from, datagram));
+            received.datagrams.for_each(|datagram| inbound.handle_datagram(received.from, datagram));
         }
         self.merger.flush(&mut self.tun.sink());
         self.outbox.flush(&mut self.udp);
         more
     }
 
-    fn obey(&mut self, request: &Request) -> Answer {
+    fn handle_request(&mut self, request: &Request) -> Response {
         match request {
-            Request::Order(order) => self.order(order).map(|()| None).map_err(|error| error.to_string()),
+            Request::Order(order) => self.apply_update(order).map(|()| None).map_err(|error| error.to_string()),
             Request::State => {
                 let (public_key, listen_port) = (self.peers.public_key(), self.udp.port());
                 Ok(Some(LinkState { public_key: Some(public_key), listen_port, peers: self.peers.state() }))
@@ -167,7 +167,7 @@ impl Carrier {
         }
     }
 
-    fn order(&mut self, order: &LinkOrder) -> Result<()> {
+    fn apply_update(&mut self, order: &LinkUpdate) -> Result<()> {
         if let Some(port) = order.listen_port {
             self.udp = Udp::open(port)?;
         }
@@ -175,14 +175,14 @@ impl Carrier {
             self.peers.set_key(key, &mut self.udp);
         }
         for peer in &order.peers {
-            self.peers.order(peer, &mut self.udp);
+            self.peers.apply_update(peer, &mut self.udp);
         }
         Ok(())
     }
 }
 
 /// What a datagram passes.
-struct WayIn<'a> {
+struct Inbound<'a> {
     tun: &'a Tun,
     udp: &'a mut Udp,
     outbox: &'a mut Outbox,
@@ -190,12 +190,12 @@ struct WayIn<'a> {
     peers: &'a mut Peers,
 }
 
-impl WayIn<'_> {
+impl Inbound<'_> {
     /// Takes one datagram. What is not from a peer, or damaged, or was here before, is nothing.
-    fn take(&mut self, from: SocketAddr, datagram: &[u8]) {
+    fn handle_datagram(&mut self, from: SocketAddr, datagram: &[u8]) {
         let Some((number, peer)) = self.peers.sender(from, datagram, self.udp) else { return };
         // Anybody can ask for a proof of an address: that says nothing about where the peer is.
-        let (packet, proves) = match peer.tunnel.decapsulate(Some(from.ip()), datagram, self.merger.room()) {
+        let (packet, proves) = match peer.tunnel.decapsulate(Some(from.ip()), datagram, self.merger.spare_buffer()) {
             TunnResult::Err(_) => return,
             TunnResult::Done => (None, !is_cookie(datagram)),
             TunnResult::WriteToNetwork(answer) => {

@@ -24,12 +24,12 @@ use std::{
     time::Duration,
 };
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(5);
 
-type Work = Box<dyn FnOnce(&mut Place) + Send>;
+type Work = Box<dyn FnOnce(&mut HostState) + Send>;
 
 /// What a host's thread has.
-pub struct Place {
+pub struct HostState {
     network: Option<KernelNetwork>,
     directory: tempfile::TempDir,
 }
@@ -60,7 +60,7 @@ impl Host {
             std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1").unwrap();
             run(&["ip", "link", "set", "lo", "up"]).unwrap();
             ready.send(gettid().as_raw()).unwrap();
-            let mut place = Place { network: None, directory: tempfile::tempdir().unwrap() };
+            let mut place = HostState { network: None, directory: tempfile::tempdir().unwrap() };
             for job in jobs {
                 job(&mut place);
             }
@@ -76,10 +76,10 @@ impl Host {
     }
 
     /// Runs something on the host's thread.
-    fn with<T: Send>(&self, work: impl FnOnce(&mut Place) -> T + Send) -> T {
+    fn run_on_thread<T: Send>(&self, work: impl FnOnce(&mut HostState) -> T + Send) -> T {
         thread::scope(|_| {
             let (answer, answered) = mpsc::channel();
-            let job: Box<dyn FnOnce(&mut Place) + Send + '_> =
+            let job: Box<dyn FnOnce(&mut HostState) + Send + '_> =
                 Box::new(move |place| answer.send(catch_unwind(AssertUnwindSafe(|| work(place)))).unwrap());
             // SAFETY: this function does not return before the job has run and been dropped.
             let job: Work = unsafe { std::mem::transmute(job) };
@@ -90,18 +90,18 @@ impl Host {
 
     /// Runs something in the host's namespace.
     pub fn inside<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
-        self.with(|_| work())
+        self.run_on_thread(|_| work())
     }
 
     /// Runs something with the host's network driver.
     pub fn network<T: Send>(&self, work: impl FnOnce(&KernelNetwork) -> T + Send) -> T {
-        self.with(|place| {
+        self.run_on_thread(|place| {
             let network = place.network.get_or_insert_with(|| {
                 let own = |what: &str| place.directory.path().join(what);
                 let program = vec![std::env::current_exe().unwrap().into(), "wireguard".into()];
                 let wireguard = wireguard::Options { keys: own("keys"), sockets: own("sockets"), program, kernel: false };
                 let mut options = Options::new(place.directory.path(), wireguard);
-                options.look_again = Duration::ZERO;
+                options.recheck_interval = Duration::ZERO;
                 KernelNetwork::new(options).unwrap()
             });
             work(network)
@@ -115,7 +115,7 @@ impl Host {
 
     /// Runs something in the namespace of the host's pod with this address.
     pub fn pod<T: Send>(&self, host: u16, work: impl FnOnce() -> T + Send) -> T {
-        self.with(|place| {
+        self.run_on_thread(|place| {
             let path = place.directory.path().join("netns").join(pod(self.number, host).id.to_string());
             in_namespace(&File::open(path).unwrap(), work)
         })
@@ -262,16 +262,17 @@ pub fn reply_with_peer(port: u16, name: u16) {
 }
 
 /// Asks such a server.
-pub fn say(protocol: Protocol, to: &str) -> String {
+pub fn query(protocol: Protocol, to: &str) -> String {
     if protocol == Protocol::Tcp {
-        let mut stream = TcpStream::connect_timeout(&to.parse().unwrap(), PATIENCE).unwrap_or_else(|e| panic!("tcp {to}: {e}"));
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        let mut stream =
+            TcpStream::connect_timeout(&to.parse().unwrap(), SOCKET_TIMEOUT).unwrap_or_else(|e| panic!("tcp {to}: {e}"));
+        stream.set_read_timeout(Some(SOCKET_TIMEOUT)).unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
         return answer;
     }
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(SOCKET_TIMEOUT)).unwrap();
     socket.connect(to).unwrap();
     socket.send(b"?").unwrap();
     let mut buffer = [0; 64];
@@ -280,7 +281,7 @@ pub fn say(protocol: Protocol, to: &str) -> String {
 }
 
 /// Everything in the calling thread's namespaces that the driver could leave.
-pub fn everything() -> Vec<String> {
+pub fn network_state() -> Vec<String> {
     let lists = [
         "ip -br link",
         "ip -br address",

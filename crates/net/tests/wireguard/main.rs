@@ -12,7 +12,7 @@ mod servers;
 
 use api::wireguard::WireGuardPeer;
 use base::env::instant;
-use lab::everything;
+use lab::network_state;
 use servers::{Capture, Servers, eventually, is_in_vm, link};
 use std::{
     ffi::OsStr,
@@ -22,12 +22,12 @@ use std::{
     time::Duration,
 };
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Long enough for every answer that there will ever be.
-const NEVER: Duration = Duration::from_secs(2);
+const UNREACHABLE_PERIOD: Duration = Duration::from_secs(2);
 
 #[test]
-fn three_servers_reach_one_another_and_nobody_on_the_way_reads_it() {
+fn three_servers_reach_one_another_and_the_traffic_is_encrypted() {
     let servers = Servers::connected(3);
     for (from, to) in [(1, 2), (2, 3), (3, 1), (2, 1)] {
         servers.reaches(from, to).unwrap();
@@ -39,11 +39,11 @@ fn three_servers_reach_one_another_and_nobody_on_the_way_reads_it() {
     assert!(servers.ping(1, "10.66.0.2", "1393").is_err());
     servers.ping(1, "fd66::2", "56").unwrap();
 
-    let capture = Capture::begin(&servers, 2);
+    let capture = Capture::start(&servers, 2);
     let text = b"what nobody on the way may read ".repeat(100_000);
     let received = servers.send(1, "10.66.0.2:80", &text);
     assert!(received == text, "{} of {} bytes", received.len(), text.len());
-    let (packets, bytes) = capture.end();
+    let (packets, bytes) = capture.finish();
     assert!(bytes.len() > text.len(), "{packets} packets with {} bytes were seen", bytes.len());
     assert!(!bytes.windows(16).any(|window| window == &text[..16]), "plain text between the servers");
 }
@@ -51,7 +51,7 @@ fn three_servers_reach_one_another_and_nobody_on_the_way_reads_it() {
 #[test]
 fn a_link_that_is_right_is_left_alone_and_one_that_is_removed_leaves_nothing() {
     let servers = Servers::new(2);
-    let before = servers.host(1).inside(everything);
+    let before = servers.host(1).inside(network_state);
     servers.connect();
     servers.reaches(1, 2).unwrap();
     assert_eq!(servers.ensure(1), 0);
@@ -65,7 +65,7 @@ fn a_link_that_is_right_is_left_alone_and_one_that_is_removed_leaves_nothing() {
 
     servers.remove(1);
     servers.remove(1);
-    assert_eq!(servers.host(1).inside(everything), before);
+    assert_eq!(servers.host(1).inside(network_state), before);
     assert_eq!((servers.state(1), servers.files(1), servers.processes(1)), (None, vec![], vec![]));
 }
 
@@ -77,7 +77,7 @@ fn a_server_whose_address_changes_is_found_again() {
     two.command(&["ip", "address", "delete", "10.200.0.2/24", "dev", "eth0"]).unwrap();
     two.command(&["ip", "address", "add", "10.200.0.77/24", "dev", "eth0"]).unwrap();
     // It speaks first: nobody else knows where it is.
-    eventually(PATIENCE, || servers.reaches(2, 1));
+    eventually(WAIT_TIMEOUT, || servers.reaches(2, 1));
     assert_eq!(servers.state(1).unwrap().peers[&servers.key(2)].endpoint, "10.200.0.77:51820".parse().ok());
     // The next look does not send it back to where it was.
     assert_eq!(servers.ensure(1), 0);
@@ -85,39 +85,39 @@ fn a_server_whose_address_changes_is_found_again() {
 }
 
 #[test]
-fn who_has_another_key_is_not_heard() {
+fn a_peer_with_an_unknown_key_is_rejected() {
     let servers = Servers::connected(2);
     servers.reaches(1, 2).unwrap();
     let next = servers.next_key(2);
     servers.ensure(2);
-    let end = instant() + NEVER;
+    let end = instant() + UNREACHABLE_PERIOD;
     while instant() < end {
         assert!(servers.reaches(1, 2).is_err());
     }
     // As soon as it is known, it is.
     servers.ensure_with(1, |link| link.peers[0].public_key = next);
-    eventually(PATIENCE, || servers.reaches(1, 2));
+    eventually(WAIT_TIMEOUT, || servers.reaches(1, 2));
 }
 
 #[test]
 fn a_new_key_is_announced_by_a_handshake_without_any_traffic() {
     let servers = Servers::connected(2);
     for (own, other) in [(1, 2), (2, 1)] {
-        eventually(PATIENCE, || servers.reaches(own, other));
+        eventually(WAIT_TIMEOUT, || servers.reaches(own, other));
         let (old, new) = (servers.key(own), servers.next_key(own));
         servers.ensure_with(other, |link| {
             link.peers[0].public_key = old;
             link.peers.push(WireGuardPeer { public_key: new, endpoint: None, allowed: Vec::new(), keep_alive: None });
         });
         servers.ensure(own);
-        eventually(PATIENCE, || servers.state(other).unwrap().peers[&new].session_seconds.ok_or("no session".to_owned()));
+        eventually(WAIT_TIMEOUT, || servers.state(other).unwrap().peers[&new].session_seconds.ok_or("no session".to_owned()));
         servers.ensure(other);
         servers.reaches(other, own).unwrap();
     }
 }
 
 #[test]
-fn traffic_goes_on_when_the_driver_and_the_links_process_begin_anew() {
+fn traffic_survives_restarts_of_the_driver_and_the_link_s_process() {
     let mut servers = Servers::connected(2);
     let two = servers.host(2);
     let listener = two.inside(|| TcpListener::bind("10.66.0.2:80").unwrap());
@@ -127,7 +127,7 @@ fn traffic_goes_on_when_the_driver_and_the_links_process_begin_anew() {
         std::io::copy(&mut stream, &mut other)
     });
     let mut stream = servers.host(1).inside(|| TcpStream::connect("10.66.0.2:80").unwrap());
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let mut say = |word: &[u8; 4]| {
         let (begin, mut answer) = (instant(), [0; 4]);
         stream.write_all(word).unwrap();
@@ -137,14 +137,14 @@ fn traffic_goes_on_when_the_driver_and_the_links_process_begin_anew() {
     };
     say(b"one ");
     let carriers = servers.processes(1);
-    servers.begin_anew(1);
+    servers.restart_driver(1);
     say(b"two ");
     assert_eq!((servers.ensure(1), servers.processes(1)), (0, carriers.clone()));
     for pid in &carriers {
         nix::sys::signal::kill(nix::unistd::Pid::from_raw(*pid), nix::sys::signal::Signal::SIGKILL).unwrap();
     }
     let begin = instant();
-    eventually(PATIENCE, || servers.try_ensure(1));
+    eventually(WAIT_TIMEOUT, || servers.try_ensure(1));
     let took = say(b"tree");
     assert!(begin.elapsed() < Duration::from_secs(1), "{:?} until all is well, {took:?} for a word", begin.elapsed());
     drop(stream);
@@ -185,13 +185,13 @@ fn malformed_packets_by_the_hundred_thousand_do_no_harm() {
 }
 
 #[test]
-fn a_link_that_cannot_be_is_refused() {
+fn an_invalid_link_is_rejected() {
     let servers = Servers::new(2);
-    let twice = servers.refused(1, |link| link.peers.push(link.peers[0].clone()));
+    let twice = servers.ensure_error(1, |link| link.peers.push(link.peers[0].clone()));
     assert!(twice.contains("twice"), "{twice}");
-    let name = servers.refused(1, |link| link.name = "../etc".into());
+    let name = servers.ensure_error(1, |link| link.name = "../etc".into());
     assert!(name.contains("name of an interface"), "{name}");
-    assert_eq!(link(1, &[]).complaint(), None);
+    assert_eq!(link(1, &[]).validate(), None);
 }
 
 /// The same with the kernel's own WireGuard at one end: three of them, or with `ROOST_LONG` all of it.
@@ -204,6 +204,6 @@ fn all_of_it_holds_with_the_kernels_own_wireguard() {
     let some = ["three_servers", "a_link_that_is_right", "a_new_key"].map(AsRef::as_ref);
     let which: &[&OsStr] = if std::env::var_os("ROOST_LONG").is_some() { &[] } else { &some };
     let words = [own.as_os_str(), "--test-threads=1".as_ref(), "--show-output".as_ref()];
-    let out = ::lab::Vm::new().run(&[&words, which].concat()).must(0);
+    let out = ::lab::Vm::new().run(&[&words, which].concat()).assert_code(0);
     assert!(out.stdout.contains("carried by the kernel"), "{out}");
 }

@@ -27,9 +27,9 @@ const NAME: &str = "wg0";
 /// Runs before `main`, while there is one thread: `<this binary> wireguard …` carries a link, as `roost wireguard …` does.
 #[used]
 #[unsafe(link_section = ".init_array")]
-static CARRIER: extern "C" fn() = carrier;
+static WIREGUARD_ENTRY: extern "C" fn() = wireguard_entry;
 
-extern "C" fn carrier() {
+extern "C" fn wireguard_entry() {
     let args: Vec<_> = std::env::args_os().skip(1).collect();
     if args.first().is_some_and(|first| first == "wireguard") {
         let code = net::wireguard::tunnel::main(&args[1..]);
@@ -117,7 +117,7 @@ impl Servers {
     pub fn next_key(&self, number: u16) -> PublicKey {
         let keys = self.driver(number).keys();
         let next = keys.next(NAME).unwrap();
-        assert_eq!(keys.take_over(NAME).unwrap(), next);
+        assert_eq!(keys.promote_next(NAME).unwrap(), next);
         next
     }
 
@@ -142,7 +142,7 @@ impl Servers {
     }
 
     /// Why a link is refused.
-    pub fn refused(&self, number: u16, change: impl FnOnce(&mut WireGuardLink)) -> String {
+    pub fn ensure_error(&self, number: u16, change: impl FnOnce(&mut WireGuardLink)) -> String {
         let mut link = self.link(number);
         change(&mut link);
         self.host(number).inside(|| self.driver(number).ensure(&link)).unwrap_err().to_string()
@@ -157,7 +157,7 @@ impl Servers {
     }
 
     /// Another driver in the place of a server's, as after a restart of its agent.
-    pub fn begin_anew(&mut self, number: u16) {
+    pub fn restart_driver(&mut self, number: u16) {
         let new = driver(self.lab.server(number), number, &self.drivers[usize::from(number) - 1].1);
         self.drivers[usize::from(number) - 1].0 = new;
     }
@@ -200,7 +200,7 @@ impl Servers {
 
 /// Whether this is the virtual machine with Debian's kernel.
 pub fn is_in_vm() -> bool {
-    std::env::var_os(::lab::INSIDE).is_some()
+    std::env::var_os(::lab::IN_VM_ENV).is_some()
 }
 
 fn driver(host: &Host, number: u16, directory: &TempDir) -> WireGuard {
@@ -219,12 +219,12 @@ fn driver(host: &Host, number: u16, directory: &TempDir) -> WireGuard {
 
 /// Tries until it works. Panics with the last complaint when it takes longer than that.
 #[track_caller]
-pub fn eventually<T, E: Debug>(patience: Duration, mut work: impl FnMut() -> Result<T, E>) -> T {
-    let end = instant() + patience;
+pub fn eventually<T, E: Debug>(timeout: Duration, mut work: impl FnMut() -> Result<T, E>) -> T {
+    let end = instant() + timeout;
     loop {
         match work() {
             Ok(done) => return done,
-            Err(error) if instant() > end => panic!("not within {patience:?}: {error:?}"),
+            Err(error) if instant() > end => panic!("not within {timeout:?}: {error:?}"),
             Err(_) => thread::sleep(Duration::from_millis(20)),
         }
     }
@@ -232,19 +232,19 @@ pub fn eventually<T, E: Debug>(patience: Duration, mut work: impl FnMut() -> Res
 
 /// Everything that passes a server's interface to the others.
 pub struct Capture {
-    enough: Arc<AtomicBool>,
+    stop_flag: Arc<AtomicBool>,
     seen: JoinHandle<(usize, Vec<u8>)>,
 }
 
 impl Capture {
-    pub fn begin(servers: &Servers, number: u16) -> Self {
+    pub fn start(servers: &Servers, number: u16) -> Self {
         let (socket, interface) = servers.host(number).inside(|| {
             let own = socket(AddressFamily::Packet, SockType::Raw, SockFlag::SOCK_NONBLOCK, SockProtocol::EthAll).unwrap();
             setsockopt(&own, sockopt::RcvBufForce, &(256 << 20)).unwrap();
             (own, if_nametoindex("eth0").unwrap() as usize)
         });
-        let enough = Arc::new(AtomicBool::new(false));
-        let stop = Arc::clone(&enough);
+        let stop_flag = Arc::new(AtomicBool::new(false));
+        let stop = Arc::clone(&stop_flag);
         let seen = thread::spawn(move || {
             let (mut packets, mut all, mut buffer) = (0, Vec::new(), vec![0; 1 << 17]);
             loop {
@@ -260,12 +260,12 @@ impl Capture {
                 }
             }
         });
-        Self { enough, seen }
+        Self { stop_flag, seen }
     }
 
     /// How many packets there were, and all their bytes.
-    pub fn end(self) -> (usize, Vec<u8>) {
-        self.enough.store(true, Ordering::Relaxed);
+    pub fn finish(self) -> (usize, Vec<u8>) {
+        self.stop_flag.store(true, Ordering::Relaxed);
         self.seen.join().unwrap()
     }
 }

@@ -1,7 +1,7 @@
 //! Turns a restored cluster into one whose only server is the manager, which gets the data of all others.
 
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     backup::contents::Contents,
     noun::{Record, Spec},
     server::ServerSpec,
@@ -15,70 +15,69 @@ use std::{
 };
 
 /// The saved contents of each server.
-pub type Parts = BTreeMap<Name, Contents>;
+pub type ServerContents = BTreeMap<Name, Contents>;
 
 /// The name of a server's volume afterwards. Of several volumes with one name, the first keeps it.
-pub fn volume_name(parts: &Parts, server: &Name, volume: &str) -> String {
+pub fn volume_name(parts: &ServerContents, server: &Name, volume: &str) -> String {
     let is_taken = parts.iter().any(|(other, contents)| other < server && contents.volumes.contains(volume));
     if is_taken { format!("{volume}.{server}") } else { volume.to_owned() }
 }
 
 /// Rewrites a snapshot whose records are not expanded. Returns what the administrator has to look at.
-pub fn gather(snapshot: &mut Snapshot, manager: &ServerSpec, parts: &Parts) -> Result<Vec<String>> {
-    let before = snapshot.clone();
+pub fn consolidate(state: &mut ClusterState, manager: &ServerSpec, parts: &ServerContents) -> Result<Vec<String>> {
+    let before = state.clone();
     let asked = before.containers.values().filter_map(|spec| spec.address);
     let taken = before.placements().map(|(_, at)| at.address).chain(asked).chain([manager.gateway()]).collect();
-    let mut gathering = Gathering { manager, parts, taken, ports: BTreeSet::new(), notes: renamed(parts) };
-    snapshot.servers =
-        [(manager.name.clone(), Arc::new(ServerSpec { draining: false, ..manager.clone() }))].into_iter().collect();
+    let mut gathering = Consolidation { manager, parts, taken, ports: BTreeSet::new(), notes: rename_notes(parts) };
+    state.servers = [(manager.name.clone(), Arc::new(ServerSpec { draining: false, ..manager.clone() }))].into_iter().collect();
     // Managed services keep nothing in their containers, and are placed anew.
-    snapshot.container_plans =
+    state.container_plans =
         before.container_plans.clone().into_iter().filter(|(name, _)| before.containers.contains_key(name)).collect();
-    before.containers.values().try_for_each(|spec| gathering.container(snapshot, ContainerSpec::clone(spec)))?;
-    before.jobs.values().for_each(|spec| gathering.job(snapshot, JobSpec::clone(spec)));
+    before.containers.values().try_for_each(|spec| gathering.move_container(state, ContainerSpec::clone(spec)))?;
+    before.jobs.values().for_each(|spec| gathering.move_job(state, JobSpec::clone(spec)));
     for record in before.records.all() {
-        snapshot.records.insert(Arc::new(gathering.record(&before, Record::clone(record))?));
+        state.records.insert(Arc::new(gathering.move_record(&before, Record::clone(record))?));
     }
     for mut app in before.apps.values().map(|app| api::app::AppRecord::clone(app)) {
         app.parts.iter_mut().flat_map(|part| &mut part.server).for_each(|server| server.clone_from(&manager.name));
-        snapshot.apps.insert(app.name.clone(), Arc::new(app));
+        state.apps.insert(app.name.clone(), Arc::new(app));
     }
-    snapshot.volumes = before.volumes.values().map(|own| (own.name.clone(), gathering.volume(Volume::clone(own)))).collect();
+    state.volumes = before.volumes.values().map(|own| (own.name.clone(), gathering.move_volume(Volume::clone(own)))).collect();
     for (record, _) in crate::shared::sources(&before) {
-        snapshot.records.remove(record.spec.kind(), &record.name);
-        gathering.notes.push(format!("{} {} is removed, and its volumes are local", record.spec.kind().word(), record.name));
+        state.records.remove(record.spec.kind(), &record.name);
+        gathering.notes.push(format!("{} {} is removed, and its volumes are local", record.spec.kind().as_str(), record.name));
     }
     Ok(gathering.notes)
 }
 
-fn renamed(parts: &Parts) -> Vec<String> {
+fn rename_notes(parts: &ServerContents) -> Vec<String> {
     let all =
         parts.iter().flat_map(|(server, own)| own.volumes.iter().map(move |old| (server, old, volume_name(parts, server, old))));
     all.filter(|(_, old, new)| *old != new).map(|(server, old, new)| format!("volume {old} of {server} is now {new}")).collect()
 }
 
-struct Gathering<'a> {
+struct Consolidation<'a> {
     manager: &'a ServerSpec,
-    parts: &'a Parts,
+    parts: &'a ServerContents,
     taken: BTreeSet<Ipv4Addr>,
     ports: BTreeSet<PortRange>,
     notes: Vec<String>,
 }
 
-impl Gathering<'_> {
-    fn address(&mut self) -> Result<Ipv4Addr> {
+impl Consolidation<'_> {
+    fn allocate_address(&mut self) -> Result<Ipv4Addr> {
         let (subnet, hint) = (self.manager.subnet, "restore each server by itself, with --server");
         let free = subnet.hosts().find(|address| self.taken.insert(*address));
         free.ok_or_else(|| Error::conflict(format!("the containers do not fit into the subnet {subnet}")).hint(hint))
     }
 
     /// The instance keeps its id, because its files are restored under that.
-    fn container(&mut self, snapshot: &mut Snapshot, mut spec: ContainerSpec) -> Result<()> {
+    fn move_container(&mut self, state: &mut ClusterState, mut spec: ContainerSpec) -> Result<()> {
         let home = &self.manager.name;
-        if let Some(at) = snapshot.container_plans.get_mut(&spec.name).and_then(|plan| Arc::make_mut(plan).placement.as_mut()) {
-            self.follow_data(&mut spec, &at.server);
+        if let Some(at) = state.container_plans.get_mut(&spec.name).and_then(|plan| Arc::make_mut(plan).placement.as_mut()) {
+            self.remap_volumes(&mut spec, &at.server);
             if at.server != *home {
-                (at.server, at.address, at.leases) = (home.clone(), self.address()?, Vec::new());
+                (at.server, at.address, at.leases) = (home.clone(), self.allocate_address()?, Vec::new());
                 self.notes.extend(spec.address.take().map(|old| format!("{} no longer has the address {old}", spec.name)));
             }
         }
@@ -92,11 +91,11 @@ impl Gathering<'_> {
         }
         self.ports.extend(publish.iter().map(PublishedPort::host_ports));
         spec.server = spec.server.map(|_| home.clone());
-        snapshot.containers.insert(spec.name.clone(), Arc::new(spec));
+        state.containers.insert(spec.name.clone(), Arc::new(spec));
         Ok(())
     }
 
-    fn follow_data(&mut self, spec: &mut ContainerSpec, server: &Name) {
+    fn remap_volumes(&mut self, spec: &mut ContainerSpec, server: &Name) {
         let saved = self.parts.get(server);
         let mounts = Arc::make_mut(&mut spec.template).containers.iter_mut().flat_map(|member| &mut member.mounts);
         for mount in mounts.filter(|mount| saved.is_some_and(|own| own.volumes.contains(&mount.source))) {
@@ -109,11 +108,11 @@ impl Gathering<'_> {
     }
 
     /// All instances of a job mount the same name. So a job whose data is missing, or has another name now, must not run.
-    fn job(&mut self, snapshot: &mut Snapshot, mut spec: JobSpec) {
+    fn move_job(&mut self, state: &mut ClusterState, mut spec: JobSpec) {
         let is_intact = |server: &Name| {
             self.parts.contains_key(server) && spec.template.volumes().all(|name| volume_name(self.parts, server, name) == name)
         };
-        if let Some(plan) = snapshot.job_plans.get_mut(&spec.name).map(Arc::make_mut) {
+        if let Some(plan) = state.job_plans.get_mut(&spec.name).map(Arc::make_mut) {
             if !plan.homes.iter().all(|home| is_intact(&home.server)) {
                 let (name, count) = (&spec.name, std::mem::take(&mut spec.count));
                 self.notes
@@ -122,12 +121,12 @@ impl Gathering<'_> {
             plan.placements.clear();
             plan.homes.iter_mut().for_each(|home| home.server = self.manager.name.clone());
         }
-        self.only_manager(&mut spec.placement.servers);
-        snapshot.jobs.insert(spec.name.clone(), Arc::new(spec));
+        self.restrict_to_manager(&mut spec.placement.servers);
+        state.jobs.insert(spec.name.clone(), Arc::new(spec));
     }
 
     /// One whose data is missing gets the manager as its holder too. Its containers then wait for the data.
-    fn volume(&mut self, mut volume: Volume) -> Volume {
+    fn move_volume(&mut self, mut volume: Volume) -> Volume {
         let is_shared = volume.capabilities().shared;
         volume.holder = (is_shared || volume.holder.is_some()).then(|| self.manager.name.clone());
         if is_shared {
@@ -138,18 +137,18 @@ impl Gathering<'_> {
         volume
     }
 
-    fn only_manager(&self, servers: &mut Vec<Name>) {
+    fn restrict_to_manager(&self, servers: &mut Vec<Name>) {
         servers.truncate(1);
         servers.fill(self.manager.name.clone());
     }
 
-    fn record(&mut self, before: &Snapshot, mut record: Record) -> Result<Record> {
+    fn move_record(&mut self, before: &ClusterState, mut record: Record) -> Result<Record> {
         let (home, name) = (self.manager.name.clone(), &record.name);
         if matches!(record.spec, Spec::Vip(_)) {
             self.notes.push(format!("the floating IP of {name} still names its old servers"));
             return Ok(record);
         }
-        self.notes.extend(record.spec.floating().map(|vip| format!("{name} no longer has the floating IP {}", vip.address)));
+        self.notes.extend(record.spec.floating_ip().map(|vip| format!("{name} no longer has the floating IP {}", vip.address)));
         match &mut record.spec {
             Spec::Db(db) if !self.parts.contains_key(&db.server) => {
                 db.stopped = true;
@@ -165,15 +164,15 @@ impl Gathering<'_> {
                 db.server = home;
             }
             Spec::Endpoint(endpoint) if endpoint.server != home => {
-                (endpoint.server, endpoint.address) = (home, self.address()?);
+                (endpoint.server, endpoint.address) = (home, self.allocate_address()?);
                 self.notes.push(format!("endpoint {name} is now at {}", endpoint.address));
             }
             Spec::Webserver(webserver) => (webserver.server, webserver.servers, webserver.vip) = (home, Vec::new(), None),
             Spec::Lb(lb) => {
                 lb.vip = None;
-                self.only_manager(&mut lb.servers);
+                self.restrict_to_manager(&mut lb.servers);
             }
-            Spec::Network(network) => self.only_manager(&mut network.servers),
+            Spec::Network(network) => self.restrict_to_manager(&mut network.servers),
             _ => {}
         }
         Ok(record)

@@ -2,7 +2,7 @@
 
 use api::{
     Name, Span,
-    backup::{Hold, Loss, Point, Saved, Subject, VolumeStats},
+    backup::{Hold, Loss, Point, ResticSnapshot, Subject, VolumeStats},
 };
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ const SHRINK_FACTOR: u64 = 10;
 const SHRINK_BYTES_MIN: u64 = 64 << 10;
 const SHRINK_FILES_MIN: u64 = 20;
 /// A cluster's backup holds a deleted volume this long. Deleting volumes is routine there, and would otherwise stop all expiry.
-const GONE_KEPT: Span = Span::seconds(30 * 86_400);
+const DELETED_VOLUME_HOLD: Span = Span::seconds(30 * 86_400);
 
 /// A restore point with its volumes, by name and then by server.
 pub(super) struct Inventory<'a> {
@@ -27,33 +27,33 @@ pub(super) struct Finding<'a> {
 }
 
 impl<'a> Inventory<'a> {
-    pub fn new(point: &'a Point, snapshots: &[Saved]) -> Self {
+    pub fn new(point: &'a Point, snapshots: &[ResticSnapshot]) -> Self {
         let mut volumes: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         for (server, id) in &point.parts {
-            for stats in snapshots.iter().find(|saved| saved.id == *id).and_then(VolumeStats::of).unwrap_or_default() {
+            for stats in snapshots.iter().find(|saved| saved.id == *id).and_then(VolumeStats::from_snapshot).unwrap_or_default() {
                 volumes.entry(stats.name.clone()).or_default().insert(server.clone(), stats);
             }
         }
         Self { point, volumes }
     }
 
-    fn named(&self, name: &str) -> impl Iterator<Item = (&Name, &VolumeStats)> {
+    fn volumes_named(&self, name: &str) -> impl Iterator<Item = (&Name, &VolumeStats)> {
         self.volumes.get(name).into_iter().flatten()
     }
 
     /// What became of one of this point's volumes in the later points. None: a later point continues its data.
     fn loss(&self, server: &Name, old: &VolumeStats, later: &[&Self]) -> Option<(Loss, &'a Point)> {
         let successor = later.iter().find_map(|next| {
-            let (_, new) = next.named(&old.name).find(|(holder, new)| is_same(old, new, *holder == server))?;
+            let (_, new) = next.volumes_named(&old.name).find(|(holder, new)| is_same_volume(old, new, *holder == server))?;
             Some((new, next.point))
         });
         if successor.is_some_and(|(new, _)| !has_shrunk(old, new))
-            || later.iter().any(|next| next.named(&old.name).any(|(_, new)| new.digest == old.digest))
+            || later.iter().any(|next| next.volumes_named(&old.name).any(|(_, new)| new.digest == old.digest))
         {
             return None;
         }
-        let is_new = |holder: &Name| holder == server || self.named(&old.name).all(|(former, _)| former != holder);
-        let replaced = later.iter().find(|next| next.named(&old.name).any(|(holder, _)| is_new(holder)));
+        let is_new = |holder: &Name| holder == server || self.volumes_named(&old.name).all(|(former, _)| former != holder);
+        let replaced = later.iter().find(|next| next.volumes_named(&old.name).any(|(holder, _)| is_new(holder)));
         // An incomplete point says nothing about a server that it lacks.
         let gone = later.iter().find(|next| next.point.complete || next.point.parts.contains_key(server));
         match (successor, gone, replaced) {
@@ -66,7 +66,7 @@ impl<'a> Inventory<'a> {
 }
 
 /// Whether two snapshots have the same volume, and not only two volumes of one name.
-fn is_same(old: &VolumeStats, new: &VolumeStats, is_same_server: bool) -> bool {
+fn is_same_volume(old: &VolumeStats, new: &VolumeStats, is_same_server: bool) -> bool {
     match (old.record.zip(new.record), old.born.zip(new.born)) {
         (Some((old, new)), _) if old == new => true,
         (_, Some((old, new))) => is_same_server && old == new,
@@ -85,14 +85,15 @@ fn has_shrunk(old: &VolumeStats, new: &VolumeStats) -> bool {
 }
 
 /// Every loss of data between the restore points of one series. The points and the result are ordered oldest first.
-pub(super) fn find<'a>(points: &[&Inventory<'a>]) -> Vec<Finding<'a>> {
+pub(super) fn find_losses<'a>(points: &[&Inventory<'a>]) -> Vec<Finding<'a>> {
     let mut all = Vec::new();
     for (at, inventory) in points.iter().enumerate() {
         let point = inventory.point;
         for (server, old) in inventory.volumes.values().flatten().filter(|(_, stats)| has_data(stats)) {
             let Some((loss, witness)) = inventory.loss(server, old, &points[at + 1..]) else { continue };
             let is_limited = loss == Loss::Gone && point.series.subject == Subject::Cluster.to_string();
-            let (volume, server, until) = (old.name.clone(), server.clone(), is_limited.then(|| point.time.after(GONE_KEPT)));
+            let (volume, server, until) =
+                (old.name.clone(), server.clone(), is_limited.then(|| point.time.after(DELETED_VOLUME_HOLD)));
             let hold = Hold { point: point.id.clone(), time: point.time, volume, server, size: old.size, loss, until };
             all.push(Finding { hold, witness });
         }

@@ -1,12 +1,12 @@
 //! Jobs in backups: which volumes belong to one, and on which servers they are restored.
 
-use super::{copy, gather::Parts};
+use super::{copy, gather::ServerContents};
 use crate::{
     template::{effective_revision, template_of},
     volume::{is_shared, servers_of},
 };
 use api::{
-    Error, Name, Result, Snapshot, Timestamp,
+    ClusterState, Error, Name, Result, Timestamp,
     plan::{Completed, Home, JobPlan, Owner, Wanted},
     server::Liveness,
     spec::{JobSpec, PodTemplate},
@@ -18,31 +18,32 @@ use std::{
 };
 
 /// The template that is in force for a job.
-pub fn template<'a>(snapshot: &'a Snapshot, name: &Name) -> Option<&'a Arc<PodTemplate>> {
-    let spec = snapshot.jobs.get(name)?;
-    template_of(spec, effective_revision(spec, snapshot.job_plans.get(name).map(AsRef::as_ref)))
+pub fn template<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Arc<PodTemplate>> {
+    let spec = state.jobs.get(name)?;
+    template_of(spec, effective_revision(spec, state.job_plans.get(name).map(AsRef::as_ref)))
 }
 
 /// The job's share of a server's volumes, the anonymous ones of its slots included. Without a record, a volume on a server that the
 /// job does not use only has the same name.
-pub fn volumes(snapshot: &Snapshot, name: &Name, server: &Name, present: &BTreeSet<String>) -> BTreeSet<String> {
-    let is_used = servers_of(snapshot, Owner::Job(name)).contains(server);
-    let mounted: BTreeSet<_> = template(snapshot, name).into_iter().flat_map(|template| template.volumes()).collect();
-    let is_own = |volume: &str| mounted.contains(volume) || Slot::of_volume(volume).is_some_and(|slot| slot.job == name.as_str());
-    present.iter().filter(|volume| is_own(volume) && (is_used || snapshot.volumes.contains_key(*volume))).cloned().collect()
+pub fn volumes(state: &ClusterState, name: &Name, server: &Name, present: &BTreeSet<String>) -> BTreeSet<String> {
+    let is_used = servers_of(state, Owner::Job(name)).contains(server);
+    let mounted: BTreeSet<_> = template(state, name).into_iter().flat_map(|template| template.volumes()).collect();
+    let is_own =
+        |volume: &str| mounted.contains(volume) || Slot::from_volume_name(volume).is_some_and(|slot| slot.job == name.as_str());
+    present.iter().filter(|volume| is_own(volume) && (is_used || state.volumes.contains_key(*volume))).cloned().collect()
 }
 
 /// The server of each slot that has data on one server.
-pub fn homes(snapshot: &Snapshot, name: &Name) -> BTreeMap<u32, Name> {
-    let has_data = template(snapshot, name).is_some_and(|template| crate::data::has_data(snapshot, template));
-    let Some(plan) = snapshot.job_plans.get(name).filter(|_| has_data) else { return BTreeMap::new() };
+pub fn homes(state: &ClusterState, name: &Name) -> BTreeMap<u32, Name> {
+    let has_data = template(state, name).is_some_and(|template| crate::data::has_data(state, template));
+    let Some(plan) = state.job_plans.get(name).filter(|_| has_data) else { return BTreeMap::new() };
     let placed = plan.placements.iter().filter(|at| at.wanted == Wanted::Run).map(|at| (at.slot, at.server.clone()));
     placed.chain(plan.homes.iter().map(|home| (home.slot, home.server.clone()))).collect()
 }
 
 /// The volumes that one server saved, and where they are restored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Delivery {
+pub struct VolumeRestore {
     /// The server that saved them.
     pub origin: Name,
     /// The server that gets them.
@@ -81,68 +82,68 @@ impl RestoredJob {
 /// The inputs of a job's restore.
 pub struct Request<'a> {
     /// The cluster as it is now.
-    pub cluster: &'a Snapshot,
+    pub cluster: &'a ClusterState,
     /// The cluster as it was saved.
-    pub saved: &'a Snapshot,
+    pub saved: &'a ClusterState,
     /// The contents of the restore point.
-    pub parts: &'a Parts,
+    pub parts: &'a ServerContents,
     /// The job's name in the restore point.
     pub name: &'a Name,
     /// The name of a copy beside the original.
-    pub beside: Option<&'a Name>,
+    pub copy_name: Option<&'a Name>,
     /// The server for all volumes. Default: each returns to its own server.
     pub server: Option<&'a Name>,
 }
 
 impl Request<'_> {
     /// Decides the job and the places of its volumes. Also returns warnings.
-    pub fn layout(&self) -> Result<(RestoredJob, Vec<Delivery>, Vec<String>)> {
+    pub fn layout(&self) -> Result<(RestoredJob, Vec<VolumeRestore>, Vec<String>)> {
         let (saved, name) = (self.saved, self.name);
         let found = saved.jobs.get(name).zip(template(saved, name));
         let (spec, template) = found.ok_or_else(|| Error::not_found(format!("the restore point has no job/{name}")))?;
-        let (deliveries, plan) = (self.deliveries()?, saved.job_plans.get(name).map(AsRef::as_ref));
+        let (deliveries, plan) = (self.volume_restores()?, saved.job_plans.get(name).map(AsRef::as_ref));
         let mut warnings = Vec::new();
         let mut homes = self.homes(&deliveries)?;
-        if let Some((volume, server)) = self.no_longer_shared(&deliveries)? {
+        if let Some((volume, server)) = self.find_unshared_volume(&deliveries)? {
             warnings.push(format!("volume {volume} is not shared any more, so the instances run on {server}"));
             homes = (1..=spec.count.max(1)).map(|slot| (slot, server.clone())).collect();
         }
         let revision = effective_revision(spec, plan);
         let done = plan.into_iter().flat_map(|plan| &plan.completed).filter(|done| done.revision == revision);
-        let completed = done.filter(|_| self.beside.is_none()).map(|done| done.slot).collect();
+        let completed = done.filter(|_| self.copy_name.is_none()).map(|done| done.slot).collect();
         let (template, history, emptied) = (Arc::clone(template), Vec::new(), Vec::new());
-        let spec = self.fitted(JobSpec { template, revision, history, emptied, ..JobSpec::clone(spec) }, &homes);
+        let spec = self.adapt_spec(JobSpec { template, revision, history, emptied, ..JobSpec::clone(spec) }, &homes);
         Ok((RestoredJob { spec, homes, completed }, deliveries, warnings))
     }
 
-    fn deliveries(&self) -> Result<Vec<Delivery>> {
-        let renamed = |old: String| (old.clone(), self.renamed(&old));
+    fn volume_restores(&self) -> Result<Vec<VolumeRestore>> {
+        let renamed = |old: String| (old.clone(), self.restored_name(&old));
         let mut origins: Vec<_> = self.parts.iter().collect();
         // Servers that still exist get their own volumes back before the others look for a place.
         origins.sort_by_key(|(origin, _)| !self.cluster.servers.contains_key(*origin));
-        let mut all: Vec<Delivery> = Vec::new();
+        let mut all: Vec<VolumeRestore> = Vec::new();
         for (origin, contents) in origins {
             let volumes: BTreeMap<_, _> =
                 volumes(self.saved, self.name, origin, &contents.volumes).into_iter().map(renamed).collect();
             if !volumes.is_empty() {
                 let server = self.server_for(origin, &volumes, &all)?;
-                all.push(Delivery { origin: origin.clone(), server, volumes });
+                all.push(VolumeRestore { origin: origin.clone(), server, volumes });
             }
         }
         Ok(all)
     }
 
     /// The name of an anonymous volume begins with that of its job.
-    fn renamed(&self, volume: &str) -> String {
-        match (self.beside, Slot::of_volume(volume)) {
+    fn restored_name(&self, volume: &str) -> String {
+        match (self.copy_name, Slot::from_volume_name(volume)) {
             (None, _) => volume.to_owned(),
             (Some(name), Some(slot)) if slot.job == self.name.as_str() => volume.replacen(slot.job, name.as_str(), 1),
-            (Some(name), _) => copy::volume_beside(name, volume),
+            (Some(name), _) => copy::copy_volume_name(name, volume),
         }
     }
 
     /// A server has one volume of a name, so the volumes of two servers cannot go to the same one.
-    fn server_for(&self, origin: &Name, volumes: &BTreeMap<String, String>, placed: &[Delivery]) -> Result<Name> {
+    fn server_for(&self, origin: &Name, volumes: &BTreeMap<String, String>, placed: &[VolumeRestore]) -> Result<Name> {
         let holder = volumes.values().find_map(|name| self.cluster.volumes.get(name)?.holder.as_ref());
         let candidates: Vec<&Name> = match self.server.or(holder).or(self.cluster.servers.contains_key(origin).then_some(origin))
         {
@@ -162,7 +163,7 @@ impl Request<'_> {
         })
     }
 
-    fn homes(&self, deliveries: &[Delivery]) -> Result<BTreeMap<u32, Name>> {
+    fn homes(&self, deliveries: &[VolumeRestore]) -> Result<BTreeMap<u32, Name>> {
         let mut all = BTreeMap::new();
         for (slot, origin) in homes(self.saved, self.name) {
             if !self.parts.contains_key(&origin) {
@@ -178,7 +179,7 @@ impl Request<'_> {
     }
 
     /// A shared volume that was deleted comes back as a local one. An instance on any other server would get an empty volume.
-    fn no_longer_shared<'d>(&self, deliveries: &'d [Delivery]) -> Result<Option<(&'d String, &'d Name)>> {
+    fn find_unshared_volume<'d>(&self, deliveries: &'d [VolumeRestore]) -> Result<Option<(&'d String, &'d Name)>> {
         let mut all = deliveries.iter().flat_map(|delivery| delivery.volumes.iter().map(move |names| (names, &delivery.server)));
         match all.find(|((old, new), _)| is_shared(self.saved, old) && !is_shared(self.cluster, new)) {
             Some(((_, volume), server)) if deliveries.iter().any(|other| other.server != *server) => {
@@ -190,7 +191,7 @@ impl Request<'_> {
     }
 
     /// Drops the servers that this cluster lacks. A copy takes no ports, addresses or work from its original.
-    fn fitted(&self, mut spec: JobSpec, homes: &BTreeMap<u32, Name>) -> JobSpec {
+    fn adapt_spec(&self, mut spec: JobSpec, homes: &BTreeMap<u32, Name>) -> JobSpec {
         let servers = &mut spec.placement.servers;
         if !servers.is_empty() {
             let known = servers.drain(..).filter(|server| self.cluster.servers.contains_key(server));
@@ -200,8 +201,8 @@ impl Request<'_> {
         if let Some(vip) = &mut spec.vip {
             vip.weights.retain(|server, _| self.cluster.servers.contains_key(server));
         }
-        if let Some(name) = self.beside {
-            (spec.name, spec.template) = (name.clone(), Arc::new(copy::beside(&spec.template, name)));
+        if let Some(name) = self.copy_name {
+            (spec.name, spec.template) = (name.clone(), Arc::new(copy::copy_template(&spec.template, name)));
             (spec.count, spec.vip, spec.offers, spec.follow, spec.placement.group) = Default::default();
         }
         spec

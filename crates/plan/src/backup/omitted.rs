@@ -2,9 +2,9 @@
 
 use super::{job, survey::Part};
 use api::{
-    Name, Snapshot,
+    ClusterState, Name,
     backup::{PROOF_LABEL, Subject},
-    error::sentence,
+    error::sanitise_message,
     plan::Owner,
     spec::{ContainerTemplate, Mount, PodTemplate},
     volume::anonymous::Slot,
@@ -15,35 +15,35 @@ use std::collections::{BTreeMap, BTreeSet};
 const WARNINGS_MAX: usize = 50;
 
 /// The warnings of a run that saves these parts.
-pub fn warnings(snapshot: &Snapshot, subject: &Subject, parts: &BTreeMap<Name, Part>) -> Vec<String> {
-    let containers = snapshot.containers.iter().map(|(name, spec)| (Owner::Container(name), spec.template.as_ref()));
-    let jobs = snapshot.jobs.keys().filter_map(|name| Some((Owner::Job(name), job::template(snapshot, name)?.as_ref())));
+pub fn warnings(state: &ClusterState, subject: &Subject, parts: &BTreeMap<Name, Part>) -> Vec<String> {
+    let containers = state.containers.iter().map(|(name, spec)| (Owner::Container(name), spec.template.as_ref()));
+    let jobs = state.jobs.keys().filter_map(|name| Some((Owner::Job(name), job::template(state, name)?.as_ref())));
     let mut all = Vec::new();
     for (owner, template) in containers.chain(jobs) {
         let is_covered = match subject {
-            Subject::Cluster => !snapshot.owners.contains_key(owner.name()) && !template.labels.contains_key(PROOF_LABEL),
+            Subject::Cluster => !state.owners.contains_key(owner.name()) && !template.labels.contains_key(PROOF_LABEL),
             one => *one == as_subject(owner),
         };
         if !is_covered {
             continue;
         }
-        let servers = crate::volume::servers_of(snapshot, owner);
+        let servers = crate::volume::servers_of(state, owner);
         let is_saved = |volume: &str| {
             let has = |(server, part): (&Name, &Part)| {
-                part.contents.volumes.contains(volume) && (servers.contains(server) || snapshot.volumes.contains_key(volume))
+                part.contents.volumes.contains(volume) && (servers.contains(server) || state.volumes.contains_key(volume))
             };
             parts.iter().any(has)
         };
-        all.extend(data(snapshot, owner, template, is_saved));
+        all.extend(unsaved_data(state, owner, template, is_saved));
         if *subject != Subject::Cluster {
             all.extend(dependencies(owner, template));
         }
     }
-    limited(all)
+    truncate(all)
 }
 
 /// Cuts a list of warnings to a length that can be stored.
-pub fn limited(mut warnings: Vec<String>) -> Vec<String> {
+pub fn truncate(mut warnings: Vec<String>) -> Vec<String> {
     if warnings.len() > WARNINGS_MAX {
         let more = warnings.split_off(WARNINGS_MAX).len();
         warnings.push(format!("there are {more} more warnings like these"));
@@ -59,30 +59,32 @@ fn as_subject(owner: Owner<'_>) -> Subject {
 }
 
 /// One warning for each place that holds data of a container or job, and is not in its restore point.
-pub fn data(snapshot: &Snapshot, owner: Owner<'_>, template: &PodTemplate, is_saved: impl Fn(&str) -> bool) -> Vec<String> {
+pub fn unsaved_data(
+    state: &ClusterState,
+    owner: Owner<'_>,
+    template: &PodTemplate,
+    is_saved: impl Fn(&str) -> bool,
+) -> Vec<String> {
     let mut places = BTreeSet::new();
     for member in &template.containers {
         let binds = member.mounts.iter().filter(|mount| mount.source.starts_with('/'));
         places.extend(binds.map(|mount| format!("the bind mount {}:{}", mount.source, mount.target)));
         places.extend(member.rights.devices.iter().map(|device| format!("the device {}", device.source)));
         places.extend(member.copied_volumes.iter().map(|copy| format!("the volume {} from {}", copy.path, copy.from)));
-        let unsaved = anonymous_volumes(snapshot, owner, member).into_iter().filter(|mount| !is_saved(&mount.source));
+        let unsaved = anonymous_volumes(state, owner, member).into_iter().filter(|mount| !is_saved(&mount.source));
         places.extend(unsaved.map(|mount| format!("the anonymous volume {}", mount.target)));
     }
     places.extend(template.volumes().filter(|volume| !is_saved(volume)).map(|volume| format!("the volume {volume}")));
-    places.into_iter().map(|place| sentence(format!("{place} of {} is not saved", as_subject(owner)))).collect()
+    places.into_iter().map(|place| sanitise_message(format!("{place} of {} is not saved", as_subject(owner)))).collect()
 }
 
 /// The anonymous volumes that a job's slots should have. An instance that an earlier release started keeps that data in its own
 /// files, which are not saved. A lone container keeps it there too, but its own files are saved.
-fn anonymous_volumes(snapshot: &Snapshot, owner: Owner<'_>, member: &ContainerTemplate) -> Vec<Mount> {
+fn anonymous_volumes(state: &ClusterState, owner: Owner<'_>, member: &ContainerTemplate) -> Vec<Mount> {
     let Owner::Job(name) = owner else { return Vec::new() };
-    let image = snapshot.images.values().find(|image| member.image.digest.as_ref() == Some(&image.digest));
+    let image = state.images.values().find(|image| member.image.digest.as_ref() == Some(&image.digest));
     let declared = image.map(|image| image.config.volumes.as_slice()).unwrap_or_default();
-    job::homes(snapshot, name)
-        .into_keys()
-        .flat_map(|number| Slot { job: name.as_str(), number }.mounts(member, declared))
-        .collect()
+    job::homes(state, name).into_keys().flat_map(|number| Slot { job: name.as_str(), number }.mounts(member, declared)).collect()
 }
 
 /// What has to exist before a container or job can be restored.

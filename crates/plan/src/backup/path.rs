@@ -1,6 +1,6 @@
 //! Finds the volume that holds a path which a user wants to restore.
 
-use api::{Error, Result, backup::Subject, error::sentence, spec::PodTemplate};
+use api::{Error, Result, backup::Subject, error::sanitise_message, spec::PodTemplate};
 use std::path::{Component, Path, PathBuf};
 
 /// A file or directory in a volume.
@@ -17,12 +17,16 @@ pub fn resolve(subject: &Subject, template: Option<&PodTemplate>, text: &str) ->
     let path = normalized(text)?;
     let (volume, inside) = match (subject, template) {
         (Subject::Volume(name), _) => (name.clone(), path),
-        (Subject::Container(_) | Subject::Job(_), Some(template)) => mounted(subject, template, &Path::new("/").join(path))?,
+        (Subject::Container(_) | Subject::Job(_), Some(template)) => {
+            resolve_mount(subject, template, &Path::new("/").join(path))?
+        }
         _ => return Err(Error::usage(format!("--path needs a volume, container or job, and not {subject}"))),
     };
     let path = normalized(&inside.to_string_lossy())?.to_string_lossy().into_owned();
     if path.is_empty() {
-        return Err(Error::usage(sentence(format!("{text:?} is the whole volume: restore it with --only volume/{volume}"))));
+        return Err(Error::usage(sanitise_message(format!(
+            "{text:?} is the whole volume: restore it with --only volume/{volume}"
+        ))));
     }
     Ok(VolumePath { volume, path })
 }
@@ -30,26 +34,30 @@ pub fn resolve(subject: &Subject, template: Option<&PodTemplate>, text: &str) ->
 fn normalized(text: &str) -> Result<PathBuf> {
     let parts = Path::new(text).components();
     if text.contains('\0') || parts.clone().any(|part| part == Component::ParentDir) {
-        return Err(Error::usage(sentence(format!("{text:?} is not a plain path: write it without .."))));
+        return Err(Error::usage(sanitise_message(format!("{text:?} is not a plain path: write it without .."))));
     }
     Ok(parts.filter(|part| matches!(part, Component::Normal(_))).collect())
 }
 
-fn mounted(subject: &Subject, template: &PodTemplate, path: &Path) -> Result<(String, PathBuf)> {
+fn resolve_mount(subject: &Subject, template: &PodTemplate, path: &Path) -> Result<(String, PathBuf)> {
     let given = template.containers.iter().flat_map(|member| &member.files).find(|file| Path::new(&file.path) == path);
-    if let Some((kind, name)) = given.and_then(|file| file.from.noun()) {
-        return Err(Error::usage(sentence(format!("{path:?} is {}: restore it with --only {}/{name}", kind.one(), kind.word()))));
+    if let Some((kind, name)) = given.and_then(|file| file.from.resource()) {
+        return Err(Error::usage(sanitise_message(format!(
+            "{path:?} is {}: restore it with --only {}/{name}",
+            kind.with_article(),
+            kind.as_str()
+        ))));
     }
     // The first container of a pod wins among equally deep mounts.
     let mounts = template.containers.iter().rev().flat_map(|member| &member.mounts);
     let above = mounts.filter_map(|mount| Some((mount, path.strip_prefix(&mount.target).ok()?)));
     match above.max_by_key(|(mount, _)| Path::new(&mount.target).components().count()) {
         Some((mount, _)) if mount.source.starts_with('/') => {
-            Err(Error::not_found(sentence(format!("{path:?} is in the bind mount {}, which is not saved", mount.source))))
+            Err(Error::not_found(sanitise_message(format!("{path:?} is in the bind mount {}, which is not saved", mount.source))))
         }
         Some((mount, rest)) => Ok((mount.source.clone(), Path::new(mount.subpath.as_deref().unwrap_or_default()).join(rest))),
         None => {
-            let error = Error::usage(sentence(format!("{path:?} is in no volume of {subject}")));
+            let error = Error::usage(sanitise_message(format!("{path:?} is in no volume of {subject}")));
             Err(error.hint(match subject {
                 Subject::Job(_) => "for an anonymous volume, use --only volume/NAME and the path from its top",
                 _ => "for one of its own files, restore the container with --as, and use roost cp",

@@ -5,7 +5,7 @@
 use super::hold::{self, Finding, Inventory};
 use api::{
     Timestamp,
-    backup::{Hold, Period, Point, Saved, Series, Status},
+    backup::{Hold, Period, Point, ResticSnapshot, Series, Status},
     noun::Backup,
 };
 use std::collections::BTreeSet;
@@ -34,18 +34,19 @@ pub struct Retention<'a> {
 
 impl Retention<'_> {
     /// Applies the rules. Incomplete points never displace complete ones, and the last proven point stays.
-    pub fn apply(self, snapshots: &[Saved]) -> Expiry {
-        let own = Point::all(snapshots).into_iter().filter(|point| point.series == *self.series);
+    pub fn apply(self, snapshots: &[ResticSnapshot]) -> Expiry {
+        let own = Point::from_snapshots(snapshots).into_iter().filter(|point| point.series == *self.series);
         let (points, future): (Vec<_>, Vec<_>) = own.partition(|point| point.time <= self.now);
         let complete: Vec<_> = points.iter().rev().filter(|point| point.complete).map(|point| point.time).collect();
-        let mut kept = by_policy(&complete, self.spec);
+        let mut kept = retained_by_policy(&complete, self.spec);
         let proven = points.iter().filter(|point| self.status.proven_point.as_ref() == Some(&point.id));
         kept.extend(points.iter().rev().take(self.spec.keep as usize).chain(proven).chain(&future).map(|point| point.time));
         let inventories: Vec<_> = points.iter().map(|point| Inventory::new(point, snapshots)).collect();
         let findings = self.findings(&inventories);
         kept.extend(findings.iter().map(|finding| finding.hold.time));
         keep_witnesses(&mut kept, &inventories, &findings);
-        let is_expired = |saved: &&Saved| saved.run().is_some_and(|(time, own)| own == *self.series && !kept.contains(&time));
+        let is_expired =
+            |saved: &&ResticSnapshot| saved.run().is_some_and(|(time, own)| own == *self.series && !kept.contains(&time));
         Expiry {
             expired: snapshots.iter().filter(is_expired).map(|saved| saved.id.clone()).collect(),
             held: findings.into_iter().map(|finding| finding.hold).collect(),
@@ -53,7 +54,7 @@ impl Retention<'_> {
     }
 
     fn findings<'p>(self, inventories: &[Inventory<'p>]) -> Vec<Finding<'p>> {
-        let mut all = hold::find(&inventories.iter().collect::<Vec<_>>());
+        let mut all = hold::find_losses(&inventories.iter().collect::<Vec<_>>());
         all.retain(|Finding { hold, .. }| Some(hold.time) > self.status.released && hold.until.is_none_or(|end| end > self.now));
         let holds: Vec<_> = all.iter().map(|finding| finding.hold.clone()).collect();
         all.retain(|finding| !hold::is_superseded(&finding.hold, &holds));
@@ -66,7 +67,7 @@ impl Retention<'_> {
 fn keep_witnesses(kept: &mut BTreeSet<Timestamp>, inventories: &[Inventory<'_>], findings: &[Finding<'_>]) {
     // Each round but the last keeps one more witness.
     for _ in findings {
-        let remaining = hold::find(&inventories.iter().filter(|one| kept.contains(&one.point.time)).collect::<Vec<_>>());
+        let remaining = hold::find_losses(&inventories.iter().filter(|one| kept.contains(&one.point.time)).collect::<Vec<_>>());
         let is_forgotten = |finding: &&Finding<'_>| {
             !kept.contains(&finding.witness.time) && remaining.iter().all(|other| other.hold != finding.hold)
         };
@@ -79,7 +80,7 @@ fn keep_witnesses(kept: &mut BTreeSet<Timestamp>, inventories: &[Inventory<'_>],
 ///
 /// Each count keeps the newest point of that many periods. Periods without a point are not counted. If a count is not used up,
 /// it keeps the oldest point too.
-fn by_policy(times: &[Timestamp], spec: &Backup) -> BTreeSet<Timestamp> {
+fn retained_by_policy(times: &[Timestamp], spec: &Backup) -> BTreeSet<Timestamp> {
     let mut kept: BTreeSet<_> = times.iter().copied().take(spec.keep as usize).collect();
     for (period, count) in [(Period::Day, spec.keep_daily), (Period::Week, spec.keep_weekly), (Period::Month, spec.keep_monthly)]
     {

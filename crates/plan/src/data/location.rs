@@ -1,50 +1,50 @@
 //! Where named volumes are, and where a lone container may therefore go.
 
-use super::paths::{has_volume, instance_volumes, unrecorded};
-use crate::volume::{Tie, ties};
+use super::paths::{has_volume, instance_volumes, unrecorded_volumes};
+use crate::volume::{VolumeAffinity, affinities};
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     plan::Owner,
     spec::{ContainerSpec, Mount, PodTemplate},
 };
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The servers that have a volume on their disks. A volume that no server has yet is where the containers that mount it were placed.
-pub fn holders<'a>(snapshot: &'a Snapshot, volume: &str) -> BTreeSet<&'a Name> {
-    if let Some(record) = snapshot.volumes.get(volume) {
+pub fn holders<'a>(state: &'a ClusterState, volume: &str) -> BTreeSet<&'a Name> {
+    if let Some(record) = state.volumes.get(volume) {
         return record.holder.iter().collect();
     }
-    let reported: BTreeSet<&Name> = snapshot.servers.keys().filter(|server| has_volume(snapshot, server, volume)).collect();
+    let reported: BTreeSet<&Name> = state.servers.keys().filter(|server| has_volume(state, server, volume)).collect();
     if !reported.is_empty() {
         return reported;
     }
-    let users = snapshot.containers.values().filter(|spec| spec.template.volumes().any(|own| own == volume));
-    let placed = users.flat_map(|spec| crate::volume::servers_of(snapshot, Owner::Container(&spec.name)));
-    placed.filter(|server| snapshot.servers.contains_key(*server)).collect()
+    let users = state.containers.values().filter(|spec| spec.template.volumes().any(|own| own == volume));
+    let placed = users.flat_map(|spec| crate::volume::servers_of(state, Owner::Container(&spec.name)));
+    placed.filter(|server| state.servers.contains_key(*server)).collect()
 }
 
 /// The volumes of a template that exist without a record, each with the servers that have it.
-pub(super) fn existing<'t>(snapshot: &Snapshot, template: &'t PodTemplate) -> Vec<Tie<'t>> {
-    let tie = |volume: &'t str| Tie { volume, servers: holders(snapshot, volume).into_iter().cloned().collect() };
-    unrecorded(snapshot, template).into_iter().map(tie).filter(|tie| !tie.servers.is_empty()).collect()
+pub(super) fn existing_volumes<'t>(state: &ClusterState, template: &'t PodTemplate) -> Vec<VolumeAffinity<'t>> {
+    let affinity = |volume: &'t str| VolumeAffinity { volume, servers: holders(state, volume).into_iter().cloned().collect() };
+    unrecorded_volumes(state, template).into_iter().map(affinity).filter(|affinity| !affinity.servers.is_empty()).collect()
 }
 
 /// The servers that have every existing volume of a template. Empty if it has no volume without a record, or no server has all.
-pub(crate) fn complete_servers(snapshot: &Snapshot, template: &PodTemplate) -> Vec<Name> {
-    let (existing, recorded) = (existing(snapshot, template), ties(snapshot, template));
-    let has_all = |server: &&Name| existing.iter().chain(&recorded).all(|tie| tie.servers.contains(server));
-    existing.iter().take(1).flat_map(|tie| &tie.servers).filter(has_all).cloned().collect()
+pub(crate) fn servers_with_all_volumes(state: &ClusterState, template: &PodTemplate) -> Vec<Name> {
+    let (existing, recorded) = (existing_volumes(state, template), affinities(state, template));
+    let has_all = |server: &&Name| existing.iter().chain(&recorded).all(|affinity| affinity.servers.contains(server));
+    existing.iter().take(1).flat_map(|affinity| &affinity.servers).filter(has_all).cloned().collect()
 }
 
 /// The existing volumes of a template if no server has them all. The planner then places it nowhere.
-pub(crate) fn conflicting_ties<'t>(snapshot: &Snapshot, template: &'t PodTemplate) -> Vec<Tie<'t>> {
-    if complete_servers(snapshot, template).is_empty() { existing(snapshot, template) } else { Vec::new() }
+pub(crate) fn conflicting_affinities<'t>(state: &ClusterState, template: &'t PodTemplate) -> Vec<VolumeAffinity<'t>> {
+    if servers_with_all_volumes(state, template).is_empty() { existing_volumes(state, template) } else { Vec::new() }
 }
 
 /// The refusal for volumes that are on different servers. `flag` is the flag that chooses a server.
-pub(super) fn split_error(snapshot: &Snapshot, template: &PodTemplate, flag: &str) -> Error {
-    let all = existing(snapshot, template).into_iter().chain(ties(snapshot, template));
-    let places: Vec<String> = all.map(|tie| tie.to_string()).collect();
+pub(super) fn split_error(state: &ClusterState, template: &PodTemplate, flag: &str) -> Error {
+    let all = existing_volumes(state, template).into_iter().chain(affinities(state, template));
+    let places: Vec<String> = all.map(|affinity| affinity.to_string()).collect();
     Error::not_placed(format!("no server has all of the data: {}", places.join("; ")))
         .hint(format!("bring it together with roost volume move, or accept an empty volume by choosing a server with {flag}"))
 }
@@ -56,11 +56,11 @@ pub(super) fn ambiguity_error(servers: &[Name], volume: &str, flag: &str) -> Err
 }
 
 /// Refuses a new container if Roost would have to guess which data it means, or to give it an empty volume.
-pub fn check_container(snapshot: &Snapshot, spec: &ContainerSpec) -> Result<()> {
-    let existing = existing(snapshot, &spec.template);
+pub fn check_container(state: &ClusterState, spec: &ContainerSpec) -> Result<()> {
+    let existing = existing_volumes(state, &spec.template);
     let Some(first) = existing.first().filter(|_| spec.server.is_none() && spec.address.is_none()) else { return Ok(()) };
-    match complete_servers(snapshot, &spec.template).as_slice() {
-        [] => Err(split_error(snapshot, &spec.template, "--server")),
+    match servers_with_all_volumes(state, &spec.template).as_slice() {
+        [] => Err(split_error(state, &spec.template, "--server")),
         [_] => Ok(()),
         several => Err(ambiguity_error(several, first.volume, "--server")),
     }
@@ -68,18 +68,18 @@ pub fn check_container(snapshot: &Snapshot, spec: &ContainerSpec) -> Result<()> 
 
 /// Settles the anonymous volumes that a new container takes from others. It goes to their server. Those of a job's instance are
 /// volumes, which it mounts. The others are in a writable layer, which cannot be shared, so they remain copies.
-pub fn share_volumes(snapshot: &Snapshot, spec: &mut ContainerSpec) -> Result<()> {
+pub fn share_volumes(state: &ClusterState, spec: &mut ContainerSpec) -> Result<()> {
     for container in &mut Arc::make_mut(&mut spec.template).containers {
         for copy in std::mem::take(&mut container.copied_volumes) {
             let from = &copy.from;
-            let (server, theirs) = instance(snapshot, from).ok_or_else(|| Error::not_found(format!("no container {from}")))?;
+            let (server, theirs) = instance(state, from).ok_or_else(|| Error::not_found(format!("no container {from}")))?;
             if !copy.path.starts_with('/') || copy.path.contains('\0') {
                 return Err(Error::usage(format!("{:?} of {from} is not an absolute path", copy.path)));
             }
             if *spec.server.get_or_insert_with(|| server.clone()) != *server {
                 return Err(Error::usage(format!("{} of {from} is on {server}, so {} has to run there", copy.path, spec.name)));
             }
-            let mut volumes = theirs.containers.iter().take(1).flat_map(|main| instance_volumes(snapshot, from, server, main));
+            let mut volumes = theirs.containers.iter().take(1).flat_map(|main| instance_volumes(state, from, server, main));
             match volumes.find(|mount| mount.target == copy.path) {
                 Some(mount) => container.mounts.push(Mount { read_only: copy.read_only, ..mount }),
                 None => container.copied_volumes.push(copy),
@@ -90,9 +90,9 @@ pub fn share_volumes(snapshot: &Snapshot, spec: &mut ContainerSpec) -> Result<()
 }
 
 /// The server and the template of the container or instance with this name.
-fn instance<'a>(snapshot: &'a Snapshot, name: &str) -> Option<(&'a Name, &'a Arc<PodTemplate>)> {
-    crate::workload::expand(snapshot).find_map(|workload| {
-        let placement = workload.placements().iter().rev().find(|one| workload.owner().instance(one) == name)?;
+fn instance<'a>(state: &'a ClusterState, name: &str) -> Option<(&'a Name, &'a Arc<PodTemplate>)> {
+    crate::workload::workloads(state).find_map(|workload| {
+        let placement = workload.placements().iter().rev().find(|one| workload.owner().instance_name(one) == name)?;
         Some((&placement.server, workload.template_of(placement)?))
     })
 }

@@ -4,7 +4,7 @@
 //! the best that is too small comes after few others, while among mixed sizes all small ones may stand in front. *By
 //! fullness*: those in use by free memory, apart for each bucket of free processor time, and the empty ones largest first.
 
-use super::{Host, Room};
+use super::{Host, Resources};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Score first, then rank, which makes it unique: smaller is better. One number, since all placing is walking along orders of
@@ -14,14 +14,14 @@ pub(crate) struct Key(u64);
 
 impl Key {
     /// Largest score. As an amount of memory it is 256 TiB: servers with more count as equals.
-    const MOST: u64 = (1 << 48) - 1;
+    const MAX_SCORE: u64 = (1 << 48) - 1;
 
     fn new(score: u64, rank: u32) -> Self {
-        Self(score.min(Self::MOST) << 16 | u64::from(rank & 0xFFFF))
+        Self(score.min(Self::MAX_SCORE) << 16 | u64::from(rank & 0xFFFF))
     }
 
     /// Before every key with this score, behind all with a smaller one.
-    pub fn before(score: u64) -> Self {
+    pub fn lower_bound(score: u64) -> Self {
         Self::new(score, 0)
     }
 
@@ -67,15 +67,15 @@ impl Index {
         };
         for host in hosts {
             let carries = label.is_none_or(|(key, value)| host.spec.labels.get(key).is_some_and(|own| own == value));
-            let class = (carries && host.closed.is_none()).then(|| made.class(host));
+            let class = (carries && host.unschedulable.is_none()).then(|| made.ensure_size_class(host));
             made.members += usize::from(class.is_some());
             made.class_of.push(class);
         }
         made
     }
 
-    fn class(&mut self, host: &Host<'_>) -> u16 {
-        let Room { memory, cpu } = host.all;
+    fn ensure_size_class(&mut self, host: &Host<'_>) -> u16 {
+        let Resources { memory, cpu } = host.capacity;
         let bounds = (log2(memory), log2(u64::from(cpu)));
         let known = self.sizes.iter().position(|size| size.bounds == bounds);
         let at = known.unwrap_or_else(|| {
@@ -101,14 +101,14 @@ impl Index {
     /// Puts a server where it belongs now. One without a free address belongs nowhere.
     pub fn insert(&mut self, server: usize, host: &Host<'_>) {
         let Some(class) = self.class_of[server] else { return };
-        if host.addresses.left() == 0 {
+        if host.addresses.free_count() == 0 {
             return;
         }
         self.sizes[usize::from(class)].by_share.insert(share_key(host));
         if host.instances == 0 {
             self.empty.insert(size_key(host));
         } else {
-            self.used.entry(bucket(host.cpu_free())).or_default().insert(tight_key(host));
+            self.used.entry(cpu_bucket(host.cpu_free())).or_default().insert(free_memory_key(host));
         }
     }
 
@@ -118,31 +118,31 @@ impl Index {
         self.sizes[usize::from(class)].by_share.remove(&share_key(host));
         if host.instances == 0 {
             self.empty.remove(&size_key(host));
-        } else if let Some(bucket) = self.used.get_mut(&bucket(host.cpu_free())) {
-            bucket.remove(&tight_key(host));
+        } else if let Some(bucket) = self.used.get_mut(&cpu_bucket(host.cpu_free())) {
+            bucket.remove(&free_memory_key(host));
         }
     }
 }
 
 /// Free shares that differ by less count as equal, in millionths: else what reserves nothing would all go to the one server where nothing
 /// has reserved a little.
-const ALIKE: u64 = 50_000;
+const SHARE_GRANULARITY: u64 = 50_000;
 
 /// The largest free share first, then the fewest instances.
 pub(crate) fn share_key(host: &Host<'_>) -> Key {
-    let taken = (1_000_000 - host.free_share().min(1_000_000)) / ALIKE;
+    let taken = (1_000_000 - host.free_share().min(1_000_000)) / SHARE_GRANULARITY;
     // A small number; a server has fewer than 2¹⁶ addresses, and an instance takes one.
     Key::new((taken << 16) | u64::from(host.instances.min(0xFFFF)), host.rank)
 }
 
 /// The least free memory first.
-pub(crate) fn tight_key(host: &Host<'_>) -> Key {
+pub(crate) fn free_memory_key(host: &Host<'_>) -> Key {
     Key::new(host.memory_free(), host.rank)
 }
 
 /// The most memory first.
 pub(crate) fn size_key(host: &Host<'_>) -> Key {
-    Key::new(Key::MOST - host.all.memory.min(Key::MOST), host.rank)
+    Key::new(Key::MAX_SCORE - host.capacity.memory.min(Key::MAX_SCORE), host.rank)
 }
 
 fn log2(value: u64) -> u8 {
@@ -150,7 +150,7 @@ fn log2(value: u64) -> u8 {
 }
 
 /// Two buckets per power of two: every server in a higher bucket than that of a request has enough.
-pub(crate) fn bucket(cpu: u32) -> u8 {
+pub(crate) fn cpu_bucket(cpu: u32) -> u8 {
     let power = log2(u64::from(cpu));
     let upper_half = power >= 2 && cpu & (1 << (power - 2)) != 0;
     power * 2 + u8::from(upper_half)

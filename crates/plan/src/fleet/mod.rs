@@ -5,11 +5,11 @@ mod index;
 mod number;
 mod ports;
 
-pub(crate) use holders::Holders;
-pub(crate) use index::{Index, Key, bucket, share_key, size_key, tight_key};
-pub(crate) use number::{ByServer, Servers};
+pub(crate) use holders::AntiAffinity;
+pub(crate) use index::{Index, Key, cpu_bucket, free_memory_key, share_key, size_key};
+pub(crate) use number::{ByServer, ServerSet};
 
-use crate::{address::Pool, look::Look};
+use crate::{address::AddressPool, look::ClusterView};
 use api::{
     InstanceId,
     image::Platform,
@@ -27,7 +27,7 @@ use std::{
 
 /// Why a server takes nothing new at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Closed {
+pub(crate) enum Unschedulable {
     Lost,
     Away,
     Unknown,
@@ -36,13 +36,13 @@ pub(crate) enum Closed {
 
 /// What one instance reserves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Room {
+pub(crate) struct Resources {
     pub memory: u64,
     pub cpu: u32,
 }
 
-impl Room {
-    pub fn of(template: &PodTemplate) -> Self {
+impl Resources {
+    pub fn reserved_by(template: &PodTemplate) -> Self {
         Self { memory: template.memory().0, cpu: template.cpu().0 }
     }
 
@@ -64,37 +64,38 @@ pub(crate) struct Host<'a> {
     pub spec: &'a ServerSpec,
     /// `None` if the server has not reported its architecture.
     pub platform: Option<Platform>,
-    pub closed: Option<Closed>,
-    pub reserved: Room,
+    pub unschedulable: Option<Unschedulable>,
+    pub reserved: Resources,
     pub instances: u32,
-    pub addresses: Pool,
+    pub addresses: AddressPool,
     /// What it has, beside what is reserved of it.
-    all: Room,
+    capacity: Resources,
     /// Place among equals.
     pub rank: u32,
     /// Ports that programs of the server have.
-    held: &'a [HeldPort],
+    listening_ports: &'a [HeldPort],
 }
 
 impl Host<'_> {
     pub fn memory_free(&self) -> u64 {
-        self.all.memory.saturating_sub(self.reserved.memory)
+        self.capacity.memory.saturating_sub(self.reserved.memory)
     }
 
     pub fn cpu_free(&self) -> u32 {
-        self.all.cpu.saturating_sub(self.reserved.cpu)
+        self.capacity.cpu.saturating_sub(self.reserved.cpu)
     }
 
     /// The smaller of the free shares of memory and processor, in millionths.
     pub fn free_share(&self) -> u64 {
         // Kilobytes, so that a million times as much fits into 64 bits.
-        let memory = share(self.memory_free() >> 10, self.all.memory >> 10);
-        memory.min(share(u64::from(self.cpu_free()), u64::from(self.all.cpu)))
+        let memory = share(self.memory_free() >> 10, self.capacity.memory >> 10);
+        memory.min(share(u64::from(self.cpu_free()), u64::from(self.capacity.cpu)))
     }
 
-    pub fn has_room(&self, room: Room) -> bool {
+    pub fn has_capacity(&self, resources: Resources) -> bool {
         // Nothing reserved fits anywhere, also where more has been reserved than the server now says it has.
-        (room.memory == 0 || room.memory <= self.memory_free()) && (room.cpu == 0 || room.cpu <= self.cpu_free())
+        (resources.memory == 0 || resources.memory <= self.memory_free())
+            && (resources.cpu == 0 || resources.cpu <= self.cpu_free())
     }
 }
 
@@ -112,56 +113,56 @@ pub(crate) struct Fleet<'a> {
     ports: HashMap<usize, PortOwners>,
     /// Ports that jobs publish, on every server.
     job_ports: PortOwners,
-    pub holders: Holders<'a>,
+    pub anti_affinity: AntiAffinity<'a>,
     indexes: Vec<Index>,
     next_instance: u64,
     /// How often a server was looked at, for the law that this stays small.
-    looked: Cell<u64>,
+    visits: Cell<u64>,
 }
 
 impl<'a> Fleet<'a> {
     /// All servers, empty.
-    pub fn new(look: &Look<'a>, seed: u64) -> Self {
-        let mut by_rank: Vec<usize> = (0..look.servers.len()).collect();
+    pub fn new(view: &ClusterView<'a>, seed: u64) -> Self {
+        let mut by_rank: Vec<usize> = (0..view.servers.len()).collect();
         if seed != 0 {
-            by_rank.sort_by_key(|index| scatter(seed, *index));
+            by_rank.sort_by_key(|index| splitmix64(seed, *index));
         }
         let mut ranks = vec![0; by_rank.len()];
         for (rank, index) in (0u32..).zip(&by_rank) {
             ranks[*index] = rank;
         }
-        let hosts = look.servers.iter().zip(ranks).map(|(server, rank)| Host {
+        let hosts = view.servers.iter().zip(ranks).map(|(server, rank)| Host {
             spec: server.spec,
-            platform: Platform::of_server(&server.spec.facts),
-            closed: closed(server.liveness, server.spec.draining),
-            reserved: Room::default(),
+            platform: Platform::from_server(&server.spec.facts),
+            unschedulable: unschedulable_reason(server.liveness, server.spec.draining),
+            reserved: Resources::default(),
             instances: 0,
-            addresses: Pool::new(server.spec),
-            all: Room { memory: server.spec.facts.memory.0, cpu: server.spec.facts.cpu.0 },
+            addresses: AddressPool::new(server.spec),
+            capacity: Resources { memory: server.spec.facts.memory.0, cpu: server.spec.facts.cpu.0 },
             rank,
-            held: server.report.map_or(&[], |report| &report.ports),
+            listening_ports: server.report.map_or(&[], |report| &report.ports),
         });
         Self {
             hosts: hosts.collect(),
             by_rank,
             ports: HashMap::new(),
             job_ports: PortOwners::default(),
-            holders: Holders::new(look.snapshot),
+            anti_affinity: AntiAffinity::new(view.state),
             indexes: Vec::new(),
-            next_instance: look.snapshot.next_instance.max(1),
-            looked: Cell::new(0),
+            next_instance: view.state.next_instance.max(1),
+            visits: Cell::new(0),
         }
     }
 
     /// Counts a look at a server.
-    pub fn note_look(&self) {
-        self.looked.set(self.looked.get() + 1);
+    pub fn count_visit(&self) {
+        self.visits.set(self.visits.get() + 1);
     }
 
     /// How often a server was looked at since the fleet was made.
     #[cfg(test)]
-    pub fn looks(&self) -> u64 {
-        self.looked.get()
+    pub fn visits(&self) -> u64 {
+        self.visits.get()
     }
 
     /// The server with this rank.
@@ -170,34 +171,34 @@ impl<'a> Fleet<'a> {
     }
 
     /// Counts a placement that exists. `room` is what its template reserves.
-    pub fn hold(&mut self, server: usize, placement: &Placement, room: Room) {
+    pub fn add_existing(&mut self, server: usize, placement: &Placement, resources: Resources) {
         let host = &mut self.hosts[server];
-        host.reserved = host.reserved.plus(room);
+        host.reserved = host.reserved.plus(resources);
         host.instances += 1;
-        host.addresses.take(placement.address);
+        host.addresses.reserve(placement.address);
     }
 
     /// Counts the ports a lone container publishes on its server.
-    pub fn hold_ports(&mut self, server: usize, owner: &str, template: &PodTemplate) {
+    pub fn reserve_ports(&mut self, server: usize, owner: &str, template: &PodTemplate) {
         self.ports.entry(server).or_default().add(owner, template);
     }
 
     /// Counts the ports a job publishes everywhere.
-    pub fn hold_job_ports(&mut self, owner: &str, template: &PodTemplate) {
+    pub fn reserve_job_ports(&mut self, owner: &str, template: &PodTemplate) {
         self.job_ports.add(owner, template);
     }
 
     /// The container, job or program that has any of these ports of this server.
     pub fn port_owner(&self, server: usize, ports: PortRange) -> Option<&str> {
         let own = self.ports.get(&server).and_then(|owners| owners.find(ports));
-        let held = || self.hosts[server].held.iter().find(|held| ports.is_blocked_by(held.port, held.protocol));
+        let held = || self.hosts[server].listening_ports.iter().find(|held| ports.is_blocked_by(held.port, held.protocol));
         own.or_else(|| self.job_ports.find(ports)).or_else(|| held().map(|held| held.program.as_str()))
     }
 
     /// Takes the next instance id and an address on this server.
-    pub fn take(&mut self, server: usize, asked: Option<Ipv4Addr>) -> Option<(InstanceId, Ipv4Addr)> {
+    pub fn allocate(&mut self, server: usize, requested: Option<Ipv4Addr>) -> Option<(InstanceId, Ipv4Addr)> {
         let id = InstanceId(self.next_instance);
-        let address = asked.or_else(|| self.hosts[server].addresses.choose(id))?;
+        let address = requested.or_else(|| self.hosts[server].addresses.choose(id))?;
         self.next_instance += 1;
         Some((id, address))
     }
@@ -208,11 +209,11 @@ impl<'a> Fleet<'a> {
     }
 
     /// Counts a placement just made, and keeps the orders.
-    pub fn settle(&mut self, server: usize, placement: &Placement, room: Room) {
+    pub fn add_placement(&mut self, server: usize, placement: &Placement, resources: Resources) {
         for index in &mut self.indexes {
             index.remove(server, &self.hosts[server]);
         }
-        self.hold(server, placement, room);
+        self.add_existing(server, placement, resources);
         for index in &mut self.indexes {
             index.insert(server, &self.hosts[server]);
         }
@@ -220,7 +221,7 @@ impl<'a> Fleet<'a> {
 
     /// The orders of the servers with one of these labels, the rarest of them; of all servers when none is asked for.
     /// Made at its first use and kept from then on.
-    pub fn index(&mut self, labels: &BTreeMap<String, String>) -> usize {
+    pub fn index_for_labels(&mut self, labels: &BTreeMap<String, String>) -> usize {
         let wanted: Vec<Option<(&str, &str)>> = match labels.is_empty() {
             true => vec![None],
             false => labels.iter().map(|(key, value)| Some((key.as_str(), value.as_str()))).collect(),
@@ -241,22 +242,22 @@ impl<'a> Fleet<'a> {
         self.indexes.len() - 1
     }
 
-    pub fn ordered(&self, index: usize) -> &Index {
+    pub fn index_at(&self, index: usize) -> &Index {
         &self.indexes[index]
     }
 }
 
-fn closed(liveness: Liveness, draining: bool) -> Option<Closed> {
+fn unschedulable_reason(liveness: Liveness, draining: bool) -> Option<Unschedulable> {
     match liveness {
-        Liveness::Lost => Some(Closed::Lost),
-        Liveness::AgentAway => Some(Closed::Away),
-        Liveness::Unknown => Some(Closed::Unknown),
-        Liveness::Alive => draining.then_some(Closed::Draining),
+        Liveness::Lost => Some(Unschedulable::Lost),
+        Liveness::AgentAway => Some(Unschedulable::Away),
+        Liveness::Unknown => Some(Unschedulable::Unknown),
+        Liveness::Alive => draining.then_some(Unschedulable::Draining),
     }
 }
 
 /// A number that looks random and is always the same for the same two (splitmix64, Steele and others, 2014).
-fn scatter(seed: u64, index: usize) -> u64 {
+fn splitmix64(seed: u64, index: usize) -> u64 {
     let mut mixed = seed.wrapping_add((index as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15));
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);

@@ -6,15 +6,15 @@ use std::{
 };
 
 /// A map by position.
-pub(crate) type ByServer<V> = HashMap<usize, V, BuildHasherDefault<Scatter>>;
+pub(crate) type ByServer<V> = HashMap<usize, V, BuildHasherDefault<FibonacciHasher>>;
 /// A set of positions.
-pub(crate) type Servers = HashSet<usize, BuildHasherDefault<Scatter>>;
+pub(crate) type ServerSet = HashSet<usize, BuildHasherDefault<FibonacciHasher>>;
 
 /// Spreads numbers by one multiplication with 2⁶⁴ over the golden ratio (Knuth, volume 3, section 6.4).
 #[derive(Default)]
-pub(crate) struct Scatter(u64);
+pub(crate) struct FibonacciHasher(u64);
 
-impl Hasher for Scatter {
+impl Hasher for FibonacciHasher {
     fn finish(&self) -> u64 {
         // The upper bits are the well spread ones, and the table looks at both ends.
         self.0 ^ (self.0 >> 32)

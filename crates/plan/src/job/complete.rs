@@ -6,16 +6,18 @@
 use super::Draft;
 use crate::template::is_completed;
 use crate::{
-    look::{Look, Sight},
+    look::{ClusterView, ObservedState},
     template::template_of,
 };
 use api::plan::{Completed, JobPlan, Wanted};
 
 impl Draft<'_> {
     /// Notes what has been done, and forgets what was done for another job or in a revision that is forgotten.
-    pub(super) fn note_completed(&mut self, look: &Look<'_>) {
-        let (spec, now) = (self.spec, look.now.max(self.spec.created));
-        for one in self.plan.placements.iter().filter(|one| one.wanted == Wanted::Run && look.sight(one) == Sight::Completed) {
+    pub(super) fn record_completions(&mut self, view: &ClusterView<'_>) {
+        let (spec, now) = (self.spec, view.now.max(self.spec.created));
+        for one in
+            self.plan.placements.iter().filter(|one| one.wanted == Wanted::Run && view.observe(one) == ObservedState::Completed)
+        {
             if !is_completed(&self.plan, one.slot, one.revision) {
                 self.plan.completed.push(Completed { slot: one.slot, revision: one.revision, at: now });
             }
@@ -27,7 +29,7 @@ impl Draft<'_> {
     }
 
     /// Forgets slots that the job has no more, once nothing else changes: as long as their instances are there, these need no room.
-    pub fn forget_completed(&mut self) {
+    pub fn prune_completions(&mut self) {
         let JobPlan { placements, completed, .. } = &mut self.plan;
         let is_there = |done: &Completed| placements.iter().any(|one| (one.slot, one.revision) == (done.slot, done.revision));
         completed.retain(|done| done.slot <= self.spec.count || is_there(done));

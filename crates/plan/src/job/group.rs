@@ -1,10 +1,10 @@
 //! Groups: jobs that share one server.
 
 use crate::{
-    fleet::{Fleet, Room, Servers},
-    look::Look,
+    fleet::{Fleet, Resources, ServerSet},
+    look::ClusterView,
     schedule::{
-        Crowd, Request, Search, Slot, View, fit,
+        Request, SchedulingContext, Search, Slot, SlotCounts, fit,
         platform::{Requirement, requirements},
     },
     template::{effective_revision, template_of},
@@ -29,12 +29,12 @@ pub(crate) struct Groups {
 impl Groups {
     /// A group is where most of its slots are, each where its newest instance is; servers that are lost or being drained
     /// aside.
-    pub fn of(look: &Look<'_>) -> Self {
+    pub fn from_view(view: &ClusterView<'_>) -> Self {
         let mut counts: HashMap<&Name, BTreeMap<usize, usize>> = HashMap::new();
-        for (job, spec) in &look.snapshot.jobs {
+        for (job, spec) in &view.state.jobs {
             let Some(group) = &spec.placement.group else { continue };
-            let Some(plan) = look.snapshot.job_plans.get(job) else { continue };
-            for (_, server) in standing(look, spec, plan).into_values() {
+            let Some(plan) = view.state.job_plans.get(job) else { continue };
+            for (_, server) in anchoring_instances(view, spec, plan).into_values() {
                 *counts.entry(group).or_default().entry(server).or_default() += 1;
             }
         }
@@ -49,31 +49,32 @@ impl Groups {
     }
 
     /// Chooses a place for a group that has none: where the whole of it fits, if there is such a server.
-    pub fn settle(&mut self, look: &Look<'_>, fleet: &mut Fleet<'_>, spec: &JobSpec) {
+    pub fn choose_anchor(&mut self, cluster: &ClusterView<'_>, fleet: &mut Fleet<'_>, spec: &JobSpec) {
         let Some(group) = spec.placement.group.as_ref().filter(|group| !self.anchors.contains_key(*group)) else { return };
-        let whole = Whole::of(look, group);
+        let whole = GroupRequirements::collect(cluster, group);
         let rules = PlacementRules { strategy: spec.placement.strategy, ..whole.rules };
-        let listed = listed(look, &rules);
+        let allowed = allowed_servers(cluster, &rules);
         let request = Request {
             volumes: BTreeSet::new(),
-            ties: Vec::new(),
+            affinities: Vec::new(),
             platforms: whole.platforms,
-            who: &spec.name,
-            room: whole.room,
+            name: &spec.name,
+            resources: whole.resources,
             rules: &rules,
-            listed,
+            allowed,
             anchor: None,
             ports: &[],
             address: None,
-            lone: false,
-            instead: false,
+            standalone: false,
+            stops_first: false,
         };
-        let (crowd, slot) = (Crowd::default(), Slot::default());
-        let first = Search::begin(fleet, &request, &crowd).choose(View { fleet, request: &request, crowd: &crowd }, &slot);
-        let view = View { fleet, request: &request, crowd: &crowd };
+        let (counts, slot) = (SlotCounts::default(), Slot::default());
+        let first = Search::new(fleet, &request, &counts)
+            .choose(SchedulingContext { fleet, request: &request, slot_counts: &counts }, &slot);
+        let view = SchedulingContext { fleet, request: &request, slot_counts: &counts };
         let meets = |server: usize| {
-            let enemies = whole.members.iter().flat_map(|member| fleet.holders.enemies(member));
-            enemies.into_iter().any(|enemy| fleet.holders.is_on(enemy, server))
+            let enemies = whole.members.iter().flat_map(|member| fleet.anti_affinity.avoided_by(member));
+            enemies.into_iter().any(|enemy| fleet.anti_affinity.is_on(enemy, server))
         };
         // Only where the best is barred to another job of the group, all have to be looked at.
         let fitting = (0..fleet.hosts.len()).filter(|server| fit(view, *server, &slot).is_ok() && !meets(*server));
@@ -87,7 +88,7 @@ impl Groups {
     }
 
     /// Says that an instance of a group was put there: the others follow.
-    pub fn placed(&mut self, group: Option<&Name>, server: usize) {
+    pub fn record_placement(&mut self, group: Option<&Name>, server: usize) {
         if let Some(group) = group {
             self.anchors.entry(group.clone()).or_insert(server);
         }
@@ -96,10 +97,10 @@ impl Groups {
 
 /// The newest instance of each slot, of those that hold their group somewhere. While a group moves, the old ones no longer
 /// hold it; one that is on its way out for want of room does, until it is gone.
-fn standing(look: &Look<'_>, spec: &JobSpec, plan: &JobPlan) -> BTreeMap<u32, (InstanceId, usize)> {
+fn anchoring_instances(view: &ClusterView<'_>, spec: &JobSpec, plan: &JobPlan) -> BTreeMap<u32, (InstanceId, usize)> {
     let mut newest: BTreeMap<u32, (InstanceId, usize)> = BTreeMap::new();
     let own = plan.placements.iter().filter(|placement| placement.belongs_to(spec.created) && placement.slot <= spec.count);
-    for (placement, server) in own.filter_map(|placement| Some((placement, stands(look, placement)?))) {
+    for (placement, server) in own.filter_map(|placement| Some((placement, anchoring_server(view, placement)?))) {
         let best = newest.entry(placement.slot).or_insert((placement.id, server));
         *best = (*best).max((placement.id, server));
     }
@@ -107,29 +108,33 @@ fn standing(look: &Look<'_>, spec: &JobSpec, plan: &JobPlan) -> BTreeMap<u32, (I
 }
 
 /// The server an instance holds its group on.
-fn stands(look: &Look<'_>, placement: &Placement) -> Option<usize> {
-    let at = look.index(&placement.server).filter(|_| !look.is_gone(placement, placement.wanted))?;
-    let server = &look.servers[at];
+fn anchoring_server(view: &ClusterView<'_>, placement: &Placement) -> Option<usize> {
+    let at = view.index(&placement.server).filter(|_| !view.is_gone(placement, placement.wanted))?;
+    let server = &view.servers[at];
     (server.liveness != Liveness::Lost && !server.spec.draining).then_some(at)
 }
 
 /// A group as one thing to be placed.
-struct Whole<'l> {
+struct GroupRequirements<'l> {
     members: Vec<&'l Name>,
-    room: Room,
+    resources: Resources,
     platforms: Vec<Requirement>,
     rules: PlacementRules,
 }
 
-impl<'l> Whole<'l> {
-    fn of(look: &Look<'l>, group: &Name) -> Self {
-        let mut whole =
-            Self { members: Vec::new(), room: Room::default(), platforms: Vec::new(), rules: PlacementRules::default() };
-        for (job, spec) in look.snapshot.jobs.iter().filter(|(_, spec)| spec.placement.group.as_ref() == Some(group)) {
-            let plan = look.snapshot.job_plans.get(job).map(AsRef::<JobPlan>::as_ref);
+impl<'l> GroupRequirements<'l> {
+    fn collect(view: &ClusterView<'l>, group: &Name) -> Self {
+        let mut whole = Self {
+            members: Vec::new(),
+            resources: Resources::default(),
+            platforms: Vec::new(),
+            rules: PlacementRules::default(),
+        };
+        for (job, spec) in view.state.jobs.iter().filter(|(_, spec)| spec.placement.group.as_ref() == Some(group)) {
+            let plan = view.state.job_plans.get(job).map(AsRef::<JobPlan>::as_ref);
             if let Some(template) = template_of(spec, effective_revision(spec, plan)) {
-                whole.room = whole.room.plus(Room::of(template).times(spec.count));
-                whole.platforms.extend(requirements(look.snapshot, template));
+                whole.resources = whole.resources.plus(Resources::reserved_by(template).times(spec.count));
+                whole.platforms.extend(requirements(view.state, template));
             }
             whole.members.push(job);
             whole.add_rules(&spec.placement);
@@ -149,9 +154,9 @@ impl<'l> Whole<'l> {
 }
 
 /// The servers a job names, as positions. None: any.
-pub(super) fn listed(look: &Look<'_>, rules: &PlacementRules) -> Option<Servers> {
+pub(super) fn allowed_servers(view: &ClusterView<'_>, rules: &PlacementRules) -> Option<ServerSet> {
     if rules.servers.is_empty() {
         return None;
     }
-    Some(rules.servers.iter().filter_map(|server| look.index(server)).collect())
+    Some(rules.servers.iter().filter_map(|server| view.index(server)).collect())
 }

@@ -10,29 +10,29 @@ mod slot;
 mod stop_first;
 
 pub(crate) use group::Groups;
-pub(crate) use place::{explain_waiting, place, reasons};
-pub(crate) use slot::misplaced;
+pub(crate) use place::{explain_unplaced, explain_waiting, place};
+pub(crate) use slot::eviction_reason;
 
 use crate::template::is_completed;
 use crate::{
     fleet::Fleet,
-    look::{Look, Sight},
+    look::{ClusterView, ObservedState},
     order,
     template::{effective_revision, template_of},
 };
 use api::{
     Name, Span, Timestamp,
-    plan::{JobPlan, SlotFailures, Waiting, Wanted, retry_pause},
+    plan::{JobPlan, SlotFailures, Waiting, Wanted, retry_delay},
     spec::JobSpec,
 };
 use std::collections::{HashMap, HashSet};
 
 /// An instance that has lived and served this long has put its slot's failures behind it. One that fails sooner each time
 /// is one that keeps failing, also when it served for a moment.
-pub(crate) const STEADY: Span = Span::seconds(10);
+pub(crate) const FAILURE_RESET_AGE: Span = Span::seconds(10);
 
 /// Rounds in which an upgrade comes to rest: each retires instances or ends a wait, and there are few kinds of either.
-const SETTLE_MAX: usize = 8;
+const MAX_RECONCILE_ROUNDS: usize = 8;
 
 /// A job's plan as it is being changed.
 pub(crate) struct Draft<'a> {
@@ -43,11 +43,11 @@ pub(crate) struct Draft<'a> {
     pub target: u32,
     pub needs: Vec<Need>,
     /// How its slots stood before anything was placed.
-    slots: slot::Slots,
+    slots: slot::SlotSummary,
     /// Slots for which there was no place.
     pub unplaced: Vec<u32>,
     /// Instances placed, or stopped to make room, in this look.
-    pub begun: u32,
+    pub started: u32,
     /// As many an upgrade may begin in this look.
     batch: u32,
     /// For the events.
@@ -55,7 +55,7 @@ pub(crate) struct Draft<'a> {
     /// When something is due though nothing is reported.
     pub wake: Option<Timestamp>,
     /// Servers that slots with failures ran on lately.
-    former: HashMap<u32, Vec<usize>>,
+    failed_servers: HashMap<u32, Vec<usize>>,
 }
 
 /// A job as it is asked for and planned.
@@ -67,8 +67,8 @@ pub(crate) struct Job<'a> {
 
 /// The cluster as places are looked for in it.
 #[derive(Clone, Copy)]
-pub(crate) struct Ground<'a, 'f> {
-    pub look: &'a Look<'f>,
+pub(crate) struct PlacementInputs<'a, 'f> {
+    pub view: &'a ClusterView<'f>,
     pub fleet: &'a Fleet<'f>,
     pub groups: &'a Groups,
 }
@@ -99,64 +99,64 @@ pub(crate) enum Cause {
 
 impl<'a> Draft<'a> {
     /// All that follows for a job without placing anything. None when nothing does.
-    pub fn begin(look: &Look<'_>, groups: &Groups, spec: &'a JobSpec, plan: Option<&JobPlan>) -> Option<Self> {
-        if plan.is_some_and(|plan| is_steady(look, groups, spec, plan)) {
+    pub fn prepare(view: &ClusterView<'_>, groups: &Groups, spec: &'a JobSpec, plan: Option<&JobPlan>) -> Option<Self> {
+        if plan.is_some_and(|plan| is_steady(view, groups, spec, plan)) {
             return None;
         }
-        let plan = plan.cloned().unwrap_or_else(|| home::first_plan(look, spec));
+        let plan = plan.cloned().unwrap_or_else(|| home::initial_plan(view, spec));
         let mut draft = Self {
             name: &spec.name,
             spec,
             target: spec.revision,
             plan,
             needs: Vec::new(),
-            slots: slot::Slots::default(),
+            slots: slot::SlotSummary::default(),
             unplaced: Vec::new(),
-            begun: 0,
+            started: 0,
             batch: 0,
             notes: Vec::new(),
             wake: None,
-            former: HashMap::new(),
+            failed_servers: HashMap::new(),
         };
-        draft.settle(look, groups);
+        draft.reconcile(view, groups);
         Some(draft)
     }
 
     /// Every change that needs no new place. What is retired may be what an upgrade has waited for, and the other way round: an
     /// upgrade is looked at until nothing changes any more.
-    pub fn settle(&mut self, look: &Look<'_>, groups: &Groups) {
-        self.settle_once(look, groups);
-        for _ in 1..SETTLE_MAX {
+    pub fn reconcile(&mut self, view: &ClusterView<'_>, groups: &Groups) {
+        self.reconcile_once(view, groups);
+        for _ in 1..MAX_RECONCILE_ROUNDS {
             if !self.is_upgrading() {
                 return;
             }
             let before = self.plan.clone();
-            self.settle_once(look, groups);
+            self.reconcile_once(view, groups);
             if self.plan == before {
                 return;
             }
         }
     }
 
-    fn settle_once(&mut self, look: &Look<'_>, groups: &Groups) {
+    fn reconcile_once(&mut self, view: &ClusterView<'_>, groups: &Groups) {
         self.plan.waiting.clear();
         self.needs.clear();
         self.unplaced.clear();
-        self.begun = 0;
-        self.forget_predecessor();
-        self.let_go(look);
-        self.settle_homes(look);
-        self.begin_rollout(look);
-        self.judge_rollout(look);
+        self.started = 0;
+        self.discard_predecessor();
+        self.stop_drained(view);
+        self.update_homes(view);
+        self.start_rollout(view);
+        self.check_rollout(view);
         self.target = effective_revision(self.spec, Some(&self.plan));
-        self.stop_ended(look);
-        self.note_completed(look);
-        self.forget_failures(look);
-        self.drop_gone(look);
-        self.slots = self.judge_slots(look, groups);
-        self.pace_rollout(look);
-        self.hold_back(look);
-        self.keep_order(look);
+        self.stop_exited(view);
+        self.record_completions(view);
+        self.reset_failures(view);
+        self.remove_gone(view);
+        self.slots = self.evaluate_slots(view, groups);
+        self.pace_rollout(view);
+        self.apply_backoff(view);
+        self.apply_start_order(view);
         self.plan.last_failure.take_if(|_| self.plan.failures.is_empty());
     }
 
@@ -166,7 +166,7 @@ impl<'a> Draft<'a> {
     }
 
     /// A job deleted and made anew under the same name begins anew, whatever the plan of the old one says.
-    fn forget_predecessor(&mut self) {
+    fn discard_predecessor(&mut self) {
         let created = self.spec.created;
         for placement in &mut self.plan.placements {
             if !placement.belongs_to(created) && placement.wanted == Wanted::Run {
@@ -178,32 +178,34 @@ impl<'a> Draft<'a> {
     }
 
     /// Stops what has drained.
-    fn let_go(&mut self, look: &Look<'_>) {
+    fn stop_drained(&mut self, view: &ClusterView<'_>) {
         for placement in &mut self.plan.placements {
-            if placement.wanted == Wanted::Drain && matches!(look.sight(placement), Sight::Ended | Sight::Completed) {
+            if placement.wanted == Wanted::Drain
+                && matches!(view.observe(placement), ObservedState::Ended | ObservedState::Completed)
+            {
                 placement.wanted = Wanted::Stop;
             }
         }
     }
 
     /// Drops what is gone, so that its room and address are free.
-    fn drop_gone(&mut self, look: &Look<'_>) {
+    fn remove_gone(&mut self, view: &ClusterView<'_>) {
         let failures: HashMap<u32, Timestamp> =
             self.plan.failures.iter().map(|failures| (failures.slot, retry_at(failures))).collect();
-        let former = &mut self.former;
+        let former = &mut self.failed_servers;
         let mut wake = None;
         self.plan.placements.retain(|placement| {
             let retry = failures.get(&placement.slot).filter(|_| placement.wanted != Wanted::Run);
-            if let (Some(_), Some(server)) = (retry, look.index(&placement.server)) {
+            if let (Some(_), Some(server)) = (retry, view.index(&placement.server)) {
                 former.entry(placement.slot).or_default().push(server);
             }
-            let absent = look.sight(placement) == Sight::Absent;
-            if absent && placement.wanted != Wanted::Run && look.may_be_coming(placement) {
-                wake = Some(placement.placed.after(crate::look::UNHEARD));
+            let absent = view.observe(placement) == ObservedState::Absent;
+            if absent && placement.wanted != Wanted::Run && view.may_be_in_transit(placement) {
+                wake = Some(placement.placed.after(crate::look::REPORT_GRACE));
             }
             // A failed one keeps its room until its slot is tried again, and reminds us where it failed.
-            let held = absent && placement.wanted == Wanted::Stop && retry.is_some_and(|at| look.now < *at);
-            held || !look.is_gone(placement, placement.wanted)
+            let held = absent && placement.wanted == Wanted::Stop && retry.is_some_and(|at| view.now < *at);
+            held || !view.is_gone(placement, placement.wanted)
         });
         if let Some(at) = wake {
             self.wake_at(at);
@@ -211,21 +213,21 @@ impl<'a> Draft<'a> {
     }
 
     /// Instances whose program ended are stopped at once, and counted as failures.
-    fn stop_ended(&mut self, look: &Look<'_>) {
+    fn stop_exited(&mut self, view: &ClusterView<'_>) {
         let abandoned = self.abandoned_revision();
         let mut failed = Vec::new();
         for placement in self.plan.placements.iter_mut().filter(|placement| placement.wanted == Wanted::Run) {
-            let sight = look.sight(placement);
-            if abandoned == Some(placement.revision) && !matches!(sight, Sight::Serving | Sight::Completed) {
+            let observed = view.observe(placement);
+            if abandoned == Some(placement.revision) && !matches!(observed, ObservedState::Serving | ObservedState::Completed) {
                 placement.wanted = Wanted::Stop;
-            } else if sight == Sight::Ended {
+            } else if observed == ObservedState::Ended {
                 placement.wanted = Wanted::Stop;
                 failed.push(placement.clone());
             }
         }
         for placement in failed.iter().filter(|placement| placement.slot <= self.spec.count) {
-            self.count_failure(placement.slot, look.now);
-            self.plan.last_failure = Some(self.failure_of(look, placement, Sight::Ended, false));
+            self.count_failure(placement.slot, view.now);
+            self.plan.last_failure = Some(self.describe_failure(view, placement, ObservedState::Ended, false));
         }
     }
 
@@ -241,15 +243,16 @@ impl<'a> Draft<'a> {
     }
 
     /// A slot whose instance has served for a while has not failed.
-    fn forget_failures(&mut self, look: &Look<'_>) {
+    fn reset_failures(&mut self, view: &ClusterView<'_>) {
         if self.plan.failures.is_empty() {
             return;
         }
-        let serving = self.plan.placements.iter().filter(|p| p.wanted == Wanted::Run && look.sight(p) == Sight::Serving);
+        let serving =
+            self.plan.placements.iter().filter(|p| p.wanted == Wanted::Run && view.observe(p) == ObservedState::Serving);
         let since: HashMap<u32, Timestamp> = serving.map(|placement| (placement.slot, placement.placed)).collect();
         let mut wake = None;
-        self.plan.failures.retain(|failures| match since.get(&failures.slot).map(|placed| placed.after(STEADY)) {
-            Some(steady) if steady <= look.now => false,
+        self.plan.failures.retain(|failures| match since.get(&failures.slot).map(|placed| placed.after(FAILURE_RESET_AGE)) {
+            Some(steady) if steady <= view.now => false,
             Some(steady) => {
                 wake = Some(wake.map_or(steady, |at: Timestamp| at.min(steady)));
                 true
@@ -262,17 +265,17 @@ impl<'a> Draft<'a> {
     }
 
     /// A slot that failed waits for its pause, and is tried again after it.
-    fn hold_back(&mut self, look: &Look<'_>) {
+    fn apply_backoff(&mut self, view: &ClusterView<'_>) {
         let pauses: HashMap<u32, SlotFailures> =
             self.plan.failures.iter().map(|failures| (failures.slot, failures.clone())).collect();
         let mut kept = Vec::new();
         for mut need in std::mem::take(&mut self.needs) {
             match pauses.get(&need.slot).filter(|_| matches!(need.cause, Cause::New | Cause::Unhealthy)) {
-                Some(failures) if look.now < retry_at(failures) => {
+                Some(failures) if view.now < retry_at(failures) => {
                     self.wake_at(retry_at(failures));
                     self.slots.paused += 1;
                     if need.cause == Cause::New {
-                        self.plan.waiting.push(paused(failures));
+                        self.plan.waiting.push(backoff_status(failures));
                     }
                 }
                 Some(_) if need.cause == Cause::New => {
@@ -286,38 +289,38 @@ impl<'a> Draft<'a> {
     }
 
     /// Slots without an instance wait for what has to come first. Those that have one go on as they are, also with another revision.
-    fn keep_order(&mut self, look: &Look<'_>) {
+    fn apply_start_order(&mut self, view: &ClusterView<'_>) {
         if self.is_upgrading() {
             return;
         }
         let template = template_of(self.spec, self.target).unwrap_or(&self.spec.template);
-        let Some(after) = order::awaited(look, template) else { return };
+        let Some(after) = order::unmet_dependency(view, template) else { return };
         for need in self.needs.extract_if(.., |need| matches!(need.cause, Cause::New | Cause::Failed | Cause::Lost(_))) {
-            let reasons = vec![order::reason(look, after)];
+            let reasons = vec![order::waiting_reason(view, after)];
             self.plan.waiting.push(Waiting { slot: need.slot, reasons, after: Some(after.name.clone()), paused: false });
             self.slots.paused += 1;
         }
     }
 
     /// Servers that a slot had better keep away from.
-    pub(super) fn former(&self, slot: u32) -> &[usize] {
-        self.former.get(&slot).map_or(&[], Vec::as_slice)
+    pub(super) fn failed_servers(&self, slot: u32) -> &[usize] {
+        self.failed_servers.get(&slot).map_or(&[], Vec::as_slice)
     }
 
     /// Slots with instances that are on their way out.
-    pub(super) fn leaving(&self) -> HashSet<u32> {
+    pub(super) fn terminating_slots(&self) -> HashSet<u32> {
         self.plan.placements.iter().filter(|placement| placement.wanted != Wanted::Run).map(|placement| placement.slot).collect()
     }
 }
 
 /// When a slot that failed may be tried again.
 pub(crate) fn retry_at(failures: &SlotFailures) -> Timestamp {
-    failures.last.after(retry_pause(failures.count))
+    failures.last.after(retry_delay(failures.count))
 }
 
-pub(super) fn paused(failures: &SlotFailures) -> Waiting {
+pub(super) fn backoff_status(failures: &SlotFailures) -> Waiting {
     let times = if failures.count == 1 { "once".to_owned() } else { format!("{} times in a row", failures.count) };
-    let pause = retry_pause(failures.count);
+    let pause = retry_delay(failures.count);
     Waiting {
         slot: failures.slot,
         reasons: vec![format!("failed {times}: tried again after a pause of {pause}")],
@@ -327,10 +330,10 @@ pub(super) fn paused(failures: &SlotFailures) -> Waiting {
 }
 
 /// Is everything as it should be? Says no in doubt; then the whole of [`Draft::settle`] finds that nothing changes.
-fn is_steady(look: &Look<'_>, groups: &Groups, spec: &JobSpec, plan: &JobPlan) -> bool {
+fn is_steady(view: &ClusterView<'_>, groups: &Groups, spec: &JobSpec, plan: &JobPlan) -> bool {
     let quiet = plan.waiting.is_empty() && plan.failures.is_empty() && plan.placements.len() == spec.count as usize;
     let target = effective_revision(spec, Some(plan));
-    if !quiet || !rollout::is_over(spec, plan) || !home::are_noted(look, spec, plan) {
+    if !quiet || !rollout::is_finished(spec, plan) || !home::are_recorded(view, spec, plan) {
         return false;
     }
     let mut seen = vec![false; plan.placements.len()];
@@ -341,11 +344,11 @@ fn is_steady(look: &Look<'_>, groups: &Groups, spec: &JobSpec, plan: &JobPlan) -
             && placement.wanted == Wanted::Run
             && placement.revision == target
             && placement.belongs_to(spec.created)
-            && match look.sight(placement) {
-                Sight::Serving => true,
-                Sight::Completed => is_completed(plan, placement.slot, target),
+            && match view.observe(placement) {
+                ObservedState::Serving => true,
+                ObservedState::Completed => is_completed(plan, placement.slot, target),
                 _ => false,
             }
-            && misplaced(look, groups, spec, placement).is_none()
+            && eviction_reason(view, groups, spec, placement).is_none()
     })
 }

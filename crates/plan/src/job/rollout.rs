@@ -4,9 +4,9 @@
 //! predecessors go on beside it; only then do the others follow, each batch as soon as the one before is healthy, and in the end
 //! all of them are watched together. Whenever one that was healthy is not any more, the upgrade has failed.
 
-use super::{Cause, Draft, slot::Upgrade};
+use super::{Cause, Draft, slot::UpgradePhase};
 use crate::{
-    look::{Look, Sight},
+    look::{ClusterView, ObservedState},
     template::template_of,
 };
 use api::{
@@ -18,12 +18,12 @@ use api::{
 };
 
 /// Instances that an upgrade replaces at a time: as asked for, or a quarter of the job, at least one.
-fn parallel(spec: &JobSpec) -> u32 {
-    spec.update.at_a_time(spec.count)
+fn batch_size(spec: &JobSpec) -> u32 {
+    spec.update.batch_size(spec.count)
 }
 
 /// Is there no upgrade to begin, and none under way?
-pub(super) fn is_over(spec: &JobSpec, plan: &JobPlan) -> bool {
+pub(super) fn is_finished(spec: &JobSpec, plan: &JobPlan) -> bool {
     match &plan.rollout {
         None => spec.revision == 1,
         Some(rollout) => {
@@ -35,7 +35,7 @@ pub(super) fn is_over(spec: &JobSpec, plan: &JobPlan) -> bool {
 
 impl Draft<'_> {
     /// Begins an upgrade when a newer revision is asked for. One under way is given up for it.
-    pub(super) fn begin_rollout(&mut self, look: &Look<'_>) {
+    pub(super) fn start_rollout(&mut self, view: &ClusterView<'_>) {
         let to = self.spec.revision;
         if self.plan.rollout.as_ref().is_some_and(|rollout| rollout.to == to) {
             return;
@@ -50,7 +50,7 @@ impl Draft<'_> {
             None => to_replace.unwrap_or(to.saturating_sub(1)),
         };
         let state = if to_replace.is_some() { RolloutState::Running } else { RolloutState::Done };
-        let now = look.now.max(self.spec.created);
+        let now = view.now.max(self.spec.created);
         let begun = Rollout { to, from, state, started: now, last_batch: now, healthy_since: None, proven: false, message: None };
         self.plan.rollout = Some(begun);
         self.plan.failures.clear();
@@ -68,10 +68,10 @@ impl Draft<'_> {
     }
 
     /// Looks at the new instances: one that failed, does not serve in time, or no longer serves, fails the upgrade.
-    pub(super) fn judge_rollout(&mut self, look: &Look<'_>) {
+    pub(super) fn check_rollout(&mut self, view: &ClusterView<'_>) {
         let Some(rollout) = self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running) else { return };
         let new = |placement: &&Placement| {
-            let heard = look.server(&placement.server).is_some_and(|server| server.liveness == Liveness::Alive);
+            let heard = view.server(&placement.server).is_some_and(|server| server.liveness == Liveness::Alive);
             let counts = placement.revision == rollout.to && placement.slot <= self.spec.count;
             placement.wanted == Wanted::Run && counts && heard
         };
@@ -79,14 +79,14 @@ impl Draft<'_> {
         let mut wake: Option<Timestamp> = None;
         let mut failure = None;
         for placement in self.plan.placements.iter().filter(new) {
-            let sight = look.sight(placement);
-            if matches!(sight, Sight::Serving | Sight::Completed) {
+            let observed = view.observe(placement);
+            if matches!(observed, ObservedState::Serving | ObservedState::Completed) {
                 continue;
             }
             let due = placement.placed.after(healthy_deadline(&self.spec.template));
-            let relapsed = rollout.healthy_since.is_some_and(|since| placement.placed < since) && has_relapsed(look, placement);
-            if sight == Sight::Ended || relapsed || due <= look.now {
-                failure = Some(self.failure_of(look, placement, sight, relapsed));
+            let relapsed = rollout.healthy_since.is_some_and(|since| placement.placed < since) && has_regressed(view, placement);
+            if observed == ObservedState::Ended || relapsed || due <= view.now {
+                failure = Some(self.describe_failure(view, placement, observed, relapsed));
                 break;
             }
             wake = Some(wake.map_or(due, |at| at.min(due)));
@@ -94,14 +94,14 @@ impl Draft<'_> {
         match (failure, wake) {
             (Some(message), _) => self.fail_rollout(message),
             (None, Some(due)) => self.wake_at(due),
-            (None, None) => self.watch_rollout(look.now, youngest),
+            (None, None) => self.monitor_rollout(view.now, youngest),
         }
     }
 
     /// Every new instance is healthy, the youngest of which was placed then. Once all have been for the monitor time, the new
     /// revision is proven.
-    fn watch_rollout(&mut self, now: Timestamp, youngest: Option<Timestamp>) {
-        let monitor = self.spec.update.monitor_of(&self.spec.template);
+    fn monitor_rollout(&mut self, now: Timestamp, youngest: Option<Timestamp>) {
+        let monitor = self.spec.update.monitor_time(&self.spec.template);
         let Some(rollout) = self.plan.rollout.as_mut() else { return };
         let Some(youngest) = youngest else {
             rollout.healthy_since = None;
@@ -124,35 +124,41 @@ impl Draft<'_> {
     }
 
     /// How far the upgrade under way is, if there is one.
-    pub(super) fn upgrade(&self) -> Upgrade {
+    pub(super) fn upgrade_phase(&self) -> UpgradePhase {
         match &self.plan.rollout {
-            Some(rollout) if rollout.state == RolloutState::Running && rollout.proven => Upgrade::Others,
-            Some(rollout) if rollout.state == RolloutState::Running => Upgrade::First,
-            _ => Upgrade::None,
+            Some(rollout) if rollout.state == RolloutState::Running && rollout.proven => UpgradePhase::LaterBatches,
+            Some(rollout) if rollout.state == RolloutState::Running => UpgradePhase::FirstBatch,
+            _ => UpgradePhase::None,
         }
     }
 
     /// Have all new instances been healthy for the monitor time, or are there none?
-    fn is_watched(&self, now: Timestamp) -> bool {
-        let monitor = self.spec.update.monitor_of(&self.spec.template);
+    fn has_monitor_elapsed(&self, now: Timestamp) -> bool {
+        let monitor = self.spec.update.monitor_time(&self.spec.template);
         let since = self.plan.rollout.as_ref().and_then(|rollout| rollout.healthy_since);
         since.is_none_or(|since| since.after(monitor) <= now)
     }
 
-    fn running_to(&self) -> Option<u32> {
+    fn rollout_target(&self) -> Option<u32> {
         self.plan.rollout.as_ref().filter(|rollout| rollout.state == RolloutState::Running).map(|rollout| rollout.to)
     }
 
     /// What went wrong with an instance: a sentence, then its last lines.
-    pub(super) fn failure_of(&self, look: &Look<'_>, placement: &Placement, sight: Sight, relapsed: bool) -> String {
-        let report = look.report(placement);
+    pub(super) fn describe_failure(
+        &self,
+        view: &ClusterView<'_>,
+        placement: &Placement,
+        observed: ObservedState,
+        relapsed: bool,
+    ) -> String {
+        let report = view.report(placement);
         let late = match relapsed {
             true => "healthy at first, and then no longer".to_owned(),
             false => format!("not healthy after {}", healthy_deadline(&self.spec.template)),
         };
-        let what = match (sight, report.and_then(said)) {
-            (Sight::Ended, Some(said)) => said,
-            (Sight::Ended, None) => "its program ended".to_owned(),
+        let what = match (observed, report.and_then(failure_message)) {
+            (ObservedState::Ended, Some(said)) => said,
+            (ObservedState::Ended, None) => "its program ended".to_owned(),
             (_, Some(said)) => format!("{late}: {said}"),
             (_, None) => late,
         };
@@ -176,14 +182,14 @@ impl Draft<'_> {
     }
 
     /// Lets through as many replacements as the batch allows.
-    pub(super) fn pace_rollout(&mut self, look: &Look<'_>) {
-        self.slots.making_room = self.making_room();
-        let under_way = self.slots.starting + self.slots.making_room + self.slots.watched;
-        self.batch = match self.running_to() {
-            Some(to) => self.next_batch(look, to, under_way),
-            None => parallel(self.spec).saturating_sub(under_way),
+    pub(super) fn pace_rollout(&mut self, view: &ClusterView<'_>) {
+        self.slots.stopping_first = self.count_stopping_first();
+        let under_way = self.slots.starting + self.slots.stopping_first + self.slots.monitored;
+        self.batch = match self.rollout_target() {
+            Some(to) => self.next_batch(view, to, under_way),
+            None => batch_size(self.spec).saturating_sub(under_way),
         };
-        self.order_by_server(look);
+        self.order_by_server(view);
         let mut left = self.batch;
         self.needs.retain(|need| {
             let outdated = need.cause == Cause::Outdated;
@@ -194,35 +200,38 @@ impl Draft<'_> {
     }
 
     /// Slots that have stopped their old instance before the new one can start.
-    fn making_room(&self) -> u32 {
+    fn count_stopping_first(&self) -> u32 {
         if self.plan.rollout.is_none() {
             return 0;
         }
-        let leaving = self.leaving();
+        let leaving = self.terminating_slots();
         let empty = self.needs.iter().filter(|need| need.cause == Cause::New && leaving.contains(&need.slot));
         u32::try_from(empty.count()).unwrap_or(u32::MAX)
     }
 
-    fn next_batch(&mut self, look: &Look<'_>, to: u32, under_way: u32) -> u32 {
+    fn next_batch(&mut self, view: &ClusterView<'_>, to: u32, in_progress: u32) -> u32 {
         let Some(rollout) = &self.plan.rollout else { return 0 };
-        if under_way > 0 {
+        if in_progress > 0 {
             return 0;
         }
         let due = rollout.last_batch.after(self.spec.update.interval);
         let first = !self.plan.placements.iter().any(|placement| placement.revision == to);
-        let waits = !first && look.now < due && self.needs.iter().any(|need| need.cause == Cause::Outdated);
+        let waits = !first && view.now < due && self.needs.iter().any(|need| need.cause == Cause::Outdated);
         if waits {
             self.wake_at(due);
             return 0;
         }
-        parallel(self.spec)
+        batch_size(self.spec)
     }
 
     /// Ends the upgrade when nothing is left to do. Slots that no server has room for do not keep it.
-    pub fn end_rollout(&mut self, now: Timestamp) {
+    pub fn finish_rollout(&mut self, now: Timestamp) {
         let slots = &self.slots;
-        let busy = slots.starting + slots.making_room + slots.outdated + slots.unhealthy + slots.paused + self.begun;
-        if busy > 0 || (slots.serving == 0 && self.spec.count > 0) || (self.running_to().is_some() && !self.is_watched(now)) {
+        let busy = slots.starting + slots.stopping_first + slots.outdated + slots.unhealthy + slots.paused + self.started;
+        if busy > 0
+            || (slots.serving == 0 && self.spec.count > 0)
+            || (self.rollout_target().is_some() && !self.has_monitor_elapsed(now))
+        {
             return;
         }
         let Some(rollout) = &mut self.plan.rollout else { return };
@@ -242,13 +251,13 @@ fn healthy_deadline(template: &PodTemplate) -> Span {
 }
 
 /// Does an instance that was healthy fail now? One that somebody holds still does not, nor one whose server was restarted.
-fn has_relapsed(look: &Look<'_>, placement: &Placement) -> bool {
+fn has_regressed(view: &ClusterView<'_>, placement: &Placement) -> bool {
     let ended = |report: &InstanceReport| report.phase != Phase::Frozen && report.exit_code.is_some();
-    look.sight(placement) == Sight::Unhealthy || look.report(placement).is_some_and(ended)
+    view.observe(placement) == ObservedState::Unhealthy || view.report(placement).is_some_and(ended)
 }
 
 /// What an agent says about an instance that does not serve.
-fn said(report: &InstanceReport) -> Option<String> {
+fn failure_message(report: &InstanceReport) -> Option<String> {
     let exit = report.exit_code.filter(|_| matches!(report.phase, Phase::Exited | Phase::Failed | Phase::BackOff));
     report.message.clone().or_else(|| exit.map(|code| format!("its program ended with exit code {code}")))
 }

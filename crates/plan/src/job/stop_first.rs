@@ -2,8 +2,8 @@
 
 use super::{Cause, Draft};
 use crate::{
-    look::{Look, Sight},
-    names::leads_to,
+    look::{ClusterView, ObservedState},
+    names::is_routable,
     schedule::Slot,
     template::template_of,
     withdrawal::has_frontend,
@@ -23,16 +23,16 @@ pub(super) enum Conflict {
     /// Both would listen on the same ports of their server.
     HostPorts,
     /// No server has room for both.
-    Room,
+    Capacity,
 }
 
 impl Conflict {
     /// The conflict of a slot for which no second place was found.
-    pub fn of(draft: &Draft<'_>, slot: &Slot) -> Self {
+    pub fn for_slot(draft: &Draft<'_>, slot: &Slot) -> Self {
         match (slot.homes.is_empty(), draft.replaces_on_host_network()) {
             (false, _) => Self::Data,
             (true, true) => Self::HostPorts,
-            (true, false) => Self::Room,
+            (true, false) => Self::Capacity,
         }
     }
 
@@ -41,7 +41,7 @@ impl Conflict {
         match self {
             Self::Data => "its volumes have one user at a time",
             Self::HostPorts => "it holds ports of its server",
-            Self::Room => "no room for a second instance",
+            Self::Capacity => "no room for a second instance",
         }
     }
 }
@@ -53,29 +53,29 @@ impl Draft<'_> {
     }
 
     /// The servers on which a replacement would find its ports taken by another instance of the job.
-    pub(super) fn servers_with_host_ports(&self, look: &Look<'_>) -> Vec<usize> {
+    pub(super) fn servers_with_host_ports(&self, view: &ClusterView<'_>) -> Vec<usize> {
         if !self.replaces_on_host_network() {
             return Vec::new();
         }
-        self.plan.placements.iter().filter_map(|placement| look.index(&placement.server)).collect()
+        self.plan.placements.iter().filter_map(|placement| view.index(&placement.server)).collect()
     }
 
     /// Whether an instance with data drains before it stops. One that gets no requests has nothing to finish. For a job's only instance,
     /// such as a database with pooled connections, draining lengthens the outage, so it drains only behind a frontend.
-    pub(super) fn drains_before_stop(&self, look: &Look<'_>, placement: &Placement) -> bool {
-        leads_to(look, placement) && (self.spec.count > 1 || has_frontend(look.snapshot, self.spec, &self.plan))
+    pub(super) fn drains_before_stop(&self, view: &ClusterView<'_>, placement: &Placement) -> bool {
+        is_routable(view, placement) && (self.spec.count > 1 || has_frontend(view.state, self.spec, &self.plan))
     }
 
     /// Whether a batch waits for all other replacements, also in a rollback.
-    pub(super) fn keeps_to_one_server(&self) -> bool {
+    pub(super) fn replaces_per_server(&self) -> bool {
         self.spec.update.parallel.is_none() && !self.plan.homes.is_empty()
     }
 
     /// Makes a job with data replace its instances server by server, beginning with the server of the lowest slot. Unless the job sets
     /// its own batch size, a batch stays on one server, and waits until no other replacement is under way.
-    pub(super) fn order_by_server(&mut self, look: &Look<'_>) {
+    pub(super) fn order_by_server(&mut self, view: &ClusterView<'_>) {
         let first = self.needs.iter().find(|need| need.cause == Cause::Outdated);
-        if first.is_none_or(|need| self.plan.homes.is_empty() && self.homes(look, need.slot).is_empty()) {
+        if first.is_none_or(|need| self.plan.homes.is_empty() && self.homes(view, need.slot).is_empty()) {
             return;
         }
         let placements = &self.plan.placements;
@@ -90,10 +90,11 @@ impl Draft<'_> {
         let server_of_slot = |slot: u32| servers.get(&slot).copied().flatten();
         let mut outdated: Vec<_> = self.needs.extract_if(.., |need| need.cause == Cause::Outdated).collect();
         outdated.sort_by_key(|need| server_of_slot(need.slot));
-        if self.keeps_to_one_server() {
+        if self.replaces_per_server() {
             let next = outdated.first().and_then(|need| server_of_slot(need.slot));
-            let is_starting =
-                |one: &Placement| one.revision == self.target && matches!(look.sight(one), Sight::Pending | Sight::Absent);
+            let is_starting = |one: &Placement| {
+                one.revision == self.target && matches!(view.observe(one), ObservedState::Pending | ObservedState::Absent)
+            };
             let mut under_way = placements.iter().filter(|one| one.wanted != Wanted::Run || is_starting(one));
             let is_busy = under_way.any(|one| one.slot <= self.spec.count);
             outdated.retain(|need| !is_busy && server_of_slot(need.slot) == next);

@@ -3,14 +3,14 @@
 pub(crate) mod missing;
 
 use crate::{
-    look::Look,
-    names::{address, leads_to, serving},
+    look::ClusterView,
+    names::{address, is_routable, routable_by_slot},
     services::{Offering, offerings},
     workload::{self, Workload},
 };
 use api::{
-    Name, Snapshot, Timestamp,
-    noun::{Backend, Kind, Record, Spec, backend::Place, webserver::Destination},
+    ClusterState, Name, Timestamp,
+    noun::{Backend, Kind, Record, Spec, backend::BackendTarget, webserver::Destination},
     plan::Placement,
     report::CheckState,
 };
@@ -24,7 +24,7 @@ use std::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// `10.0.4.20:9000`, or a name with a port that the balancer resolves by DNS.
-    pub at: String,
+    pub target: String,
     /// The name of the backend, if it has one.
     pub label: Option<Name>,
     /// Its share of the requests.
@@ -36,56 +36,56 @@ pub struct Member {
 impl Member {
     /// Its address, unless it is a name.
     pub fn address(&self) -> Option<SocketAddrV4> {
-        self.at.parse().ok()
+        self.target.parse().ok()
     }
 
     /// Its host name, unless it is an address.
     pub fn dns_name(&self) -> Option<&str> {
-        self.at.split(':').next().filter(|_| self.address().is_none())
+        self.target.split(':').next().filter(|_| self.address().is_none())
     }
 
     /// What HAProxy calls it. Another address is another name.
     pub fn name(&self) -> String {
-        self.label.as_ref().map_or_else(|| self.at.clone(), |label| format!("{label}:{}", self.at))
+        self.label.as_ref().map_or_else(|| self.target.clone(), |label| format!("{label}:{}", self.target))
     }
 }
 
 /// Finds members in one snapshot. Each index is built when it is first needed.
 pub struct Resolver<'a> {
-    snapshot: &'a Snapshot,
-    look: OnceCell<Look<'a>>,
+    state: &'a ClusterState,
+    view: OnceCell<ClusterView<'a>>,
     offerings: OnceCell<Vec<Offering<'a>>>,
     workloads: OnceCell<BTreeMap<&'a str, Workload<'a>>>,
     healthy: OnceCell<BTreeSet<Ipv4Addr>>,
 }
 
 impl<'a> Resolver<'a> {
-    pub const fn new(snapshot: &'a Snapshot) -> Self {
-        Self { snapshot, look: OnceCell::new(), offerings: OnceCell::new(), workloads: OnceCell::new(), healthy: OnceCell::new() }
+    pub const fn new(state: &'a ClusterState) -> Self {
+        Self { state, view: OnceCell::new(), offerings: OnceCell::new(), workloads: OnceCell::new(), healthy: OnceCell::new() }
     }
 
-    pub const fn snapshot(&self) -> &'a Snapshot {
-        self.snapshot
+    pub const fn cluster_state(&self) -> &'a ClusterState {
+        self.state
     }
 
-    fn look(&self) -> &Look<'a> {
-        self.look.get_or_init(|| Look::new(self.snapshot, Timestamp::default()))
+    fn view(&self) -> &ClusterView<'a> {
+        self.view.get_or_init(|| ClusterView::new(self.state, Timestamp::default()))
     }
 
     /// The members of several backends, each address once.
     pub fn pool(&self, backends: &[Backend]) -> Vec<Member> {
         let mut seen = BTreeSet::new();
-        backends.iter().flat_map(|backend| self.members(backend)).filter(|member| seen.insert(member.at.clone())).collect()
+        backends.iter().flat_map(|backend| self.members(backend)).filter(|member| seen.insert(member.target.clone())).collect()
     }
 
     /// The members of one backend.
     pub fn members(&self, backend: &Backend) -> Vec<Member> {
-        let member = |at: String, vacant| Member { at, label: backend.label.clone(), weight: backend.weight, vacant };
+        let member = |target: String, vacant| Member { target, label: backend.label.clone(), weight: backend.weight, vacant };
         let found = match &backend.place {
-            Place::Address(at) => return vec![member(at.to_string(), self.is_vacant(*at.ip()))],
-            Place::Service(name, port) => self.service(name, *port),
-            Place::Job(name, port) => self.workload(name.as_str(), *port).unwrap_or_default(),
-            Place::Host(host, port) => match self.host(host, *port) {
+            BackendTarget::Address(at) => return vec![member(at.to_string(), self.is_vacant(*at.ip()))],
+            BackendTarget::Service(name, port) => self.resolve_service(name, *port),
+            BackendTarget::Job(name, port) => self.resolve_workload(name.as_str(), *port).unwrap_or_default(),
+            BackendTarget::Host(host, port) => match self.resolve_host(host, *port) {
                 Ok(found) => found,
                 Err(name) => return vec![member(format!("{name}:{port}"), false)],
             },
@@ -94,76 +94,76 @@ impl<'a> Resolver<'a> {
     }
 
     /// The instances of the service, job or container that a host name means; else the name to ask DNS for.
-    fn host(&self, host: &str, port: u16) -> Result<Vec<SocketAddrV4>, String> {
-        if let Some(service) = service_of(host) {
-            return Ok(self.service(&service, Some(port)));
+    fn resolve_host(&self, host: &str, port: u16) -> Result<Vec<SocketAddrV4>, String> {
+        if let Some(service) = service_name(host) {
+            return Ok(self.resolve_service(&service, Some(port)));
         }
-        let name = workload_of(self.snapshot, host).ok_or_else(|| host.to_owned())?;
-        self.workload(name, Some(port)).ok_or_else(|| format!("{name}.{}", domain(self.snapshot)))
+        let name = workload_name(self.state, host).ok_or_else(|| host.to_owned())?;
+        self.resolve_workload(name, Some(port)).ok_or_else(|| format!("{name}.{}", domain(self.state)))
     }
 
-    fn service(&self, name: &Name, port: Option<u16>) -> Vec<SocketAddrV4> {
-        let offered = self.offerings.get_or_init(|| offerings(self.snapshot)).iter().filter_map(|own| {
-            let open = own.open.as_ref().filter(|open| open.state != CheckState::Critical)?;
+    fn resolve_service(&self, name: &Name, port: Option<u16>) -> Vec<SocketAddrV4> {
+        let offered = self.offerings.get_or_init(|| offerings(self.state)).iter().filter_map(|own| {
+            let open = own.running.as_ref().filter(|open| open.state != CheckState::Critical)?;
             Some(SocketAddrV4::new(open.address, own.offers.services.get(name)?.port))
         });
-        let all = offered.chain(self.snapshot.registered.get(name).into_iter().flatten().copied());
+        let all = offered.chain(self.state.registered.get(name).into_iter().flatten().copied());
         all.map(|at| SocketAddrV4::new(*at.ip(), port.unwrap_or(at.port()))).filter(|at| at.port() != 0).collect()
     }
 
-    fn workload(&self, name: &str, port: Option<u16>) -> Option<Vec<SocketAddrV4>> {
+    fn resolve_workload(&self, name: &str, port: Option<u16>) -> Option<Vec<SocketAddrV4>> {
         let all = self.workloads.get_or_init(|| {
             // Jobs come first, and keep a name that they share with their base container.
-            let all: Vec<_> = workload::expand(self.snapshot).collect();
+            let all: Vec<_> = workload::workloads(self.state).collect();
             all.into_iter().rev().map(|workload| (workload.name.as_str(), workload)).collect()
         });
         let workload = *all.get(name)?;
         let offered = workload.offers().services.values().next().map(|offer| offer.port);
         let port = port.or(offered).or(workload.template().publish.first().map(|port| port.container)).unwrap_or(80);
         let at = |placement: &Placement| {
-            Some(SocketAddrV4::new(address(self.snapshot, workload.template_of(placement)?, placement)?, port))
+            Some(SocketAddrV4::new(address(self.state, workload.template_of(placement)?, placement)?, port))
         };
-        Some(serving(self.look(), workload.placements()).into_values().filter_map(at).collect())
+        Some(routable_by_slot(self.view(), workload.placements()).into_values().filter_map(at).collect())
     }
 
     fn is_vacant(&self, address: Ipv4Addr) -> bool {
         let healthy = self.healthy.get_or_init(|| {
-            self.snapshot.placements().filter(|(_, one)| leads_to(self.look(), one)).map(|(_, one)| one.address).collect()
+            self.state.placements().filter(|(_, one)| is_routable(self.view(), one)).map(|(_, one)| one.address).collect()
         });
-        !healthy.contains(&address) && is_for_containers(self.snapshot, address)
+        !healthy.contains(&address) && is_container_address(self.state, address)
     }
 }
 
 /// Whether a container of the cluster's own network can have this address.
-pub fn is_for_containers(snapshot: &Snapshot, address: Ipv4Addr) -> bool {
-    snapshot.servers.values().any(|server| server.subnet.contains(&address) && server.gateway() != address)
+pub fn is_container_address(state: &ClusterState, address: Ipv4Addr) -> bool {
+    state.servers.values().any(|server| server.subnet.contains(&address) && server.gateway() != address)
 }
 
-fn domain(snapshot: &Snapshot) -> &str {
-    snapshot.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str())
+fn domain(state: &ClusterState) -> &str {
+    state.cluster.as_ref().map_or("internal", |cluster| cluster.domain.as_str())
 }
 
 /// `web` of `web`, `web.app` and `web.internal`.
-fn workload_of<'a>(snapshot: &Snapshot, host: &'a str) -> Option<&'a str> {
+fn workload_name<'a>(state: &ClusterState, host: &'a str) -> Option<&'a str> {
     let (name, rest) = host.split_once('.').unwrap_or((host, "app"));
-    (rest == "app" || rest == domain(snapshot)).then_some(name)
+    (rest == "app" || rest == domain(state)).then_some(name)
 }
 
 /// `minio` of `minio.consul` and `minio.service.consul`.
-fn service_of(host: &str) -> Option<Name> {
+fn service_name(host: &str) -> Option<Name> {
     host.strip_suffix(".service.consul").or(host.strip_suffix(".consul"))?.parse().ok()
 }
 
 /// Every backend of every load balancer and site.
-pub fn all(snapshot: &Snapshot) -> impl Iterator<Item = Backend> {
-    fronts(snapshot).flat_map(of)
+pub fn all(state: &ClusterState) -> impl Iterator<Item = Backend> {
+    proxy_records(state).flat_map(record_backends)
 }
 
-fn fronts(snapshot: &Snapshot) -> impl Iterator<Item = &Record> {
-    snapshot.records.of(Kind::Lb).chain(snapshot.records.of(Kind::Webserver)).map(AsRef::as_ref)
+fn proxy_records(state: &ClusterState) -> impl Iterator<Item = &Record> {
+    state.records.of_kind(Kind::Lb).chain(state.records.of_kind(Kind::Webserver)).map(AsRef::as_ref)
 }
 
-fn of(record: &Record) -> Vec<Backend> {
+fn record_backends(record: &Record) -> Vec<Backend> {
     let proxied = |(_, to)| if let Destination::Backend(backend) = to { Some(backend) } else { None };
     match &record.spec {
         Spec::Lb(lb) => lb.backends.clone(),
@@ -173,21 +173,21 @@ fn of(record: &Record) -> Vec<Backend> {
 }
 
 /// A load balancer or web server that finds a container by its name.
-pub fn front_of<'a>(snapshot: &'a Snapshot, container: &Name) -> Option<&'a Record> {
+pub fn proxy_for_container<'a>(state: &'a ClusterState, container: &Name) -> Option<&'a Record> {
     let names = |backend: &Backend| match &backend.place {
-        Place::Job(name, _) => name == container,
-        Place::Host(host, _) => workload_of(snapshot, host) == Some(container.as_str()),
-        Place::Address(_) | Place::Service(..) => false,
+        BackendTarget::Job(name, _) => name == container,
+        BackendTarget::Host(host, _) => workload_name(state, host) == Some(container.as_str()),
+        BackendTarget::Address(_) | BackendTarget::Service(..) => false,
     };
-    fronts(snapshot).find(|record| of(record).iter().any(names)).filter(|_| !snapshot.jobs.contains_key(container))
+    proxy_records(state).find(|record| record_backends(record).iter().any(names)).filter(|_| !state.jobs.contains_key(container))
 }
 
 /// Services that backends name.
-pub fn followed_services(snapshot: &Snapshot) -> BTreeSet<Name> {
+pub fn backend_services(state: &ClusterState) -> BTreeSet<Name> {
     let service = |backend: Backend| match backend.place {
-        Place::Service(name, _) => Some(name),
-        Place::Host(host, _) => service_of(&host),
-        Place::Address(_) | Place::Job(..) => None,
+        BackendTarget::Service(name, _) => Some(name),
+        BackendTarget::Host(host, _) => service_name(&host),
+        BackendTarget::Address(_) | BackendTarget::Job(..) => None,
     };
-    all(snapshot).filter_map(service).collect()
+    all(state).filter_map(service).collect()
 }

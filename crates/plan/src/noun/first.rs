@@ -2,23 +2,23 @@
 
 use super::{network, segment};
 use api::{
-    Error, Result, Snapshot,
-    dataplane::Speaker,
+    ClusterState, Error, Result,
+    dataplane::BgpSpeaker,
     noun::{Network, NetworkType},
     server::ServerSpec,
     spec::ClusterSpec,
 };
 
 /// A server's BGP sessions for the first network. None: that has another type.
-pub(crate) fn speaker(snapshot: &Snapshot, own: &ServerSpec) -> Option<Speaker> {
-    let cluster = snapshot.cluster.as_ref().filter(|cluster| cluster.network == NetworkType::Bgp)?;
-    segment::speaker(snapshot, &Network { bgp: cluster.bgp.clone(), ..Network::default() }, own)
+pub(crate) fn speaker(state: &ClusterState, own: &ServerSpec) -> Option<BgpSpeaker> {
+    let cluster = state.cluster.as_ref().filter(|cluster| cluster.network == NetworkType::Bgp)?;
+    segment::speaker(state, &Network { bgp: cluster.bgp.clone(), ..Network::default() }, own)
 }
 
 /// The cluster with its first network changed to `spec`. Only the settings of BGP can change.
-pub fn set_first_network(snapshot: &Snapshot, spec: &Network) -> Result<ClusterSpec> {
-    let record = network::first(snapshot);
-    let (Some(cluster), Some((name, before))) = (snapshot.cluster.as_deref(), record.as_ref().and_then(network::named)) else {
+pub fn set_default_network(state: &ClusterState, spec: &Network) -> Result<ClusterSpec> {
+    let record = network::default_network(state);
+    let (Some(cluster), Some((name, before))) = (state.cluster.as_deref(), record.as_ref().and_then(network::as_network)) else {
         return Err(Error::failed("the cluster has not been started: run roost up"));
     };
     if *spec != (Network { bgp: spec.bgp.clone(), ..before.clone() }) {
@@ -26,7 +26,7 @@ pub fn set_first_network(snapshot: &Snapshot, spec: &Network) -> Result<ClusterS
             "network {name} comes with the cluster: only its AS, routers and reflectors can be set"
         )));
     }
-    network::check_servers(snapshot, spec)?;
-    network::check_bgp(snapshot, name, spec)?;
+    network::check_servers(state, spec)?;
+    network::check_bgp(state, name, spec)?;
     Ok(ClusterSpec { bgp: spec.bgp.clone(), ..cluster.clone() })
 }

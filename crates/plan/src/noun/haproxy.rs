@@ -4,28 +4,29 @@ mod http;
 
 use super::{
     backends::Member,
-    folder::{Folder, Https, ca_file, https_port},
+    folder::{ConfigDir, Https, ca_file, https_port_suffix},
 };
 use api::noun::{Lb, backend::Scheme, lb::Traffic};
 
 /// A backend is checked each second, and is out 200 ms after its first failure if that repeats.
-const CHECK: &str = "check inter 1s fastinter 200ms fall 2 rise 1";
+const HEALTH_CHECK_OPTIONS: &str = "check inter 1s fastinter 200ms fall 2 rise 1";
 /// Buffers with room for the largest set of header rules. By default HAProxy reserves 1 kB for them, and answers 500 when that is too little.
-const ROOM_FOR_HEADERS: &str = "global\n    tune.bufsize 26624\n    tune.maxrewrite 11264\n\n";
+const HEADER_BUFFER_SETTINGS: &str = "global\n    tune.bufsize 26624\n    tune.maxrewrite 11264\n\n";
 
 /// All its files.
-pub fn folder(spec: &Lb, https: Https<'_>, pool: &[Member]) -> Folder {
-    let mut folder = Folder::new(include_str!("haproxy/control.sh"));
+pub fn config_dir(spec: &Lb, https: Https<'_>, pool: &[Member]) -> ConfigDir {
+    let mut dir = ConfigDir::new(include_str!("haproxy/control.sh"));
     let threads = spec.workers.map(|workers| format!("global\n    nbthread {workers}\n\n")).unwrap_or_default();
     let sections = [resolvers(spec), frontend(spec, https), backend(spec, pool)].concat();
-    let room = if spec.http.request_headers.is_empty() && spec.http.response_headers.is_empty() { "" } else { ROOM_FOR_HEADERS };
-    folder.text("haproxy.cfg", format!("{threads}{room}{}{sections}", include_str!("haproxy/common.cfg")));
+    let room =
+        if spec.http.request_headers.is_empty() && spec.http.response_headers.is_empty() { "" } else { HEADER_BUFFER_SETTINGS };
+    dir.add_text("haproxy.cfg", format!("{threads}{room}{}{sections}", include_str!("haproxy/common.cfg")));
     if let Some((name, ranges)) = http::trusted_file(&spec.http) {
-        folder.text(&name, ranges);
+        dir.add_text(&name, ranges);
     }
-    spec.http.backend_ca.iter().for_each(|ca| folder.text(&ca_file(ca), ca.clone()));
-    https.tls.iter().for_each(|tls| folder.certificate("site", tls));
-    folder
+    spec.http.backend_ca.iter().for_each(|ca| dir.add_text(&ca_file(ca), ca.clone()));
+    https.tls.iter().for_each(|tls| dir.add_certificate("site", tls));
+    dir
 }
 
 fn section(head: &str, lines: Vec<String>) -> String {
@@ -48,7 +49,7 @@ fn frontend(spec: &Lb, https: Https<'_>) -> String {
     }
     lines.extend(spec.http.idle_timeout.map(|idle| format!("timeout client {}ms", idle.0)));
     match (spec.protocol, https.tls) {
-        (Traffic::Http, _) => lines.extend(http(spec, https)),
+        (Traffic::Http, _) => lines.extend(http_frontend(spec, https)),
         (_, Some(_)) => lines.push(format!("bind :{} ssl crt site.crt", spec.port)),
         (_, None) => lines.push(format!("bind :{}", spec.port)),
     }
@@ -56,9 +57,9 @@ fn frontend(spec: &Lb, https: Https<'_>) -> String {
     section("frontend clients", lines)
 }
 
-fn http(spec: &Lb, https: Https<'_>) -> Vec<String> {
+fn http_frontend(spec: &Lb, https: Https<'_>) -> Vec<String> {
     let mut lines = vec![format!("bind :{}", spec.port), "option idle-close-on-response".to_owned()];
-    lines.extend(http::client(&spec.http));
+    lines.extend(http::client_rules(&spec.http));
     lines.extend(https.thumbprint.map(|thumbprint| {
         format!(
             "http-request return status 200 content-type text/plain lf-string %[path,field(-1,/)].{thumbprint} \
@@ -67,7 +68,7 @@ fn http(spec: &Lb, https: Https<'_>) -> Vec<String> {
     }));
     if https.tls.is_some() {
         lines.push("bind :443 ssl crt site.crt alpn h2,http/1.1".to_owned());
-        lines.extend(http::https_redirect(&https_port(&spec.publish)));
+        lines.extend(http::https_redirect(&https_port_suffix(&spec.publish)));
     }
     lines.extend(http::rewrites(spec));
     lines
@@ -108,12 +109,17 @@ fn backend(spec: &Lb, pool: &[Member]) -> String {
     }
     // The comment makes a change of this option a reload: the script compares only the weights of running servers.
     let proxy = if spec.proxy_protocol { " send-proxy-v2 check-send-proxy" } else { "" };
-    lines.push(format!("# {CHECK}{proxy}{}", transport(spec, None)));
+    lines.push(format!("# {HEALTH_CHECK_OPTIONS}{proxy}{}", transport(spec, None)));
     lines.extend(pool.iter().map(|member| {
         // The runtime API adds no server that has to be resolved.
         let how = if member.address().is_some() { "# dynamic" } else { "resolvers dns resolve-prefer ipv4 init-addr none" };
         let transport = transport(spec, member.dns_name());
-        format!("server {} {} weight {} {CHECK}{proxy}{transport} {how}", member.name(), member.at, member.weight)
+        format!(
+            "server {} {} weight {} {HEALTH_CHECK_OPTIONS}{proxy}{transport} {how}",
+            member.name(),
+            member.target,
+            member.weight
+        )
     }));
     section("backend servers", lines)
 }
@@ -127,8 +133,12 @@ mod tests {
         let spec = serde_json::json!({"port": 80, "mode": "source", "check": "/up", "proxy_protocol": true, "resolvers": ["192.0.2.1"],
             "log": true, "publish": [{"host": 8443, "container": 443}], "tls": {"certificate": "c", "key": {}}});
         let spec: Lb = serde_json::from_value(spec).unwrap();
-        let pool =
-            ["10.0.4.20:9000", "example.org:80"].map(|at| Member { at: at.to_owned(), label: None, weight: 2, vacant: false });
+        let pool = ["10.0.4.20:9000", "example.org:80"].map(|at| Member {
+            target: at.to_owned(),
+            label: None,
+            weight: 2,
+            vacant: false,
+        });
         let https = Https { tls: spec.tls.as_ref(), thumbprint: Some("thumb") };
         insta::assert_snapshot!([resolvers(&spec), frontend(&spec, https), backend(&spec, &pool)].concat());
     }

@@ -2,14 +2,14 @@
 
 use super::{
     Expansion,
-    backends::{Member, Resolver, is_for_containers},
-    folder::{Folder, Https, https_port},
+    backends::{Member, Resolver, is_container_address},
+    folder::{ConfigDir, Https, https_port_suffix},
     haproxy, instances,
     nginx::{self, Host, Nginx},
     vip,
 };
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     assignment::{Backend, Route},
     noun::{
         Lb, Record, Site,
@@ -21,13 +21,13 @@ use api::{
 use std::{num::NonZeroU16, sync::Arc};
 
 /// Refuses what the cluster stands against, and fills in what the floating IP checks.
-pub fn settle(snapshot: &Snapshot, name: &Name, mut spec: Lb, before: Option<&Lb>) -> Result<Lb> {
-    before.map_or(Ok(()), |before| may_follow(name, before, &spec))?;
+pub fn admit(state: &ClusterState, name: &Name, mut spec: Lb, before: Option<&Lb>) -> Result<Lb> {
+    before.map_or(Ok(()), |before| check_change(name, before, &spec))?;
     if spec.engine == Engine::L4 {
-        let resolver = Resolver::new(snapshot);
+        let resolver = Resolver::new(state);
         let mut new = spec.backends.iter().filter(|backend| before.is_none_or(|before| !before.backends.contains(backend)));
         if let Some(backend) =
-            new.find(|backend| resolver.members(backend).iter().any(|member| target(snapshot, member).is_none()))
+            new.find(|backend| resolver.members(backend).iter().any(|member| forward_target(state, member).is_none()))
         {
             return Err(Error::usage(format!(
                 "{backend} is not a container in the cluster's own network, and l4 leads only to those: use haproxy"
@@ -38,13 +38,13 @@ pub fn settle(snapshot: &Snapshot, name: &Name, mut spec: Lb, before: Option<&Lb
         // A server holds the address only while its own balancer answers.
         let plain = spec.publish.iter().find(|port| port.container == spec.port && port.address.is_none());
         floating.checks = plain.and_then(|port| NonZeroU16::new(port.host)).into_iter().collect();
-        spec.vip = Some(vip::settle(snapshot, name, floating, before.and_then(|before| before.vip.as_ref()))?);
+        spec.vip = Some(vip::admit(state, name, floating, before.and_then(|before| before.vip.as_ref()))?);
     }
     Ok(spec)
 }
 
 /// Refuses a change of engine, and a change between named servers and none, which would replace containers with a job.
-fn may_follow(name: &Name, before: &Lb, spec: &Lb) -> Result<()> {
+fn check_change(name: &Name, before: &Lb, spec: &Lb) -> Result<()> {
     let why = if before.engine != spec.engine {
         "its engine"
     } else if spec.engine != Engine::L4 && before.servers.is_empty() != spec.servers.is_empty() {
@@ -57,22 +57,22 @@ fn may_follow(name: &Name, before: &Lb, spec: &Lb) -> Result<()> {
 
 /// What it comes to.
 pub fn expand(resolver: &Resolver<'_>, record: &Record, spec: &Lb) -> Expansion {
-    let (snapshot, pool) = (resolver.snapshot(), resolver.pool(&spec.backends));
-    let mut out = spec.vip.as_ref().map(|floating| vip::expand(snapshot, record, floating)).unwrap_or_default();
-    let Some(image) = &spec.image else { return Expansion { forward: Some(forward(snapshot, spec, &pool)), ..out } };
-    let folder = folder(spec, Https::of(snapshot, spec.front()), pool);
-    out.checked = folder.contents();
+    let (state, pool) = (resolver.cluster_state(), resolver.pool(&spec.backends));
+    let mut out = spec.vip.as_ref().map(|floating| vip::expand(state, record, floating)).unwrap_or_default();
+    let Some(image) = &spec.image else { return Expansion { forward: Some(forward(state, spec, &pool)), ..out } };
+    let dir = config_dir(spec, Https::for_frontend(state, spec.front()), pool);
+    out.checked = dir.contents();
     let health = Some(HealthCheck::new(Probe::Tcp(STATISTICS_PORT)));
-    let main = ContainerTemplate { health, ..folder.container(&record.name, image, &mut out) };
+    let main = ContainerTemplate { health, ..dir.into_container(&record.name, image, &mut out) };
     let template = PodTemplate { publish: spec.publish.clone(), ..PodTemplate::new(main) };
-    out.containers.extend(instances::containers(snapshot, record, template.clone()));
+    out.containers.extend(instances::containers(state, record, template.clone()));
     out.jobs.extend(spec.servers.is_empty().then(|| job(record, template)));
     out
 }
 
-fn folder(spec: &Lb, https: Https<'_>, pool: Vec<Member>) -> Folder {
+fn config_dir(spec: &Lb, https: Https<'_>, pool: Vec<Member>) -> ConfigDir {
     if spec.engine == Engine::Haproxy {
-        return haproxy::folder(spec, https, &pool);
+        return haproxy::config_dir(spec, https, &pool);
     }
     let route = |path: Option<&str>| {
         nginx::Route::Pool(nginx::Pool { members: pool.clone(), scheme: spec.scheme(), path: path.map(str::to_owned) })
@@ -85,7 +85,7 @@ fn folder(spec: &Lb, https: Https<'_>, pool: Vec<Member>) -> Folder {
     let host = Host { name: spec.url.as_deref().unwrap_or("_"), https, site: Some(&site), routes };
     let nginx = Nginx {
         port: spec.port,
-        https_port: https_port(&spec.publish),
+        https_port: https_port_suffix(&spec.publish),
         plain_http2: spec.scheme().is_grpc() && https.tls.is_none() && spec.acme.is_none(),
         any_name: true,
         trusted_proxies: &[],
@@ -95,7 +95,7 @@ fn folder(spec: &Lb, https: Https<'_>, pool: Vec<Member>) -> Folder {
         log: spec.log,
         hosts: vec![host],
     };
-    nginx.folder()
+    nginx.config_dir()
 }
 
 fn job(record: &Record, template: PodTemplate) -> JobSpec {
@@ -116,12 +116,12 @@ fn job(record: &Record, template: PodTemplate) -> JobSpec {
 }
 
 /// The client's address is kept, so answers have to come back through the cluster: only containers can be targets.
-fn target(snapshot: &Snapshot, member: &Member) -> Option<Backend> {
-    let address = member.address().filter(|address| is_for_containers(snapshot, *address.ip()))?;
+fn forward_target(state: &ClusterState, member: &Member) -> Option<Backend> {
+    let address = member.address().filter(|address| is_container_address(state, *address.ip()))?;
     Some(Backend { address, weight: NonZeroU16::new(member.weight.into())? })
 }
 
-fn forward(snapshot: &Snapshot, spec: &Lb, pool: &[Member]) -> Forward {
+fn forward(state: &ClusterState, spec: &Lb, pool: &[Member]) -> Forward {
     let route = Route {
         port: spec.port,
         protocol: if spec.protocol == Traffic::Udp { Protocol::Udp } else { Protocol::Tcp },
@@ -130,7 +130,7 @@ fn forward(snapshot: &Snapshot, spec: &Lb, pool: &[Member]) -> Forward {
         count: 1,
         except: Vec::new(),
         spread: if spec.mode() == "source" { Spread::Source } else { Spread::Turns },
-        targets: pool.iter().filter(|member| !member.vacant).filter_map(|member| target(snapshot, member)).collect(),
+        targets: pool.iter().filter(|member| !member.vacant).filter_map(|member| forward_target(state, member)).collect(),
     };
     Forward { servers: spec.servers.clone(), route }
 }

@@ -1,11 +1,11 @@
 //! Networks: what stands against one, and which subnet and number it gets.
 
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     ipv6::Prefix,
     noun::{
         Kind, Network, NetworkType, Record, Spec,
-        network::{DEFAULT, USUAL_AS},
+        network::{DEFAULT, DEFAULT_AS},
     },
 };
 use ipnet::Ipv4Net;
@@ -15,26 +15,26 @@ use std::{
 };
 
 /// Subnets that nobody has asked for are taken from here, where few machines have addresses.
-const POOL: &str = "10.128.0.0/9";
+const SUBNET_POOL: &str = "10.128.0.0/9";
 /// Names that mean something else where a network is named.
-const TAKEN: [&str; 4] = [DEFAULT, "bridge", "host", "none"];
+const RESERVED_NAMES: [&str; 4] = [DEFAULT, "bridge", "host", "none"];
 /// Numbers have 24 bits (RFC 7348, section 5).
-const NUMBERS: u32 = 1 << 24;
+const NUMBER_LIMIT: u32 = 1 << 24;
 
 /// The spec of a network.
-pub(crate) fn of<'a>(snapshot: &'a Snapshot, name: &Name) -> Option<&'a Network> {
-    match &snapshot.records.get(Kind::Network, name)?.spec {
+pub(crate) fn by_name<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a Network> {
+    match &state.records.get(Kind::Network, name)?.spec {
         Spec::Network(network) => Some(network),
         _ => None,
     }
 }
 
-pub(crate) fn all(snapshot: &Snapshot) -> impl Iterator<Item = (&Name, &Network)> {
-    snapshot.records.of(Kind::Network).filter_map(|record| named(record))
+pub(crate) fn all(state: &ClusterState) -> impl Iterator<Item = (&Name, &Network)> {
+    state.records.of_kind(Kind::Network).filter_map(|record| as_network(record))
 }
 
 /// The name and the spec of a record that is a network.
-pub(super) const fn named(record: &Record) -> Option<(&Name, &Network)> {
+pub(super) const fn as_network(record: &Record) -> Option<(&Name, &Network)> {
     match &record.spec {
         Spec::Network(network) => Some((&record.name, network)),
         _ => None,
@@ -42,30 +42,30 @@ pub(super) const fn named(record: &Record) -> Option<(&Name, &Network)> {
 }
 
 /// The network beside the cluster's that has an address.
-pub(crate) fn around(snapshot: &Snapshot, address: Ipv4Addr) -> Option<&Network> {
-    all(snapshot).map(|(_, network)| network).find(|network| network.subnet.is_some_and(|subnet| subnet.contains(&address)))
+pub(crate) fn containing(state: &ClusterState, address: Ipv4Addr) -> Option<&Network> {
+    all(state).map(|(_, network)| network).find(|network| network.subnet.is_some_and(|subnet| subnet.contains(&address)))
 }
 
 /// Subnets of all networks but the cluster's.
-pub(crate) fn subnets(snapshot: &Snapshot) -> Vec<Ipv4Net> {
-    all(snapshot).filter_map(|(_, network)| network.subnet).collect()
+pub(crate) fn subnets(state: &ClusterState) -> Vec<Ipv4Net> {
+    all(state).filter_map(|(_, network)| network.subnet).collect()
 }
 
 /// Subnets of those on physical LANs.
-pub(crate) fn lans(snapshot: &Snapshot) -> Vec<Ipv4Net> {
-    all(snapshot).filter_map(|(_, network)| network.lan.as_ref().and(network.subnet)).collect()
+pub(crate) fn lan_subnets(state: &ClusterState) -> Vec<Ipv4Net> {
+    all(state).filter_map(|(_, network)| network.lan.as_ref().and(network.subnet)).collect()
 }
 
 /// IPv6 subnets of all networks that have one, by their IPv4 subnets. Of the cluster's own only the servers' subnets are listed:
 /// virtual addresses have no IPv6.
-pub(crate) fn prefixes(snapshot: &Snapshot) -> BTreeMap<Ipv4Net, Prefix> {
-    let first = snapshot.servers.values().filter_map(|server| Some((server.subnet, snapshot.cluster.as_ref()?.ipv6?)));
-    all(snapshot).filter_map(|(_, network)| network.subnet.zip(network.subnet6)).chain(first).collect()
+pub(crate) fn ipv6_prefixes(state: &ClusterState) -> BTreeMap<Ipv4Net, Prefix> {
+    let first = state.servers.values().filter_map(|server| Some((server.subnet, state.cluster.as_ref()?.ipv6?)));
+    all(state).filter_map(|(_, network)| network.subnet.zip(network.subnet6)).chain(first).collect()
 }
 
 /// The network that comes with the cluster.
-pub(super) fn first(snapshot: &Snapshot) -> Option<Record> {
-    let cluster = snapshot.cluster.as_ref()?;
+pub(super) fn default_network(state: &ClusterState) -> Option<Record> {
+    let cluster = state.cluster.as_ref()?;
     let spec = Network {
         kind: cluster.network,
         subnet: Some(cluster.range),
@@ -87,54 +87,54 @@ pub(super) fn first(snapshot: &Snapshot) -> Option<Record> {
 }
 
 /// The network with all that nobody has asked for, if it may be.
-pub(super) fn settle(snapshot: &Snapshot, name: &Name, mut spec: Network, before: Option<&Network>) -> Result<Network> {
-    if TAKEN.contains(&name.as_str()) {
+pub(super) fn admit(state: &ClusterState, name: &Name, mut spec: Network, before: Option<&Network>) -> Result<Network> {
+    if RESERVED_NAMES.contains(&name.as_str()) {
         return Err(Error::conflict(format!("{name} means a network already: choose another name")));
     }
-    check_servers(snapshot, &spec)?;
-    check_bgp(snapshot, name, &spec)?;
+    check_servers(state, &spec)?;
+    check_bgp(state, name, &spec)?;
     if let Some(before) = before {
-        return keep(snapshot, name, spec, before);
+        return admit_change(state, name, spec, before);
     }
     spec.subnet = Some(match spec.subnet {
-        Some(subnet) => match overlap(snapshot, subnet, spec.lan.is_some()) {
+        Some(subnet) => match describe_overlap(state, subnet, spec.lan.is_some()) {
             Some(other) => return Err(Error::conflict(format!("subnet {subnet} of network {name} overlaps {other}"))),
             None => subnet,
         },
-        None => free(snapshot, spec.kind.usual_prefix())?,
+        None => allocate_subnet(state, spec.kind.default_prefix_len())?,
     });
     if spec.has_ipv6() {
-        (spec.ipv6, spec.subnet6) = (true, Some(prefix(snapshot, name, spec.subnet6)?));
+        (spec.ipv6, spec.subnet6) = (true, Some(allocate_prefix(state, name, spec.subnet6)?));
     }
-    spec.number = number(snapshot)?;
+    spec.number = allocate_number(state)?;
     Ok(spec)
 }
 
 /// The servers that a network names have to be there.
-pub(super) fn check_servers(snapshot: &Snapshot, spec: &Network) -> Result<()> {
+pub(super) fn check_servers(state: &ClusterState, spec: &Network) -> Result<()> {
     let reflectors = spec.bgp.iter().flat_map(|bgp| &bgp.reflectors);
-    if let Some(server) = spec.servers.iter().chain(reflectors).find(|server| !snapshot.servers.contains_key(*server)) {
+    if let Some(server) = spec.servers.iter().chain(reflectors).find(|server| !state.servers.contains_key(*server)) {
         return Err(
-            Error::not_found(format!("no server {server}")).suggest(server.as_str(), snapshot.servers.keys().map(Name::as_str))
+            Error::not_found(format!("no server {server}")).suggest(server.as_str(), state.servers.keys().map(Name::as_str))
         );
     }
     Ok(())
 }
 
 /// A server is in one autonomous system, whatever its networks are.
-pub(super) fn check_bgp(snapshot: &Snapshot, name: &Name, spec: &Network) -> Result<()> {
+pub(super) fn check_bgp(state: &ClusterState, name: &Name, spec: &Network) -> Result<()> {
     let routers = || spec.bgp.iter().flat_map(|bgp| &bgp.routers);
-    let mut servers = snapshot.servers.values();
+    let mut servers = state.servers.values();
     if let Some(server) = servers.find(|server| routers().any(|router| IpAddr::from(router.address) == server.address)) {
         let error = format!("{} is server {}, and no router outside the cluster", server.address, server.name);
         return Err(Error::usage(error).hint("servers tell each other their routes anyway"));
     }
-    let number = |network: &Network| network.bgp.as_ref().map_or(USUAL_AS, |bgp| bgp.number);
-    let first = first(snapshot);
+    let number = |network: &Network| network.bgp.as_ref().map_or(DEFAULT_AS, |bgp| bgp.number);
+    let first = default_network(state);
     let mut others = first
         .iter()
-        .filter_map(named)
-        .chain(all(snapshot))
+        .filter_map(as_network)
+        .chain(all(state))
         .filter(|(other, network)| *other != name && network.kind == NetworkType::Bgp);
     match others.find(|(_, network)| spec.kind == NetworkType::Bgp && number(network) != number(spec)) {
         Some((other, network)) => Err(Error::conflict(format!(
@@ -147,7 +147,7 @@ pub(super) fn check_bgp(snapshot: &Snapshot, name: &Name, spec: &Network) -> Res
 }
 
 /// What containers have of a network stays as it is: its kind, its subnet, and it on their servers.
-fn keep(snapshot: &Snapshot, name: &Name, spec: Network, before: &Network) -> Result<Network> {
+fn admit_change(state: &ClusterState, name: &Name, spec: Network, before: &Network) -> Result<Network> {
     let fresh = Network { subnet: spec.subnet.or(before.subnet), number: before.number, ..spec };
     if fresh.kind != before.kind || fresh.subnet != before.subnet {
         return Err(Error::usage(format!("network {name} keeps its type and its subnet")).hint("make another, and join that"));
@@ -161,27 +161,27 @@ fn keep(snapshot: &Snapshot, name: &Name, spec: Network, before: &Network) -> Re
         return Err(Error::usage(format!("the IPv6 subnet of network {name} cannot change")).hint("make another, and join that"));
     }
     let fresh = Network { ipv6: before.ipv6, subnet6: before.subnet6, ..fresh };
-    let mut there = snapshot.placements().filter(|(_, placement)| placement.leases.iter().any(|lease| lease.network == *name));
+    let mut there = state.placements().filter(|(_, placement)| placement.leases.iter().any(|lease| lease.network == *name));
     match there.find(|(_, placement)| !fresh.is_on(&placement.server)) {
         Some((owner, placement)) => {
-            Err(Error::conflict(format!("{} is in network {name} on {}", owner.instance(placement), placement.server)))
+            Err(Error::conflict(format!("{} is in network {name} on {}", owner.instance_name(placement), placement.server)))
         }
         None => Ok(fresh),
     }
 }
 
 /// What has addresses of this subnet, in words. Servers may have addresses of a LAN.
-fn overlap(snapshot: &Snapshot, subnet: Ipv4Net, is_lan: bool) -> Option<String> {
+fn describe_overlap(state: &ClusterState, subnet: Ipv4Net, is_lan: bool) -> Option<String> {
     let meets = |other: Ipv4Net| subnet.contains(&other) || other.contains(&subnet);
-    let range = snapshot.cluster.as_ref().map(|cluster| cluster.range).filter(|range| meets(*range));
+    let range = state.cluster.as_ref().map(|cluster| cluster.range).filter(|range| meets(*range));
     if let Some(range) = range {
         return Some(format!("{range} of network {DEFAULT}"));
     }
-    let mut others = all(snapshot).filter_map(|(name, network)| Some((name, network.subnet.filter(|other| meets(*other))?)));
+    let mut others = all(state).filter_map(|(name, network)| Some((name, network.subnet.filter(|other| meets(*other))?)));
     if let Some((name, other)) = others.next() {
         return Some(format!("{other} of network {name}"));
     }
-    let servers = || snapshot.servers.values().filter(|_| !is_lan);
+    let servers = || state.servers.values().filter(|_| !is_lan);
     if let Some(server) = servers().find(|server| matches!(server.address, IpAddr::V4(address) if subnet.contains(&address))) {
         return Some(format!("the address {} of server {}", server.address, server.name));
     }
@@ -189,41 +189,41 @@ fn overlap(snapshot: &Snapshot, subnet: Ipv4Net, is_lan: bool) -> Option<String>
     Some(format!("{own}, which server {} is connected to", server.name))
 }
 
-fn free(snapshot: &Snapshot, prefix: u8) -> Result<Ipv4Net> {
-    let pool: Option<Ipv4Net> = POOL.parse().ok();
+fn allocate_subnet(state: &ClusterState, prefix: u8) -> Result<Ipv4Net> {
+    let pool: Option<Ipv4Net> = SUBNET_POOL.parse().ok();
     let mut subnets = pool.and_then(|pool| pool.subnets(prefix).ok()).into_iter().flatten();
-    let free = subnets.find(|subnet| overlap(snapshot, *subnet, false).is_none());
-    free.ok_or_else(|| Error::conflict(format!("no /{prefix} is left in {POOL}: say --subnet")))
+    let free = subnets.find(|subnet| describe_overlap(state, *subnet, false).is_none());
+    free.ok_or_else(|| Error::conflict(format!("no /{prefix} is left in {SUBNET_POOL}: say --subnet")))
 }
 
 /// The IPv6 subnet that was asked for, or the next free /64 of the cluster's unique local range.
-fn prefix(snapshot: &Snapshot, name: &Name, asked: Option<Prefix>) -> Result<Prefix> {
-    if let Some(prefix) = asked {
+fn allocate_prefix(state: &ClusterState, name: &Name, requested: Option<Prefix>) -> Result<Prefix> {
+    if let Some(prefix) = requested {
         let refusal = |other| Err(Error::conflict(format!("subnet {prefix} of network {name} overlaps {other}")));
-        return overlap6(snapshot, prefix).map_or(Ok(prefix), refusal);
+        return describe_overlap6(state, prefix).map_or(Ok(prefix), refusal);
     }
-    let mut all = snapshot.cluster.iter().flat_map(|cluster| Prefix::unique_local(cluster.created));
-    let free = all.find(|prefix| overlap6(snapshot, *prefix).is_none());
+    let mut all = state.cluster.iter().flat_map(|cluster| Prefix::unique_local(cluster.created));
+    let free = all.find(|prefix| describe_overlap6(state, *prefix).is_none());
     free.ok_or_else(|| Error::conflict("no IPv6 subnet is left in the cluster's range: say --subnet"))
 }
 
 /// What has addresses of this IPv6 subnet, in words.
-fn overlap6(snapshot: &Snapshot, prefix: Prefix) -> Option<String> {
-    if let Some(first) = snapshot.cluster.as_ref().and_then(|cluster| cluster.ipv6).filter(|first| first.overlaps(prefix)) {
+fn describe_overlap6(state: &ClusterState, prefix: Prefix) -> Option<String> {
+    if let Some(first) = state.cluster.as_ref().and_then(|cluster| cluster.ipv6).filter(|first| first.overlaps(prefix)) {
         return Some(format!("{first} of network {DEFAULT}"));
     }
-    let mut others = all(snapshot).filter_map(|(name, network)| Some((name, network.subnet6?)));
+    let mut others = all(state).filter_map(|(name, network)| Some((name, network.subnet6?)));
     if let Some((name, other)) = others.find(|(_, other)| other.overlaps(prefix)) {
         return Some(format!("{other} of network {name}"));
     }
-    let mut servers = snapshot.servers.values();
+    let mut servers = state.servers.values();
     let server = servers.find(|server| matches!(server.address, IpAddr::V6(address) if prefix.0.contains(&address)))?;
     Some(format!("the address {} of server {}", server.address, server.name))
 }
 
-fn number(snapshot: &Snapshot) -> Result<u32> {
-    let own = snapshot.cluster.as_ref().map(|cluster| cluster.vni);
-    let taken: std::collections::BTreeSet<u32> = all(snapshot).map(|(_, network)| network.number).chain(own).collect();
-    let free = (1..NUMBERS).find(|number| !taken.contains(number));
+fn allocate_number(state: &ClusterState) -> Result<u32> {
+    let own = state.cluster.as_ref().map(|cluster| cluster.vni);
+    let taken: std::collections::BTreeSet<u32> = all(state).map(|(_, network)| network.number).chain(own).collect();
+    let free = (1..NUMBER_LIMIT).find(|number| !taken.contains(number));
     free.ok_or_else(|| Error::conflict("there are as many networks as there can be"))
 }

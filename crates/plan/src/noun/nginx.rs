@@ -10,20 +10,20 @@ mod upstream;
 use super::{
     backends::Member,
     fingerprint,
-    folder::{Folder, Https, ca_file},
+    folder::{ConfigDir, Https, ca_file},
 };
 use api::noun::{Backend, Site, backend::Scheme, proxy::HttpOptions};
 use headers::Module;
 use ipnet::IpNet;
 use location::Rewrite;
 use std::{collections::BTreeSet, net::Ipv4Addr};
-use trust::Trust;
+use trust::TrustedProxies;
 use upstream::Upstream;
 
 /// See `apply` in the script, and `$tick` in `common.conf`.
-const CLOSING: &str = "if (!-d steady/$tick) {\n    set $closing $close_if_http1;\n}\n";
+const CLOSE_BEFORE_RELOAD: &str = "if (!-d steady/$tick) {\n    set $closing $close_if_http1;\n}\n";
 /// Nginx 1.25 prefers the directive `http2` and warns of this parameter, but earlier versions know nothing else.
-const HTTPS: &str = "listen 443 ssl http2";
+const LISTEN_HTTPS: &str = "listen 443 ssl http2";
 
 /// One Nginx.
 #[derive(Default)]
@@ -72,24 +72,24 @@ pub struct Pool {
 
 impl Nginx<'_> {
     /// All its files.
-    pub fn folder(&self) -> Folder {
-        let mut folder = Folder::new(include_str!("nginx/control.sh"));
+    pub fn config_dir(&self) -> ConfigDir {
+        let mut dir = ConfigDir::new(include_str!("nginx/control.sh"));
         let workers = self.workers.map_or("auto".to_owned(), |workers| workers.to_string());
-        folder.text(
+        dir.add_text(
             "nginx.conf",
             format!("worker_processes {workers};\n{}\n{}}}\n", include_str!("nginx/common.conf"), self.sites()),
         );
         for host in &self.hosts {
-            host.https.tls.iter().for_each(|tls| folder.certificate(&host.file(), tls));
+            host.https.tls.iter().for_each(|tls| dir.add_certificate(&host.file(), tls));
             host.site
                 .iter()
                 .flat_map(|site| &site.users)
-                .for_each(|users| folder.shared_secret(&format!("{}.users", host.file()), users));
+                .for_each(|users| dir.add_shared_secret(&format!("{}.users", host.file()), users));
         }
         let options = self.hosts.iter().filter_map(|host| host.site).flat_map(|site| site.path_http.values().chain([&site.http]));
         let authorities: BTreeSet<_> = options.filter_map(|options| options.backend_ca.clone()).collect();
-        authorities.into_iter().for_each(|ca| folder.text(&ca_file(&ca), ca));
-        folder
+        authorities.into_iter().for_each(|ca| dir.add_text(&ca_file(&ca), ca));
+        dir
     }
 
     /// What differs from one Nginx to another.
@@ -106,11 +106,11 @@ impl Nginx<'_> {
                 .iter()
                 .map(|rate| format!("limit_req_zone $binary_remote_addr$server_name zone=rate{rate}:4m rate={rate}r/s;\n")),
         );
-        let trust = Trust::of(&[self.trusted_proxies]);
-        text += &self.shared(&trust);
+        let trust = TrustedProxies::from_lists(&[self.trusted_proxies]);
+        text += &self.shared_directives(&trust);
         if !self.any_name {
             text += &format!("\nserver {{\n    listen {} default_server;\n    return 404;\n}}\n", self.port);
-            text += &no_https(&format!("{HTTPS} default_server"));
+            text += &reject_https(&format!("{LISTEN_HTTPS} default_server"));
         }
         text += &self.upstreams();
         let wildcards: Vec<_> =
@@ -120,10 +120,11 @@ impl Nginx<'_> {
     }
 
     /// The variables and header directives that hosts share.
-    fn shared(&self, trust: &Trust) -> String {
-        let trusts: BTreeSet<Trust> = self.hosts.iter().filter_map(|host| self.own_trust(host)).chain([trust.clone()]).collect();
+    fn shared_directives(&self, trust: &TrustedProxies) -> String {
+        let trusts: BTreeSet<TrustedProxies> =
+            self.hosts.iter().filter_map(|host| self.own_trust(host)).chain([trust.clone()]).collect();
         let routes = self.hosts.iter().flat_map(|host| &host.routes);
-        let rewrites: BTreeSet<_> = routes.filter_map(|(path, route)| Rewrite::of(path, route)).collect();
+        let rewrites: BTreeSet<_> = routes.filter_map(|(path, route)| Rewrite::for_route(path, route)).collect();
         let mut text: String = trusts.iter().map(|trust| trust.variables(&self.https_port)).collect();
         text.extend(rewrites.into_iter().map(Rewrite::map));
         let none = HttpOptions::default();
@@ -132,9 +133,9 @@ impl Nginx<'_> {
     }
 
     /// The proxies that a host trusts, if it adds any to those of the whole Nginx.
-    fn own_trust(&self, host: &Host<'_>) -> Option<Trust> {
+    fn own_trust(&self, host: &Host<'_>) -> Option<TrustedProxies> {
         let own = &host.site?.http.trusted_proxies;
-        (!own.is_empty()).then(|| Trust::of(&[self.trusted_proxies, own]))
+        (!own.is_empty()).then(|| TrustedProxies::from_lists(&[self.trusted_proxies, own]))
     }
 
     /// Sites with the same members share an upstream, and so its open connections.
@@ -149,15 +150,20 @@ impl Nginx<'_> {
     }
 
     /// The servers of a host. `wildcards` are the hosts such as `*.example.org` that have a certificate.
-    fn servers(&self, host: &Host<'_>, inherited: &Trust, wildcards: &[&Host<'_>]) -> String {
+    fn servers(&self, host: &Host<'_>, inherited: &TrustedProxies, wildcards: &[&Host<'_>]) -> String {
         let own = self.own_trust(host);
         let trust = own.as_ref().unwrap_or(inherited);
-        let (real_ip, challenge) = (own.as_ref().map(Trust::real_ip), host.https.thumbprint.map(challenge));
-        let head =
-            format!("server_name {};\n{}{CLOSING}{}", host.name, real_ip.unwrap_or_default(), challenge.unwrap_or_default());
+        let (real_ip, challenge) = (own.as_ref().map(TrustedProxies::real_ip), host.https.thumbprint.map(challenge));
+        let head = format!(
+            "server_name {};\n{}{CLOSE_BEFORE_RELOAD}{}",
+            host.name,
+            real_ip.unwrap_or_default(),
+            challenge.unwrap_or_default()
+        );
         let server = |listen: &str, body: &str| format!("\n{}", block("server", &format!("{listen}{head}{body}")));
-        let https =
-            |owner: &Host<'_>| format!("{HTTPS};\nssl_certificate {0}.crt;\nssl_certificate_key {0}.crt.key;\n", owner.file());
+        let https = |owner: &Host<'_>| {
+            format!("{LISTEN_HTTPS};\nssl_certificate {0}.crt;\nssl_certificate_key {0}.crt.key;\n", owner.file())
+        };
         let (plain, limits) = (format!("listen {}{};\n", self.port, if self.plain_http2 { " http2" } else { "" }), host.limits());
         let body = limits + &location::all(host, trust, inherited);
         if host.https.tls.is_some() {
@@ -176,7 +182,7 @@ impl Nginx<'_> {
             Some(wildcard) if host.name.split_once('.').is_some_and(|(_, parent)| parent == &wildcard.name[2..]) => {
                 server(&(plain + &https(wildcard)), &body)
             }
-            Some(_) => server(&plain, &body) + &no_https(&format!("{HTTPS};\nserver_name {}", host.name)),
+            Some(_) => server(&plain, &body) + &reject_https(&format!("{LISTEN_HTTPS};\nserver_name {}", host.name)),
             None => server(&plain, &body),
         }
     }
@@ -216,7 +222,7 @@ impl Host<'_> {
 
 impl Route {
     /// The route to the members of a backend.
-    pub fn to(backend: &Backend, members: Vec<Member>) -> Self {
+    pub fn from_backend(backend: &Backend, members: Vec<Member>) -> Self {
         Self::Pool(Pool { members, scheme: backend.scheme, path: backend.path.clone() })
     }
 }
@@ -227,7 +233,7 @@ fn block(head: &str, body: &str) -> String {
 }
 
 /// A server that refuses handshakes. A client that reuses another site's connection gets status 421, and so tries a new one.
-fn no_https(listen: &str) -> String {
+fn reject_https(listen: &str) -> String {
     format!("\n{}", block("server", &format!("{listen};\nssl_reject_handshake on;\nreturn 421;\n")))
 }
 

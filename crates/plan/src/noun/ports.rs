@@ -10,7 +10,7 @@ use api::{
 };
 
 /// What is published of a service, and the TCP ports of its program, the main one first. Port 443 counts before there is a certificate.
-fn of(spec: &Spec) -> Option<(&[PublishedPort], Vec<u16>)> {
+fn service_ports(spec: &Spec) -> Option<(&[PublishedPort], Vec<u16>)> {
     Some(match spec {
         Spec::Lb(lb) if lb.protocol == Traffic::Http => (&lb.publish, vec![lb.port, 443, STATISTICS_PORT]),
         Spec::Lb(lb) => (&lb.publish, vec![lb.port, STATISTICS_PORT]),
@@ -22,8 +22,8 @@ fn of(spec: &Spec) -> Option<(&[PublishedPort], Vec<u16>)> {
 
 /// Refuses a newly published port that leads nowhere. One that was accepted earlier does not block other changes.
 pub fn check(name: &Name, spec: &Spec, before: Option<&Spec>) -> Result<()> {
-    let Some((published, open)) = of(spec) else { return Ok(()) };
-    let known = before.and_then(of).map(|(published, _)| published).unwrap_or_default();
+    let Some((published, open)) = service_ports(spec) else { return Ok(()) };
+    let known = before.and_then(service_ports).map(|(published, _)| published).unwrap_or_default();
     if let Some(range) = published.iter().find(|port| port.count != 1) {
         return Err(Error::usage(format!(
             "{name} listens on single ports, not on the range {}: publish each port",
@@ -42,7 +42,7 @@ mod tests {
     use api::noun::Lb;
 
     #[test]
-    fn a_new_port_leads_to_one_that_is_open() {
+    fn a_newly_published_port_must_map_to_a_listening_port() {
         let name = "lb".parse().unwrap();
         let lb = |traffic, container, protocol| {
             let publish = vec![PublishedPort { host: 8006, container, count: 1, protocol, address: None }];

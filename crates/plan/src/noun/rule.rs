@@ -2,26 +2,26 @@
 
 use super::network;
 use api::{
-    Error, Name, Result, Snapshot,
-    dataplane::Crossing,
+    ClusterState, Error, Name, Result,
+    dataplane::CrossNetworkRule,
     noun::{Kind, Network, NetworkType, Rule, Spec, network::DEFAULT, rule::Action},
 };
 use ipnet::Ipv4Net;
 
-fn all(snapshot: &Snapshot) -> impl Iterator<Item = (&Name, &Rule)> {
-    snapshot.records.of(Kind::Rule).filter_map(|record| match &record.spec {
+fn all(state: &ClusterState) -> impl Iterator<Item = (&Name, &Rule)> {
+    state.records.of_kind(Kind::Rule).filter_map(|record| match &record.spec {
         Spec::Rule(rule) => Some((&record.name, rule)),
         _ => None,
     })
 }
 
 /// A rule, if the networks are there and can meet.
-pub(super) fn settle(snapshot: &Snapshot, rule: Rule) -> Result<Rule> {
+pub(super) fn admit(state: &ClusterState, rule: Rule) -> Result<Rule> {
     let of = |name: &Name| -> Result<bool> {
         if name.as_str() == DEFAULT {
             return Ok(false);
         }
-        let network: &Network = network::of(snapshot, name)
+        let network: &Network = network::by_name(state, name)
             .ok_or_else(|| Error::not_found(format!("no network {name}")).hint("see: roost network list"))?;
         if network.lan.is_some() {
             return Err(Error::usage(format!("network {name} is on a physical LAN, where rules have no effect"))
@@ -39,18 +39,18 @@ pub(super) fn settle(snapshot: &Snapshot, rule: Rule) -> Result<Rule> {
 }
 
 /// Addresses of a network.
-fn range(snapshot: &Snapshot, name: &Name) -> Option<Ipv4Net> {
-    if name.as_str() == DEFAULT { Some(snapshot.cluster.as_ref()?.range) } else { network::of(snapshot, name)?.subnet }
+fn range(state: &ClusterState, name: &Name) -> Option<Ipv4Net> {
+    if name.as_str() == DEFAULT { Some(state.cluster.as_ref()?.range) } else { network::by_name(state, name)?.subnet }
 }
 
 /// Rules that a network is named in.
-pub(crate) fn naming<'a>(snapshot: &'a Snapshot, network: &'a Name) -> impl Iterator<Item = (&'a Name, &'a Rule)> {
-    all(snapshot).filter(move |(_, rule)| rule.from == *network || rule.to == *network)
+pub(crate) fn involving<'a>(state: &'a ClusterState, network: &'a Name) -> impl Iterator<Item = (&'a Name, &'a Rule)> {
+    all(state).filter(move |(_, rule)| rule.from == *network || rule.to == *network)
 }
 
 /// Rules that let one network connect to another, except those that a `deny` cancels.
-pub(crate) fn allowing<'a>(snapshot: &'a Snapshot, from: &str, to: &str) -> Vec<&'a Rule> {
-    let rules = all(snapshot).map(|(_, rule)| rule).filter(|rule| rule.from.as_str() == from && rule.to.as_str() == to);
+pub(crate) fn allowing<'a>(state: &'a ClusterState, from: &str, to: &str) -> Vec<&'a Rule> {
+    let rules = all(state).map(|(_, rule)| rule).filter(|rule| rule.from.as_str() == from && rule.to.as_str() == to);
     let (mut allows, denies): (Vec<_>, Vec<_>) = rules.partition(|rule| rule.action == Action::Allow);
     allows.retain(|allow| {
         denies.iter().all(|deny| deny.port.is_some() && (deny.port, deny.protocol) != (allow.port, allow.protocol))
@@ -59,25 +59,25 @@ pub(crate) fn allowing<'a>(snapshot: &'a Snapshot, from: &str, to: &str) -> Vec<
 }
 
 /// A `deny` rule from one network to another.
-pub(crate) fn denying<'a>(snapshot: &'a Snapshot, from: &str, to: &str) -> Option<&'a Name> {
+pub(crate) fn denying<'a>(state: &'a ClusterState, from: &str, to: &str) -> Option<&'a Name> {
     let denies = |rule: &Rule| rule.action == Action::Deny && rule.from.as_str() == from && rule.to.as_str() == to;
-    all(snapshot).find(|(_, rule)| denies(rule)).map(|(name, _)| name)
+    all(state).find(|(_, rule)| denies(rule)).map(|(name, _)| name)
 }
 
 /// What a network's parts are told.
-pub(super) fn crossings(snapshot: &Snapshot, network: &Name) -> Vec<Crossing> {
+pub(super) fn crossings(state: &ClusterState, network: &Name) -> Vec<CrossNetworkRule> {
     let crossing = |(_, rule): (&Name, &Rule)| {
-        let (from, to) = (range(snapshot, &rule.from)?, range(snapshot, &rule.to)?);
+        let (from, to) = (range(state, &rule.from)?, range(state, &rule.to)?);
         let port = rule.port.map(|port| (rule.protocol, port));
-        Some(Crossing { allowed: rule.action == Action::Allow, from, to, port })
+        Some(CrossNetworkRule { allowed: rule.action == Action::Allow, from, to, port })
     };
-    naming(snapshot, network).filter_map(crossing).collect()
+    involving(state, network).filter_map(crossing).collect()
 }
 
 /// Networks that a server has to have a part of, since containers here may connect to some there, or be connected to: those that rules join
 /// with one of these. The cluster's own is on every server.
-pub(super) fn partners<'a>(snapshot: &'a Snapshot, here: &[&'a Name]) -> Vec<&'a Name> {
-    let joins = all(snapshot).filter(|(_, rule)| rule.action == Action::Allow).map(|(_, rule)| (&rule.from, &rule.to));
+pub(super) fn connected_networks<'a>(state: &'a ClusterState, here: &[&'a Name]) -> Vec<&'a Name> {
+    let joins = all(state).filter(|(_, rule)| rule.action == Action::Allow).map(|(_, rule)| (&rule.from, &rule.to));
     let is_here = |name: &Name| name.as_str() == DEFAULT || here.contains(&name);
     joins.flat_map(|(from, to)| [(from, to), (to, from)]).filter(|(one, _)| is_here(one)).map(|(_, other)| other).collect()
 }

@@ -3,8 +3,8 @@
 use super::{network, rule};
 use crate::mesh;
 use api::{
-    Name, Snapshot,
-    dataplane::{Beyond, Keeper, Segment, Speaker},
+    ClusterState, Name,
+    dataplane::{BgpSpeaker, EncryptedPeer, Segment, Uplink},
     noun::{Network, NetworkType},
     plan::Placement,
     server::ServerSpec,
@@ -17,68 +17,68 @@ use std::{
 
 /// A server's part of every network that pods of it are in, and of those whose routes it tells or whose packets it relays.
 pub(crate) fn segments<'a>(
-    snapshot: &'a Snapshot,
+    state: &'a ClusterState,
     own: &ServerSpec,
     here: impl Iterator<Item = &'a Name>,
 ) -> BTreeMap<Name, Segment> {
     let mut segments = BTreeMap::new();
-    let is_relay = mesh::is_relay(snapshot, own);
+    let is_relay = mesh::is_relay(state, own);
     let relays = |network: &Network| is_relay && network.kind == NetworkType::Wireguard;
     // Routes are told before the first container needs them.
-    let told = network::all(snapshot).filter(|(_, network)| network.kind == NetworkType::Bgp || relays(network));
-    let mut here: Vec<&Name> = here.chain(told.map(|(name, _)| name)).collect();
-    here.extend(rule::partners(snapshot, &here));
+    let always_present = network::all(state).filter(|(_, network)| network.kind == NetworkType::Bgp || relays(network));
+    let mut here: Vec<&Name> = here.chain(always_present.map(|(name, _)| name)).collect();
+    here.extend(rule::connected_networks(state, &here));
     for name in here {
         if !segments.contains_key(name)
-            && let Some(segment) = network::of(snapshot, name)
+            && let Some(segment) = network::by_name(state, name)
                 .filter(|network| network.is_on(&own.name) || relays(network))
-                .and_then(|network| segment(snapshot, name, network, own))
+                .and_then(|network| segment(state, name, network, own))
         {
             segments.insert(name.clone(), segment);
         }
     }
-    add_remotes(snapshot, own, &mut segments);
+    add_remotes(state, own, &mut segments);
     segments
 }
 
-fn segment(snapshot: &Snapshot, name: &Name, network: &Network, own: &ServerSpec) -> Option<Segment> {
-    let others = snapshot.servers.values().filter(|server| server.name != own.name && network.is_on(&server.name));
-    let slices = others.filter_map(|server| Some((network.part(server.number)?, server)));
+fn segment(state: &ClusterState, name: &Name, network: &Network, own: &ServerSpec) -> Option<Segment> {
+    let others = state.servers.values().filter(|server| server.name != own.name && network.is_on(&server.name));
+    let slices = others.filter_map(|server| Some((network.server_subnet(server.number)?, server)));
     let beyond = match network.kind {
-        NetworkType::Vxlan => Beyond::Tunnel { local: own.local_address(), remotes: BTreeMap::new() },
-        NetworkType::Bridge => network.lan.clone().map_or(Beyond::Nowhere, Beyond::Lan),
-        NetworkType::Routed => Beyond::Routes(slices.map(|(slice, server)| (slice, server.address)).collect()),
-        NetworkType::Bgp => Beyond::Announced(speaker(snapshot, network, own)?),
+        NetworkType::Vxlan => Uplink::Tunnel { local: own.local_address(), remotes: BTreeMap::new() },
+        NetworkType::Bridge => network.lan.clone().map_or(Uplink::Nowhere, Uplink::Lan),
+        NetworkType::Routed => Uplink::Routes(slices.map(|(slice, server)| (slice, server.address)).collect()),
+        NetworkType::Bgp => Uplink::Announced(speaker(state, network, own)?),
         // Whose key is not known yet is another version, and cannot be spoken with.
         NetworkType::Wireguard => {
-            let keeper = |server: &ServerSpec| Some(Keeper { address: server.address, key: server.facts.wireguard? });
-            Beyond::Encrypted(slices.filter_map(|(slice, server)| Some((slice, keeper(server)?))).collect())
+            let keeper = |server: &ServerSpec| Some(EncryptedPeer { address: server.address, key: server.facts.wireguard? });
+            Uplink::Encrypted(slices.filter_map(|(slice, server)| Some((slice, keeper(server)?))).collect())
         }
     };
-    let (range, subnet) = (network.subnet?, network.part(own.number)?);
-    let crossings = rule::crossings(snapshot, name);
+    let (range, subnet) = (network.subnet?, network.server_subnet(own.number)?);
+    let crossings = rule::crossings(state, name);
     Some(Segment { number: network.number, range, subnet, ipv6: network.subnet6, mtu: network.mtu, beyond, crossings })
 }
 
 /// With whom a server speaks of routes: with all others, or as reflector or by them. None: BGP is spoken over IPv4 here.
-pub(super) fn speaker(snapshot: &Snapshot, network: &Network, own: &ServerSpec) -> Option<Speaker> {
+pub(super) fn speaker(state: &ClusterState, network: &Network, own: &ServerSpec) -> Option<BgpSpeaker> {
     let bgp = network.bgp.clone().unwrap_or_default();
     let v4 = |server: &ServerSpec| if let IpAddr::V4(address) = server.address { Some(address) } else { None };
     let reflects = |server: &ServerSpec| bgp.reflectors.contains(&server.name);
-    let others = snapshot.servers.values().filter(|server| server.name != own.name && network.is_on(&server.name));
-    let heard = others.filter(|server| bgp.reflectors.is_empty() || reflects(own) || reflects(server));
-    let servers = heard.filter_map(|server| Some((v4(server)?, reflects(own) && !reflects(server)))).collect();
-    Some(Speaker { address: v4(own)?, number: bgp.number, servers, routers: bgp.routers.into_iter().collect() })
+    let others = state.servers.values().filter(|server| server.name != own.name && network.is_on(&server.name));
+    let peers = others.filter(|server| bgp.reflectors.is_empty() || reflects(own) || reflects(server));
+    let servers = peers.filter_map(|server| Some((v4(server)?, reflects(own) && !reflects(server)))).collect();
+    Some(BgpSpeaker { address: v4(own)?, number: bgp.number, servers, routers: bgp.routers.into_iter().collect() })
 }
 
 /// Which instance has each address of each network.
-type Holders<'a> = BTreeMap<&'a Name, BTreeMap<Ipv4Addr, &'a Placement>>;
+type AddressOwners<'a> = BTreeMap<&'a Name, BTreeMap<Ipv4Addr, &'a Placement>>;
 
 /// One pass over the plan serves all networks. Of two instances with one address, which is so while one takes the other's place, the younger
 /// counts.
-fn holders(snapshot: &Snapshot) -> Holders<'_> {
-    let mut found = Holders::new();
-    for (_, placement) in snapshot.placements() {
+fn address_owners(state: &ClusterState) -> AddressOwners<'_> {
+    let mut found = AddressOwners::new();
+    for (_, placement) in state.placements() {
         for lease in &placement.leases {
             let known = found.entry(&lease.network).or_default().entry(lease.address).or_insert(placement);
             if known.id < placement.id {
@@ -90,11 +90,11 @@ fn holders(snapshot: &Snapshot) -> Holders<'_> {
 }
 
 /// Tells the tunnels the server of each address that is in use elsewhere.
-fn add_remotes(snapshot: &Snapshot, own: &ServerSpec, segments: &mut BTreeMap<Name, Segment>) {
-    let holders = LazyCell::new(|| holders(snapshot));
+fn add_remotes(state: &ClusterState, own: &ServerSpec, segments: &mut BTreeMap<Name, Segment>) {
+    let holders = LazyCell::new(|| address_owners(state));
     for (name, segment) in segments {
-        let Beyond::Tunnel { remotes, .. } = &mut segment.beyond else { continue };
+        let Uplink::Tunnel { remotes, .. } = &mut segment.beyond else { continue };
         let far = holders.get(name).into_iter().flatten().filter(|(_, placement)| placement.server != own.name);
-        remotes.extend(far.filter_map(|(address, placement)| Some((*address, snapshot.servers.get(&placement.server)?.address))));
+        remotes.extend(far.filter_map(|(address, placement)| Some((*address, state.servers.get(&placement.server)?.address))));
     }
 }

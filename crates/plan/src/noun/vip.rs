@@ -1,9 +1,9 @@
 //! A floating IP is a container of keepalived on each of its servers, in the server's own network.
 
-use super::{Expansion, container_of, folder::Folder, instances, part_name};
+use super::{Expansion, container_spec, folder::ConfigDir, instances, part_name};
 use api::{
-    Error, Name, Result, Snapshot,
-    chain::control,
+    ClusterState, Error, Name, Result,
+    chain::control_command,
     noun::{Record, Vip, lb::STATISTICS_PORT},
     spec::{ContainerSpec, NetworkMode, PodTemplate},
 };
@@ -15,13 +15,13 @@ const PRIORITY: usize = 250;
 const UNRESPONSIVE_PENALTY: usize = 100;
 
 /// Refuses an address that is taken or changes, and chooses the virtual router id.
-pub fn settle(snapshot: &Snapshot, name: &Name, spec: Vip, before: Option<&Vip>) -> Result<Vip> {
+pub fn admit(state: &ClusterState, name: &Name, spec: Vip, before: Option<&Vip>) -> Result<Vip> {
     spec.servers.iter().try_for_each(|server| container_name(name, server).map(drop))?;
     if before.is_some_and(|before| before.address != spec.address) {
         return Err(Error::usage(format!("{name} cannot change its address")).hint("delete it, and make it anew"));
     }
-    let others = snapshot.records.all().filter(|record| before.is_none() || record.name != *name);
-    let others: Vec<_> = others.filter_map(|record| Some((&record.name, record.spec.floating()?))).collect();
+    let others = state.records.all().filter(|record| before.is_none() || record.name != *name);
+    let others: Vec<_> = others.filter_map(|record| Some((&record.name, record.spec.floating_ip()?))).collect();
     if let Some((other, _)) = others.iter().find(|(_, other)| other.address == spec.address) {
         return Err(Error::conflict(format!("{} is the floating IP of {other} already", spec.address)));
     }
@@ -38,21 +38,21 @@ fn container_name(name: &Name, server: &Name) -> Result<Name> {
 }
 
 /// What it comes to. A server that has left the cluster has no container, and one that is drained has the lowest priority.
-pub fn expand(snapshot: &Snapshot, record: &Record, spec: &Vip) -> Expansion {
+pub fn expand(state: &ClusterState, record: &Record, spec: &Vip) -> Expansion {
     let mut out = Expansion::default();
-    let mut servers: Vec<_> = spec.servers.iter().filter_map(|server| snapshot.servers.get(server)).collect();
+    let mut servers: Vec<_> = spec.servers.iter().filter_map(|server| state.servers.get(server)).collect();
     servers.sort_by_key(|server| server.draining);
     let addresses: Vec<IpAddr> = servers.iter().map(|server| server.address).collect();
     for (rank, server) in servers.into_iter().enumerate() {
         let Ok(name) = container_name(&record.name, &server.name) else { continue };
-        let mut folder = Folder::new(include_str!("vip/control.sh"));
-        folder.text("addresses", format!("{} {}\n", spec.address, server.address));
-        folder.text("keepalived.conf", configuration(spec, &addresses, rank, instances::address(snapshot, record, &server.name)));
-        folder.secret("password", &spec.password);
-        let mut main = folder.container(&name, &spec.image, &mut out);
+        let mut dir = ConfigDir::new(include_str!("vip/control.sh"));
+        dir.add_text("addresses", format!("{} {}\n", spec.address, server.address));
+        dir.add_text("keepalived.conf", configuration(spec, &addresses, rank, instances::address(state, record, &server.name)));
+        dir.add_secret("password", &spec.password);
+        let mut main = dir.into_container(&name, &spec.image, &mut out);
         main.rights.add = vec!["NET_ADMIN".to_owned(), "NET_RAW".to_owned()];
         let template = PodTemplate { network: NetworkMode::Host, ..PodTemplate::new(main) };
-        out.containers.push(ContainerSpec { name, server: Some(server.name.clone()), ..container_of(record, template) });
+        out.containers.push(ContainerSpec { name, server: Some(server.name.clone()), ..container_spec(record, template) });
     }
     out
 }
@@ -62,7 +62,7 @@ pub fn expand(snapshot: &Snapshot, record: &Record, spec: &Vip) -> Expansion {
 /// `program` is the address of the Nginx or HAProxy on this server. The kernel accepts connections for one that hangs, so it must also
 /// answer a request. A failure only lowers the priority: when all servers are slow, one of them still holds the address.
 fn configuration(spec: &Vip, servers: &[IpAddr], rank: usize, program: Option<Ipv4Addr>) -> String {
-    let (script, own, priority) = (control(&[]).concat(), servers[rank], PRIORITY - rank * 10);
+    let (script, own, priority) = (control_command(&[]).concat(), servers[rank], PRIORITY - rank * 10);
     let Vip { address, router, checks, .. } = spec;
     let check = |port| {
         format!(

@@ -1,10 +1,10 @@
 //! Why nothing fits, in words and with counts. Looks at every server, so only when nothing was found.
 
 use super::{
-    Slot, View,
+    SchedulingContext, Slot,
     fit::{Reason, fit},
 };
-use crate::fleet::Closed;
+use crate::fleet::Unschedulable;
 use api::{Bytes, Cpu, spec::PortRange};
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 const OWNERS_MAX: usize = 3;
 
 /// A reason with the servers it holds for.
-struct Count<'v> {
+struct Rejection<'v> {
     reason: Reason<'v>,
     servers: Vec<usize>,
 }
@@ -22,7 +22,7 @@ pub(crate) const ADD_SERVER: &str = "add a server: roost server add <name> <addr
 
 /// Why nothing fits.
 #[derive(Clone, Default)]
-pub(crate) struct NoPlace {
+pub(crate) struct PlacementFailure {
     /// For people, a line for each reason.
     pub reasons: Vec<String>,
     /// What they can do about it.
@@ -31,11 +31,11 @@ pub(crate) struct NoPlace {
 
 /// `3 servers: not enough memory (largest free: 11.2G on s3; each instance asks for 64G)`, `1: draining`: the most frequent
 /// first. A server that fits is not counted.
-pub(crate) fn explain(view: View<'_, '_>, slot: &Slot) -> NoPlace {
+pub(crate) fn explain(view: SchedulingContext<'_, '_>, slot: &Slot) -> PlacementFailure {
     if view.fleet.hosts.is_empty() {
-        return NoPlace { reasons: vec!["the cluster has no servers".to_owned()], fix: Some(ADD_SERVER.to_owned()) };
+        return PlacementFailure { reasons: vec!["the cluster has no servers".to_owned()], fix: Some(ADD_SERVER.to_owned()) };
     }
-    let mut counts = counts(view, slot);
+    let mut counts = rejections(view, slot);
     counts.sort_by_key(|count| std::cmp::Reverse(count.servers.len()));
     let mut lines = Vec::new();
     for count in &counts {
@@ -45,22 +45,22 @@ pub(crate) fn explain(view: View<'_, '_>, slot: &Slot) -> NoPlace {
             (true, _) => " servers",
             (false, _) => "",
         };
-        lines.push(format!("{number}{unit}: {}", words(view, count)));
+        lines.push(format!("{number}{unit}: {}", describe(view, count)));
     }
-    NoPlace { fix: (!lines.is_empty()).then(|| fix(view, &counts)), reasons: lines }
+    PlacementFailure { fix: (!lines.is_empty()).then(|| suggest_fix(view, &counts)), reasons: lines }
 }
 
 /// What helps soonest.
-fn fix(view: View<'_, '_>, counts: &[Count<'_>]) -> String {
+fn suggest_fix(view: SchedulingContext<'_, '_>, counts: &[Rejection<'_>]) -> String {
     let host = |server: usize| &view.fleet.hosts[server];
-    let advice = |count: &Count<'_>| match count.reason {
-        Reason::Data(home) if host(home).closed.is_some_and(|closed| closed != Closed::Draining) => {
+    let advice = |count: &Rejection<'_>| match count.reason {
+        Reason::Data(home) if host(home).unschedulable.is_some_and(|closed| closed != Unschedulable::Draining) => {
             Some((0, format!("start {} again, which has its data", host(home).spec.name)))
         }
-        Reason::Volume(tie) => Some((0, format!("see: roost volume show {}", tie.volume))),
+        Reason::Volume(affinity) => Some((0, format!("see: roost volume show {}", affinity.volume))),
         Reason::Memory => Some((1, format!("try a smaller --memory, or {ADD_SERVER}"))),
         Reason::Cpu => Some((2, format!("try a smaller --cpu, or {ADD_SERVER}"))),
-        Reason::Closed(Closed::Draining) => {
+        Reason::Unschedulable(Unschedulable::Draining) => {
             Some((3, format!("let a server take instances again: roost server undrain <server>, or {ADD_SERVER}")))
         }
         Reason::Port(..) => Some((4, format!("publish another port, or {ADD_SERVER}"))),
@@ -80,28 +80,28 @@ pub(crate) fn summary(lines: &[String]) -> String {
     lines.join("; ")
 }
 
-fn counts<'v>(view: View<'v, '_>, slot: &Slot) -> Vec<Count<'v>> {
-    let mut counts: Vec<Count<'_>> = Vec::new();
+fn rejections<'v>(view: SchedulingContext<'v, '_>, slot: &Slot) -> Vec<Rejection<'v>> {
+    let mut counts: Vec<Rejection<'_>> = Vec::new();
     for server in 0..view.fleet.hosts.len() {
         let Err(reason) = fit(view, server, slot) else { continue };
         match counts.iter_mut().find(|count| count.reason == reason) {
             Some(count) => count.servers.push(server),
-            None => counts.push(Count { reason, servers: vec![server] }),
+            None => counts.push(Rejection { reason, servers: vec![server] }),
         }
     }
     counts
 }
 
-fn words(view: View<'_, '_>, count: &Count<'_>) -> String {
+fn describe(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> String {
     let hosts = &view.fleet.hosts;
     match count.reason {
-        Reason::Closed(Closed::Lost) => "lost".to_owned(),
-        Reason::Closed(Closed::Away) => "agent away".to_owned(),
-        Reason::Closed(Closed::Unknown) => "not heard of yet".to_owned(),
-        Reason::Closed(Closed::Draining) => "draining".to_owned(),
+        Reason::Unschedulable(Unschedulable::Lost) => "lost".to_owned(),
+        Reason::Unschedulable(Unschedulable::Away) => "agent away".to_owned(),
+        Reason::Unschedulable(Unschedulable::Unknown) => "not heard of yet".to_owned(),
+        Reason::Unschedulable(Unschedulable::Draining) => "draining".to_owned(),
         Reason::NotListed => "not among the servers asked for".to_owned(),
         Reason::Platform(unmet, own) => unmet.mismatch(own),
-        Reason::Volume(tie) => tie.to_string(),
+        Reason::Volume(affinity) => affinity.to_string(),
         Reason::Data(home) => {
             let volumes = &view.request.volumes;
             let (noun, verb) = if volumes.len() == 1 { ("volume", "is") } else { ("volumes", "are") };
@@ -112,29 +112,29 @@ fn words(view: View<'_, '_>, count: &Count<'_>) -> String {
             let group = view.request.rules.group.as_ref().map_or("", |group| group.as_str());
             format!("group {group} is on {}", hosts[anchor].spec.name)
         }
-        Reason::Avoid(enemy) => format!("{enemy} is there, which {} must not meet", view.request.who),
+        Reason::Avoid(enemy) => format!("{enemy} is there, which {} must not meet", view.request.name),
         Reason::PerServer(most) => format!("at most {most} per server"),
         Reason::Port(ports) => taken_port(view, &count.servers, ports),
         Reason::AddressOutside => format!("address {} is not one of its subnet's", asked_address(view)),
         Reason::AddressTaken => format!("address {} is taken", asked_address(view)),
         Reason::NoAddress => "no address free".to_owned(),
-        Reason::Memory | Reason::Cpu => shortage(view, count),
+        Reason::Memory | Reason::Cpu => describe_shortage(view, count),
     }
 }
 
-fn asked_address(view: View<'_, '_>) -> String {
+fn asked_address(view: SchedulingContext<'_, '_>) -> String {
     view.request.address.map_or_else(String::new, |address| address.to_string())
 }
 
-fn taken_port(view: View<'_, '_>, servers: &[usize], ports: PortRange) -> String {
+fn taken_port(view: SchedulingContext<'_, '_>, servers: &[usize], ports: PortRange) -> String {
     let owners: BTreeSet<&str> = servers.iter().filter_map(|server| view.fleet.port_owner(*server, ports)).collect();
     let owners: Vec<&str> = owners.into_iter().take(OWNERS_MAX).collect();
     format!("{} taken by {}", ports.describe(), owners.join(", "))
 }
 
-fn shortage(view: View<'_, '_>, count: &Count<'_>) -> String {
+fn describe_shortage(view: SchedulingContext<'_, '_>, count: &Rejection<'_>) -> String {
     let hosts = &view.fleet.hosts;
-    let who = if view.request.lone { "it asks" } else { "each instance asks" };
+    let who = if view.request.standalone { "it asks" } else { "each instance asks" };
     // The first of equals, so that the text is the same for the same state.
     let largest = |free: &dyn Fn(usize) -> u64| {
         count.servers.iter().copied().min_by_key(|server| std::cmp::Reverse(free(*server))).unwrap_or(count.servers[0])
@@ -142,9 +142,9 @@ fn shortage(view: View<'_, '_>, count: &Count<'_>) -> String {
     if count.reason == Reason::Memory {
         let server = largest(&|server| hosts[server].memory_free());
         let (free, name) = (Bytes(hosts[server].memory_free()), &hosts[server].spec.name);
-        return format!("not enough memory (largest free: {free} on {name}; {who} for {})", Bytes(view.request.room.memory));
+        return format!("not enough memory (largest free: {free} on {name}; {who} for {})", Bytes(view.request.resources.memory));
     }
     let server = largest(&|server| u64::from(hosts[server].cpu_free()));
     let (free, name) = (Cpu(hosts[server].cpu_free()), &hosts[server].spec.name);
-    format!("not enough cpu (largest free: {free} on {name}; {who} for {})", Cpu(view.request.room.cpu))
+    format!("not enough cpu (largest free: {free} on {name}; {who} for {})", Cpu(view.request.resources.cpu))
 }

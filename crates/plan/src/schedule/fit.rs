@@ -1,7 +1,7 @@
 //! The filters: may this go there, and if not, why not.
 
-use super::{Slot, View, platform::Requirement};
-use crate::{address::is_usable, fleet::Closed, volume::Tie};
+use super::{SchedulingContext, Slot, platform::Requirement};
+use crate::{address::is_usable, fleet::Unschedulable, volume::VolumeAffinity};
 use api::{
     Name,
     image::Platform,
@@ -11,7 +11,7 @@ use api::{
 /// Why a server does not take an instance. In the order in which they are looked at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason<'r> {
-    Closed(Closed),
+    Unschedulable(Unschedulable),
     /// Not among the servers asked for.
     NotListed,
     /// The server's platform does not run this image.
@@ -19,7 +19,7 @@ pub(crate) enum Reason<'r> {
     /// Its volumes are on that server.
     Data(usize),
     /// It does not reach this volume.
-    Volume(&'r Tie<'r>),
+    Volume(&'r VolumeAffinity<'r>),
     /// It lacks a label.
     Label(&'r str, &'r str),
     /// Its group is on that server.
@@ -41,33 +41,34 @@ pub(crate) enum Reason<'r> {
 }
 
 /// May the request go to this server?
-pub(crate) fn fit<'v>(view: View<'v, '_>, server: usize, slot: &Slot) -> Result<(), Reason<'v>> {
-    view.fleet.note_look();
+pub(crate) fn fit<'v>(view: SchedulingContext<'v, '_>, server: usize, slot: &Slot) -> Result<(), Reason<'v>> {
+    view.fleet.count_visit();
     let host = &view.fleet.hosts[server];
-    if let Some(closed) = host.closed {
-        return Err(Reason::Closed(closed));
+    if let Some(closed) = host.unschedulable {
+        return Err(Reason::Unschedulable(closed));
     }
-    rules(view, server, slot)?;
-    network(view, server)?;
-    let room = view.request.room;
-    match host.has_room(room) {
+    check_rules(view, server, slot)?;
+    check_network(view, server)?;
+    let room = view.request.resources;
+    match host.has_capacity(room) {
         true => Ok(()),
         false if room.memory > host.memory_free() => Err(Reason::Memory),
         false => Err(Reason::Cpu),
     }
 }
 
-fn rules<'v>(view: View<'v, '_>, server: usize, slot: &Slot) -> Result<(), Reason<'v>> {
+fn check_rules<'v>(view: SchedulingContext<'v, '_>, server: usize, slot: &Slot) -> Result<(), Reason<'v>> {
     let (fleet, request) = (view.fleet, view.request);
-    if request.listed.as_ref().is_some_and(|listed| !listed.contains(&server)) {
+    if request.allowed.as_ref().is_some_and(|listed| !listed.contains(&server)) {
         return Err(Reason::NotListed);
     }
     let platform = fleet.hosts[server].platform.as_ref();
     if let Some((unmet, own)) = request.platforms.iter().find(|needed| !needed.is_met_by(platform)).zip(platform) {
         return Err(Reason::Platform(unmet, own));
     }
-    if let Some(tie) = request.ties.iter().find(|tie| !tie.servers.contains(&fleet.hosts[server].spec.name)) {
-        return Err(Reason::Volume(tie));
+    if let Some(affinity) = request.affinities.iter().find(|affinity| !affinity.servers.contains(&fleet.hosts[server].spec.name))
+    {
+        return Err(Reason::Volume(affinity));
     }
     if let Some(home) = slot.homes.first().filter(|_| !slot.homes.contains(&server)) {
         return Err(Reason::Data(*home));
@@ -79,16 +80,18 @@ fn rules<'v>(view: View<'v, '_>, server: usize, slot: &Slot) -> Result<(), Reaso
     if let Some(anchor) = request.anchor.filter(|anchor| *anchor != server && slot.homes.is_empty()) {
         return Err(Reason::Group(anchor));
     }
-    if let Some(enemy) = fleet.holders.enemies(request.who).iter().find(|enemy| fleet.holders.is_on(enemy, server)) {
+    if let Some(enemy) =
+        fleet.anti_affinity.avoided_by(request.name).iter().find(|enemy| fleet.anti_affinity.is_on(enemy, server))
+    {
         return Err(Reason::Avoid(enemy));
     }
     match request.rules.per_server {
-        Some(most) if view.crowd_beside(server, slot) >= most => Err(Reason::PerServer(most)),
+        Some(most) if view.other_slots_on(server, slot) >= most => Err(Reason::PerServer(most)),
         _ => Ok(()),
     }
 }
 
-fn network<'v>(view: View<'v, '_>, server: usize) -> Result<(), Reason<'v>> {
+fn check_network<'v>(view: SchedulingContext<'v, '_>, server: usize) -> Result<(), Reason<'v>> {
     let (fleet, request) = (view.fleet, view.request);
     let taken = |port: &&PublishedPort| fleet.port_owner(server, port.host_ports()).is_some();
     if let Some(port) = request.ports.iter().find(taken) {
@@ -98,7 +101,7 @@ fn network<'v>(view: View<'v, '_>, server: usize) -> Result<(), Reason<'v>> {
     match request.address {
         Some(address) if !is_usable(host.spec, address) => Err(Reason::AddressOutside),
         Some(address) if host.addresses.is_taken(address) => Err(Reason::AddressTaken),
-        None if !request.instead && host.addresses.left() == 0 => Err(Reason::NoAddress),
+        None if !request.stops_first && host.addresses.free_count() == 0 => Err(Reason::NoAddress),
         _ => Ok(()),
     }
 }

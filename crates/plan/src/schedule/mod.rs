@@ -7,11 +7,11 @@ pub(crate) mod platform;
 mod search;
 mod share;
 
-pub(crate) use explain::{ADD_SERVER, NoPlace, explain, summary};
+pub(crate) use explain::{ADD_SERVER, PlacementFailure, explain, summary};
 pub(crate) use fit::fit;
 pub(crate) use search::Search;
 
-use crate::fleet::{ByServer, Fleet, Key, Room, Servers, bucket};
+use crate::fleet::{ByServer, Fleet, Key, Resources, ServerSet, cpu_bucket};
 use api::{
     Name,
     spec::{PlacementRules, PublishedPort, Strategy},
@@ -21,19 +21,19 @@ use std::{collections::BTreeSet, net::Ipv4Addr};
 /// What is to be placed.
 pub(crate) struct Request<'r> {
     /// The job or container.
-    pub who: &'r Name,
+    pub name: &'r Name,
     /// What one instance reserves.
-    pub room: Room,
+    pub resources: Resources,
     /// Names of the volumes it mounts.
     pub volumes: BTreeSet<&'r str>,
     /// Those of them that only some servers can mount.
-    pub ties: Vec<crate::volume::Tie<'r>>,
+    pub affinities: Vec<crate::volume::VolumeAffinity<'r>>,
     /// The processors that its images need.
     pub platforms: Vec<platform::Requirement>,
     /// The job's rules; a lone container has the default ones.
     pub rules: &'r PlacementRules,
     /// Only these servers.
-    pub listed: Option<Servers>,
+    pub allowed: Option<ServerSet>,
     /// The server that its group is on.
     pub anchor: Option<usize>,
     /// Ports that must be free on the server itself: a lone container's.
@@ -41,9 +41,9 @@ pub(crate) struct Request<'r> {
     /// The address asked for.
     pub address: Option<Ipv4Addr>,
     /// A lone container, not an instance of a job.
-    pub lone: bool,
+    pub standalone: bool,
     /// Its old instance goes before it comes, and leaves it its address.
-    pub instead: bool,
+    pub stops_first: bool,
 }
 
 impl Request<'_> {
@@ -51,7 +51,7 @@ impl Request<'_> {
     /// instances count.
     pub fn strategy(&self) -> Strategy {
         match self.rules.strategy {
-            Strategy::Resource if self.room.memory == 0 && self.room.cpu == 0 => Strategy::Spread,
+            Strategy::Resource if self.resources.memory == 0 && self.resources.cpu == 0 => Strategy::Spread,
             strategy => strategy,
         }
     }
@@ -59,10 +59,10 @@ impl Request<'_> {
 
 /// How many slots of the job each server runs.
 #[derive(Clone, Default)]
-pub(crate) struct Crowd(pub ByServer<u32>);
+pub(crate) struct SlotCounts(pub ByServer<u32>);
 
-impl Crowd {
-    pub fn on(&self, server: usize) -> u32 {
+impl SlotCounts {
+    pub fn count_on(&self, server: usize) -> u32 {
         self.0.get(&server).copied().unwrap_or(0)
     }
 
@@ -81,40 +81,40 @@ impl Crowd {
 #[derive(Clone, Default)]
 pub(crate) struct Slot {
     /// Servers that run it already: a replacement there does not count twice.
-    pub own: Vec<usize>,
+    pub current: Vec<usize>,
     /// Rather not there: it failed there.
-    pub shun: Vec<usize>,
+    pub avoid: Vec<usize>,
     /// Only there, for its volumes are there. Empty: anywhere.
     pub homes: Vec<usize>,
 }
 
 impl Slot {
     /// Is a server passed by that may come into question for another slot of the same job?
-    pub fn passes(&self, server: usize) -> bool {
-        self.shun.contains(&server)
+    pub fn skips(&self, server: usize) -> bool {
+        self.avoid.contains(&server)
     }
 
     /// Is it counted among those of this server already? It runs there, or it will come back to its volumes.
     pub fn is_counted(&self, server: usize) -> bool {
-        self.own.contains(&server) || self.homes.contains(&server)
+        self.current.contains(&server) || self.homes.contains(&server)
     }
 }
 
 /// All that a filter looks at.
 #[derive(Clone, Copy)]
-pub(crate) struct View<'v, 'f> {
+pub(crate) struct SchedulingContext<'v, 'f> {
     pub fleet: &'v Fleet<'f>,
     pub request: &'v Request<'v>,
-    pub crowd: &'v Crowd,
+    pub slot_counts: &'v SlotCounts,
 }
 
 /// Smaller is better.
 pub(crate) type Score = (u64, Key);
 
-impl View<'_, '_> {
+impl SchedulingContext<'_, '_> {
     /// Slots of the job on this server, other than the one to be filled.
-    pub fn crowd_beside(&self, server: usize, slot: &Slot) -> u32 {
-        self.crowd.on(server).saturating_sub(u32::from(slot.is_counted(server)))
+    pub fn other_slots_on(&self, server: usize, slot: &Slot) -> u32 {
+        self.slot_counts.count_on(server).saturating_sub(u32::from(slot.is_counted(server)))
     }
 
     /// How good a server is, by the job's strategy. The orders in [`crate::fleet::Index`] agree with it.
@@ -122,10 +122,10 @@ impl View<'_, '_> {
         let host = &self.fleet.hosts[server];
         match self.request.strategy() {
             Strategy::Resource => (0, crate::fleet::share_key(host)),
-            Strategy::Spread => (u64::from(self.crowd_beside(server, slot)), crate::fleet::share_key(host)),
+            Strategy::Spread => (u64::from(self.other_slots_on(server, slot)), crate::fleet::share_key(host)),
             Strategy::Binpack if host.instances == 0 => (u64::MAX, crate::fleet::size_key(host)),
-            Strategy::Binpack if self.request.room.memory > 0 => (0, crate::fleet::tight_key(host)),
-            Strategy::Binpack => (u64::from(bucket(host.cpu_free())), crate::fleet::tight_key(host)),
+            Strategy::Binpack if self.request.resources.memory > 0 => (0, crate::fleet::free_memory_key(host)),
+            Strategy::Binpack => (u64::from(cpu_bucket(host.cpu_free())), crate::fleet::free_memory_key(host)),
         }
     }
 }

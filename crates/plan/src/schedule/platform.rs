@@ -1,7 +1,7 @@
 //! Which servers have a processor that runs the images of a template.
 
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     image::{ImageRecord, Platform, normalise},
     server::ServerSpec,
     spec::{ImageRef, PodTemplate},
@@ -18,7 +18,7 @@ pub(crate) struct Requirement {
 impl Requirement {
     /// Whether a server of this platform runs the image. A server that has not reported its platform is not ruled out.
     pub fn is_met_by(&self, server: Option<&Platform>) -> bool {
-        server.is_none_or(|server| server.runs(&self.platform))
+        server.is_none_or(|server| server.can_run(&self.platform))
     }
 
     /// Says that the image does not run on servers of another platform.
@@ -33,35 +33,35 @@ impl Requirement {
 }
 
 /// The requirements of all containers of a template. An image of unknown platform has none.
-pub(crate) fn requirements(snapshot: &Snapshot, template: &PodTemplate) -> Vec<Requirement> {
-    let of = |image: &ImageRef| Some(Requirement { platform: platform_of(snapshot, image)?, image: image.name.clone() });
+pub(crate) fn requirements(state: &ClusterState, template: &PodTemplate) -> Vec<Requirement> {
+    let of = |image: &ImageRef| Some(Requirement { platform: platform_of(state, image)?, image: image.name.clone() });
     template.containers.iter().filter_map(|container| of(&container.image)).collect()
 }
 
-fn platform_of(snapshot: &Snapshot, image: &ImageRef) -> Option<Platform> {
-    let named = normalise(&image.name).ok().and_then(|name| snapshot.images.get(&name));
-    let Some(digest) = &image.digest else { return Platform::of_image(&named?.config) };
-    if let Some(record) = named.into_iter().chain(snapshot.images.values()).find(|record| record.digest == *digest) {
-        return Platform::of_image(&record.config);
+fn platform_of(state: &ClusterState, image: &ImageRef) -> Option<Platform> {
+    let named = normalise(&image.name).ok().and_then(|name| state.images.get(&name));
+    let Some(digest) = &image.digest else { return Platform::from_image(&named?.config) };
+    if let Some(record) = named.into_iter().chain(state.images.values()).find(|record| record.digest == *digest) {
+        return Platform::from_image(&record.config);
     }
     // The tag has moved on, and no record describes this content. An agent only accepts images that its server runs.
-    let holders = snapshot.reports.iter().filter(|(_, report)| report.images.contains(digest));
-    holders.filter_map(|(name, _)| snapshot.servers.get(name)).find_map(|server| Platform::of_server(&server.facts))
+    let holders = state.reports.iter().filter(|(_, report)| report.images.contains(digest));
+    holders.filter_map(|(name, _)| state.servers.get(name)).find_map(|server| Platform::from_server(&server.facts))
 }
 
 /// Whether a server's processor runs an image.
 pub fn runs_image(server: &ServerSpec, image: &ImageRecord) -> bool {
-    Platform::of_server(&server.facts).zip(Platform::of_image(&image.config)).is_none_or(|(own, needed)| own.runs(&needed))
+    Platform::from_server(&server.facts).zip(Platform::from_image(&image.config)).is_none_or(|(own, needed)| own.can_run(&needed))
 }
 
 /// Refuses a template that runs on none of the `allowed` servers, or on no server of the cluster if `allowed` is empty.
 ///
 /// This is for changes of an existing container or job, which get no trial placement.
-pub fn check_platform(snapshot: &Snapshot, template: &PodTemplate, allowed: &[Name]) -> Result<()> {
-    let required = requirements(snapshot, template);
+pub fn check_platform(state: &ClusterState, template: &PodTemplate, allowed: &[Name]) -> Result<()> {
+    let required = requirements(state, template);
     let mut refusal = None;
-    for server in snapshot.servers.values().filter(|server| allowed.is_empty() || allowed.contains(&server.name)) {
-        let Some(own) = Platform::of_server(&server.facts) else { return Ok(()) };
+    for server in state.servers.values().filter(|server| allowed.is_empty() || allowed.contains(&server.name)) {
+        let Some(own) = Platform::from_server(&server.facts) else { return Ok(()) };
         let Some(unmet) = required.iter().find(|requirement| !requirement.is_met_by(Some(&own))) else { return Ok(()) };
         refusal.get_or_insert_with(|| {
             let message = format!("server {} cannot run it: {}", server.name, unmet.mismatch(&own));

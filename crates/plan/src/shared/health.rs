@@ -2,15 +2,15 @@
 
 use super::{find, report, volumes};
 use api::{
-    Name, Result, Snapshot, Target,
+    ClusterState, Name, Result, Target,
     noun::{
         Record,
         health::{PartHealth, StorageHealth, StorageState},
-        pool::{self, PoolType, SET},
+        pool::{self, PoolType, REPLICA_SET_SIZE},
     },
     server::Liveness,
     shared::{MountState, PartReport, Source},
-    view::Why,
+    view::Explanation,
 };
 use std::collections::BTreeSet;
 
@@ -18,12 +18,12 @@ use std::collections::BTreeSet;
 const FULL_PERCENT: u8 = 98;
 
 /// What is known about a part. The last report of a server that is silent does not count.
-pub fn part_report(snapshot: &Snapshot, name: &Name, server: &Name, port: u16) -> PartReport {
-    let said = report(snapshot, server, name).and_then(|report| report.parts.iter().find(|part| part.port == port));
-    let fault = match (snapshot.liveness(server), said) {
+pub fn part_report(state: &ClusterState, name: &Name, server: &Name, port: u16) -> PartReport {
+    let said = report(state, server, name).and_then(|report| report.parts.iter().find(|part| part.port == port));
+    let fault = match (state.liveness(server), said) {
         (Liveness::Alive, Some(said)) => return said.clone(),
         (Liveness::Alive, None) => "it is starting",
-        _ if !snapshot.servers.contains_key(server) => "its server has left the cluster",
+        _ if !state.servers.contains_key(server) => "its server has left the cluster",
         (Liveness::Lost, _) => "its server is down",
         _ => "its server's agent does not answer",
     };
@@ -31,18 +31,18 @@ pub fn part_report(snapshot: &Snapshot, name: &Name, server: &Name, port: u16) -
 }
 
 /// The health of a record that is a share or pool.
-pub fn health(snapshot: &Snapshot, record: &Record) -> Option<StorageHealth> {
-    let (name, source) = (&record.name, Source::of(&record.spec)?);
+pub fn health(state: &ClusterState, record: &Record) -> Option<StorageHealth> {
+    let (name, source) = (&record.name, Source::from_spec(&record.spec)?);
     let mut health = StorageHealth {
         settled: true,
-        volumes: volumes(snapshot, name).map(|volume| volume.name.clone()).collect(),
+        volumes: volumes(state, name).map(|volume| volume.name.clone()).collect(),
         ..StorageHealth::default()
     };
-    for (index, place) in source.places().into_iter().enumerate() {
-        let PartReport { port, fault, pending, damaged, orphaned } = part_report(snapshot, name, place.server, place.port);
+    for (index, place) in source.directories().into_iter().enumerate() {
+        let PartReport { port, fault, pending, damaged, orphaned } = part_report(state, name, place.server, place.port);
         let fault = fault.or(orphaned.map(|_| "it cannot reach the master".to_owned()));
         (health.pending, health.damaged) = (health.pending.max(pending), health.damaged.max(damaged));
-        health.settled &= fault.is_none() || snapshot.liveness(place.server) != Liveness::Alive;
+        health.settled &= fault.is_none() || state.liveness(place.server) != Liveness::Alive;
         health.problems.extend(fault.iter().map(|fault| format!("{}:{}: {fault}", place.server, place.path)));
         health.parts.push(PartHealth {
             server: place.server.clone(),
@@ -52,9 +52,9 @@ pub fn health(snapshot: &Snapshot, record: &Record) -> Option<StorageHealth> {
             fault,
         });
     }
-    add_mounts(snapshot, record, &mut health);
+    add_mounts(state, record, &mut health);
     health.problems.extend(data_problems(&source, &health));
-    health.fix = fix(name, &source, &health.parts);
+    health.fix = suggest_fix(name, &source, &health.parts);
     health.state = if is_down(&source, &health.parts) {
         StorageState::Down
     } else if !health.problems.is_empty() {
@@ -78,9 +78,9 @@ fn role(source: &Source, index: usize) -> &'static str {
     }
 }
 
-fn add_mounts(snapshot: &Snapshot, record: &Record, health: &mut StorageHealth) {
-    for server in snapshot.servers.keys().filter(|server| snapshot.liveness(server) == Liveness::Alive) {
-        let said = report(snapshot, server, &record.name);
+fn add_mounts(state: &ClusterState, record: &Record, health: &mut StorageHealth) {
+    for server in state.servers.keys().filter(|server| state.liveness(server) == Liveness::Alive) {
+        let said = report(state, server, &record.name);
         health.settled &= said.is_some_and(|said| said.changed == record.changed);
         match said.map(|said| &said.mount) {
             Some(MountState::Ready(space)) => {
@@ -104,7 +104,7 @@ fn data_problems(source: &Source, health: &StorageHealth) -> Vec<String> {
     let Source::Pool(pool) = source else { return full.into_iter().collect() };
     let what = if pool.kind == PoolType::Gluster { "files in split brain" } else { "chunks without any copy" };
     let damaged = (health.damaged > 0).then(|| format!("{what}: {}", health.damaged));
-    let few = (pool::servers(&pool.parts) < pool.replicas.into())
+    let few = (pool::count_servers(&pool.parts) < pool.replicas.into())
         .then(|| format!("it has too few servers for {} replicas", pool.replicas));
     [full, damaged, few].into_iter().flatten().collect()
 }
@@ -115,12 +115,12 @@ fn is_down(source: &Source, parts: &[PartHealth]) -> bool {
         Source::Share(_) => down(parts) > 0,
         Source::Pool(pool) => match pool.master {
             Some(master) => parts.iter().any(|part| part.port == master.part && part.fault.is_some()),
-            None => parts.chunks(SET).any(|set| down(set) > 1),
+            None => parts.chunks(REPLICA_SET_SIZE).any(|set| down(set) > 1),
         },
     }
 }
 
-fn fix(name: &Name, source: &Source, parts: &[PartHealth]) -> Option<String> {
+fn suggest_fix(name: &Name, source: &Source, parts: &[PartHealth]) -> Option<String> {
     let Source::Pool(pool) = source else { return None };
     let server = &parts.iter().find(|part| part.fault.is_some())?.server;
     match is_down(source, parts) {
@@ -130,20 +130,24 @@ fn fix(name: &Name, source: &Source, parts: &[PartHealth]) -> Option<String> {
 }
 
 /// Adds the health of its storage to the answer about a container or job. Answers about a share or pool if nothing else has the name.
-pub fn explain(snapshot: &Snapshot, target: &Target, answer: Result<Why>) -> Result<Why> {
+pub fn explain(cluster: &ClusterState, target: &Target, answer: Result<Explanation>) -> Result<Explanation> {
     let about = |name: &Name| {
-        let record = find(snapshot, name)?;
-        let StorageHealth { state, problems, fix, .. } = health(snapshot, record)?;
-        Some(Why { answer: format!("{} {name} is {}", record.spec.kind().word(), state.word()), facts: problems, fix })
+        let record = find(cluster, name)?;
+        let StorageHealth { state, problems, fix, .. } = health(cluster, record)?;
+        Some(Explanation {
+            answer: format!("{} {name} is {}", record.spec.kind().as_str(), state.as_str()),
+            facts: problems,
+            fix,
+        })
     };
     let name = &target.name;
     let template =
-        snapshot.jobs.get(name).map(|job| &job.template).or_else(|| snapshot.containers.get(name).map(|one| &one.template));
+        cluster.jobs.get(name).map(|job| &job.template).or_else(|| cluster.containers.get(name).map(|one| &one.template));
     let Some(template) = template else { return answer.or_else(|error| about(name).ok_or(error)) };
     let mut why = answer?;
     let sources: BTreeSet<_> =
-        template.volumes().filter_map(|volume| snapshot.volumes.get(volume)?.storage.source.as_ref()).collect();
-    for Why { answer, facts, fix } in sources.into_iter().filter_map(about) {
+        template.volumes().filter_map(|volume| cluster.volumes.get(volume)?.storage.source.as_ref()).collect();
+    for Explanation { answer, facts, fix } in sources.into_iter().filter_map(about) {
         why.facts.extend(facts.first().map(|fact| format!("{answer}: {fact}")));
         why.fix = why.fix.or(fix);
     }

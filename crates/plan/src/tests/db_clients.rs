@@ -4,7 +4,7 @@ use super::{
     instances::{put, run},
     world::{World, world},
 };
-use api::{assignment::GivenText, reach::Ends};
+use api::{assignment::ProjectedText, reach::PathCheckQuery};
 use serde_json::json;
 use std::net::Ipv4Addr;
 
@@ -19,15 +19,15 @@ fn allow(world: &mut World, clients: &[&str]) -> api::Result<()> {
 
 /// The instances, other than the database, whose addresses the firewall admits all of.
 fn admitted(world: &World) -> Vec<String> {
-    let firewall = &world.snapshot.containers["db"].template.allow;
+    let firewall = &world.state.containers["db"].template.allow;
     assert!(!firewall.is_empty(), "an empty list would admit every client");
-    let table = crate::names(&world.snapshot).names;
+    let table = crate::name_table(&world.state).names;
     let is_admitted = |address: &Ipv4Addr| firewall.iter().any(|range| range.contains(address));
     table.into_iter().filter(|(name, own)| name != "db" && own.iter().all(is_admitted)).map(|(name, _)| name).collect()
 }
 
 fn host_rules(world: &World) -> String {
-    let (GivenText::Plain(text) | GivenText::Sealed(text)) = &world.snapshot.rendered["folder/db/pg_hba.conf"].text;
+    let (ProjectedText::Plain(text) | ProjectedText::Sealed(text)) = &world.state.rendered["folder/db/pg_hba.conf"].text;
     text.to_string()
 }
 
@@ -53,12 +53,12 @@ fn the_database_joins_the_network_of_its_clients() {
     for (client, expected) in [("blue", &["a", "both"][..]), ("container:a", &["a"])] {
         allow(world, &[client]).unwrap();
         assert_eq!(admitted(world), expected);
-        assert_eq!(crate::names(&world.snapshot).names["db"].len(), 2);
+        assert_eq!(crate::name_table(&world.state).names["db"].len(), 2);
     }
     allow(world, &["cluster"]).unwrap();
     run(world, "server s3 8G 4\ncontainer late server=s3");
     assert_eq!(admitted(world), ["a", "both", "late", "other"]);
-    assert_eq!(crate::names(&world.snapshot).names["db"].len(), 1);
+    assert_eq!(crate::name_table(&world.state).names["db"].len(), 1);
 }
 
 #[test]
@@ -82,8 +82,8 @@ fn why_and_the_network_check_name_the_range_that_blocks_an_instance() {
     allow(world, &[]).unwrap();
     let [near, far] = if world.server_of("web/1").unwrap() == "s1" { ["web/1", "web/2"] } else { ["web/2", "web/1"] };
     let checked = |from: &str| {
-        let ways = crate::ways(&world.snapshot, &Ends { from: from.parse().ok(), to: "db".parse().ok() }).unwrap();
-        ways.iter().filter_map(|way| way.judge(Some(&[])).message).collect::<String>()
+        let ways = crate::path_checks(&world.state, &PathCheckQuery { from: from.parse().ok(), to: "db".parse().ok() }).unwrap();
+        ways.iter().filter_map(|check| check.diagnose(Some(&[])).message).collect::<String>()
     };
     let range = "it allows only 10.0.1.0/24 (containers on s1)";
     for blocked in [far, "web", "s2"] {

@@ -39,7 +39,7 @@ fn events() -> impl Strategy<Value = Vec<String>> {
     prop::collection::vec(event, 1..40)
 }
 
-fn beginning() -> impl Strategy<Value = String> {
+fn initial_cluster() -> impl Strategy<Value = String> {
     let rules = vec![
         "",
         "per=2",
@@ -68,41 +68,41 @@ fn beginning() -> impl Strategy<Value = String> {
 }
 
 /// Commands about instances that are not there are left out, as a person could not give them.
-fn possible(world: &World, event: &str) -> bool {
+fn is_applicable(world: &World, event: &str) -> bool {
     let words: Vec<&str> = event.split_whitespace().collect();
     match words[0] {
-        "scale" | "upgrade" => world.snapshot.jobs.contains_key(words[1]),
+        "scale" | "upgrade" => world.state.jobs.contains_key(words[1]),
         "fail" | "sick" | "done" => {
             let (job, slot) = words[1].split_once('/').unwrap();
             let runs = |plan: &api::plan::JobPlan| {
                 plan.placements.iter().any(|one| one.slot.to_string() == slot && one.wanted == api::plan::Wanted::Run)
             };
-            world.snapshot.jobs.contains_key(job) && world.snapshot.job_plans.get(job).is_some_and(|plan| runs(plan))
+            world.state.jobs.contains_key(job) && world.state.job_plans.get(job).is_some_and(|plan| runs(plan))
         }
-        "container" => !world.snapshot.containers.contains_key("c1"),
+        "container" => !world.state.containers.contains_key("c1"),
         _ => true,
     }
 }
 
 /// Would this server take one more instance of the job?
-fn takes(world: &World, server: &Name, job: &JobSpec) -> bool {
-    let snapshot = &world.snapshot;
-    let spec = &snapshot.servers[server];
-    let plan = &snapshot.job_plans[&job.name];
+fn has_capacity_for(world: &World, server: &Name, job: &JobSpec) -> bool {
+    let state = &world.state;
+    let spec = &state.servers[server];
+    let plan = &state.job_plans[&job.name];
     let revision = crate::effective_revision(job, Some(plan));
     let template = crate::template_of(job, revision).unwrap();
-    let reserved: u64 = snapshot
+    let reserved: u64 = state
         .placements()
         .filter(|(_, one)| one.server == *server)
         .map(|(owner, one)| match owner {
             Owner::Job(name) => {
-                let job = snapshot.jobs.get(name);
+                let job = state.jobs.get(name);
                 job.and_then(|job| crate::template_of(job, one.revision)).map_or(0, |template| template.memory().0)
             }
-            Owner::Container(name) => snapshot.containers.get(name).map_or(0, |lone| lone.template.memory().0),
+            Owner::Container(name) => state.containers.get(name).map_or(0, |lone| lone.template.memory().0),
         })
         .sum();
-    let here = |name: &Name| snapshot.placements().any(|(own, one)| own.name() == name && one.server == *server);
+    let here = |name: &Name| state.placements().any(|(own, one)| own.name() == name && one.server == *server);
     let apart = |other: &JobSpec| job.placement.avoid.contains(&other.name) || other.placement.avoid.contains(&job.name);
     // Those that will come back to their volumes have their place there.
     let homes = plan.homes.iter().filter(|home| home.server == *server && home.slot <= job.count).map(|home| home.slot);
@@ -110,29 +110,29 @@ fn takes(world: &World, server: &Name, job: &JobSpec) -> bool {
     let own = placed.chain(homes).collect::<std::collections::BTreeSet<_>>().len();
     let waits = |slot: u32| plan.waiting.iter().any(|waiting| waiting.slot == slot);
     let elsewhere = plan.homes.iter().any(|home| waits(home.slot) && home.server != *server);
-    snapshot.liveness(server) == Liveness::Alive
+    state.liveness(server) == Liveness::Alive
         && !spec.draining
         && !elsewhere
         && reserved + template.memory().0 <= spec.facts.memory.0
         && job.placement.per_server.is_none_or(|most| own < most as usize)
-        && !snapshot.jobs.values().any(|other| other.name != job.name && apart(other) && here(&other.name))
+        && !state.jobs.values().any(|other| other.name != job.name && apart(other) && here(&other.name))
 }
 
 /// Every slot of every job is answered, or waits because nobody takes it.
-fn is_converged(world: &World) -> Result<(), String> {
-    for (name, job) in &world.snapshot.jobs {
-        let Some(plan) = world.snapshot.job_plans.get(name) else {
+fn check_converged(world: &World) -> Result<(), String> {
+    for (name, job) in &world.state.jobs {
+        let Some(plan) = world.state.job_plans.get(name) else {
             return if job.count == 0 { Ok(()) } else { Err(format!("{name} has no plan")) };
         };
-        let hopeless = plan.placements.iter().any(|one| !world.snapshot.serves(one));
+        let hopeless = plan.placements.iter().any(|one| !world.state.is_ready(one));
         let revision = crate::effective_revision(job, Some(plan));
         let done = plan.completed.iter().filter(|done| done.revision == revision).count();
-        if world.serving(name.as_str()) + plan.waiting.len() + done < job.count as usize && !hopeless {
+        if world.ready_count(name.as_str()) + plan.waiting.len() + done < job.count as usize && !hopeless {
             return Err(format!("{name}: slots are neither answered nor waiting"));
         }
         let group = job.placement.group.is_some();
         if let Some(server) =
-            world.snapshot.servers.keys().find(|server| !plan.waiting.is_empty() && !group && takes(world, server, job))
+            world.state.servers.keys().find(|server| !plan.waiting.is_empty() && !group && has_capacity_for(world, server, job))
         {
             return Err(format!("{name} waits, and {server} would take it"));
         }
@@ -144,24 +144,24 @@ fn is_converged(world: &World) -> Result<(), String> {
 }
 
 #[test]
-fn a_rollback_to_a_revision_with_data_keeps_the_laws_when_some_slots_have_none() {
+fn a_rollback_to_a_revision_with_data_keeps_the_invariants_when_some_slots_have_none() {
     let servers = "server s1 4G 8\nserver s2 4G 8\nserver s3 4G 8\nserver s4 6G 8";
     let mut world = world(&format!("{servers}\njob a 5 memory=1G volume=data\njob b 5 memory=1G volume=data"));
     world.run("settle\nupgrade b memory=1G\nlook\nscale b 8\ncontainer c1 memory=1G\nlook\nupgrade b memory=2G");
     world.heal();
     world.run("settle");
-    assert_eq!(is_converged(&world), Ok(()));
+    assert_eq!(check_converged(&world), Ok(()));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, max_shrink_iters: 4_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn histories_converge_and_keep_every_law(start in beginning(), events in events()) {
+    fn random_histories_converge_and_keep_every_invariant(start in initial_cluster(), events in events()) {
         let mut world = world(&start);
         world.run("settle");
         for event in &events {
-            if possible(&world, event) {
+            if is_applicable(&world, event) {
                 world.run(event);
             }
         }
@@ -171,12 +171,12 @@ proptest! {
         }
         world.heal();
         world.run("settle");
-        prop_assert_eq!(is_converged(&world), Ok(()), "after\n{}\n{}\n{}", start, events.join("\n"), world.show());
-        for job in world.snapshot.jobs.clone().keys() {
+        prop_assert_eq!(check_converged(&world), Ok(()), "after\n{}\n{}\n{}", start, events.join("\n"), world.show());
+        for job in world.state.jobs.clone().keys() {
             world.run(&format!("deljob {job}"));
         }
         world.run("rm c1\nsettle");
-        prop_assert!(world.snapshot.job_plans.is_empty() && world.snapshot.container_plans.is_empty(), "{}", world.show());
-        prop_assert!(world.snapshot.reports.values().all(|report| report.instances.is_empty()));
+        prop_assert!(world.state.job_plans.is_empty() && world.state.container_plans.is_empty(), "{}", world.show());
+        prop_assert!(world.state.reports.values().all(|report| report.instances.is_empty()));
     }
 }

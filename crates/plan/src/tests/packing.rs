@@ -3,7 +3,7 @@
 use super::world::{name, world};
 use crate::propose;
 use api::{
-    InstanceId, Name, Snapshot, Timestamp,
+    ClusterState, InstanceId, Name, Timestamp,
     plan::Placement,
     spec::{JobSpec, Strategy as Choice},
 };
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What a slow reckoning knows of a server.
 #[derive(Clone, Debug)]
-struct Plain {
+struct ModelServer {
     number: u16,
     memory: (u64, u64),
     cpu: (u64, u64),
@@ -21,8 +21,8 @@ struct Plain {
     of_job: BTreeMap<Name, u64>,
 }
 
-impl Plain {
-    fn all(snapshot: &Snapshot) -> BTreeMap<Name, Self> {
+impl ModelServer {
+    fn all(state: &ClusterState) -> BTreeMap<Name, Self> {
         let plain = |spec: &api::server::ServerSpec| Self {
             number: spec.number,
             memory: (spec.facts.memory.0, spec.facts.memory.0),
@@ -31,10 +31,10 @@ impl Plain {
             labels: spec.labels.clone(),
             of_job: BTreeMap::new(),
         };
-        snapshot.servers.iter().map(|(name, spec)| (name.clone(), plain(spec))).collect()
+        state.servers.iter().map(|(name, spec)| (name.clone(), plain(spec))).collect()
     }
 
-    fn takes(&self, job: &JobSpec) -> bool {
+    fn fits(&self, job: &JobSpec) -> bool {
         let rules = &job.placement;
         let crowd = self.of_job.get(&job.name).copied().unwrap_or(0);
         job.template.memory().0 <= self.memory.0
@@ -61,7 +61,7 @@ impl Plain {
         }
     }
 
-    fn put(&mut self, job: &JobSpec) {
+    fn add_instance(&mut self, job: &JobSpec) {
         self.memory.0 -= job.template.memory().0;
         self.cpu.0 -= u64::from(job.template.cpu().0);
         self.instances += 1;
@@ -97,35 +97,35 @@ proptest! {
     #[test]
     fn every_choice_is_the_best_of_all(commands in clusters()) {
         let world = world(&commands);
-        let proposal = propose(&world.snapshot, world.now, 0);
-        let mut servers = Plain::all(&world.snapshot);
+        let proposal = propose(&world.state, world.now, 0);
+        let mut servers = ModelServer::all(&world.state);
         let mut made: Vec<(&Name, &Placement)> = Vec::new();
         for (job, plan) in &proposal.jobs {
             made.extend(plan.iter().flat_map(|plan| &plan.placements).map(|one| (job, one)));
         }
         made.sort_by_key(|(_, one)| one.id);
         for (job, one) in made {
-            let spec = &world.snapshot.jobs[job];
-            let avoided: BTreeSet<&Name> = world.snapshot.jobs.values().filter(|other| other.placement.avoid.contains(job) && other.name != *job).map(|other| &other.name).collect();
-            let taking = |plain: &Plain| {
+            let spec = &world.state.jobs[job];
+            let avoided: BTreeSet<&Name> = world.state.jobs.values().filter(|other| other.placement.avoid.contains(job) && other.name != *job).map(|other| &other.name).collect();
+            let taking = |plain: &ModelServer| {
                 let mut careful = spec.as_ref().clone();
                 careful.placement.avoid.retain(|other| other != job);
-                plain.takes(&careful) && avoided.iter().all(|other| !plain.of_job.contains_key(*other))
+                plain.fits(&careful) && avoided.iter().all(|other| !plain.of_job.contains_key(*other))
             };
             let best = servers.iter().filter(|(_, plain)| taking(plain)).min_by_key(|(_, plain)| plain.score(spec)).map(|(name, _)| name.clone());
             prop_assert_eq!(best.as_ref(), Some(&one.server), "{} slot {} in\n{}", job, one.slot, &commands);
-            servers.get_mut(&one.server).unwrap().put(spec);
+            servers.get_mut(&one.server).unwrap().add_instance(spec);
         }
         for (job, plan) in &proposal.jobs {
-            let spec = &world.snapshot.jobs[job];
+            let spec = &world.state.jobs[job];
             let mut alone = spec.as_ref().clone();
             alone.placement.avoid.clear();
-            let strangers = |plain: &Plain| world.snapshot.jobs.values().any(|other| {
+            let runs_avoided_job = |plain: &ModelServer| world.state.jobs.values().any(|other| {
                 let apart = other.placement.avoid.contains(job) || spec.placement.avoid.contains(&other.name);
                 apart && other.name != *job && plain.of_job.contains_key(&other.name)
             });
             if plan.as_ref().is_some_and(|plan| !plan.waiting.is_empty()) {
-                prop_assert!(servers.values().all(|plain| strangers(plain) || !plain.takes(&alone)), "{} waits in\n{}", job, &commands);
+                prop_assert!(servers.values().all(|plain| runs_avoided_job(plain) || !plain.fits(&alone)), "{} waits in\n{}", job, &commands);
             }
         }
     }
@@ -146,14 +146,14 @@ proptest! {
         let places: Vec<u64> = memory.iter().map(free).collect();
         let in_use: Vec<bool> = memory.iter().map(|(size, used)| (1..=*size).contains(used)).collect();
         let wanted = u64::from(count).min(places.iter().sum());
-        prop_assert_eq!(world.serving("web") as u64, wanted);
+        prop_assert_eq!(world.ready_count("web") as u64, wanted);
         // Every set of servers, those in use already always among them.
         let enough = (0u32..1 << places.len()).filter(|set| {
             let chosen = |at: usize| set >> at & 1 == 1;
             (0..places.len()).all(|at| chosen(at) || !in_use[at]) && (0..places.len()).filter(|at| chosen(*at)).map(|at| places[at]).sum::<u64>() >= wanted
         });
         let fewest = enough.map(u32::count_ones).min().unwrap();
-        let used: BTreeSet<&Name> = world.snapshot.placements().map(|(_, one)| &one.server).collect();
+        let used: BTreeSet<&Name> = world.state.placements().map(|(_, one)| &one.server).collect();
         prop_assert_eq!(used.len(), fewest as usize, "{}", world.show());
     }
 
@@ -166,7 +166,7 @@ proptest! {
         }
         let mut world = world(&commands);
         world.run("settle");
-        let used: BTreeSet<&Name> = world.snapshot.placements().map(|(_, one)| &one.server).collect();
+        let used: BTreeSet<&Name> = world.state.placements().map(|(_, one)| &one.server).collect();
         let mut items: Vec<u64> = jobs.iter().flat_map(|(count, half)| vec![half * 512; *count as usize]).collect();
         items.sort_by_key(|item| std::cmp::Reverse(*item));
         let mut free: Vec<(bool, u64)> = sizes.iter().map(|size| (false, size * 1024)).collect();
@@ -178,7 +178,7 @@ proptest! {
                 placed += 1;
             }
         }
-        prop_assert_eq!(world.snapshot.placements().count(), placed);
+        prop_assert_eq!(world.state.placements().count(), placed);
         prop_assert!(used.len() <= free.iter().filter(|(used, _)| *used).count(), "{}", world.show());
     }
 
@@ -190,14 +190,14 @@ proptest! {
         for count in counts {
             world.run(&format!("scale web {count}\nlook\nlook"));
             let newest = world.plan("web").placements.iter().map(|one| one.id).max().unwrap_or(last);
-            prop_assert!(newest <= InstanceId(world.snapshot.next_instance));
+            prop_assert!(newest <= InstanceId(world.state.next_instance));
             last = newest.max(last);
         }
     }
 }
 
 /// A tenth as many jobs as servers, of a hundred instances each, with every strategy and most rules.
-fn mixed(servers: usize) -> Snapshot {
+fn mixed_cluster(servers: usize) -> ClusterState {
     let mut world = world("");
     for at in 1..=servers {
         let (size, disk) = ([16, 32, 64][at % 3], ["fast", "slow"][usize::from(!at.is_multiple_of(3))]);
@@ -216,14 +216,14 @@ fn mixed(servers: usize) -> Snapshot {
         let (count, rule) = if at % 7 == 6 { (5, format!("group=g{at}")) } else { (100, rule) };
         world.run(&format!("job j{at} {count} strategy={strategy} {room} {rule}"));
     }
-    world.snapshot
+    world.state
 }
 
 /// A placement looks at a few servers, and at no more of them in a cluster a hundred times as large than the logarithm allows.
 #[test]
-fn a_placement_does_not_look_at_every_server() {
+fn a_placement_does_not_visit_every_server() {
     let per_placement = |servers: usize| {
-        let (looks, placed) = crate::propose::effort(&mixed(servers), Timestamp(1_000_000));
+        let (looks, placed) = crate::propose::placement_cost(&mixed_cluster(servers), Timestamp(1_000_000));
         assert!(placed as usize > servers * 8, "{placed} placed on {servers}");
         looks as f64 / placed as f64
     };
@@ -234,10 +234,10 @@ fn a_placement_does_not_look_at_every_server() {
 #[test]
 fn instances_of_one_proposal_carry_its_time() {
     let world = world("server s1 8G 4\njob web 3");
-    let proposal = propose(&world.snapshot, Timestamp(5), 0);
+    let proposal = propose(&world.state, Timestamp(5), 0);
     let plan = proposal.jobs[0].1.as_ref().unwrap();
     assert!(
-        plan.placements.iter().all(|one| one.placed == world.snapshot.jobs["web"].created),
+        plan.placements.iter().all(|one| one.placed == world.state.jobs["web"].created),
         "a clock set back makes nobody a predecessor"
     );
     assert_eq!(proposal.jobs[0].0, name("web"));

@@ -2,9 +2,9 @@
 
 use super::world::{World, name, world};
 use crate::{
-    Reach, assignment, assignments, check, informed,
-    liveness::{AWAY_GRACE, SILENT, START_GRACE, Signs, decide, probe_due},
-    names, next_subnet, port_conflicts, ports_in_use, routes, template_digest,
+    PortScope, assignment, assignments, check, has_all_reports,
+    liveness::{AWAY_GRACE, HEARTBEAT_TIMEOUT, START_GRACE, Signals, decide, is_probe_due},
+    name_table, next_subnet, port_conflicts, ports_in_use, routes, template_digest,
 };
 use api::{
     Span, Timestamp,
@@ -15,7 +15,7 @@ use api::{
 };
 use std::{collections::BTreeSet, fmt::Write as _, sync::Arc};
 
-fn three(commands: &str) -> World {
+fn three_servers(commands: &str) -> World {
     let mut world = world("server s1 16G 4\nserver s2 16G 4\nserver s3 16G 4");
     world.run(commands);
     world
@@ -23,11 +23,11 @@ fn three(commands: &str) -> World {
 
 fn table(world: &World) -> String {
     let mut out = String::new();
-    for (name, addresses) in names(&world.snapshot).names {
+    for (name, addresses) in name_table(&world.state).names {
         writeln!(out, "{name} {addresses:?}").unwrap();
     }
-    for server in world.snapshot.servers.keys() {
-        for route in routes(&world.snapshot, server) {
+    for server in world.state.servers.keys() {
+        for route in routes(&world.state, server) {
             writeln!(out, "{server}:{} {:?}", route.port, route.targets).unwrap();
         }
     }
@@ -35,8 +35,8 @@ fn table(world: &World) -> String {
 }
 
 #[test]
-fn names_and_routes_lead_to_what_serves() {
-    let mut world = three("job web 3 port=8080\ncontainer c1 server=s2 port=80\ncontainer c2 server=s3\nlook");
+fn names_and_routes_point_to_ready_instances() {
+    let mut world = three_servers("job web 3 port=8080\ncontainer c1 server=s2 port=80\ncontainer c2 server=s3\nlook");
     insta::assert_snapshot!(table(&world), @r#"
     s1:8080 []
     s2:80 [10.0.2.2:80]
@@ -71,8 +71,8 @@ fn names_and_routes_lead_to_what_serves() {
 }
 
 #[test]
-fn names_lead_to_servers_whose_network_is_shared_and_to_nobody_without_one() {
-    let world = three(
+fn host_network_names_resolve_to_the_server_and_no_network_means_no_name() {
+    let world = three_servers(
         "container c1 server=s2 network=host\ncontainer c2 server=s3 network=none\njob web 2 network=host on=s1,s3\nsettle",
     );
     insta::assert_snapshot!(table(&world), @r"
@@ -84,8 +84,9 @@ fn names_lead_to_servers_whose_network_is_shared_and_to_nobody_without_one() {
 }
 
 #[test]
-fn an_alias_leads_to_all_who_have_it_and_never_takes_a_name() {
-    let mut world = three("job web 2 alias=www,c2 on=s1\ncontainer c1 server=s2 alias=www,c1\ncontainer c2 server=s3\nsettle");
+fn an_alias_resolves_to_all_its_instances_and_never_shadows_a_name() {
+    let mut world =
+        three_servers("job web 2 alias=www,c2 on=s1\ncontainer c1 server=s2 alias=www,c1\ncontainer c2 server=s3\nsettle");
     insta::assert_snapshot!(table(&world), @r"
     c1 [10.0.2.2]
     c2 [10.0.3.3]
@@ -95,102 +96,103 @@ fn an_alias_leads_to_all_who_have_it_and_never_takes_a_name() {
     www [10.0.1.4, 10.0.1.5, 10.0.2.2]
     ");
     world.run("sick c1");
-    assert_eq!(names(&world.snapshot).names["www"].len(), 2);
+    assert_eq!(name_table(&world.state).names["www"].len(), 2);
 }
 
 #[test]
-fn who_is_not_ready_is_in_no_names_and_is_not_replaced() {
-    let mut world = three("job web 2 port=8080\nsettle\nbusy web/1");
+fn an_unready_instance_leaves_dns_and_routes_but_is_not_replaced() {
+    let mut world = three_servers("job web 2 port=8080\nsettle\nbusy web/1");
     let placements = world.plan("web").placements.clone();
-    assert_eq!(names(&world.snapshot).names["web"].len(), 1);
-    assert!(routes(&world.snapshot, &name("s1")).iter().all(|route| route.targets.len() == 1));
+    assert_eq!(name_table(&world.state).names["web"].len(), 1);
+    assert!(routes(&world.state, &name("s1")).iter().all(|route| route.targets.len() == 1));
     world.run("tick 300s\nsettle");
     assert_eq!(world.plan("web").placements, placements);
     world.run("well web/1");
-    assert_eq!(names(&world.snapshot).names["web"].len(), 2);
+    assert_eq!(name_table(&world.state).names["web"].len(), 2);
 }
 
 #[test]
-fn host_names_lead_to_the_server_of_what_serves() {
-    let mut world = three("container blog server=s2 port=80 host=blog.example\njob web 1 port=8080\nlook");
-    let hosts = |world: &World| names(&world.snapshot).hosts["blog.example"].clone();
+fn a_host_name_resolves_to_the_server_of_its_ready_container() {
+    let mut world = three_servers("container blog server=s2 port=80 host=blog.example\njob web 1 port=8080\nlook");
+    let hosts = |world: &World| name_table(&world.state).hosts["blog.example"].clone();
     assert!(hosts(&world).is_empty(), "known, and not there yet");
     world.run("settle");
-    let std::net::IpAddr::V4(address) = world.snapshot.servers["s2"].address else { panic!("s2 has another kind of address") };
+    let std::net::IpAddr::V4(address) = world.state.servers["s2"].address else { panic!("s2 has another kind of address") };
     assert_eq!(hosts(&world), [address]);
     world.run("sick blog");
     assert!(hosts(&world).is_empty());
     world.run("well blog\nrm blog\nsettle");
-    assert!(names(&world.snapshot).hosts.is_empty());
+    assert!(name_table(&world.state).hosts.is_empty());
 }
 
 #[test]
 fn names_take_the_newest_of_a_slot_while_it_is_replaced() {
-    let mut world = three("job web 1\nsettle\nupgrade web image=2\nlook");
-    let old = names(&world.snapshot).names["web"].clone();
+    let mut world = three_servers("job web 1\nsettle\nupgrade web image=2\nlook");
+    let old = name_table(&world.state).names["web"].clone();
     world.run("look");
     let both = world.plan("web").placements.iter().filter(|one| one.wanted == Wanted::Run).count();
-    let new = names(&world.snapshot).names["web"].clone();
+    let new = name_table(&world.state).names["web"].clone();
     assert_eq!((both, new.len()), (2, 1));
     assert_ne!(old, new);
 }
 
 #[test]
 fn assignments_are_the_same_one_by_one_and_all_at_once() {
-    let world = three("job web 3 port=8080\ncontainer c1 server=s2 port=80\nsettle\nupgrade web image=2\nlook\nlook\nlook");
-    let table = Arc::new(names(&world.snapshot));
-    let all = assignments(&world.snapshot, &table);
-    for server in world.snapshot.servers.keys() {
-        assert_eq!(Some(&all[server]), assignment(&world.snapshot, server, &table).as_ref());
+    let world =
+        three_servers("job web 3 port=8080\ncontainer c1 server=s2 port=80\nsettle\nupgrade web image=2\nlook\nlook\nlook");
+    let table = Arc::new(name_table(&world.state));
+    let all = assignments(&world.state, &table);
+    for server in world.state.servers.keys() {
+        assert_eq!(Some(&all[server]), assignment(&world.state, server, &table).as_ref());
     }
     let told = &all["s2"];
     let listed: BTreeSet<&str> = told.pods.values().map(|pod| pod.display.as_str()).collect();
     assert_eq!(listed, BTreeSet::from(["web/3", "c1"]));
     assert!(told.pods.values().all(|pod| told.templates.contains_key(&pod.template)));
     assert_eq!(told.network.peers.iter().map(|peer| peer.name.as_str()).collect::<Vec<_>>(), ["s1", "s3"]);
-    assert_eq!(assignment(&world.snapshot, &name("s9"), &table), None);
+    assert_eq!(assignment(&world.state, &name("s9"), &table), None);
 }
 
 #[test]
-fn what_is_stopped_is_left_out_and_what_drains_is_told_so() {
-    let mut world = three("job web 3\ncontainer c1 server=s1\nsettle\nscale web 0\nrm c1\nlook");
-    let table = Arc::new(names(&world.snapshot));
-    let all = assignments(&world.snapshot, &table);
+fn assignments_omit_stopped_instances_and_mark_draining_ones() {
+    let mut world = three_servers("job web 3\ncontainer c1 server=s1\nsettle\nscale web 0\nrm c1\nlook");
+    let table = Arc::new(name_table(&world.state));
+    let all = assignments(&world.state, &table);
     let mut wanted: Vec<_> =
         all.values().flat_map(|one| one.pods.values().map(|pod| (pod.hostname.as_str(), pod.wanted))).collect();
     wanted.sort_unstable();
     assert_eq!(wanted, [("web-1", Wanted::Drain), ("web-2", Wanted::Drain), ("web-3", Wanted::Drain)]);
     assert!(table.names.is_empty());
-    world.settle();
-    assert!(assignments(&world.snapshot, &table).values().all(|one| one.pods.is_empty()));
+    world.converge();
+    assert!(assignments(&world.state, &table).values().all(|one| one.pods.is_empty()));
 }
 
 #[test]
-fn nothing_is_cut_before_every_server_was_heard_of() {
-    let mut world = three("settle");
-    assert!(informed(&world.snapshot));
-    assert!(!informed(&world.run("unknown s2").snapshot));
-    assert!(informed(&world.run("lose s2").snapshot));
-    world.snapshot.reports.remove("s1");
-    assert!(!informed(&world.snapshot));
+fn assignments_wait_until_every_server_has_reported_or_is_lost() {
+    let mut world = three_servers("settle");
+    assert!(has_all_reports(&world.state));
+    assert!(!has_all_reports(&world.run("unknown s2").state));
+    assert!(has_all_reports(&world.run("lose s2").state));
+    world.state.reports.remove("s1");
+    assert!(!has_all_reports(&world.state));
 }
 
 #[test]
 fn digests_follow_the_content() {
-    let world = three("job a 1 memory=1G\njob b 1 memory=1G\njob c 1 memory=2G");
-    let digest = |job: &str| template_digest(&world.snapshot.jobs[job].template);
+    let world = three_servers("job a 1 memory=1G\njob b 1 memory=1G\njob c 1 memory=2G");
+    let digest = |job: &str| template_digest(&world.state.jobs[job].template);
     assert_eq!(digest("a"), digest("b"));
     assert_ne!(digest("a"), digest("c"));
     assert_eq!(digest("a").len(), 64);
 }
 
 #[test]
-fn an_address_given_back_is_not_handed_out_at_once() {
+fn a_released_address_is_not_reused_at_once() {
     let mut world = world("server s1 16G 4");
     let mut seen = BTreeSet::new();
     for _ in 0..100 {
         world.run("container c\nsettle");
-        assert!(seen.insert(world.snapshot.container_plans["c"].placement.as_ref().unwrap().address));
+        assert!(seen.insert(world.state.container_plans["c"].placement.as_ref().unwrap().address));
         world.run("rm c\nsettle");
     }
 }
@@ -198,95 +200,96 @@ fn an_address_given_back_is_not_handed_out_at_once() {
 #[test]
 fn a_joining_server_gets_the_next_subnet() {
     let mut world = world("");
-    assert_eq!(next_subnet(&world.snapshot).unwrap().to_string(), "10.0.1.0/24");
+    assert_eq!(next_subnet(&world.state).unwrap().to_string(), "10.0.1.0/24");
     world.run("server s1 1G 1\nserver s2 1G 1\nserver s3 1G 1\ndelserver s2");
-    assert_eq!(next_subnet(&world.snapshot).unwrap().to_string(), "10.0.2.0/24");
+    assert_eq!(next_subnet(&world.state).unwrap().to_string(), "10.0.2.0/24");
     let give = |world: &mut World, subnet: &str| {
         let spec = ServerSpec {
-            name: name(&format!("x{}", world.snapshot.servers.len())),
+            name: name(&format!("x{}", world.state.servers.len())),
             subnet: subnet.parse().unwrap(),
-            ..world.snapshot.servers["s1"].as_ref().clone()
+            ..world.state.servers["s1"].as_ref().clone()
         };
-        world.snapshot.servers.insert(spec.name.clone(), Arc::new(spec));
+        world.state.servers.insert(spec.name.clone(), Arc::new(spec));
     };
     give(&mut world, "10.0.2.128/25");
     give(&mut world, "10.0.4.0/22");
-    assert_eq!(next_subnet(&world.snapshot).unwrap().to_string(), "10.0.8.0/24");
-    let mut small = world.snapshot.cluster.as_ref().unwrap().as_ref().clone();
+    assert_eq!(next_subnet(&world.state).unwrap().to_string(), "10.0.8.0/24");
+    let mut small = world.state.cluster.as_ref().unwrap().as_ref().clone();
     small.range = "10.0.0.0/22".parse().unwrap();
-    world.snapshot.cluster = Some(Arc::new(small));
-    assert_eq!(next_subnet(&world.snapshot).unwrap().to_string(), "10.0.0.0/24", "the first only when no other is left");
+    world.state.cluster = Some(Arc::new(small));
+    assert_eq!(next_subnet(&world.state).unwrap().to_string(), "10.0.0.0/24", "the first only when no other is left");
     give(&mut world, "10.0.0.0/24");
-    insta::assert_snapshot!(next_subnet(&world.snapshot).unwrap_err(), @"no /24 is left in the cluster's range 10.0.0.0/22: each belongs to one of its 5 servers");
-    world.snapshot.cluster = None;
-    insta::assert_snapshot!(next_subnet(&world.snapshot).unwrap_err(), @"the cluster has not been started: run roost up");
+    insta::assert_snapshot!(next_subnet(&world.state).unwrap_err(), @"no /24 is left in the cluster's range 10.0.0.0/22: each belongs to one of its 5 servers");
+    world.state.cluster = None;
+    insta::assert_snapshot!(next_subnet(&world.state).unwrap_err(), @"the cluster has not been started: run roost up");
 }
 
 #[test]
-fn ports_that_somebody_has() {
-    let world = three("job web 1 port=8080\ncontainer c1 server=s1 port=80\ncontainer c2 port=81\nsettle");
-    let template = |job: &str| world.snapshot.jobs.get(job).map(|job| job.template.clone());
-    let mut ask = three("job x 1 port=8080,80,81");
-    let wanted = ask.run("").snapshot.jobs["x"].template.clone();
-    let complaints = |reach: Reach<'_>| port_conflicts(&world.snapshot, &wanted, &name("x"), reach).join("\n");
+fn ports_of_other_workloads_conflict() {
+    let world = three_servers("job web 1 port=8080\ncontainer c1 server=s1 port=80\ncontainer c2 port=81\nsettle");
+    let template = |job: &str| world.state.jobs.get(job).map(|job| job.template.clone());
+    let mut ask = three_servers("job x 1 port=8080,80,81");
+    let wanted = ask.run("").state.jobs["x"].template.clone();
+    let conflicts = |reach: PortScope<'_>| port_conflicts(&world.state, &wanted, &name("x"), reach).join("\n");
     let s1 = name("s1");
-    insta::assert_snapshot!(complaints(Reach::On(None)), @"port 8080 is taken on every server by job web: choose another");
-    insta::assert_snapshot!(complaints(Reach::On(Some(&s1))), @r#"
+    insta::assert_snapshot!(conflicts(PortScope::On(None)), @"port 8080 is taken on every server by job web: choose another");
+    insta::assert_snapshot!(conflicts(PortScope::On(Some(&s1))), @r#"
     port 8080 is taken on every server by job web: choose another
     port 80 is taken on s1 by container c1: choose another
     "#);
-    insta::assert_snapshot!(complaints(Reach::Everywhere), @r#"
+    insta::assert_snapshot!(conflicts(PortScope::Everywhere), @r#"
     port 8080 is taken on every server by job web: choose another
     port 80 is taken on s1 by container c1: choose another
     port 81 is taken on s2 by container c2: choose another
     "#);
     let own = template("web").unwrap();
-    assert!(port_conflicts(&world.snapshot, &own, &name("web"), Reach::Everywhere).is_empty(), "its own are no conflict");
+    assert!(port_conflicts(&world.state, &own, &name("web"), PortScope::Everywhere).is_empty(), "its own are no conflict");
 }
 
 #[test]
 fn port_ranges_conflict_wherever_they_overlap() {
-    let mut world = three("container c1 port=8000-8999\ncontainer c2 port=8999\ncontainer c3 port=7990-8000,8999\nsettle");
+    let mut world =
+        three_servers("container c1 port=8000-8999\ncontainer c2 port=8999\ncontainer c3 port=7990-8000,8999\nsettle");
     world.run("container c4 port=8900-9100\ncontainer c5 port=32768-40000\nsettle");
-    let waiting = world.snapshot.container_plans["c4"].waiting.join("; ");
+    let waiting = world.state.container_plans["c4"].waiting.join("; ");
     assert_eq!(waiting, "3 servers: port range 8900-9100 taken by c1, c2, c3");
     let range = |host, container, count| PublishedPort { host, container, count, protocol: Protocol::Tcp, address: None };
     let said =
-        crate::ports_taken(&world.snapshot, &[range(8500, 1, 400), range(39_000, 1, 2000)], &name("new"), Reach::Everywhere);
+        crate::ports_taken(&world.state, &[range(8500, 1, 400), range(39_000, 1, 2000)], &name("new"), PortScope::Everywhere);
     assert!(said[0].starts_with("port range 8500-8899 is taken on "), "{said:?}");
     assert!(said[1].starts_with("port range 39000-40000 of 39000-40999 is taken on "), "{said:?}");
 
-    let mut template = (*world.snapshot.containers["c1"].template).clone();
+    let mut template = (*world.state.containers["c1"].template).clone();
     template.publish = vec![range(0, 8000, 100), range(0, 20_000, 100), range(0, 8500, 1), range(0, 1, 30_000)];
-    crate::choose_ports(&world.snapshot, &mut template, &name("new"), Reach::Everywhere);
+    crate::choose_ports(&world.state, &mut template, &name("new"), PortScope::Everywhere);
     assert_eq!(template.publish.iter().map(|port| port.host).collect::<Vec<_>>(), [40_001, 20_000, 40_101, 0]);
 }
 
 #[test]
-fn ports_that_servers_need_themselves() {
-    let mut world = three("settle");
+fn ports_of_host_programs_and_of_roost_conflict() {
+    let mut world = three_servers("settle");
     for (server, port) in [("s1", 22), ("s2", 22), ("s2", 8080)] {
-        let report = Arc::make_mut(world.snapshot.reports.get_mut(&name(server)).unwrap());
+        let report = Arc::make_mut(world.state.reports.get_mut(&name(server)).unwrap());
         report.ports.push(HeldPort { port, protocol: Protocol::Tcp, program: "sshd".to_owned() });
     }
     let (s1, s3) = (name("s1"), name("s3"));
-    let complaints = |wanted: &[(u16, Protocol)], reach: Reach<'_>| {
+    let conflicts = |wanted: &[(u16, Protocol)], reach: PortScope<'_>| {
         let wanted: Vec<_> = wanted
             .iter()
             .map(|(host, protocol)| PublishedPort { host: *host, container: 80, count: 1, protocol: *protocol, address: None })
             .collect();
-        ports_in_use(&world.snapshot, &wanted, reach).join("\n")
+        ports_in_use(&world.state, &wanted, reach).join("\n")
     };
-    insta::assert_snapshot!(complaints(&[(22, Protocol::Tcp), (80, Protocol::Tcp)], Reach::Everywhere), @r"
+    insta::assert_snapshot!(conflicts(&[(22, Protocol::Tcp), (80, Protocol::Tcp)], PortScope::Everywhere), @r"
     port 22 is taken on s1 by the program sshd: choose another
     port 22 is taken on s2 by the program sshd: choose another
     ");
-    insta::assert_snapshot!(complaints(&[(22, Protocol::Tcp), (8080, Protocol::Tcp)], Reach::On(Some(&s1))), @"port 22 is taken on s1 by the program sshd: choose another");
-    for free in [Reach::On(None), Reach::On(Some(&s3))] {
-        assert_eq!(complaints(&[(22, Protocol::Tcp), (22, Protocol::Udp)], free), "");
+    insta::assert_snapshot!(conflicts(&[(22, Protocol::Tcp), (8080, Protocol::Tcp)], PortScope::On(Some(&s1))), @"port 22 is taken on s1 by the program sshd: choose another");
+    for free in [PortScope::On(None), PortScope::On(Some(&s3))] {
+        assert_eq!(conflicts(&[(22, Protocol::Tcp), (22, Protocol::Udp)], free), "");
     }
     let ours = [(7443, Protocol::Tcp), (7443, Protocol::Udp), (4789, Protocol::Udp), (4789, Protocol::Tcp)];
-    insta::assert_snapshot!(complaints(&ours, Reach::On(None)), @r"
+    insta::assert_snapshot!(conflicts(&ours, PortScope::On(None)), @r"
     port 7443 is Roost's own, for the cluster's API: choose another
     port 7443/udp is Roost's own, for the servers' heartbeats: choose another
     port 4789/udp is Roost's own, for the network between servers: choose another
@@ -294,22 +297,22 @@ fn ports_that_servers_need_themselves() {
     // Free to choose, a container goes where its ports are free; with none such, it is told who has them.
     let run = |world: &mut World, line: &str| {
         world.run(&format!("{line}\nsettle"));
-        let plan = &world.snapshot.container_plans[line.split(' ').nth(1).unwrap()];
+        let plan = &world.state.container_plans[line.split(' ').nth(1).unwrap()];
         plan.placement.as_ref().map(|placement| placement.server.to_string()).ok_or(plan.waiting.join("; "))
     };
     insta::assert_snapshot!(format!("{:?}", run(&mut world, "container c1 port=8080,22")), @r#"Ok("s3")"#);
     insta::assert_snapshot!(format!("{:?}", run(&mut world, "container c2 port=22")), @r#"Err("3 servers: port 22 taken by c1, sshd")"#);
 }
 
-fn signs(now: u64, beat: Option<u64>, answer: Option<u64>, current: Liveness) -> Signs {
+fn signals(now: u64, beat: Option<u64>, answer: Option<u64>, current: Liveness) -> Signals {
     let at = |at: u64| Timestamp(100_000 + at);
-    Signs { now: at(now), started: at(0), last_beat: beat.map(at), last_probe: None, last_answer: answer.map(at), current }
+    Signals { now: at(now), started: at(0), last_beat: beat.map(at), last_probe: None, last_answer: answer.map(at), current }
 }
 
 #[test]
-fn liveness_follows_the_signs() {
+fn liveness_follows_heartbeats_and_probes() {
     use Liveness::{AgentAway, Alive, Lost, Unknown};
-    let (silent, away, start) = (SILENT.0, AWAY_GRACE.0, START_GRACE.0);
+    let (silent, away, start) = (HEARTBEAT_TIMEOUT.0, AWAY_GRACE.0, START_GRACE.0);
     for (now, beat, answer, current, expected) in [
         (0, None, None, Unknown, Unknown),
         (start, None, None, Unknown, Unknown),
@@ -327,30 +330,30 @@ fn liveness_follows_the_signs() {
         (9_000, Some(8_900), None, AgentAway, Alive),
         (100, Some(9_000), None, Alive, Alive),
     ] {
-        assert_eq!(decide(signs(now, beat, answer, current)), expected, "{now} {beat:?} {answer:?} {current:?}");
+        assert_eq!(decide(signals(now, beat, answer, current)), expected, "{now} {beat:?} {answer:?} {current:?}");
     }
 }
 
 #[test]
-fn a_machine_is_tried_when_its_agent_is_silent() {
-    let base = signs(1_900, Some(1_000), None, Liveness::Alive);
-    assert!(probe_due(base));
-    assert!(!probe_due(Signs { now: Timestamp(101_899), ..base }));
-    assert!(!probe_due(Signs { last_probe: Some(Timestamp(101_800)), ..base }));
-    assert!(probe_due(Signs { last_probe: Some(Timestamp(101_400)), ..base }));
-    assert!(!probe_due(Signs { current: Liveness::Lost, ..base }));
+fn a_machine_is_probed_when_its_heartbeats_stop() {
+    let base = signals(1_900, Some(1_000), None, Liveness::Alive);
+    assert!(is_probe_due(base));
+    assert!(!is_probe_due(Signals { now: Timestamp(101_899), ..base }));
+    assert!(!is_probe_due(Signals { last_probe: Some(Timestamp(101_800)), ..base }));
+    assert!(is_probe_due(Signals { last_probe: Some(Timestamp(101_400)), ..base }));
+    assert!(!is_probe_due(Signals { current: Liveness::Lost, ..base }));
 }
 
 #[test]
-fn the_checker_sees_each_kind_of_fault() {
-    let mut sound = three(
+fn the_checker_detects_each_kind_of_fault() {
+    let mut sound = three_servers(
         "server s4 16G 4 disk=ssd\njob web 2 memory=4G per=1\njob db 1 group=g\njob dc 1 group=g avoid=x\njob x 1 on=s3\njob y 1\ncontainer c1 server=s1 port=80\nsettle",
     );
-    assert_eq!(check(&sound.snapshot), Vec::<String>::new());
+    assert_eq!(check(&sound.state), Vec::<String>::new());
     let plan = |world: &mut World, job: &str, change: &dyn Fn(&mut JobPlan)| {
-        let mut plan = world.snapshot.job_plans[job].as_ref().clone();
+        let mut plan = world.state.job_plans[job].as_ref().clone();
         change(&mut plan);
-        world.snapshot.job_plans.insert(name(job), Arc::new(plan));
+        world.state.job_plans.insert(name(job), Arc::new(plan));
     };
     let mut said = Vec::new();
     type Fault = Box<dyn Fn(&mut JobPlan)>;
@@ -370,7 +373,7 @@ fn the_checker_sees_each_kind_of_fault() {
     for (job, change) in changes {
         let mut faulty = sound.clone();
         plan(&mut faulty, job, change.as_ref());
-        let found = check(&faulty.snapshot);
+        let found = check(&faulty.state);
         assert!(!found.is_empty(), "{}", faulty.show());
         said.extend(found);
     }
@@ -388,15 +391,15 @@ fn the_checker_sees_each_kind_of_fault() {
         if commands.starts_with("job x") {
             plan(&mut faulty, "x", &|plan| plan.placements[0].server = name(&dc));
         }
-        said.extend(check(&faulty.snapshot));
+        said.extend(check(&faulty.state));
     }
     let facts = |world: &mut World| {
-        let mut spec = world.snapshot.servers["s2"].as_ref().clone();
+        let mut spec = world.state.servers["s2"].as_ref().clone();
         spec.facts.memory = api::Bytes(1 << 30);
-        world.snapshot.servers.insert(name("s2"), Arc::new(spec));
+        world.state.servers.insert(name("s2"), Arc::new(spec));
     };
     facts(&mut sound);
-    said.extend(check(&sound.snapshot));
+    said.extend(check(&sound.state));
     insta::assert_snapshot!(said.join("\n"), @r#"
     address 10.0.2.3 is both web's (2) and web's (3)
     address 10.0.2.3 of web is no instance's address in 10.0.3.0/24 of s3
@@ -424,8 +427,8 @@ fn the_checker_sees_each_kind_of_fault() {
 }
 
 #[test]
-fn a_look_is_asked_for_when_something_is_due() {
-    let mut world = three("job web 1\nsettle\nfail web/1");
-    assert_eq!(world.look().look_again, Some(Span::millis(250)));
-    assert_eq!(three("job web 1\nsettle").look().look_again, None);
+fn the_planner_requests_another_pass_when_a_deadline_is_pending() {
+    let mut world = three_servers("job web 1\nsettle\nfail web/1");
+    assert_eq!(world.step().requeue_after, Some(Span::millis(250)));
+    assert_eq!(three_servers("job web 1\nsettle").step().requeue_after, None);
 }

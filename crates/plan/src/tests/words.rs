@@ -2,7 +2,7 @@
 
 use super::world::{World, world};
 
-fn three(commands: &str) -> World {
+fn three_servers(commands: &str) -> World {
     let mut world = world("server s1 8G 4 disk=ssd\nserver s2 12G 4\nserver s3 16G 2");
     world.run(commands);
     world
@@ -15,7 +15,7 @@ fn waiting(world: &World, job: &str) -> String {
 
 #[test]
 fn too_large_for_every_server() {
-    let world = three("job small 1 memory=4813M\njob big 2 memory=64G\nsettle");
+    let world = three_servers("job small 1 memory=4813M\njob big 2 memory=64G\nsettle");
     insta::assert_snapshot!(waiting(&world, "big"), @r#"
     1: 3 servers: not enough memory (largest free: 16G on s3; each instance asks for 64G)
     2: 3 servers: not enough memory (largest free: 16G on s3; each instance asks for 64G)
@@ -34,7 +34,7 @@ fn too_large_for_every_server() {
 
 #[test]
 fn every_reason_is_counted() {
-    let mut world = three("server s4 32G 8\nserver s5 32G 8\nserver s6 32G 8\nserver s7 32G 8 disk=ssd");
+    let mut world = three_servers("server s4 32G 8\nserver s5 32G 8\nserver s6 32G 8\nserver s7 32G 8 disk=ssd");
     world.run("drain s4\nlose s5\naway s6\nunknown s7");
     world.run("job a 1 cpu=3 memory=14G\nsettle\njob b 1 require=disk:ssd memory=9G\njob c 1 on=s4\njob d 9 per=1 strategy=spread\nsettle");
     insta::assert_snapshot!(world.show(), @r#"
@@ -54,8 +54,8 @@ fn every_reason_is_counted() {
 }
 
 #[test]
-fn at_most_so_many_per_server() {
-    let world = three("job web 7 per=2\nsettle");
+fn the_per_server_limit_is_explained() {
+    let world = three_servers("job web 7 per=2\nsettle");
     insta::assert_snapshot!(world.why("web/7"), @r#"
     web/7 is waiting: job web asks for 7, at most 2 per server (-r 2), and 3 servers are up
       3 servers: at most 2 per server
@@ -64,8 +64,8 @@ fn at_most_so_many_per_server() {
 }
 
 #[test]
-fn strangers_and_groups() {
-    let mut world = three("job db 3 strategy=spread\nsettle\njob web 1 avoid=db\njob one 1 group=g on=s1\nsettle");
+fn avoid_rules_and_groups_are_explained() {
+    let mut world = three_servers("job db 3 strategy=spread\nsettle\njob web 1 avoid=db\njob one 1 group=g on=s1\nsettle");
     world.run("job two 1 group=g memory=9G\nsettle");
     insta::assert_snapshot!(world.show(), @r#"
     db/1 #1 s1 r1 Run Running
@@ -89,15 +89,15 @@ fn no_servers_at_all() {
 #[test]
 fn a_full_subnet() {
     let mut world = world("server s1 8G 4\njob web 254\nsettle");
-    assert_eq!(world.serving("web"), 253);
+    assert_eq!(world.ready_count("web"), 253);
     insta::assert_snapshot!(waiting(&world, "web"), @"254: 1 server: no address free");
     world.run("scale web 100\nsettle\nscale web 253\nsettle");
-    assert_eq!(world.serving("web"), 253);
+    assert_eq!(world.ready_count("web"), 253);
 }
 
 #[test]
 fn answers_to_why() {
-    let mut world = three("job web 3\ncontainer c1 server=s2\nsettle\ntick 5m");
+    let mut world = three_servers("job web 3\ncontainer c1 server=s2\nsettle\ntick 5m");
     let mut said = Vec::new();
     let mut ask = |world: &World, what: &str| said.push(format!("? {what}\n{}", world.why(what)));
     for what in ["web", "web/2", "web/9", "c1", "s2:c1", "s1:c1", "s1", "c9", "s4:web", "c1/2"] {

@@ -7,9 +7,9 @@
 //! fail web/2   sick web/2   busy web/2   well web/2            bad web 3 fails|sick      tick 5s         settle
 //! ```
 
-use crate::{Proposal, apply, assignment, check, names, propose};
+use crate::{Proposal, apply, assignment, check, name_table, propose};
 use api::{
-    Bytes, Cpu, InstanceId, Name, Snapshot, Span, Timestamp,
+    Bytes, ClusterState, Cpu, InstanceId, Name, Span, Timestamp,
     noun::{Kind, Record},
     plan::{JobPlan, Placement, RolloutState, Wanted},
     report::{Health, InstanceReport, Phase, Report, ServerUsage},
@@ -24,11 +24,11 @@ use std::{
 };
 
 /// Looks after which a world that has not come to rest never will.
-const LOOKS_MAX: usize = 3_000;
+const MAX_PASSES: usize = 3_000;
 
 #[derive(Clone)]
 pub struct World {
-    pub snapshot: Snapshot,
+    pub state: ClusterState,
     pub now: Timestamp,
     pub notes: Vec<String>,
     /// What really is on each server.
@@ -40,7 +40,7 @@ pub struct World {
     /// How new instances of a job's revision turn out.
     bad: HashMap<(Name, u32), Phase>,
     /// Instances whose fate a command has set.
-    fates: BTreeMap<InstanceId, (Phase, Health)>,
+    forced_states: BTreeMap<InstanceId, (Phase, Health)>,
 }
 
 pub fn name(text: &str) -> Name {
@@ -49,16 +49,16 @@ pub fn name(text: &str) -> Name {
 
 pub fn world(commands: &str) -> World {
     let mut world = World {
-        snapshot: Snapshot { next_instance: 1, ..Snapshot::default() },
+        state: ClusterState { next_instance: 1, ..ClusterState::default() },
         now: Timestamp(1_000_000),
         notes: Vec::new(),
         machines: BTreeMap::new(),
         volumes: BTreeMap::new(),
         up: BTreeSet::new(),
         bad: HashMap::new(),
-        fates: BTreeMap::new(),
+        forced_states: BTreeMap::new(),
     };
-    world.snapshot.cluster = Some(Arc::new(ClusterSpec {
+    world.state.cluster = Some(Arc::new(ClusterSpec {
         name: name("home"),
         domain: "internal".to_owned(),
         range: "10.0.0.0/16".parse().unwrap(),
@@ -88,7 +88,7 @@ fn attachment(text: &str) -> Attachment {
 pub struct Options<'a>(Vec<(&'a str, &'a str)>);
 
 impl<'a> Options<'a> {
-    pub fn of(words: &[&'a str]) -> Self {
+    pub fn parse(words: &[&'a str]) -> Self {
         Self(words.iter().filter_map(|word| word.split_once('=')).collect())
     }
     fn get(&self, key: &str) -> Option<&'a str> {
@@ -124,7 +124,7 @@ impl<'a> Options<'a> {
             Some("attached") => NetworkMode::Attached,
             _ => NetworkMode::Cluster,
         };
-        let naming = Naming { aliases: self.list("alias").into_iter().map(name).collect(), ..Naming::default() };
+        let naming = DnsOptions { aliases: self.list("alias").into_iter().map(name).collect(), ..DnsOptions::default() };
         let publish = self.list("port").into_iter().map(port).collect();
         let attachments = self.list("in").into_iter().map(attachment).collect();
         PodTemplate { publish, network, attachments, naming, ..PodTemplate::new(container) }
@@ -158,7 +158,7 @@ impl World {
     }
 
     fn command(&mut self, verb: &str, words: &[&str]) {
-        let options = Options::of(words);
+        let options = Options::parse(words);
         match verb {
             "server" => self.server(words),
             "job" => self.job(words, &options),
@@ -168,13 +168,13 @@ impl World {
             "upgrade" => self.upgrade(words[0], options.template()),
             "empty" => {
                 let (now, (job, slot)) = (self.now, words[0].split_once('/').unwrap());
-                self.change(job, |job| job.emptied.push(Emptied { slot: slot.parse().unwrap(), at: now }));
+                self.change(job, |job| job.emptied.push(EmptiedSlot { slot: slot.parse().unwrap(), at: now }));
             }
             "network" => self.network(words[0], &options).unwrap(),
             "join" => self.attach(words[1], |all| all.push(attachment(words[0]))),
             "leave" => self.attach(words[1], |all| all.retain(|one| one.network != name(words[0]))),
-            "deljob" => drop(self.snapshot.jobs.remove(words[0])),
-            "rm" => drop(self.snapshot.containers.remove(words[0])),
+            "deljob" => drop(self.state.jobs.remove(words[0])),
+            "rm" => drop(self.state.containers.remove(words[0])),
             "delserver" => self.delete_server(words[0]),
             "lose" => self.liveness(words[0], Liveness::Lost),
             "away" => self.liveness(words[0], Liveness::AgentAway),
@@ -183,25 +183,25 @@ impl World {
             "drain" => self.draining(words[0], true),
             "undrain" => self.draining(words[0], false),
             "label" => self.label(words[0], words[1]),
-            "fail" => self.fate(words[0], (Phase::Failed, Health::Starting)),
-            "exit" => self.fate(words[0], (Phase::Exited, Health::Starting)),
-            "done" => self.fate(words[0], DONE),
-            "busy" => self.fate(words[0], (Phase::Running, Health::Unready)),
-            "sick" => self.fate(words[0], (Phase::Running, Health::Unhealthy)),
-            "well" => self.fate(words[0], (Phase::Running, Health::Healthy)),
+            "fail" => self.force_state(words[0], (Phase::Failed, Health::Starting)),
+            "exit" => self.force_state(words[0], (Phase::Exited, Health::Starting)),
+            "done" => self.force_state(words[0], DONE),
+            "busy" => self.force_state(words[0], (Phase::Running, Health::Unready)),
+            "sick" => self.force_state(words[0], (Phase::Running, Health::Unhealthy)),
+            "well" => self.force_state(words[0], (Phase::Running, Health::Healthy)),
             "bad" => {
                 let how = if words[2] == "fails" { Phase::Failed } else { Phase::Starting };
                 self.bad.insert((name(words[0]), words[1].parse().unwrap()), how);
             }
             "tick" => self.now = self.now.after(words[0].parse().unwrap()),
-            "look" => drop(self.look()),
-            "settle" => self.settle(),
+            "look" => drop(self.step()),
+            "settle" => self.converge(),
             other => panic!("no command {other}"),
         }
     }
 
     fn server(&mut self, words: &[&str]) {
-        let number = u16::try_from(self.snapshot.servers.len() + 1).unwrap();
+        let number = u16::try_from(self.state.servers.len() + 1).unwrap();
         let [high, low] = number.to_be_bytes();
         let spec = ServerSpec {
             name: name(words[0]),
@@ -227,8 +227,8 @@ impl World {
         };
         self.up.insert(spec.name.clone());
         self.machines.insert(spec.name.clone(), BTreeMap::new());
-        self.snapshot.liveness.insert(spec.name.clone(), Liveness::Alive);
-        self.snapshot.servers.insert(spec.name.clone(), Arc::new(spec));
+        self.state.liveness.insert(spec.name.clone(), Liveness::Alive);
+        self.state.servers.insert(spec.name.clone(), Arc::new(spec));
     }
 
     fn job(&mut self, words: &[&str], options: &Options<'_>) {
@@ -250,7 +250,7 @@ impl World {
             offers: Default::default(),
             created: self.now,
         };
-        self.snapshot.jobs.insert(spec.name.clone(), Arc::new(spec));
+        self.state.jobs.insert(spec.name.clone(), Arc::new(spec));
     }
 
     fn container(&mut self, which: &str, options: &Options<'_>) {
@@ -268,7 +268,7 @@ impl World {
             offers: Default::default(),
             created: self.now,
         };
-        self.snapshot.containers.insert(spec.name.clone(), Arc::new(spec));
+        self.state.containers.insert(spec.name.clone(), Arc::new(spec));
     }
 
     /// Makes a network as the manager would: `network blue type=routed subnet=10.9.0.0/20 on=s1,s2`.
@@ -285,22 +285,22 @@ impl World {
             spec: spec.into(),
             history: Vec::new(),
         };
-        let before = self.snapshot.records.get(Kind::Network, &record.name).cloned();
-        let record = crate::settle(&self.snapshot, record, before.as_deref())?;
-        self.snapshot.records.insert(Arc::new(record));
+        let before = self.state.records.get(Kind::Network, &record.name).cloned();
+        let record = crate::admit_record(&self.state, record, before.as_deref())?;
+        self.state.records.insert(Arc::new(record));
         Ok(())
     }
 
     fn attach(&mut self, container: &str, change: impl FnOnce(&mut Vec<Attachment>)) {
-        let mut spec = self.snapshot.containers[container].as_ref().clone();
+        let mut spec = self.state.containers[container].as_ref().clone();
         change(&mut Arc::make_mut(&mut spec.template).attachments);
-        self.snapshot.containers.insert(spec.name.clone(), Arc::new(spec));
+        self.state.containers.insert(spec.name.clone(), Arc::new(spec));
     }
 
     fn change(&mut self, job: &str, change: impl FnOnce(&mut JobSpec)) {
-        let mut spec = self.snapshot.jobs[job].as_ref().clone();
+        let mut spec = self.state.jobs[job].as_ref().clone();
         change(&mut spec);
-        self.snapshot.jobs.insert(spec.name.clone(), Arc::new(spec));
+        self.state.jobs.insert(spec.name.clone(), Arc::new(spec));
     }
 
     fn upgrade(&mut self, job: &str, template: PodTemplate) {
@@ -321,75 +321,75 @@ impl World {
     }
 
     fn delete_server(&mut self, server: &str) {
-        self.snapshot.servers.remove(server);
-        self.snapshot.reports.remove(server);
-        self.snapshot.liveness.remove(server);
+        self.state.servers.remove(server);
+        self.state.reports.remove(server);
+        self.state.liveness.remove(server);
         self.machines.remove(server);
         self.up.remove(server);
     }
 
     fn liveness(&mut self, server: &str, liveness: Liveness) {
-        self.snapshot.liveness.insert(name(server), liveness);
+        self.state.liveness.insert(name(server), liveness);
         match liveness {
             Liveness::Alive => drop(self.up.insert(name(server))),
             _ => drop(self.up.remove(server)),
         }
         if liveness == Liveness::Unknown {
-            self.snapshot.reports.remove(server);
+            self.state.reports.remove(server);
         }
     }
 
     fn draining(&mut self, server: &str, draining: bool) {
-        let spec = ServerSpec { draining, ..self.snapshot.servers[server].as_ref().clone() };
-        self.snapshot.servers.insert(spec.name.clone(), Arc::new(spec));
+        let spec = ServerSpec { draining, ..self.state.servers[server].as_ref().clone() };
+        self.state.servers.insert(spec.name.clone(), Arc::new(spec));
     }
 
     fn label(&mut self, server: &str, label: &str) {
-        let mut spec = self.snapshot.servers[server].as_ref().clone();
+        let mut spec = self.state.servers[server].as_ref().clone();
         let (key, value) = label.split_once('=').unwrap();
         spec.labels.insert(key.to_owned(), value.to_owned());
-        self.snapshot.servers.insert(spec.name.clone(), Arc::new(spec));
+        self.state.servers.insert(spec.name.clone(), Arc::new(spec));
     }
 
-    fn fate(&mut self, target: &str, fate: (Phase, Health)) {
+    fn force_state(&mut self, target: &str, fate: (Phase, Health)) {
         let id = match target.split_once('/') {
             Some((job, slot)) => {
-                let placements = &self.snapshot.job_plans[job].placements;
+                let placements = &self.state.job_plans[job].placements;
                 let own = placements.iter().filter(|one| one.slot.to_string() == slot && one.wanted == Wanted::Run);
                 own.map(|one| one.id).max().unwrap()
             }
-            None => self.snapshot.container_plans[target].placement.as_ref().unwrap().id,
+            None => self.state.container_plans[target].placement.as_ref().unwrap().id,
         };
-        self.fates.insert(id, fate);
-        self.agents();
+        self.forced_states.insert(id, fate);
+        self.run_agents();
     }
 
     /// One look: proposes, checks the proposal with every law there is, applies it, and lets the agents work.
-    pub fn look(&mut self) -> Proposal {
-        let proposal = propose(&self.snapshot, self.now, 0);
-        let next = apply(&self.snapshot, &proposal);
+    pub fn step(&mut self) -> Proposal {
+        let proposal = propose(&self.state, self.now, 0);
+        let next = apply(&self.state, &proposal);
         let again = propose(&next, self.now, 0);
         if !again.is_empty() {
             let then = show(&apply(&next, &again));
             panic!("planning the result again changes it: {:?}\n{}---\n{}---\n{then}", again.notes, self.show(), show(&next));
         }
-        let complaints = check(&next);
-        assert!(complaints.is_empty(), "{complaints:#?}\n{}", show(&next));
+        let violations = check(&next);
+        assert!(violations.is_empty(), "{violations:#?}\n{}", show(&next));
         for (name, plan) in &proposal.jobs {
-            self.forward_only(name, plan.as_ref());
+            self.assert_forward_only(name, plan.as_ref());
         }
-        self.snapshot = next;
-        self.one_per_slot();
+        self.state = next;
+        self.assert_one_address_per_slot();
         self.notes.extend(proposal.notes.iter().map(|note| format!("{}: {}", note.name, note.message)));
-        self.agents();
-        self.one_per_slot();
+        self.run_agents();
+        self.assert_one_address_per_slot();
         self.now = self.now.after(Span::millis(100));
         proposal
     }
 
     /// What is wanted of an instance moves forward only, and nothing else about it ever changes.
-    fn forward_only(&self, job: &Name, plan: Option<&JobPlan>) {
-        let Some(old) = self.snapshot.job_plans.get(job) else { return };
+    fn assert_forward_only(&self, job: &Name, plan: Option<&JobPlan>) {
+        let Some(old) = self.state.job_plans.get(job) else { return };
         for one in plan.iter().flat_map(|plan| &plan.placements) {
             if let Some(before) = old.placements.iter().find(|before| before.id == one.id) {
                 assert!(before.wanted <= one.wanted, "{job}/{} goes back from {:?} to {:?}", one.slot, before.wanted, one.wanted);
@@ -398,9 +398,9 @@ impl World {
         }
     }
 
-    fn one_per_slot(&self) {
-        let table = names(&self.snapshot);
-        for (job, plan) in &self.snapshot.job_plans {
+    fn assert_one_address_per_slot(&self) {
+        let table = name_table(&self.state);
+        for (job, plan) in &self.state.job_plans {
             let slot_of: HashMap<Ipv4Addr, u32> = plan.placements.iter().map(|one| (one.address, one.slot)).collect();
             let slots: Vec<u32> =
                 table.names.get(job.as_str()).into_iter().flatten().filter_map(|address| slot_of.get(address).copied()).collect();
@@ -409,25 +409,25 @@ impl World {
     }
 
     /// Every agent that answers does a part of what it was told, and reports.
-    fn agents(&mut self) {
-        let table = Arc::new(names(&self.snapshot));
+    fn run_agents(&mut self) {
+        let table = Arc::new(name_table(&self.state));
         for server in self.up.clone() {
-            let told = assignment(&self.snapshot, &server, &table).unwrap();
+            let assigned = assignment(&self.state, &server, &table).unwrap();
             let jobs: HashMap<InstanceId, (Name, u32)> =
-                self.snapshot.placements().map(|(owner, one)| (one.id, (owner.name().clone(), one.revision))).collect();
+                self.state.placements().map(|(owner, one)| (one.id, (owner.name().clone(), one.revision))).collect();
             let machine = self.machines.get_mut(&server).unwrap();
-            machine.retain(|id, _| told.pods.contains_key(id));
-            let mounted = told.templates.values().flat_map(|template| template.volumes().map(str::to_owned));
+            machine.retain(|id, _| assigned.pods.contains_key(id));
+            let mounted = assigned.templates.values().flat_map(|template| template.volumes().map(str::to_owned));
             self.volumes.entry(server.clone()).or_default().extend(mounted);
-            for (id, pod) in &told.pods {
+            for (id, pod) in &assigned.pods {
                 let bad = jobs.get(id).and_then(|job| self.bad.get(job)).copied();
                 let before = machine.get(id).map(|report| report.phase);
                 let (phase, health) = self
-                    .fates
+                    .forced_states
                     .get(id)
                     .copied()
                     .filter(|_| pod.wanted == Wanted::Run)
-                    .unwrap_or_else(|| next(before, bad, pod.wanted));
+                    .unwrap_or_else(|| next_state(before, bad, pod.wanted));
                 machine.insert(*id, report(phase, health));
             }
             let report = Report {
@@ -439,40 +439,40 @@ impl World {
                 images: Vec::new(),
                 usage: ServerUsage { volumes: self.volumes[&server].clone(), ..ServerUsage::default() },
                 problems: Vec::new(),
-                ports: self.snapshot.reports.get(&server).map(|former| former.ports.clone()).unwrap_or_default(),
+                ports: self.state.reports.get(&server).map(|former| former.ports.clone()).unwrap_or_default(),
                 keys: Default::default(),
             };
-            self.snapshot.take_report(Arc::new(report));
+            self.state.record_report(Arc::new(report));
         }
     }
 
     /// Looks until nothing changes any more, waiting for what is due within two minutes.
-    pub fn settle(&mut self) {
+    pub fn converge(&mut self) {
         let mut quiet = 0;
-        for _ in 0..LOOKS_MAX {
-            let before = self.snapshot.reports.clone();
-            let proposal = self.look();
-            let still = proposal.is_empty() && same(&before, &self.snapshot);
+        for _ in 0..MAX_PASSES {
+            let before = self.state.reports.clone();
+            let proposal = self.step();
+            let still = proposal.is_empty() && has_same_reports(&before, &self.state);
             quiet = if still { quiet + 1 } else { 0 };
-            match proposal.look_again.filter(|_| still) {
+            match proposal.requeue_after.filter(|_| still) {
                 Some(due) if quiet < 40 => self.now = self.now.after(due),
                 _ if quiet >= 2 => return,
                 _ => {}
             }
         }
-        panic!("it does not come to rest:\n{}", show(&self.snapshot));
+        panic!("it does not come to rest:\n{}", show(&self.state));
     }
 
     /// Nothing that was broken is any more.
     pub fn heal(&mut self) {
         self.bad.clear();
-        self.fates.retain(|_, fate| *fate == DONE);
-        self.agents();
+        self.forced_states.retain(|_, fate| *fate == DONE);
+        self.run_agents();
     }
 
     /// The instances of a job that answer.
-    pub fn serving(&self, job: &str) -> usize {
-        names(&self.snapshot).names.get(job).map_or(0, Vec::len)
+    pub fn ready_count(&self, job: &str) -> usize {
+        name_table(&self.state).names.get(job).map_or(0, Vec::len)
     }
 
     pub fn plan(&self, job: &str) -> &JobPlan {
@@ -485,7 +485,7 @@ impl World {
             homes: Vec::new(),
             completed: Vec::new(),
         };
-        self.snapshot.job_plans.get(job).map_or(&NONE, AsRef::as_ref)
+        self.state.job_plans.get(job).map_or(&NONE, AsRef::as_ref)
     }
 
     /// Where a slot runs.
@@ -500,11 +500,11 @@ impl World {
     }
 
     pub fn show(&self) -> String {
-        show(&self.snapshot)
+        show(&self.state)
     }
 
     pub fn why(&self, target: &str) -> String {
-        let why = crate::why(&self.snapshot, &target.parse().unwrap(), self.now);
+        let why = crate::why(&self.state, &target.parse().unwrap(), self.now);
         match why {
             Ok(why) => {
                 let fix = why.fix.map(|fix| format!("fix: {fix}"));
@@ -517,7 +517,7 @@ impl World {
     }
 }
 
-fn same(before: &imbl::OrdMap<Name, Arc<Report>>, after: &Snapshot) -> bool {
+fn has_same_reports(before: &imbl::OrdMap<Name, Arc<Report>>, after: &ClusterState) -> bool {
     before
         .iter()
         .map(|(name, report)| (name, report.as_ref()))
@@ -528,7 +528,7 @@ fn same(before: &imbl::OrdMap<Name, Arc<Report>>, after: &Snapshot) -> bool {
 const DONE: (Phase, Health) = (Phase::Exited, Health::Healthy);
 
 /// The step an agent takes with an instance.
-fn next(before: Option<Phase>, bad: Option<Phase>, wanted: Wanted) -> (Phase, Health) {
+fn next_state(before: Option<Phase>, bad: Option<Phase>, wanted: Wanted) -> (Phase, Health) {
     match (before, wanted, bad) {
         (None, _, _) => (Phase::Starting, Health::Starting),
         (Some(Phase::Stopping | Phase::Exited), Wanted::Drain, _) => (Phase::Exited, Health::Starting),
@@ -559,13 +559,13 @@ pub fn report(phase: Phase, health: Health) -> InstanceReport {
 }
 
 /// The plan as text, a line each instance.
-pub fn show(snapshot: &Snapshot) -> String {
+pub fn show(cluster: &ClusterState) -> String {
     let mut out = String::new();
-    for (job, plan) in &snapshot.job_plans {
+    for (job, plan) in &cluster.job_plans {
         let mut placements: Vec<&Placement> = plan.placements.iter().collect();
         placements.sort_by_key(|one| (one.slot, one.id));
         for one in placements {
-            let state = snapshot.report_of(one).map_or("-".to_owned(), |report| format!("{:?}", report.phase));
+            let state = cluster.report_of(one).map_or("-".to_owned(), |report| format!("{:?}", report.phase));
             let (id, slot, server) = (one.id, one.slot, &one.server);
             writeln!(out, "{job}/{slot} #{id} {server} r{} {:?} {state}", one.revision, one.wanted).unwrap();
         }
@@ -576,7 +576,7 @@ pub fn show(snapshot: &Snapshot) -> String {
             writeln!(out, "{job} {} → {}: {:?}", rollout.from, rollout.to, rollout.state).unwrap();
         }
     }
-    for (name, plan) in &snapshot.container_plans {
+    for (name, plan) in &cluster.container_plans {
         match &plan.placement {
             Some(one) => {
                 writeln!(out, "{name} {} {} {:?} {}", one.server, one.address, one.wanted, plan.waiting.join("; ")).unwrap()

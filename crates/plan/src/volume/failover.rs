@@ -1,6 +1,6 @@
 //! Where copies are kept, and which of them takes over.
 
-use api::{Error, Name, Result, Snapshot, Span, server::Liveness, volume::Volume};
+use api::{ClusterState, Error, Name, Result, Span, server::Liveness, volume::Volume};
 use std::cmp::Reverse;
 
 /// The servers that could get a copy of a volume, best first.
@@ -8,19 +8,19 @@ use std::cmp::Reverse;
 /// A copy on a server that cannot run the volume's users cannot take over, so such servers come last.
 /// Volumes of one pod can only fail over to a server that has them all. A former holder has most of the data already. The holder needs
 /// either the manager or its copies to go on, so they should not fail together.
-pub fn copy_servers<'a>(snapshot: &'a Snapshot, volume: &Volume) -> Vec<&'a Name> {
-    let group = super::group(snapshot, &volume.name);
+pub fn copy_servers<'a>(state: &'a ClusterState, volume: &Volume) -> Vec<&'a Name> {
+    let group = super::group(state, &volume.name);
     let has_sibling =
-        |server| group.iter().filter_map(|name| snapshot.volumes.get(name)).any(|other| other.copies.contains_key(server));
+        |server| group.iter().filter_map(|name| state.volumes.get(name)).any(|other| other.copies.contains_key(server));
     let runs_users = |server: &Name| {
-        let mut users = super::mounting(snapshot, &volume.name);
-        users.all(|(_, template)| crate::check_platform(snapshot, template, std::slice::from_ref(server)).is_ok())
+        let mut users = super::mounting(state, &volume.name);
+        users.all(|(_, template)| crate::check_platform(state, template, std::slice::from_ref(server)).is_ok())
     };
-    let ranked = snapshot.servers.iter().filter_map(|(name, spec)| {
-        let (usage, is_former) = (&snapshot.reports.get(name)?.usage, volume.former.contains_key(name));
+    let ranked = state.servers.iter().filter_map(|(name, spec)| {
+        let (usage, is_former) = (&state.reports.get(name)?.usage, volume.former.contains_key(name));
         let is_taken = volume.holder.as_ref() == Some(name) || volume.copies.contains_key(name);
         let is_open =
-            snapshot.liveness(name) == Liveness::Alive && !spec.draining && (is_former || !usage.volumes.contains(&volume.name));
+            state.liveness(name) == Liveness::Alive && !spec.draining && (is_former || !usage.volumes.contains(&volume.name));
         (is_open && !is_taken)
             .then(|| (Reverse((runs_users(name), has_sibling(name), !spec.manager, is_former, usage.disk_free)), name))
     });
@@ -40,7 +40,7 @@ pub struct Candidate {
 }
 
 /// The copy that takes over. One that is too old needs a person who accepts its loss.
-pub fn choose<'a>(volume: &Volume, candidates: &'a [Candidate], accepted: Span) -> Result<&'a Candidate> {
+pub fn choose_failover<'a>(volume: &Volume, candidates: &'a [Candidate], accepted: Span) -> Result<&'a Candidate> {
     let name = &volume.name;
     let allowed = candidates.iter().filter(|one| one.is_fresh || one.loss <= accepted);
     allowed.min_by_key(|one| (!one.fits, one.loss)).ok_or_else(|| {
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_counts_only_among_copies_within_the_accepted_loss() {
+    fn capacity_counts_only_among_copies_within_the_accepted_loss() {
         let copy = |server, seconds, fits| Candidate {
             server: Name::parse("server", server).unwrap(),
             loss: Span::seconds(seconds),
@@ -67,7 +67,7 @@ mod tests {
             fits,
         };
         let chosen = |all: &[Candidate], accepted| {
-            choose(&Volume::default(), all, Span::seconds(accepted)).map(|one| one.server.to_string())
+            choose_failover(&Volume::default(), all, Span::seconds(accepted)).map(|one| one.server.to_string())
         };
         assert_eq!(chosen(&[copy("a", 40, true), copy("b", 30, true), copy("c", 20, false)], 0).unwrap(), "b");
         assert_eq!(chosen(&[copy("a", 61, true), copy("b", 30, false)], 0).unwrap(), "b");

@@ -1,11 +1,11 @@
 //! The servers on which a volume can be mounted.
 
-use api::{Name, Snapshot, volume::Volume};
+use api::{ClusterState, Name, volume::Volume};
 
 /// The servers that reach a volume's data. None: it has no data yet, and any server will do.
-pub fn reach(snapshot: &Snapshot, volume: &Volume) -> Option<Vec<Name>> {
+pub fn accessible_from(state: &ClusterState, volume: &Volume) -> Option<Vec<Name>> {
     if volume.capabilities().shared {
-        return Some(crate::shared::reach(snapshot, &volume.storage));
+        return Some(crate::shared::mounting_servers(state, &volume.storage));
     }
     volume.holder.clone().map(|holder| vec![holder])
 }

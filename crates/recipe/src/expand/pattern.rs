@@ -3,21 +3,21 @@
 use super::ExpandError;
 
 /// Most steps a match may take: characters of the pattern times characters of the value.
-const STEPS_MAX: usize = 1 << 24;
+const MAX_MATCH_STEPS: usize = 1 << 24;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Token {
-    Is(char),
-    One,
-    Any,
+    Literal(char),
+    AnyChar,
+    AnyText,
 }
 
 impl Token {
     /// Like Docker, no wildcard reaches over the end of a line.
-    const fn takes(self, c: char) -> bool {
+    const fn accepts(self, c: char) -> bool {
         match self {
-            Self::Is(own) => own == c,
-            Self::One | Self::Any => c != '\n',
+            Self::Literal(own) => own == c,
+            Self::AnyChar | Self::AnyText => c != '\n',
         }
     }
 }
@@ -33,13 +33,13 @@ impl Pattern {
         let mut letters = text.chars();
         while let Some(c) = letters.next() {
             tokens.push(match c {
-                '*' => Token::Any,
-                '?' => Token::One,
+                '*' => Token::AnyText,
+                '?' => Token::AnyChar,
                 '\\' => match letters.next() {
-                    Some(c @ ('*' | '?' | '\\' | '}' | '/')) => Token::Is(c),
+                    Some(c @ ('*' | '?' | '\\' | '}' | '/')) => Token::Literal(c),
                     other => return Err(other.map(String::from).unwrap_or_default()),
                 },
-                c => Token::Is(c),
+                c => Token::Literal(c),
             });
         }
         Ok(Self(tokens))
@@ -48,7 +48,7 @@ impl Pattern {
     /// The value without what matches at its beginning.
     pub fn without_prefix(&self, value: &str, longest: bool) -> Result<String, ExpandError> {
         let letters: Vec<char> = value.chars().collect();
-        let end = self.ends(&letters, longest)?.first().copied().flatten();
+        let end = self.match_ends(&letters, longest)?.first().copied().flatten();
         Ok(letters.into_iter().skip(end.unwrap_or_default()).collect())
     }
 
@@ -62,7 +62,7 @@ impl Pattern {
     /// The value with its first match, or all, replaced by this text.
     pub fn replace(&self, value: &str, replacement: &str, all: bool) -> Result<String, ExpandError> {
         let letters: Vec<char> = value.chars().collect();
-        let ends = self.ends(&letters, true)?;
+        let ends = self.match_ends(&letters, true)?;
         let (mut result, mut at, mut last_end) = (String::new(), 0, None);
         while let Some(end) = ends.get(at) {
             // An empty match right behind another counts for nothing.
@@ -86,10 +86,10 @@ impl Pattern {
     }
 
     /// For each place in the value, and its end, where the shortest or longest match that begins there ends.
-    fn ends(&self, letters: &[char], longest: bool) -> Result<Vec<Option<usize>>, ExpandError> {
+    fn match_ends(&self, letters: &[char], longest: bool) -> Result<Vec<Option<usize>>, ExpandError> {
         let tokens = &self.0;
-        if (tokens.len() + 1).saturating_mul(letters.len() + 1) > STEPS_MAX {
-            return Err(ExpandError::TooMuch { pattern: tokens.len(), value: letters.len() });
+        if (tokens.len() + 1).saturating_mul(letters.len() + 1) > MAX_MATCH_STEPS {
+            return Err(ExpandError::MatchTooExpensive { pattern: tokens.len(), value: letters.len() });
         }
         let better = |one: Option<usize>, other: Option<usize>| match (one, other) {
             (Some(one), Some(other)) => Some(if longest { one.max(other) } else { one.min(other) }),
@@ -103,9 +103,9 @@ impl Pattern {
             let mut here: Vec<Option<usize>> = vec![None; tokens.len() + 1];
             here[tokens.len()] = Some(at);
             for (j, token) in tokens.iter().enumerate().rev() {
-                let taken = letter.is_some_and(|c| token.takes(c));
+                let taken = letter.is_some_and(|c| token.accepts(c));
                 here[j] = match token {
-                    Token::Any => better(here[j + 1], next[j].filter(|_| taken)),
+                    Token::AnyText => better(here[j + 1], next[j].filter(|_| taken)),
                     _ => next[j + 1].filter(|_| taken),
                 };
             }
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn no_match_takes_for_ever() {
+    fn matching_time_is_bounded() {
         let value = "a".repeat(100_000);
         assert!(pattern(&"a*".repeat(50)).replace(&value, "", true).is_ok());
         assert!(pattern(&"*a".repeat(500)).replace(&value, "", true).is_err());

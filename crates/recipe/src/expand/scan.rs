@@ -1,6 +1,6 @@
 //! The scanner of expansions: character by character, once through the text.
 
-use super::{DEPTH_MAX, EXPANDED_MAX, ExpandError, Lookup, Pattern};
+use super::{ExpandError, Lookup, MAX_DEPTH, MAX_EXPANDED_BYTES, Pattern};
 
 /// What has been expanded so far, as one text and as words.
 #[derive(Debug, Default)]
@@ -33,12 +33,12 @@ impl Output {
     }
 
     /// Refuses to grow for ever.
-    const fn bounded(&self) -> Result<(), ExpandError> {
-        if self.text.len() > EXPANDED_MAX { Err(ExpandError::TooLong { max: EXPANDED_MAX }) } else { Ok(()) }
+    const fn check_size(&self) -> Result<(), ExpandError> {
+        if self.text.len() > MAX_EXPANDED_BYTES { Err(ExpandError::TooLong { max: MAX_EXPANDED_BYTES }) } else { Ok(()) }
     }
 
     /// The words.
-    pub fn words(mut self) -> Vec<String> {
+    pub fn into_words(mut self) -> Vec<String> {
         self.end_word();
         self.words
     }
@@ -46,13 +46,13 @@ impl Output {
 
 /// Where it ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Until {
+enum Terminator {
     End,
     Brace,
     Slash,
 }
 
-impl Until {
+impl Terminator {
     const fn character(self) -> Option<char> {
         match self {
             Self::End => None,
@@ -83,30 +83,30 @@ impl<'a> Scanner<'a> {
     }
 
     /// Everything to the end.
-    pub fn all(&mut self) -> Result<Output, ExpandError> {
-        self.until(Until::End, false)
+    pub fn expand_all(&mut self) -> Result<Output, ExpandError> {
+        self.expand_until(Terminator::End, false)
     }
 
-    fn shown(&self) -> String {
-        const SHOWN_MAX: usize = 120;
-        if self.text.chars().count() <= SHOWN_MAX {
+    fn excerpt(&self) -> String {
+        const MAX_EXCERPT_CHARS: usize = 120;
+        if self.text.chars().count() <= MAX_EXCERPT_CHARS {
             return self.text.to_owned();
         }
-        format!("{}…", self.text.chars().take(SHOWN_MAX).collect::<String>())
+        format!("{}…", self.text.chars().take(MAX_EXCERPT_CHARS).collect::<String>())
     }
 
     /// Expands up to the end asked for. `raw` leaves escape characters in, for patterns have their own.
-    fn until(&mut self, until: Until, raw: bool) -> Result<Output, ExpandError> {
+    fn expand_until(&mut self, until: Terminator, raw: bool) -> Result<Output, ExpandError> {
         let mut output = Output::default();
         loop {
-            output.bounded()?;
+            output.check_size()?;
             let Some(c) = self.letters.next() else { break };
             match c {
                 c if Some(c) == until.character() => return Ok(output),
-                '\'' if self.quotes => self.single(&mut output)?,
-                '"' if self.quotes => self.double(&mut output, raw)?,
+                '\'' if self.quotes => self.scan_single_quoted(&mut output)?,
+                '"' if self.quotes => self.scan_double_quoted(&mut output, raw)?,
                 '$' => {
-                    let value = self.dollar()?;
+                    let value = self.expand_variable()?;
                     output.append(&value, true);
                 }
                 c if c == self.escape => {
@@ -121,17 +121,17 @@ impl<'a> Scanner<'a> {
             }
         }
         match until {
-            Until::End => Ok(output),
-            Until::Brace => Err(ExpandError::OpenBrace { text: self.shown() }),
-            Until::Slash => Err(ExpandError::NoReplacement { text: self.shown() }),
+            Terminator::End => Ok(output),
+            Terminator::Brace => Err(ExpandError::OpenBrace { text: self.excerpt() }),
+            Terminator::Slash => Err(ExpandError::NoReplacement { text: self.excerpt() }),
         }
     }
 
     /// Behind a single quote: everything up to the next is meant.
-    fn single(&mut self, output: &mut Output) -> Result<(), ExpandError> {
+    fn scan_single_quoted(&mut self, output: &mut Output) -> Result<(), ExpandError> {
         loop {
             match self.letters.next() {
-                None => return Err(ExpandError::OpenQuote { text: self.shown(), quote: '\'', escape: self.escape }),
+                None => return Err(ExpandError::OpenQuote { text: self.excerpt(), quote: '\'', escape: self.escape }),
                 Some('\'') => return Ok(()),
                 Some(c) => output.push(c, false),
             }
@@ -139,14 +139,14 @@ impl<'a> Scanner<'a> {
     }
 
     /// Behind a double quote.
-    fn double(&mut self, output: &mut Output, raw: bool) -> Result<(), ExpandError> {
+    fn scan_double_quoted(&mut self, output: &mut Output, raw: bool) -> Result<(), ExpandError> {
         loop {
-            output.bounded()?;
+            output.check_size()?;
             match self.letters.next() {
-                None => return Err(ExpandError::OpenQuote { text: self.shown(), quote: '"', escape: self.escape }),
+                None => return Err(ExpandError::OpenQuote { text: self.excerpt(), quote: '"', escape: self.escape }),
                 Some('"') => return Ok(()),
                 Some('$') => {
-                    let value = self.dollar()?;
+                    let value = self.expand_variable()?;
                     output.append(&value, false);
                 }
                 Some(c) if c == self.escape => {
@@ -165,52 +165,58 @@ impl<'a> Scanner<'a> {
     }
 
     /// Behind a dollar: a variable's value, or the dollar itself if no name follows.
-    fn dollar(&mut self) -> Result<String, ExpandError> {
+    fn expand_variable(&mut self) -> Result<String, ExpandError> {
         if self.letters.next_if_eq(&'{').is_none() {
-            let name = self.name();
+            let name = self.scan_name();
             return Ok(if name.is_empty() { "$".to_owned() } else { self.value(&name).unwrap_or_default() });
         }
         self.depth += 1;
-        if self.depth > DEPTH_MAX {
-            return Err(ExpandError::TooDeep { text: self.shown(), max: DEPTH_MAX });
+        if self.depth > MAX_DEPTH {
+            return Err(ExpandError::TooDeep { text: self.excerpt(), max: MAX_DEPTH });
         }
-        let value = self.braces();
+        let value = self.expand_braces();
         self.depth -= 1;
         value
     }
 
     /// Behind `${`.
-    fn braces(&mut self) -> Result<String, ExpandError> {
+    fn expand_braces(&mut self) -> Result<String, ExpandError> {
         match self.letters.peek() {
-            None => return Err(ExpandError::OpenBrace { text: self.shown() }),
-            Some('{' | '}' | ':') => return Err(ExpandError::NoName { text: self.shown(), escape: self.escape }),
+            None => return Err(ExpandError::OpenBrace { text: self.excerpt() }),
+            Some('{' | '}' | ':') => return Err(ExpandError::NoName { text: self.excerpt(), escape: self.escape }),
             Some(_) => {}
         }
-        let name = self.name();
+        let name = self.scan_name();
         match self.letters.next() {
-            None => Err(ExpandError::OpenBrace { text: self.shown() }),
+            None => Err(ExpandError::OpenBrace { text: self.excerpt() }),
             Some('}') => Ok(self.value(&name).unwrap_or_default()),
             Some(':') => match self.letters.next() {
                 Some(modifier @ ('-' | '+' | '?')) => {
                     let value = self.value(&name).filter(|value| !value.is_empty());
-                    self.modified(&name, value, modifier, "is not allowed to be empty")
+                    self.apply_modifier(&name, value, modifier, "is not allowed to be empty")
                 }
-                None => Err(ExpandError::OpenBrace { text: self.shown() }),
-                Some(other) => Err(ExpandError::Modifier { text: self.shown(), modifier: format!(":{other}") }),
+                None => Err(ExpandError::OpenBrace { text: self.excerpt() }),
+                Some(other) => Err(ExpandError::Modifier { text: self.excerpt(), modifier: format!(":{other}") }),
             },
             Some(modifier @ ('-' | '+' | '?')) => {
                 let value = self.value(&name);
-                self.modified(&name, value, modifier, "is not allowed to be unset")
+                self.apply_modifier(&name, value, modifier, "is not allowed to be unset")
             }
-            Some(side @ ('#' | '%')) => self.trimmed(&name, side),
-            Some('/') => self.replaced(&name),
-            Some(other) => Err(ExpandError::Modifier { text: self.shown(), modifier: other.to_string() }),
+            Some(side @ ('#' | '%')) => self.trim_value(&name, side),
+            Some('/') => self.replace_in_value(&name),
+            Some(other) => Err(ExpandError::Modifier { text: self.excerpt(), modifier: other.to_string() }),
         }
     }
 
     /// `-` gives another value, `+` another instead of the value, `?` demands one.
-    fn modified(&mut self, name: &str, value: Option<String>, modifier: char, missing: &str) -> Result<String, ExpandError> {
-        let word = self.until(Until::Brace, false)?.text;
+    fn apply_modifier(
+        &mut self,
+        name: &str,
+        value: Option<String>,
+        modifier: char,
+        missing: &str,
+    ) -> Result<String, ExpandError> {
+        let word = self.expand_until(Terminator::Brace, false)?.text;
         match (modifier, value) {
             ('-', value) => Ok(value.unwrap_or(word)),
             ('+', Some(_)) => Ok(word),
@@ -218,36 +224,36 @@ impl<'a> Scanner<'a> {
             (_, Some(value)) => Ok(value),
             (_, None) => {
                 let message = if word.is_empty() { missing.to_owned() } else { word };
-                Err(ExpandError::Demanded { name: name.to_owned(), message })
+                Err(ExpandError::RequiredVariable { name: name.to_owned(), message })
             }
         }
     }
 
     /// `#` and `##` cut at the beginning, `%` and `%%` at the end; one cuts as little as possible, two as much.
-    fn trimmed(&mut self, name: &str, side: char) -> Result<String, ExpandError> {
+    fn trim_value(&mut self, name: &str, side: char) -> Result<String, ExpandError> {
         let longest = self.letters.next_if_eq(&side).is_some();
-        let pattern = self.pattern(Until::Brace)?;
+        let pattern = self.scan_pattern(Terminator::Brace)?;
         let value = self.value(name).unwrap_or_default();
         if side == '#' { pattern.without_prefix(&value, longest) } else { pattern.without_suffix(&value, longest) }
     }
 
     /// `/` replaces the first match, `//` all.
-    fn replaced(&mut self, name: &str) -> Result<String, ExpandError> {
+    fn replace_in_value(&mut self, name: &str) -> Result<String, ExpandError> {
         let all = self.letters.next_if_eq(&'/').is_some();
-        let pattern = self.pattern(Until::Slash)?;
-        let replacement = self.until(Until::Brace, true)?.text;
+        let pattern = self.scan_pattern(Terminator::Slash)?;
+        let replacement = self.expand_until(Terminator::Brace, true)?.text;
         let value = self.value(name).unwrap_or_default();
         let replaced = pattern.replace(&value, &replacement, all)?;
-        if replaced.len() > EXPANDED_MAX { Err(ExpandError::TooLong { max: EXPANDED_MAX }) } else { Ok(replaced) }
+        if replaced.len() > MAX_EXPANDED_BYTES { Err(ExpandError::TooLong { max: MAX_EXPANDED_BYTES }) } else { Ok(replaced) }
     }
 
-    fn pattern(&mut self, until: Until) -> Result<Pattern, ExpandError> {
-        let text = self.until(until, true)?.text;
+    fn scan_pattern(&mut self, until: Terminator) -> Result<Pattern, ExpandError> {
+        let text = self.expand_until(until, true)?.text;
         Pattern::parse(&text).map_err(|letter| ExpandError::PatternEscape { text, letter })
     }
 
     /// A name: letters, digits and `_`; or only digits; or one of the shell's special characters. None of the last two is ever set.
-    fn name(&mut self) -> String {
+    fn scan_name(&mut self) -> String {
         let mut name = String::new();
         if let Some(first) = self.letters.next_if(char::is_ascii_digit) {
             name.push(first);

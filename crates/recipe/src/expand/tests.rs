@@ -3,7 +3,7 @@
 use super::*;
 use proptest::prelude::*;
 
-fn known(name: &str) -> Option<String> {
+fn lookup_test_variable(name: &str) -> Option<String> {
     let value = match name {
         "HOME" => "/home/me",
         "FILE" => "/a/b/c.tar.gz",
@@ -17,8 +17,8 @@ fn known(name: &str) -> Option<String> {
     Some(value.to_owned())
 }
 
-fn expanded(text: &str) -> String {
-    word(text, '\\', &known).unwrap_or_else(|error| format!("! {error}"))
+fn expand_or_error(text: &str) -> String {
+    word(text, '\\', &lookup_test_variable).unwrap_or_else(|error| format!("! {error}"))
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn plain_and_quoted() {
         (r#""open"#, "! \"open has an open \": close it, or write \\\" if it is meant"),
         ("it's", "! it's has an open ': close it, or write \\' if it is meant"),
     ] {
-        assert_eq!(expanded(text), expected, "{text}");
+        assert_eq!(expand_or_error(text), expected, "{text}");
     }
 }
 
@@ -76,12 +76,12 @@ fn names() {
         ),
         ("${.}", "! ${.} has . after a variable's name, which means nothing: there are :- - :+ + :? ? # ## % %% / //"),
     ] {
-        assert_eq!(expanded(text), expected, "{text}");
+        assert_eq!(expand_or_error(text), expected, "{text}");
     }
 }
 
 #[test]
-fn other_values() {
+fn default_alternative_and_required_values() {
     for (text, expected) in [
         ("${NO:-a}${NO-b}${EMPTY:-c}${EMPTY-d}${HOME:-e}", "abc/home/me"),
         ("${NO:+a}${NO+b}${EMPTY:+c}${EMPTY+d}${HOME:+e}", "de"),
@@ -97,7 +97,7 @@ fn other_values() {
         ("${NO:-a b", "! ${NO:-a b has an open ${: add }"),
         ("${HOME:+$HOME:}/bin", "/home/me:/bin"),
     ] {
-        assert_eq!(expanded(text), expected, "{text}");
+        assert_eq!(expand_or_error(text), expected, "{text}");
     }
 }
 
@@ -123,14 +123,14 @@ fn patterns() {
             "! ${FILE:#x} has :# after a variable's name, which means nothing: there are :- - :+ + :? ? # ## % %% / //",
         ),
     ] {
-        assert_eq!(expanded(text), expected, "{text}");
+        assert_eq!(expand_or_error(text), expected, "{text}");
     }
-    assert_eq!(word("${STAR#$STAR}", '\\', &known).unwrap(), "\\*", "a value is a pattern too");
+    assert_eq!(word("${STAR#$STAR}", '\\', &lookup_test_variable).unwrap(), "\\*", "a value is a pattern too");
 }
 
 #[test]
-fn words_are_split_where_nothing_quotes_them() {
-    let split = |text: &str| words(text, '\\', &known).unwrap();
+fn words_are_split_at_unquoted_whitespace() {
+    let split = |text: &str| words(text, '\\', &lookup_test_variable).unwrap();
     assert_eq!(split("80 $WIDE"), ["80", "two", "words"]);
     assert_eq!(split("\"$WIDE\""), ["  two  words "]);
     assert_eq!(split(r"a\ b"), ["a b"]);
@@ -139,16 +139,16 @@ fn words_are_split_where_nothing_quotes_them() {
 
 #[test]
 fn another_escape() {
-    assert_eq!(word("C:\\x`$HOME `` \"`$\"", '`', &known).unwrap(), "C:\\x$HOME ` $");
+    assert_eq!(word("C:\\x`$HOME `` \"`$\"", '`', &lookup_test_variable).unwrap(), "C:\\x$HOME ` $");
 }
 
 #[test]
 fn heredocs_keep_quotes() {
-    assert_eq!(heredoc("it's \"$HOME\" \\$HOME a\\b\n", &known).unwrap(), "it's \"/home/me\" $HOME ab\n");
+    assert_eq!(heredoc("it's \"$HOME\" \\$HOME a\\b\n", &lookup_test_variable).unwrap(), "it's \"/home/me\" $HOME ab\n");
 }
 
 #[test]
-fn bombs_are_defused() {
+fn oversized_expansions_are_rejected() {
     let long = "x".repeat(300_000);
     assert!(matches!(word("$a$a$a$a", '\\', &|_| Some(long.clone())), Err(ExpandError::TooLong { .. })));
     let quoted = format!("\"{}\"", "$a".repeat(100_000));
@@ -165,7 +165,7 @@ proptest! {
     }
 
     #[test]
-    fn texts_without_anything_special_stay(text in "[a-zA-Z0-9 ./=:-]{0,40}") {
+    fn plain_text_is_unchanged(text in "[a-zA-Z0-9 ./=:-]{0,40}") {
         prop_assert_eq!(word(&text, '\\', &|_| None).unwrap(), text);
     }
 }

@@ -7,8 +7,8 @@ use super::{
 use crate::{
     dockerfile::Dockerfile,
     error::{Error, Problem},
-    instruction::{CommandLine, Healthcheck, Instruction, Pair, Times, Verb},
-    parse::{Parsed, Text, command, files, from, pairs, simple},
+    instruction::{CommandLine, Healthcheck, HealthcheckTiming, Instruction, Pair, Verb},
+    parse::{ParsedLine, RawInstruction, command, files, from, pairs, simple},
     port, print,
     text::{lines::Line, words::split},
 };
@@ -19,7 +19,7 @@ use api::{
 use std::collections::BTreeMap;
 
 /// Words that stand at most once.
-const ONCE: [&str; 3] = ["START", "CHECK", "TYPE"];
+const UNIQUE_INSTRUCTIONS: [&str; 3] = ["START", "CHECK", "TYPE"];
 
 pub struct Compiler {
     build: Dockerfile,
@@ -51,76 +51,77 @@ impl Compiler {
         }
     }
 
-    pub fn line(&mut self, line: Line) -> Result<(), Error> {
-        let place = self.build.at(line.first);
+    pub fn compile_line(&mut self, line: Line) -> Result<(), Error> {
+        let location = self.build.location(line.first);
         self.last = line.last;
-        for verb in self.understood(&line).map_err(|problem| place.problem(problem))? {
-            self.build.take(line.clone(), verb)?;
+        for verb in self.translate(&line).map_err(|problem| location.error(problem))? {
+            self.build.push_line(line.clone(), verb)?;
         }
         Ok(())
     }
 
     /// The instructions that a line is; none, when it goes into a label.
-    fn understood(&mut self, line: &Line) -> Result<Vec<Parsed>, Problem> {
-        let text = Text { split: split(&line.text, self.build.escape), heredocs: &line.heredocs, escape: self.build.escape };
+    fn translate(&mut self, line: &Line) -> Result<Vec<ParsedLine>, Problem> {
+        let text =
+            RawInstruction { split: split(&line.text, self.build.escape), heredocs: &line.heredocs, escape: self.build.escape };
         let name = text.split.name.to_ascii_uppercase();
-        self.once(&name, line.first)?;
+        self.check_unique(&name, line.first)?;
         let verb = match name.as_str() {
-            "FROM" => return self.from(&text).map(|from| vec![from]),
-            "ENV" => pairs::env(&text)?,
-            "COPY" => files::copy(&text)?,
-            "RUN" => command::run(&text)?,
-            "VOLUME" => simple::volume(&text)?,
-            "PORT" => self.port(&text)?,
-            "START" => return start(&text),
+            "FROM" => return self.compile_from(&text).map(|from| vec![from]),
+            "ENV" => pairs::parse_env(&text)?,
+            "COPY" => files::parse_copy(&text)?,
+            "RUN" => command::parse_run(&text)?,
+            "VOLUME" => simple::parse_volume(&text)?,
+            "PORT" => self.compile_port(&text)?,
+            "START" => return compile_start(&text),
             word => {
                 match word {
-                    "CHECK" => self.check = Some((words::check(&text)?, line.first)),
-                    "SERVICE" => self.service(words::service(&text)?)?,
-                    "LIMIT" => words::limit(&text, &mut self.limits)?,
-                    "NEEDS" => self.need(words::needs(&text)?),
-                    "TYPE" => self.kind = words::kind(&text)?,
-                    _ => return Err(words::refused(&text.split.name)),
+                    "CHECK" => self.check = Some((words::parse_check(&text)?, line.first)),
+                    "SERVICE" => self.add_service(words::parse_service(&text)?)?,
+                    "LIMIT" => words::parse_limit(&text, &mut self.limits)?,
+                    "NEEDS" => self.add_needs(words::parse_needs(&text)?),
+                    "TYPE" => self.kind = words::parse_type(&text)?,
+                    _ => return Err(words::unknown_instruction(&text.split.name)),
                 }
-                return self.inside(&name).map(|()| Vec::new());
+                return self.check_after_from(&name).map(|()| Vec::new());
             }
         };
-        Ok(vec![Parsed::Verb(verb)])
+        Ok(vec![ParsedLine::Verb(verb)])
     }
 
-    fn once(&mut self, name: &str, line: u32) -> Result<(), Problem> {
-        let Some(word) = ONCE.into_iter().find(|word| *word == name) else { return Ok(()) };
+    fn check_unique(&mut self, name: &str, line: u32) -> Result<(), Problem> {
+        let Some(word) = UNIQUE_INSTRUCTIONS.into_iter().find(|word| *word == name) else { return Ok(()) };
         match self.seen.insert(word, line) {
-            Some(first) => Err(Problem::Twice { word, line: first }),
+            Some(first) => Err(Problem::RepeatedInstruction { word, line: first }),
             None => Ok(()),
         }
     }
 
     /// Nothing stands before FROM.
-    fn inside(&self, word: &str) -> Result<(), Problem> {
+    fn check_after_from(&self, word: &str) -> Result<(), Problem> {
         if self.build.sections.is_empty() { Err(Problem::RecipeBeforeFrom { word: word.to_owned() }) } else { Ok(()) }
     }
 
-    fn from(&self, text: &Text<'_>) -> Result<Parsed, Problem> {
+    fn compile_from(&self, text: &RawInstruction<'_>) -> Result<ParsedLine, Problem> {
         if let Some(section) = self.build.sections.first() {
             return Err(Problem::SecondFrom { line: section.first });
         }
-        let opening = from::from(text)?;
-        if opening.name.is_some() { Err(Problem::NoStages) } else { Ok(Parsed::From(opening)) }
+        let opening = from::parse_from(text)?;
+        if opening.name.is_some() { Err(Problem::NoStages) } else { Ok(ParsedLine::From(opening)) }
     }
 
-    fn port(&mut self, text: &Text<'_>) -> Result<Verb, Problem> {
+    fn compile_port(&mut self, text: &RawInstruction<'_>) -> Result<Verb, Problem> {
         text.rest("PORT", "PORT 80, or PORT 53/udp")?;
-        let verb = simple::expose(text)?;
+        let verb = simple::parse_expose(text)?;
         if let Verb::Expose(words) = &verb
             && self.first_port.is_none()
         {
-            self.first_port = words.first().and_then(|word| port::exposed(word).ok()).map(|ports| *ports.numbers.start());
+            self.first_port = words.first().and_then(|word| port::parse_ports(word).ok()).map(|ports| *ports.numbers.start());
         }
         Ok(verb)
     }
 
-    fn service(&mut self, service: Service) -> Result<(), Problem> {
+    fn add_service(&mut self, service: Service) -> Result<(), Problem> {
         if self.services.iter().any(|other| other.name == service.name) {
             return Err(Problem::ServiceTwice { name: service.name.to_string() });
         }
@@ -128,7 +129,7 @@ impl Compiler {
         Ok(())
     }
 
-    fn need(&mut self, names: Vec<Name>) {
+    fn add_needs(&mut self, names: Vec<Name>) {
         for name in names {
             if !self.needs.contains(&name) {
                 self.needs.push(name);
@@ -141,22 +142,22 @@ impl Compiler {
         if let Some(line) = self.seen.get("START")
             && self.kind == ContainerKind::System
         {
-            return Err(self.build.at(*line).problem(Problem::StartOfSystem));
+            return Err(self.build.location(*line).error(Problem::StartOfSystem));
         }
-        let check = self.probe()?;
+        let check = self.take_probe()?;
         let mut verbs = Vec::new();
         if let Some(Probe::Command(words)) = &check {
             let line = CommandLine::Exec(words.clone());
-            verbs.push(Verb::Healthcheck(Healthcheck::Command { line, times: Times::default() }));
+            verbs.push(Verb::Healthcheck(Healthcheck::Command { line, times: HealthcheckTiming::default() }));
         }
         verbs.push(Verb::Label(self.labels(check.as_ref())));
         let (last, escape) = (self.last, self.build.escape);
-        let instruction = |verb: Verb| Instruction { first: last, last, text: print::shown(&verb, escape), verb };
+        let instruction = |verb: Verb| Instruction { first: last, last, text: print::format_instruction(&verb, escape), verb };
         if let Some(section) = self.build.sections.last_mut() {
             section.instructions.extend(verbs.into_iter().map(instruction));
         }
         let Self { build, kind, services, limits, needs, .. } = self;
-        Ok(Recipe { build: build.checked()?, kind, check, services, limits, needs })
+        Ok(Recipe { build: build.validate()?, kind, check, services, limits, needs })
     }
 
     /// What images have no field for. The kind is always said, for the base's label would be inherited.
@@ -164,23 +165,23 @@ impl Compiler {
         let services: Vec<String> = self.services.iter().map(|service| format!("{} {}", service.name, service.port)).collect();
         let labels = [
             (label::KIND, if self.kind == ContainerKind::System { "system" } else { "app" }.to_owned()),
-            (label::CHECK, check.map(shown).unwrap_or_default()),
+            (label::CHECK, check.map(format_probe).unwrap_or_default()),
             (label::SERVICES, services.join(", ")),
-            (label::LIMITS, limits(&self.limits)),
+            (label::LIMITS, format_limits(&self.limits)),
             (label::NEEDS, self.needs.iter().map(Name::as_str).collect::<Vec<_>>().join(" ")),
         ];
         let said = labels.into_iter().filter(|(_, value)| !value.is_empty());
-        said.map(|(name, value)| Pair { name: name.to_owned(), value: quoted(&value, self.build.escape), legacy: false })
+        said.map(|(name, value)| Pair { name: name.to_owned(), value: escape_value(&value, self.build.escape), legacy: false })
             .collect()
     }
 
-    fn probe(&mut self) -> Result<Option<Probe>, Error> {
+    fn take_probe(&mut self) -> Result<Option<Probe>, Error> {
         match self.check.take() {
             None => Ok(None),
-            Some((Check::Done(probe), _)) => Ok(Some(probe)),
+            Some((Check::Complete(probe), _)) => Ok(Some(probe)),
             Some((Check::HttpPath(path), line)) => {
                 let text = format!("http {path}");
-                let port = self.first_port.ok_or_else(|| self.build.at(line).problem(Problem::CheckPort { text }))?;
+                let port = self.first_port.ok_or_else(|| self.build.location(line).error(Problem::CheckPort { text }))?;
                 Ok(Some(Probe::http(port, path)))
             }
         }
@@ -188,13 +189,13 @@ impl Compiler {
 }
 
 /// What runs, whatever the base would have run.
-fn start(text: &Text<'_>) -> Result<Vec<Parsed>, Problem> {
-    text.no_flags("START")?;
-    let line = command::command_line(text.rest("START", "START and a command")?)?;
-    Ok(vec![Parsed::Verb(Verb::Entrypoint(CommandLine::Exec(Vec::new()))), Parsed::Verb(Verb::Cmd(line))])
+fn compile_start(text: &RawInstruction<'_>) -> Result<Vec<ParsedLine>, Problem> {
+    text.reject_flags("START")?;
+    let line = command::parse_command_line(text.rest("START", "START and a command")?)?;
+    Ok(vec![ParsedLine::Verb(Verb::Entrypoint(CommandLine::Exec(Vec::new()))), ParsedLine::Verb(Verb::Cmd(line))])
 }
 
-fn shown(probe: &Probe) -> String {
+fn format_probe(probe: &Probe) -> String {
     match probe {
         Probe::Command(words) => format!("command {}", serde_json::Value::from(words.as_slice())),
         Probe::Tcp(port) => format!("tcp {port}"),
@@ -204,7 +205,7 @@ fn shown(probe: &Probe) -> String {
     }
 }
 
-fn limits(limits: &Limits) -> String {
+fn format_limits(limits: &Limits) -> String {
     // In whole units if that is exact, else in bytes.
     let exact =
         |memory: Bytes| memory.to_string().parse().ok().filter(|read: &Bytes| *read == memory).map(|_| memory.to_string());
@@ -215,7 +216,7 @@ fn limits(limits: &Limits) -> String {
 }
 
 /// A value that means itself where variables are expanded.
-fn quoted(value: &str, escape: char) -> String {
+fn escape_value(value: &str, escape: char) -> String {
     let special = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '$') || c == escape;
     value.chars().flat_map(|c| special(c).then_some(escape).into_iter().chain([c])).collect()
 }

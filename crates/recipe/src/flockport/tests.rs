@@ -3,7 +3,7 @@
 use super::{label, parse_recipe, read};
 use crate::{
     Kind, parse,
-    tests::{options, show_file},
+    tests::{options, render_file},
 };
 use api::spec::{ContainerKind, Probe};
 use insta::assert_snapshot;
@@ -32,14 +32,14 @@ NEEDS mysql redis mysql
 TYPE app
 ";
 
-fn says(text: &str) -> String {
+fn error_message(text: &str) -> String {
     parse_recipe(text).unwrap_err().to_string()
 }
 
 #[test]
 fn a_whole_recipe() {
     let recipe = parse_recipe(WORDPRESS).unwrap();
-    assert_snapshot!(show_file(&recipe.build, &options()), @r#"
+    assert_snapshot!(render_file(&recipe.build, &options()), @r#"
     run ["/bin/sh","-c","apt-get update &&     apt-get install -y php-fpm nginx"] with DOMAIN=example.com ROOT=/var/www
     copy site.conf -> /etc/nginx/ owner www-data
     copy motd="welcome to example.com\n" -> /etc/motd
@@ -73,17 +73,17 @@ fn a_whole_recipe() {
 }
 
 #[test]
-fn what_it_compiles_to_is_a_dockerfile() {
+fn a_recipe_compiles_to_a_valid_dockerfile() {
     let recipe = parse_recipe(WORDPRESS).unwrap();
     let again = parse(&recipe.build.to_string()).unwrap();
-    assert_eq!(show_file(&again, &options()), show_file(&recipe.build, &options()));
+    assert_eq!(render_file(&again, &options()), render_file(&recipe.build, &options()));
 }
 
 #[test]
 fn checks() {
     let label_of = |text: &str| {
         let recipe = parse_recipe(&format!("FROM x\nPORT 80\n{text}")).unwrap();
-        show_file(&recipe.build, &options())
+        render_file(&recipe.build, &options())
     };
     assert_snapshot!(label_of("CHECK tcp 5432"), @r#"{"ExposedPorts":{"80/tcp":{}},"Env":["PATH=/bin"],"WorkingDir":"/","Labels":{"roost.check":"tcp 5432","roost.kind":"app"}}"#);
     assert_snapshot!(label_of("CHECK http 8080 /a"), @r#"{"ExposedPorts":{"80/tcp":{}},"Env":["PATH=/bin"],"WorkingDir":"/","Labels":{"roost.check":"http 8080 /a","roost.kind":"app"}}"#);
@@ -95,15 +95,15 @@ fn checks() {
 fn systems() {
     let recipe = parse_recipe("FROM debian\nTYPE system\nRUN systemctl enable ssh").unwrap();
     assert_eq!(recipe.kind, ContainerKind::System);
-    assert!(show_file(&recipe.build, &options()).contains(&format!("\"{}\":\"system\"", label::KIND)));
+    assert!(render_file(&recipe.build, &options()).contains(&format!("\"{}\":\"system\"", label::KIND)));
     assert_eq!(
-        says("FROM debian\nSTART sshd\nTYPE system"),
+        error_message("FROM debian\nSTART sshd\nTYPE system"),
         "recipe line 2: START is for apps, and a system starts its own init: remove it, or enable a service with RUN"
     );
 }
 
 #[test]
-fn refusals() {
+fn invalid_recipes_are_rejected() {
     for (text, expected) in [
         ("", "recipe: it has no FROM: begin with FROM and an image, or FROM scratch"),
         ("START x\nFROM y", "recipe line 1: START stands before FROM: write FROM and an image above it"),
@@ -162,15 +162,15 @@ fn refusals() {
         ("FROM x\nNEEDS", "recipe line 2: NEEDS says nothing: write NEEDS mysql"),
         ("FROM x\nTYPE vm", "recipe line 2: TYPE vm is unknown: there are app, system"),
     ] {
-        assert_eq!(says(text), expected, "{text}");
+        assert_eq!(error_message(text), expected, "{text}");
     }
 }
 
 #[test]
 fn either_language_is_read() {
-    assert!(read(Kind::of_file("web.recipe"), "FROM x\nSTART y").is_ok());
+    assert!(read(Kind::from_file_name("web.recipe"), "FROM x\nSTART y").is_ok());
     assert_eq!(
-        read(Kind::of_file("Dockerfile"), "FROM x\nSTART y").unwrap_err().to_string(),
+        read(Kind::from_file_name("Dockerfile"), "FROM x\nSTART y").unwrap_err().to_string(),
         "Dockerfile line 2: unknown instruction START: there are ADD, ARG, CMD, COPY, ENTRYPOINT, ENV, EXPOSE, FROM, HEALTHCHECK, LABEL, MAINTAINER, ONBUILD, RUN, SHELL, STOPSIGNAL, USER, VOLUME, WORKDIR"
     );
 }

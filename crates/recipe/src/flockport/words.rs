@@ -2,18 +2,18 @@
 
 use crate::{
     error::Problem,
-    parse::{Text, command, unknown},
+    parse::{RawInstruction, command, unknown},
     port, suggest,
     text::words,
 };
 use api::spec::{ContainerKind, Limits, Probe};
 
 /// The words of a recipe.
-pub const WORDS: [&str; 12] =
+pub const INSTRUCTION_NAMES: [&str; 12] =
     ["CHECK", "COPY", "ENV", "FROM", "LIMIT", "NEEDS", "PORT", "RUN", "SERVICE", "START", "TYPE", "VOLUME"];
 
 /// What a recipe says instead of a Dockerfile's word.
-const INSTEAD: [(&str, &str); 5] = [
+const REPLACEMENTS: [(&str, &str); 5] = [
     ("CMD", "START"),
     ("ENTRYPOINT", "START"),
     ("EXPOSE", "PORT"),
@@ -22,34 +22,37 @@ const INSTEAD: [(&str, &str); 5] = [
 ];
 
 /// The refusal of a word.
-pub fn refused(word: &str) -> Problem {
-    let instead = INSTEAD.iter().find(|(own, _)| word.eq_ignore_ascii_case(own));
-    instead.map_or_else(|| unknown(word, &WORDS), |(_, instead)| Problem::DockerWord { word: word.to_owned(), instead })
+pub fn unknown_instruction(word: &str) -> Problem {
+    let instead = REPLACEMENTS.iter().find(|(own, _)| word.eq_ignore_ascii_case(own));
+    instead.map_or_else(
+        || unknown(word, &INSTRUCTION_NAMES),
+        |(_, instead)| Problem::DockerOnlyInstruction { word: word.to_owned(), instead },
+    )
 }
 
 /// What is checked; the port of an HTTP check may be missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Check {
-    Done(Probe),
+    Complete(Probe),
     /// On the first port.
     HttpPath(String),
 }
 
-pub fn check(text: &Text<'_>) -> Result<Check, Problem> {
+pub fn parse_check(text: &RawInstruction<'_>) -> Result<Check, Problem> {
     const EXAMPLE: &str = "CHECK tcp 80, CHECK http /path or CHECK command program";
-    text.no_flags("CHECK")?;
+    text.reject_flags("CHECK")?;
     let rest = text.rest("CHECK", EXAMPLE)?;
-    let wrong = || Problem::RecipeWords { word: "CHECK", text: rest.to_owned(), example: EXAMPLE };
+    let wrong = || Problem::RecipeSyntax { word: "CHECK", text: rest.to_owned(), example: EXAMPLE };
     let (kind, rest) = words::first_field(rest).ok_or_else(wrong)?;
     let fields = words::fields(rest);
     match (kind.to_ascii_lowercase().as_str(), fields.as_slice()) {
-        ("tcp", [port]) => number(port).map(|port| Check::Done(Probe::Tcp(port))),
+        ("tcp", [port]) => parse_port(port).map(|port| Check::Complete(Probe::Tcp(port))),
         ("http", [path]) if path.starts_with('/') => Ok(Check::HttpPath(path.clone())),
         ("http", [port, path]) if path.starts_with('/') => {
-            let port = number(port)?;
-            Ok(Check::Done(Probe::http(port, path)))
+            let port = parse_port(port)?;
+            Ok(Check::Complete(Probe::http(port, path)))
         }
-        ("command", [_, ..]) => Ok(Check::Done(Probe::Command(argv(&command::command_line(rest)?)))),
+        ("command", [_, ..]) => Ok(Check::Complete(Probe::Command(argv(&command::parse_command_line(rest)?)))),
         ("tcp" | "http", _) => Err(wrong()),
         (other, _) => {
             let hint = suggest::hint(other, "there are", &["tcp", "http", "command"]);
@@ -62,39 +65,39 @@ fn argv(line: &crate::instruction::CommandLine) -> Vec<String> {
     match line {
         crate::instruction::CommandLine::Exec(words) => words.clone(),
         crate::instruction::CommandLine::Shell(text) => {
-            crate::state::SHELL.map(str::to_owned).into_iter().chain([text.clone()]).collect()
+            crate::state::DEFAULT_SHELL.map(str::to_owned).into_iter().chain([text.clone()]).collect()
         }
     }
 }
 
-fn number(text: &str) -> Result<u16, Problem> {
-    port::number(text).ok_or_else(|| Problem::Port { word: text.to_owned() })
+fn parse_port(text: &str) -> Result<u16, Problem> {
+    port::parse_number(text).ok_or_else(|| Problem::Port { word: text.to_owned() })
 }
 
-pub fn service(text: &Text<'_>) -> Result<super::Service, Problem> {
+pub fn parse_service(text: &RawInstruction<'_>) -> Result<super::Service, Problem> {
     const EXAMPLE: &str = "SERVICE name port, as in SERVICE mysql 3306";
-    text.no_flags("SERVICE")?;
+    text.reject_flags("SERVICE")?;
     match words::fields(text.rest("SERVICE", EXAMPLE)?).as_slice() {
-        [name, port] => Ok(super::Service { name: self::name("service", name)?, port: number(port)? }),
-        _ => Err(Problem::RecipeWords { word: "SERVICE", text: text.split.rest.clone(), example: EXAMPLE }),
+        [name, port] => Ok(super::Service { name: self::parse_name("service", name)?, port: parse_port(port)? }),
+        _ => Err(Problem::RecipeSyntax { word: "SERVICE", text: text.split.rest.clone(), example: EXAMPLE }),
     }
 }
 
-fn name(what: &str, text: &str) -> Result<api::Name, Problem> {
+fn parse_name(what: &str, text: &str) -> Result<api::Name, Problem> {
     api::Name::parse(what, text).map_err(|error| Problem::Value { sentence: error.message })
 }
 
-pub fn needs(text: &Text<'_>) -> Result<Vec<api::Name>, Problem> {
-    text.no_flags("NEEDS")?;
-    words::fields(text.rest("NEEDS", "NEEDS mysql")?).iter().map(|one| name("app or database", one)).collect()
+pub fn parse_needs(text: &RawInstruction<'_>) -> Result<Vec<api::Name>, Problem> {
+    text.reject_flags("NEEDS")?;
+    words::fields(text.rest("NEEDS", "NEEDS mysql")?).iter().map(|one| parse_name("app or database", one)).collect()
 }
 
 /// Adds to the limits what a line says.
-pub fn limit(text: &Text<'_>, limits: &mut Limits) -> Result<(), Problem> {
+pub fn parse_limit(text: &RawInstruction<'_>, limits: &mut Limits) -> Result<(), Problem> {
     const EXAMPLE: &str = "LIMIT memory 512M, LIMIT cpu 0.5 or LIMIT pids 100";
-    text.no_flags("LIMIT")?;
+    text.reject_flags("LIMIT")?;
     let fields = words::fields(text.rest("LIMIT", EXAMPLE)?);
-    let wrong = || Problem::RecipeWords { word: "LIMIT", text: text.split.rest.clone(), example: EXAMPLE };
+    let wrong = || Problem::RecipeSyntax { word: "LIMIT", text: text.split.rest.clone(), example: EXAMPLE };
     let value = |error: api::Error| Problem::Value { sentence: error.message };
     for pair in fields.chunks(2) {
         let [name, amount] = pair else { return Err(wrong()) };
@@ -117,8 +120,8 @@ pub fn limit(text: &Text<'_>, limits: &mut Limits) -> Result<(), Problem> {
     Ok(())
 }
 
-pub fn kind(text: &Text<'_>) -> Result<ContainerKind, Problem> {
-    text.no_flags("TYPE")?;
+pub fn parse_type(text: &RawInstruction<'_>) -> Result<ContainerKind, Problem> {
+    text.reject_flags("TYPE")?;
     let word = text.rest("TYPE", "TYPE app or TYPE system")?;
     match word.to_ascii_lowercase().as_str() {
         "app" => Ok(ContainerKind::App),

@@ -1,16 +1,16 @@
 //! `COPY` and `ADD`.
 
 use super::{
-    Text,
-    flags::{Flags, Takes},
+    RawInstruction,
+    flags::{FlagKind, Flags},
     simple,
 };
 use crate::expand::is_plain;
 use crate::{
     error::Problem,
-    instruction::{Adding, Copying, Files, Verb},
+    instruction::{AddInstruction, CopyInstruction, Files, Verb},
     mode::Mode,
-    mount::fixed,
+    mount::require_literal,
     path,
     text::{
         heredoc::{self, Heredoc},
@@ -18,59 +18,63 @@ use crate::{
     },
 };
 
-pub fn copy(text: &Text<'_>) -> Result<Verb, Problem> {
+pub fn parse_copy(text: &RawInstruction<'_>) -> Result<Verb, Problem> {
     let flags = text.flags(
         "COPY",
         &[
-            ("from", Takes::Text),
-            ("chown", Takes::Text),
-            ("chmod", Takes::Text),
-            ("link", Takes::Switch),
-            ("parents", Takes::Switch),
-            ("exclude", Takes::Texts),
+            ("from", FlagKind::Text),
+            ("chown", FlagKind::Text),
+            ("chmod", FlagKind::Text),
+            ("link", FlagKind::Switch),
+            ("parents", FlagKind::Switch),
+            ("exclude", FlagKind::RepeatedText),
         ],
     )?;
-    let from = flags.text("from").map(|from| fixed("--from", &from)).transpose()?;
-    let files = files("COPY", text, &flags)?;
+    let from = flags.text("from").map(|from| require_literal("--from", &from)).transpose()?;
+    let files = parse_files("COPY", text, &flags)?;
     if let Some(url) = files.sources.iter().find(|source| is_remote(source)) {
         return Err(Problem::CopyUrl { url: url.clone() });
     }
     if from.is_none() {
-        files.sources.iter().filter(|source| is_plain(source)).try_for_each(|source| in_context("COPY", source).map(|_| ()))?;
+        files
+            .sources
+            .iter()
+            .filter(|source| is_plain(source))
+            .try_for_each(|source| resolve_in_context("COPY", source).map(|_| ()))?;
     }
-    Ok(Verb::Copy(Copying { files, from, parents: flags.switch("parents").unwrap_or_default() }))
+    Ok(Verb::Copy(CopyInstruction { files, from, parents: flags.switch("parents").unwrap_or_default() }))
 }
 
-pub fn add(text: &Text<'_>) -> Result<Verb, Problem> {
+pub fn parse_add(text: &RawInstruction<'_>) -> Result<Verb, Problem> {
     let flags = text.flags(
         "ADD",
         &[
-            ("chown", Takes::Text),
-            ("chmod", Takes::Text),
-            ("link", Takes::Switch),
-            ("exclude", Takes::Texts),
-            ("checksum", Takes::Text),
-            ("keep-git-dir", Takes::Switch),
-            ("unpack", Takes::Switch),
+            ("chown", FlagKind::Text),
+            ("chmod", FlagKind::Text),
+            ("link", FlagKind::Switch),
+            ("exclude", FlagKind::RepeatedText),
+            ("checksum", FlagKind::Text),
+            ("keep-git-dir", FlagKind::Switch),
+            ("unpack", FlagKind::Switch),
         ],
     )?;
-    let files = files("ADD", text, &flags)?;
+    let files = parse_files("ADD", text, &flags)?;
     let local = files.sources.iter().filter(|source| is_plain(source) && !is_remote(source));
-    local.into_iter().try_for_each(|source| in_context("ADD", source).map(|_| ()))?;
+    local.into_iter().try_for_each(|source| resolve_in_context("ADD", source).map(|_| ()))?;
     let (checksum, keep_git_dir, unpack) = (flags.text("checksum"), flags.switch("keep-git-dir"), flags.switch("unpack"));
-    Ok(Verb::Add(Adding { files, checksum, keep_git_dir, unpack }))
+    Ok(Verb::Add(AddInstruction { files, checksum, keep_git_dir, unpack }))
 }
 
-fn files(instruction: &'static str, text: &Text<'_>, flags: &Flags) -> Result<Files, Problem> {
+fn parse_files(instruction: &'static str, text: &RawInstruction<'_>, flags: &Flags) -> Result<Files, Problem> {
     let rest = text.rest(instruction, "a source and a destination")?;
-    let json = words::exec_form(rest)?.is_some();
-    let mut words = simple::list(rest)?;
+    let json = words::parse_exec_form(rest)?.is_some();
+    let mut words = simple::parse_list(rest)?;
     let to =
         words.pop().filter(|_| !words.is_empty()).ok_or_else(|| Problem::NoDestination { instruction, rest: rest.to_owned() })?;
-    if !json && heredoc::announced(&to).is_some() {
+    if !json && heredoc::parse_marker(&to).is_some() {
         return Err(Problem::HeredocDestination { instruction });
     }
-    let announces = |word: &String| !json && heredoc::announced(word).is_some();
+    let announces = |word: &String| !json && heredoc::parse_marker(word).is_some();
     let named = |heredoc: &Heredoc| !heredoc.name.contains(['/', ' ', '\t']) && ![".", ".."].contains(&heredoc.name.as_str());
     // A form feed, say, parts words and yet does not join `<<` with a name behind it, as a blank does: it would be a source.
     let nameless = !text.heredocs.is_empty() && words.iter().any(|word| heredoc::lacks_name(word));
@@ -93,13 +97,13 @@ fn files(instruction: &'static str, text: &Text<'_>, flags: &Flags) -> Result<Fi
         excludes: flags.texts("exclude").map(str::to_owned).collect(),
     };
     if is_plain(&files.to) {
-        into_directory(instruction, files.sources.len() + files.inline.len(), &files.to)?;
+        check_destination(instruction, files.sources.len() + files.inline.len(), &files.to)?;
     }
     Ok(files)
 }
 
 /// Refuses several sources and a destination that may be a file.
-pub fn into_directory(instruction: &'static str, sources: usize, to: &str) -> Result<(), Problem> {
+pub fn check_destination(instruction: &'static str, sources: usize, to: &str) -> Result<(), Problem> {
     if sources > 1 && !path::is_directory(to) {
         return Err(Problem::SeveralSources { instruction, to: to.to_owned() });
     }
@@ -107,8 +111,8 @@ pub fn into_directory(instruction: &'static str, sources: usize, to: &str) -> Re
 }
 
 /// The source below the context's root. Refuses what climbs out.
-pub fn in_context(instruction: &'static str, source: &str) -> Result<String, Problem> {
-    path::inside(source).ok_or_else(|| Problem::OutsideContext { instruction, path: source.to_owned() })
+pub fn resolve_in_context(instruction: &'static str, source: &str) -> Result<String, Problem> {
+    path::relative_to_root(source).ok_or_else(|| Problem::OutsideContext { instruction, path: source.to_owned() })
 }
 
 /// Whether a source is fetched from elsewhere.

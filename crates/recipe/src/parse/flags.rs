@@ -4,35 +4,35 @@ use crate::{error::Problem, suggest};
 
 /// What a flag takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Takes {
+pub enum FlagKind {
     /// Nothing, or `true` or `false`.
     Switch,
     /// One text.
     Text,
     /// One text each time it is written.
-    Texts,
+    RepeatedText,
 }
 
 /// The flags of one instruction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flags {
-    given: Vec<(&'static str, String)>,
+    values: Vec<(&'static str, String)>,
 }
 
 impl Flags {
     /// Reads flags as split off; the instruction's name serves the errors.
-    pub fn read(instruction: &'static str, given: &[String], known: &[(&'static str, Takes)]) -> Result<Self, Problem> {
-        let mut flags = Self { given: Vec::new() };
-        for flag in given {
+    pub fn parse(instruction: &'static str, raw_flags: &[String], known: &[(&'static str, FlagKind)]) -> Result<Self, Problem> {
+        let mut flags = Self { values: Vec::new() };
+        for flag in raw_flags {
             let text = flag.strip_prefix("--").unwrap_or(flag);
             let (name, value) = text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
             let Some((name, takes)) = known.iter().find(|(known, _)| *known == name).copied() else {
-                return Err(unknown(instruction, name, known));
+                return Err(unknown_flag(instruction, name, known));
             };
-            if takes != Takes::Texts && flags.texts(name).next().is_some() {
+            if takes != FlagKind::RepeatedText && flags.texts(name).next().is_some() {
                 return Err(Problem::RepeatedFlag { instruction, flag: name });
             }
-            flags.given.push((name, checked(name, takes, value)?));
+            flags.values.push((name, parse_value(name, takes, value)?));
         }
         Ok(flags)
     }
@@ -44,7 +44,7 @@ impl Flags {
 
     /// The texts of a flag, in order.
     pub fn texts<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.given.iter().filter(move |(given, _)| *given == name).map(|(_, text)| text.as_str())
+        self.values.iter().filter(move |(given, _)| *given == name).map(|(_, text)| text.as_str())
     }
 
     /// Whether a switch is on; nothing when it is not given.
@@ -53,10 +53,10 @@ impl Flags {
     }
 }
 
-fn checked(flag: &'static str, takes: Takes, value: Option<&str>) -> Result<String, Problem> {
+fn parse_value(flag: &'static str, takes: FlagKind, value: Option<&str>) -> Result<String, Problem> {
     match (takes, value) {
-        (Takes::Switch, None) => Ok("true".to_owned()),
-        (Takes::Switch, Some(value)) => match value.to_ascii_lowercase().as_str() {
+        (FlagKind::Switch, None) => Ok("true".to_owned()),
+        (FlagKind::Switch, Some(value)) => match value.to_ascii_lowercase().as_str() {
             value @ ("true" | "false") => Ok(value.to_owned()),
             _ => Err(Problem::FlagSwitch { flag, value: value.to_owned() }),
         },
@@ -65,7 +65,7 @@ fn checked(flag: &'static str, takes: Takes, value: Option<&str>) -> Result<Stri
     }
 }
 
-fn unknown(instruction: &'static str, flag: &str, known: &[(&'static str, Takes)]) -> Problem {
+fn unknown_flag(instruction: &'static str, flag: &str, known: &[(&'static str, FlagKind)]) -> Problem {
     if known.is_empty() {
         return Problem::NoFlags { instruction, flag: flag.to_owned() };
     }
@@ -79,11 +79,12 @@ fn unknown(instruction: &'static str, flag: &str, known: &[(&'static str, Takes)
 mod tests {
     use super::*;
 
-    const KNOWN: [(&str, Takes); 3] = [("from", Takes::Text), ("link", Takes::Switch), ("exclude", Takes::Texts)];
+    const TEST_FLAGS: [(&str, FlagKind); 3] =
+        [("from", FlagKind::Text), ("link", FlagKind::Switch), ("exclude", FlagKind::RepeatedText)];
 
     fn read(flags: &[&str]) -> Result<Flags, String> {
         let given: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        Flags::read("COPY", &given, &KNOWN).map_err(|problem| problem.to_string())
+        Flags::parse("COPY", &given, &TEST_FLAGS).map_err(|problem| problem.to_string())
     }
 
     #[test]
@@ -97,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals() {
+    fn invalid_flags_are_rejected() {
         let says = |flag: &str| read(&[flag]).unwrap_err();
         assert_eq!(says("--form=x"), "COPY has no flag --form: did you mean --from?");
         assert_eq!(says("--size=x"), "COPY has no flag --size: it has --from, --link, --exclude");
@@ -105,7 +106,7 @@ mod tests {
         assert_eq!(says("--link=maybe"), "--link=maybe is neither true nor false");
         assert_eq!(read(&["--from=a", "--from=b"]).unwrap_err(), "COPY has --from twice: remove one");
         assert_eq!(
-            Flags::read("USER", &["--x".to_owned()], &[]).unwrap_err().to_string(),
+            Flags::parse("USER", &["--x".to_owned()], &[]).unwrap_err().to_string(),
             "USER has no flags, but --x stands here"
         );
     }

@@ -1,12 +1,12 @@
 //! `FROM [--platform=…] image [AS name]`.
 
-use super::{Text, flags::Takes};
+use super::{RawInstruction, flags::FlagKind};
 use crate::{error::Problem, text::words};
 use serde::{Deserialize, Serialize};
 
 /// The beginning of a stage. Texts are as written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Opening {
+pub struct FromInstruction {
     /// An image, an earlier stage or `scratch`.
     pub base: String,
     /// The stage's name, in small letters.
@@ -20,13 +20,13 @@ pub const SCRATCH: &str = "scratch";
 
 const EXAMPLE: &str = "FROM debian, or FROM debian AS build";
 
-pub fn from(text: &Text<'_>) -> Result<Opening, Problem> {
-    let platform = text.flags("FROM", &[("platform", Takes::Text)])?.text("platform");
+pub fn parse_from(text: &RawInstruction<'_>) -> Result<FromInstruction, Problem> {
+    let platform = text.flags("FROM", &[("platform", FlagKind::Text)])?.text("platform");
     let fields = words::fields(text.rest("FROM", EXAMPLE)?);
     match fields.as_slice() {
-        [base] => Ok(Opening { base: base.clone(), name: None, platform }),
+        [base] => Ok(FromInstruction { base: base.clone(), name: None, platform }),
         [base, word, name] if word.eq_ignore_ascii_case("AS") => {
-            Ok(Opening { base: base.clone(), name: Some(stage_name(name)?), platform })
+            Ok(FromInstruction { base: base.clone(), name: Some(stage_name(name)?), platform })
         }
         _ => Err(Problem::FromWords { rest: text.split.rest.clone() }),
     }

@@ -1,25 +1,25 @@
 //! `ENV`, `LABEL` and `ARG`: names and values.
 
-use super::Text;
+use super::RawInstruction;
 use crate::{
     error::Problem,
     instruction::{Argument, Pair, Verb},
     text::words,
 };
 
-pub fn env(text: &Text<'_>) -> Result<Verb, Problem> {
-    pairs("ENV", "ENV NAME=value", text).map(Verb::Env)
+pub fn parse_env(text: &RawInstruction<'_>) -> Result<Verb, Problem> {
+    parse_pairs("ENV", "ENV NAME=value", text).map(Verb::Env)
 }
 
-pub fn label(text: &Text<'_>) -> Result<Verb, Problem> {
-    pairs("LABEL", "LABEL name=value", text).map(Verb::Label)
+pub fn parse_label(text: &RawInstruction<'_>) -> Result<Verb, Problem> {
+    parse_pairs("LABEL", "LABEL name=value", text).map(Verb::Label)
 }
 
 /// `A=b C="d e"`, or `A everything else` if the first word has no `=`.
-fn pairs(instruction: &'static str, example: &'static str, text: &Text<'_>) -> Result<Vec<Pair>, Problem> {
-    text.no_flags(instruction)?;
+fn parse_pairs(instruction: &'static str, example: &'static str, text: &RawInstruction<'_>) -> Result<Vec<Pair>, Problem> {
+    text.reject_flags(instruction)?;
     let rest = text.rest(instruction, example)?;
-    let words = words::quoted(rest, text.escape);
+    let words = words::split_quoted(rest, text.escape);
     if words.first().is_none_or(|word| !word.contains('=')) {
         let (name, value) =
             words::first_field(rest).ok_or_else(|| Problem::NoValue { instruction, name: rest.to_owned(), example })?;
@@ -33,13 +33,13 @@ fn pairs(instruction: &'static str, example: &'static str, text: &Text<'_>) -> R
     words.into_iter().map(pair).collect()
 }
 
-pub fn arg(text: &Text<'_>) -> Result<Verb, Problem> {
-    text.no_flags("ARG")?;
+pub fn parse_arg(text: &RawInstruction<'_>) -> Result<Verb, Problem> {
+    text.reject_flags("ARG")?;
     let rest = text.rest("ARG", "ARG name, or ARG name=default")?;
     let argument = |word: String| match word.split_once('=') {
         None => Ok(Argument { name: word, default: None }),
         Some(("", _)) => Err(Problem::NoName { instruction: "ARG", word }),
         Some((name, value)) => Ok(Argument { name: name.to_owned(), default: Some(value.to_owned()) }),
     };
-    words::quoted(rest, text.escape).into_iter().map(argument).collect::<Result<_, _>>().map(Verb::Arg)
+    words::split_quoted(rest, text.escape).into_iter().map(argument).collect::<Result<_, _>>().map(Verb::Arg)
 }

@@ -17,10 +17,10 @@ impl fmt::Display for StageId {
 
 /// All names of a file, by number.
 #[derive(Clone, Debug)]
-pub struct Names(Vec<Option<String>>);
+pub struct StageNames(Vec<Option<String>>);
 
-impl Names {
-    pub fn of(file: &Dockerfile) -> Self {
+impl StageNames {
+    pub fn new(file: &Dockerfile) -> Self {
         Self(file.sections.iter().map(|section| section.opening.name.clone()).collect())
     }
 
@@ -35,7 +35,7 @@ impl Names {
     }
 
     /// What a stage is called: by its name, or its number.
-    pub fn shown(&self, id: StageId) -> String {
+    pub fn display_name(&self, id: StageId) -> String {
         self.0.get(id.0).cloned().flatten().unwrap_or_else(|| id.to_string())
     }
 

@@ -1,11 +1,11 @@
 //! What all stages of a build share: names of stages, arguments before the first `FROM`, arguments that were passed.
 
-use super::{Base, Options, StageId, names::Names};
+use super::{Base, Options, StageId, names::StageNames};
 use crate::{
     dockerfile::Dockerfile,
     effect::Origin,
-    error::{Error, Place, Problem},
-    expand::{self, TOGETHER_MAX},
+    error::{Error, Location, Problem},
+    expand::{self, MAX_TOTAL_EXPANDED_BYTES},
     instruction::{Argument, Instruction, Verb},
     kind::Kind,
     parse::from::SCRATCH,
@@ -15,7 +15,7 @@ use api::suggest::nearest;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Arguments that need not be declared: they reach commands as variables, and are not part of what a step is.
-pub const PROXIES: [&str; 10] = [
+pub const PROXY_ARGS: [&str; 10] = [
     "HTTP_PROXY",
     "http_proxy",
     "HTTPS_PROXY",
@@ -33,11 +33,11 @@ pub const PROXIES: [&str; 10] = [
 pub struct Scope {
     pub kind: Kind,
     pub escape: char,
-    pub names: Names,
+    pub names: StageNames,
     /// What stages run on that say nothing else.
     pub platform: Platform,
     /// Arguments that were passed.
-    pub passed: BTreeMap<String, String>,
+    pub build_args: BTreeMap<String, String>,
     /// Arguments before the first `FROM`, and those of the platforms.
     pub globals: BTreeMap<String, String>,
     /// `ONBUILD` of each section.
@@ -46,7 +46,7 @@ pub struct Scope {
 
 impl Scope {
     /// Expands the arguments before the first `FROM`.
-    pub fn of(file: &Dockerfile, options: &Options, names: Names, target: StageId) -> Result<Self, Error> {
+    pub fn new(file: &Dockerfile, options: &Options, names: StageNames, target: StageId) -> Result<Self, Error> {
         let mut globals: BTreeMap<String, String> = BTreeMap::new();
         globals.extend(options.platform.variables("TARGET"));
         globals.extend(options.build_platform.variables("BUILD"));
@@ -57,27 +57,28 @@ impl Scope {
                 value.clone_from(passed);
             }
         }
-        let triggers = file.sections.iter().map(|section| section.instructions.iter().filter_map(trigger).collect()).collect();
-        let (platform, passed) = (options.platform.clone(), options.build_args.clone());
-        let mut scope = Self { kind: file.kind, escape: file.escape, names, platform, passed, globals, triggers };
+        let triggers =
+            file.sections.iter().map(|section| section.instructions.iter().filter_map(onbuild_text).collect()).collect();
+        let (platform, build_args) = (options.platform.clone(), options.build_args.clone());
+        let mut scope = Self { kind: file.kind, escape: file.escape, names, platform, build_args, globals, triggers };
         let mut size = 0;
-        for (argument, line) in declared(&file.globals) {
-            size += scope.declare(argument).map_err(|problem| file.at(line).problem(problem))?;
-            if size > TOGETHER_MAX {
-                return Err(file.at(line).problem(Problem::TogetherTooLong { max: TOGETHER_MAX }));
+        for (argument, line) in declared_args(&file.globals) {
+            size += scope.declare(argument).map_err(|problem| file.location(line).error(problem))?;
+            if size > MAX_TOTAL_EXPANDED_BYTES {
+                return Err(file.location(line).error(Problem::TotalTooLong { max: MAX_TOTAL_EXPANDED_BYTES }));
             }
         }
         Ok(scope)
     }
 
     /// A place in the file.
-    pub const fn at(&self, line: u32) -> Place {
-        Place::Line(self.kind, line)
+    pub const fn location(&self, line: u32) -> Location {
+        Location::Line(self.kind, line)
     }
 
     /// Sets an argument. Returns how long its value is.
     fn declare(&mut self, argument: &Argument) -> Result<usize, Problem> {
-        let value = match (self.passed.get(&argument.name), &argument.default) {
+        let value = match (self.build_args.get(&argument.name), &argument.default) {
             (Some(passed), _) => Some(passed.clone()),
             (None, Some(default)) => Some(self.expand(default)?),
             (None, None) => None,
@@ -95,12 +96,12 @@ impl Scope {
     }
 
     /// What a `FROM` begins from: a stage above, nothing, or an image.
-    pub fn base(&self, text: &str, of: StageId) -> Result<Base, Problem> {
+    pub fn resolve_base(&self, text: &str, current: StageId) -> Result<Base, Problem> {
         let name = self.expand(text)?;
         if name.is_empty() {
             return Err(Problem::EmptyBase { text: text.to_owned() });
         }
-        match self.names.by_name(&name).filter(|id| *id < of) {
+        match self.names.by_name(&name).filter(|id| *id < current) {
             Some(stage) => Ok(Base::Stage(stage)),
             None if name == SCRATCH => Ok(Base::Scratch),
             None => {
@@ -111,12 +112,12 @@ impl Scope {
     }
 
     /// The platform a `FROM` asks for.
-    pub fn asked_platform(&self, text: &str) -> Result<Platform, Problem> {
+    pub fn resolve_platform(&self, text: &str) -> Result<Platform, Problem> {
         self.expand(text)?.parse()
     }
 
     /// What `--from` means: a stage by number or name, nothing, or an image.
-    pub fn origin(&self, what: &'static str, name: &str) -> Result<Origin, Problem> {
+    pub fn resolve_origin(&self, what: &'static str, name: &str) -> Result<Origin, Problem> {
         if !name.is_empty() && name.bytes().all(|b| b.is_ascii_digit()) {
             let count = self.names.count();
             let stage = self.names.find(name).ok_or_else(|| Problem::StageNumber { what, number: name.to_owned(), count });
@@ -139,20 +140,21 @@ impl Scope {
     }
 
     /// Arguments that were passed, and nobody asks for.
-    pub fn unused(&self, file: &Dockerfile) -> Vec<String> {
-        let sections = file.sections.iter().flat_map(|section| declared(&section.instructions));
-        let known: BTreeSet<&str> = declared(&file.globals).chain(sections).map(|(argument, _)| argument.name.as_str()).collect();
-        let asked = |name: &str| known.contains(name) || PROXIES.contains(&name) || self.globals.contains_key(name);
-        self.passed.keys().filter(|name| !asked(name)).cloned().collect()
+    pub fn unused_args(&self, file: &Dockerfile) -> Vec<String> {
+        let sections = file.sections.iter().flat_map(|section| declared_args(&section.instructions));
+        let known: BTreeSet<&str> =
+            declared_args(&file.globals).chain(sections).map(|(argument, _)| argument.name.as_str()).collect();
+        let asked = |name: &str| known.contains(name) || PROXY_ARGS.contains(&name) || self.globals.contains_key(name);
+        self.build_args.keys().filter(|name| !asked(name)).cloned().collect()
     }
 }
 
-fn trigger(instruction: &Instruction) -> Option<String> {
+fn onbuild_text(instruction: &Instruction) -> Option<String> {
     if let Verb::Onbuild(text) = &instruction.verb { Some(text.clone()) } else { None }
 }
 
 /// Arguments, with the lines that declare them.
-fn declared(instructions: &[Instruction]) -> impl Iterator<Item = (&Argument, u32)> {
+fn declared_args(instructions: &[Instruction]) -> impl Iterator<Item = (&Argument, u32)> {
     instructions.iter().flat_map(|one| {
         let list = if let Verb::Arg(list) = &one.verb { list.as_slice() } else { &[] };
         list.iter().map(|argument| (argument, one.first))

@@ -1,11 +1,11 @@
 //! What always holds, for any text.
 
-use super::{options, show_file};
+use super::{options, render_file};
 use crate::{Dockerfile, Ignore, parse, parse_recipe};
 use proptest::prelude::*;
 
 /// A file without where everything stands.
-fn bare(mut file: Dockerfile) -> Dockerfile {
+fn without_positions(mut file: Dockerfile) -> Dockerfile {
     for section in &mut file.sections {
         (section.first, section.last, section.text) = (0, 0, String::new());
     }
@@ -18,7 +18,7 @@ fn bare(mut file: Dockerfile) -> Dockerfile {
 
 /// Reads what was printed, and compares. A text that ends in a lone escape character, as it can at the end of a file, cannot be
 /// printed so that it does not continue.
-fn same_again(file: Dockerfile) -> Result<(), TestCaseError> {
+fn check_round_trip(file: Dockerfile) -> Result<(), TestCaseError> {
     let printed = file.to_string();
     let escape = file.escape;
     let continues = |line: &str| line.trim_end().strip_suffix(escape).is_some_and(|before| !before.ends_with(escape));
@@ -26,7 +26,7 @@ fn same_again(file: Dockerfile) -> Result<(), TestCaseError> {
         return Ok(());
     }
     let again = parse(&printed).map_err(|error| TestCaseError::fail(format!("{error}\n{printed}")))?;
-    prop_assert_eq!(bare(again), bare(file), "{}", printed);
+    prop_assert_eq!(without_positions(again), without_positions(file), "{}", printed);
     Ok(())
 }
 
@@ -84,18 +84,18 @@ fn file() -> impl Strategy<Value = String> {
 }
 
 #[test]
-fn flags_neither_hide_heredocs_nor_are_any() {
+fn flags_do_not_hide_or_start_heredocs() {
     let copy = ["b<<", "'b\"'", "\"it's\"", "b' <<two'"].map(|from| format!("COPY --from={from}  <-\"c\""));
     let run = ["/b<<", "'/b <<two'", "\"/it's\""].map(|target| format!("RUN --mount=target={target} cat"));
     let read = |begun: &str| parse(&format!("{begun} <<two /etc/\nhi\ntwo\n")).unwrap();
     for begun in copy.iter().chain(&run) {
         for escape in ['\\', '`'] {
-            same_again(read(&format!("# escape={escape}\nFROM a\n{begun}"))).unwrap();
+            check_round_trip(read(&format!("# escape={escape}\nFROM a\n{begun}"))).unwrap();
         }
     }
     // What escapes is no quote.
-    same_again(read("FROM a\nCOPY --from=b\\\" c")).unwrap();
-    same_again(read("# escape=`\nFROM a\nCOPY --from=b`\" c")).unwrap();
+    check_round_trip(read("FROM a\nCOPY --from=b\\\" c")).unwrap();
+    check_round_trip(read("# escape=`\nFROM a\nCOPY --from=b`\" c")).unwrap();
 }
 
 proptest! {
@@ -109,22 +109,22 @@ proptest! {
     #[test]
     fn no_file_panics(text in file()) {
         if let Ok(file) = parse(&text) {
-            let _ = show_file(&file, &options());
+            let _ = render_file(&file, &options());
         }
         let _ = parse_recipe(&text);
     }
 
     #[test]
-    fn what_is_printed_is_read_again(text in file()) {
+    fn printed_files_round_trip(text in file()) {
         if let Ok(file) = parse(&text) {
-            same_again(file)?;
+            check_round_trip(file)?;
         }
     }
 
     #[test]
     fn single_lines_are_printed_too(line in line()) {
         if let Ok(file) = parse(&format!("FROM x\n{line}\nx\nE\n")).or_else(|_| parse(&format!("FROM x\n{line}"))) {
-            same_again(file)?;
+            check_round_trip(file)?;
         }
     }
 }

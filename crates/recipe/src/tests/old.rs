@@ -1,6 +1,6 @@
 //! A Dockerfile in the manner of 2017, as it is found in articles: `MAINTAINER`, archives added, services in a start script.
 
-use super::show;
+use super::render;
 use insta::assert_snapshot;
 
 const LAMP: &str = r#"#Dockerfile to create a local environment, based on an image of our own
@@ -22,8 +22,8 @@ EXPOSE 80 443 3306 22
 "#;
 
 #[test]
-fn it_is_understood() {
-    assert_snapshot!(show(LAMP), @r#"
+fn a_legacy_dockerfile_is_evaluated() {
+    assert_snapshot!(render(LAMP), @r#"
     run ["/bin/sh","-c","mkdir -p /var/www/sites/virtual/$SITE && cp /root/local_settings.php var/www/sites/virtual/$SITE && chmod 666 /var/www/sites/virtual/$SITE && chown -R deploy:apache /var/www/sites/virtual/$"]
     run ["/bin/sh","-c","echo \"/sbin/service httpd start\" >> /root/.bashrc"]
     run ["/bin/sh","-c","echo \"/sbin/service mysqld start\" >> /root/.bashrc"]
@@ -38,5 +38,5 @@ fn it_is_understood() {
 #[test]
 fn a_placeholder_is_no_image() {
     let file = LAMP.replace("registry.example.com/centos/6/lamp:latest", "<your docker image location here>");
-    assert_snapshot!(show(&file), @"Dockerfile line 3: FROM <your docker image location here> is not understood: write FROM image, or FROM image AS name");
+    assert_snapshot!(render(&file), @"Dockerfile line 3: FROM <your docker image location here> is not understood: write FROM image, or FROM image AS name");
 }

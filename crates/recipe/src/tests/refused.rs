@@ -1,17 +1,17 @@
 //! What is wrong is refused with one sentence, and its line.
 
-use super::show;
+use super::render;
 
 /// Each file is refused with this sentence.
-fn refused(cases: &[(&str, &str)]) {
+fn assert_rejected(cases: &[(&str, &str)]) {
     for (text, expected) in cases {
-        assert_eq!(show(text), *expected, "{text}");
+        assert_eq!(render(text), *expected, "{text}");
     }
 }
 
 #[test]
 fn words() {
-    refused(&[
+    assert_rejected(&[
         ("FROM x\n\nRUNN ls", "Dockerfile line 3: unknown instruction RUNN: did you mean RUN?"),
         ("FROM x\ncopi a b", "Dockerfile line 2: unknown instruction copi: did you mean COPY?"),
         (
@@ -46,7 +46,7 @@ fn words() {
 
 #[test]
 fn flags() {
-    refused(&[
+    assert_rejected(&[
         ("FROM x\nCOPY --form=y a b", "Dockerfile line 2: COPY has no flag --form: did you mean --from?"),
         ("FROM x\nCOPY --chown a b", "Dockerfile line 2: --chown needs a value: write --chown=…"),
         ("FROM x\nRUN --privileged a", "Dockerfile line 2: RUN has no flag --privileged: it has --mount, --network, --security"),
@@ -75,7 +75,7 @@ fn flags() {
 
 #[test]
 fn ports_signals_checks() {
-    refused(&[
+    assert_rejected(&[
         (
             "FROM x\nEXPOSE 70000",
             "Dockerfile line 2: 70000 is no port: write a number from 1 to 65535, as in 80 or 53/udp, or a range, as in 8000-8010",
@@ -132,7 +132,7 @@ fn ports_signals_checks() {
 
 #[test]
 fn files() {
-    refused(&[
+    assert_rejected(&[
         ("FROM x\nCOPY a", "Dockerfile line 2: COPY a has no destination: write COPY source destination"),
         ("FROM x\nCOPY", "Dockerfile line 2: COPY says nothing: write a source and a destination"),
         ("FROM x\nCOPY a b /c", "Dockerfile line 2: COPY has several sources, and /c may be a file: write /c/"),
@@ -193,7 +193,7 @@ fn files() {
 
 #[test]
 fn stages() {
-    refused(&[
+    assert_rejected(&[
         ("", "Dockerfile: it has no FROM: begin with FROM and an image, or FROM scratch"),
         ("# only this\n", "Dockerfile: it has no FROM: begin with FROM and an image, or FROM scratch"),
         ("ARG a\n", "Dockerfile: it has no FROM: begin with FROM and an image, or FROM scratch"),
@@ -252,7 +252,7 @@ fn stages() {
 
 #[test]
 fn variables() {
-    refused(&[
+    assert_rejected(&[
         ("FROM x\nENV a=${b", "Dockerfile line 2: ${b has an open ${: add }"),
         ("FROM x\nENV a=\"${b:?give b}\"", "Dockerfile line 2: b: give b"),
         ("FROM x\nUSER \"me", "Dockerfile line 2: \"me has an open \": close it, or write \\\" if it is meant"),
@@ -263,31 +263,31 @@ fn variables() {
 }
 
 #[test]
-fn hostile_files_end_soon() {
+fn hostile_files_hit_a_limit() {
     let doubling: String = (0..60).map(|_| "ENV a=$a$a$a$a\n").collect();
     assert_eq!(
-        show(&format!("FROM x\nENV a=aaaa\n{doubling}")),
+        render(&format!("FROM x\nENV a=aaaa\n{doubling}")),
         "Dockerfile line 10: ENV has 262144 bytes once its variables are known, and may have 131072"
     );
     assert_eq!(
-        show(&format!("FROM x\n{}RUN a", "ONBUILD ".repeat(100_000))).chars().count(),
+        render(&format!("FROM x\n{}RUN a", "ONBUILD ".repeat(100_000))).chars().count(),
         "Dockerfile line 2: ".len() + 601,
         "nothing is nested, and a long sentence loses its middle"
     );
     assert_eq!(
-        show(&format!("FROM x\n{}", "USER a\n".repeat(20_000))),
+        render(&format!("FROM x\n{}", "USER a\n".repeat(20_000))),
         "Dockerfile line 10002: there are more than 10000 instructions"
     );
     let labels: String = (0..500).map(|n| format!("LABEL l{n}=$a\n")).collect();
     let long = "a".repeat(100_000);
-    assert!(show(&format!("FROM x\nENV a={long}\n{labels}")).contains("all texts up to here are longer than 4194304 bytes"));
+    assert!(render(&format!("FROM x\nENV a={long}\n{labels}")).contains("all texts up to here are longer than 4194304 bytes"));
     assert!(
-        show(&format!("FROM x\n{}", "EXPOSE 1-65535\n".repeat(9_000)))
+        render(&format!("FROM x\n{}", "EXPOSE 1-65535\n".repeat(9_000)))
             .contains("all texts up to here are longer than 4194304 bytes")
     );
     assert!(
-        show(&format!("FROM x\n{}", (0..2_000).map(|n| format!("ENV a{n}=1\n")).collect::<String>()))
+        render(&format!("FROM x\n{}", (0..2_000).map(|n| format!("ENV a{n}=1\n")).collect::<String>()))
             .contains("more than 1024 variables")
     );
-    assert_eq!(show(&"FROM x\n".repeat(2_000)), "Dockerfile line 257: there are more than 256 stages");
+    assert_eq!(render(&"FROM x\n".repeat(2_000)), "Dockerfile line 257: there are more than 256 stages");
 }

@@ -27,14 +27,14 @@ impl Heredoc {
 
 /// Whether a whole word announces a heredoc, and which: `<<EOF`, `<<-'EOF'`, `3<<EOF`, `<< EOF`. As in Docker, blanks may follow
 /// `<<` but not `<<-`.
-pub fn announced(word: &str) -> Option<Heredoc> {
+pub fn parse_marker(word: &str) -> Option<Heredoc> {
     let rest = word.trim_start_matches(|c: char| c.is_ascii_digit()).strip_prefix("<<")?;
     let (chomp, rest) = rest.strip_prefix('-').map_or((false, rest), |rest| (true, rest));
     let rest = rest.trim_start();
     if rest.contains('<') {
         return None;
     }
-    let (name, quotes) = resolved(rest)?;
+    let (name, quotes) = unquote(rest)?;
     (!name.is_empty()).then_some(Heredoc { name, chomp, expand: !quotes, content: String::new() })
 }
 
@@ -48,11 +48,11 @@ pub fn find(line: &str) -> Vec<Heredoc> {
     if !line.contains("<<") {
         return Vec::new();
     }
-    shell_words(line).iter().filter_map(|word| announced(word)).collect()
+    shell_words(line).iter().filter_map(|word| parse_marker(word)).collect()
 }
 
 /// A single word without its quotes and escapes, and whether it had quotes. Nothing when it is more than one or does not close.
-fn resolved(text: &str) -> Option<(String, bool)> {
+fn unquote(text: &str) -> Option<(String, bool)> {
     let (mut word, mut quotes, mut quote) = (String::new(), false, None);
     let mut letters = text.chars();
     while let Some(c) = letters.next() {
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn announcements_in_lines() {
+    fn markers_are_found_in_lines() {
         for (line, expected) in [
             ("RUN <<EOF", "EOF"),
             ("RUN <<-EOF", "-EOF"),

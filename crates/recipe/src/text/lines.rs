@@ -5,16 +5,16 @@ use super::{
     words,
 };
 use crate::{
-    error::{Error, Place, Problem},
+    error::{Error, Location, Problem},
     kind::Kind,
 };
 use std::iter::Peekable;
 
 /// Most bytes of a file. Docker allows 64 KiB per line; a file of a million is machine-made, and bounds everything after it.
-pub const FILE_MAX: usize = 1024 * 1024;
+pub const MAX_FILE_BYTES: usize = 1024 * 1024;
 
 /// What escapes a character, and continues a line, when no directive says otherwise.
-pub const ESCAPE: char = '\\';
+pub const DEFAULT_ESCAPE: char = '\\';
 
 /// A file, before its instructions are understood.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,16 +46,16 @@ pub struct Line {
 
 /// Splits a file into logical lines.
 pub fn read(kind: Kind, text: &str) -> Result<Lines, Error> {
-    if text.len() > FILE_MAX {
-        return Err(Place::Whole(kind).problem(Problem::FileTooLarge { size: text.len(), max: FILE_MAX }));
+    if text.len() > MAX_FILE_BYTES {
+        return Err(Location::File(kind).error(Problem::FileTooLarge { size: text.len(), max: MAX_FILE_BYTES }));
     }
     let text = api::text::normalise(text);
     let physical = text.split_inclusive('\n').zip(1..);
     let mut reader =
-        Reader { kind, escape: ESCAPE, syntax: None, check: None, physical: physical.peekable(), source: String::new() };
-    reader.directives()?;
+        Reader { kind, escape: DEFAULT_ESCAPE, syntax: None, check: None, physical: physical.peekable(), source: String::new() };
+    reader.read_directives()?;
     let mut lines = Vec::new();
-    while let Some(line) = reader.line()? {
+    while let Some(line) = reader.next_logical_line()? {
         lines.push(line);
     }
     Ok(Lines { escape: reader.escape, syntax: reader.syntax, check: reader.check, lines })
@@ -73,14 +73,14 @@ struct Reader<'a, I: Iterator<Item = (&'a str, u32)>> {
 
 impl<'a, I: Iterator<Item = (&'a str, u32)>> Reader<'a, I> {
     fn error(&self, line: u32, problem: Problem) -> Error {
-        Place::Line(self.kind, line).problem(problem)
+        Location::Line(self.kind, line).error(problem)
     }
 
     /// Directives come before everything else, also before other comments.
-    fn directives(&mut self) -> Result<(), Error> {
+    fn read_directives(&mut self) -> Result<(), Error> {
         let mut escaped = false;
         while let Some((line, number)) = self.physical.peek().copied() {
-            let Some((name, value)) = directive(line) else { break };
+            let Some((name, value)) = parse_directive(line) else { break };
             let seen = match name.as_str() {
                 "syntax" => self.syntax.replace(value).is_some(),
                 "check" => self.check.replace(value).is_some(),
@@ -103,7 +103,7 @@ impl<'a, I: Iterator<Item = (&'a str, u32)>> Reader<'a, I> {
     }
 
     /// The next line as written, counted into the source.
-    fn next(&mut self) -> Result<Option<(&'a str, u32)>, Error> {
+    fn next_physical_line(&mut self) -> Result<Option<(&'a str, u32)>, Error> {
         let Some((line, number)) = self.physical.next() else { return Ok(None) };
         if line.contains('\0') {
             return Err(self.error(number, Problem::Nul));
@@ -113,28 +113,28 @@ impl<'a, I: Iterator<Item = (&'a str, u32)>> Reader<'a, I> {
     }
 
     /// The next logical line.
-    fn line(&mut self) -> Result<Option<Line>, Error> {
+    fn next_logical_line(&mut self) -> Result<Option<Line>, Error> {
         loop {
             self.source.clear();
-            let Some((line, first)) = self.next()? else { return Ok(None) };
+            let Some((line, first)) = self.next_physical_line()? else { return Ok(None) };
             if is_comment(line) {
                 continue;
             }
-            let (begun, continues) = continued(line.trim_start(), self.escape);
+            let (begun, continues) = strip_continuation(line.trim_start(), self.escape);
             if begun.is_empty() && !continues {
                 continue;
             }
             let mut last = first;
             let mut text = begun.to_owned();
             if continues {
-                last = self.continuation(&mut text, last)?;
+                last = self.read_continuation(&mut text, last)?;
             }
             if text.trim().is_empty() {
                 continue;
             }
             let mut heredocs = Vec::new();
-            for begun in heredoc::find(&announcing(&text, self.escape)) {
-                let (heredoc, end) = self.heredoc(begun, first)?;
+            for begun in heredoc::find(&text_with_markers(&text, self.escape)) {
+                let (heredoc, end) = self.read_heredoc(begun, first)?;
                 last = end;
                 heredocs.push(heredoc);
             }
@@ -144,13 +144,13 @@ impl<'a, I: Iterator<Item = (&'a str, u32)>> Reader<'a, I> {
     }
 
     /// Adds the lines that continue it; returns the last one's number.
-    fn continuation(&mut self, text: &mut String, mut last: u32) -> Result<u32, Error> {
-        while let Some((line, number)) = self.next()? {
+    fn read_continuation(&mut self, text: &mut String, mut last: u32) -> Result<u32, Error> {
+        while let Some((line, number)) = self.next_physical_line()? {
             last = number;
             if is_comment(line) || line.trim().is_empty() {
                 continue;
             }
-            let (part, continues) = continued(line, self.escape);
+            let (part, continues) = strip_continuation(line, self.escape);
             text.push_str(part);
             if !continues {
                 break;
@@ -160,8 +160,8 @@ impl<'a, I: Iterator<Item = (&'a str, u32)>> Reader<'a, I> {
     }
 
     /// Reads the text of a heredoc that was announced on this line.
-    fn heredoc(&mut self, mut heredoc: Heredoc, announced: u32) -> Result<(Heredoc, u32), Error> {
-        while let Some((line, number)) = self.next()? {
+    fn read_heredoc(&mut self, mut heredoc: Heredoc, marker_line: u32) -> Result<(Heredoc, u32), Error> {
+        while let Some((line, number)) = self.next_physical_line()? {
             let end = line.trim_end_matches(['\r', '\n']);
             let end = if heredoc.chomp { end.trim_start_matches('\t') } else { end };
             if end == heredoc.name {
@@ -169,7 +169,7 @@ impl<'a, I: Iterator<Item = (&'a str, u32)>> Reader<'a, I> {
             }
             heredoc.content.push_str(line);
         }
-        Err(self.error(announced, Problem::OpenHeredoc { name: heredoc.name }))
+        Err(self.error(marker_line, Problem::OpenHeredoc { name: heredoc.name }))
     }
 }
 
@@ -178,7 +178,7 @@ fn is_comment(line: &str) -> bool {
 }
 
 /// `# name = value`, the name in small letters.
-fn directive(line: &str) -> Option<(String, String)> {
+fn parse_directive(line: &str) -> Option<(String, String)> {
     let (name, value) = line.trim().strip_prefix('#')?.split_once('=')?;
     let (name, value) = (name.trim(), value.trim());
     let word = name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(|c| c.is_ascii_alphanumeric());
@@ -186,7 +186,7 @@ fn directive(line: &str) -> Option<(String, String)> {
 }
 
 /// The line without its end, and without the escape character that continues it. Two of them continue nothing.
-fn continued(line: &str, escape: char) -> (&str, bool) {
+fn strip_continuation(line: &str, escape: char) -> (&str, bool) {
     let line = line.trim_end_matches(['\r', '\n']);
     match line.trim_end_matches([' ', '\t']).strip_suffix(escape) {
         Some(before) if !before.ends_with(escape) => (before, true),
@@ -196,14 +196,14 @@ fn continued(line: &str, escape: char) -> (&str, bool) {
 
 /// What may announce heredocs: the words of RUN, COPY and ADD, also behind ONBUILD, unless they are a JSON list. Flags may not, and how
 /// quotes and `<<` in them would be read by a shell is of no account.
-fn announcing(text: &str, escape: char) -> String {
+fn text_with_markers(text: &str, escape: char) -> String {
     if !text.contains("<<") {
         return String::new();
     }
     let split = words::split(text, escape);
     let split = if split.name.eq_ignore_ascii_case("ONBUILD") { words::split(&split.rest, escape) } else { split };
     let has = ["RUN", "COPY", "ADD"].iter().any(|name| split.name.eq_ignore_ascii_case(name));
-    if has && !matches!(words::exec_form(&split.rest), Ok(Some(_))) { split.rest } else { String::new() }
+    if has && !matches!(words::parse_exec_form(&split.rest), Ok(Some(_))) { split.rest } else { String::new() }
 }
 
 #[cfg(test)]
@@ -219,7 +219,7 @@ mod tests {
             .collect()
     }
 
-    fn says(text: &str) -> String {
+    fn error_message(text: &str) -> String {
         read(Kind::Dockerfile, text).unwrap_err().to_string()
     }
 
@@ -249,9 +249,9 @@ mod tests {
         assert_eq!(lines.lines.iter().map(|line| line.text.as_str()).collect::<Vec<_>>(), ["RUN a  b\\", "RUN c"]);
         assert_eq!(read("# hello\n# escape=`\n").escape, '\\', "after a comment it is a comment");
         assert_eq!(read("# other=1\n# escape=`\n").escape, '\\', "an unknown one is a comment");
-        assert_eq!(says("# escape=x\n"), "Dockerfile line 1: escape=x is not possible: write escape=\\ or escape=`");
+        assert_eq!(error_message("# escape=x\n"), "Dockerfile line 1: escape=x is not possible: write escape=\\ or escape=`");
         assert_eq!(
-            says("# syntax=a\n# syntax=b\n"),
+            error_message("# syntax=a\n# syntax=b\n"),
             "Dockerfile line 2: the directive syntax stands here a second time: remove one"
         );
     }
@@ -269,14 +269,14 @@ mod tests {
         assert_eq!(line("RUN [\"<<E\"]\nRUN b").heredocs.len(), 0);
         assert_eq!(line("ENV a=<<E\nRUN b").heredocs.len(), 0);
         assert_eq!(
-            says("FROM x\nRUN <<EOF\na\n"),
+            error_message("FROM x\nRUN <<EOF\na\n"),
             "Dockerfile line 2: the heredoc EOF never ends: write EOF alone on a line below it"
         );
     }
 
     #[test]
-    fn what_is_no_text_is_refused() {
-        assert_eq!(says("FROM x\nRUN a\0b"), "Dockerfile line 2: a NUL byte stands here, which no text has");
-        assert_eq!(says(&"#\n".repeat(600_000)), "Dockerfile: it has 1200000 bytes, and a file may have 1048576");
+    fn binary_and_oversized_files_are_rejected() {
+        assert_eq!(error_message("FROM x\nRUN a\0b"), "Dockerfile line 2: a NUL byte stands here, which no text has");
+        assert_eq!(error_message(&"#\n".repeat(600_000)), "Dockerfile: it has 1200000 bytes, and a file may have 1048576");
     }
 }

@@ -4,7 +4,7 @@ use crate::error::Problem;
 
 /// A logical line, taken apart as far as every instruction agrees.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Split {
+pub struct SplitLine {
     /// First word, as written.
     pub name: String,
     /// `--flag` and `--flag=value`, without quotes.
@@ -19,11 +19,11 @@ const fn is_blank(c: char) -> bool {
 }
 
 /// Takes a line apart.
-pub fn split(line: &str, escape: char) -> Split {
+pub fn split(line: &str, escape: char) -> SplitLine {
     let line = line.trim();
     let (name, rest) = line.split_once(is_blank).unwrap_or((line, ""));
-    let (flags, rest) = flags(rest, escape);
-    Split { name: name.to_owned(), flags, rest: rest.trim().to_owned() }
+    let (flags, rest) = split_flags(rest, escape);
+    SplitLine { name: name.to_owned(), flags, rest: rest.trim().to_owned() }
 }
 
 /// Words between blanks, without a look at quotes.
@@ -37,11 +37,11 @@ pub fn first_field(rest: &str) -> Option<(&str, &str)> {
 }
 
 /// The flags at the beginning, and what is left. `--` alone ends them.
-fn flags(rest: &str, escape: char) -> (Vec<String>, &str) {
+fn split_flags(rest: &str, escape: char) -> (Vec<String>, &str) {
     let mut flags = Vec::new();
     let mut left = rest.trim_start();
     while left.starts_with("--") {
-        let (flag, after) = unquoted(left, escape);
+        let (flag, after) = split_first_word(left, escape);
         left = after;
         if flag == "--" {
             break;
@@ -53,7 +53,7 @@ fn flags(rest: &str, escape: char) -> (Vec<String>, &str) {
 }
 
 /// The first word with its quotes and escapes resolved, and what follows it.
-fn unquoted(text: &str, escape: char) -> (String, &str) {
+fn split_first_word(text: &str, escape: char) -> (String, &str) {
     let mut word = String::new();
     let mut quote = None;
     let mut letters = text.char_indices();
@@ -70,7 +70,7 @@ fn unquoted(text: &str, escape: char) -> (String, &str) {
 }
 
 /// Words with their quotes and escapes left in, so that they can be expanded later. An open quote ends with the line.
-pub fn quoted(rest: &str, escape: char) -> Vec<String> {
+pub fn split_quoted(rest: &str, escape: char) -> Vec<String> {
     let mut words = Vec::new();
     let mut word = String::new();
     let mut quote = None;
@@ -99,7 +99,7 @@ pub fn quoted(rest: &str, escape: char) -> Vec<String> {
 }
 
 /// The words of a JSON list, or nothing when the text is no valid JSON list and is therefore meant for the shell.
-pub fn exec_form(rest: &str) -> Result<Option<Vec<String>>, Problem> {
+pub fn parse_exec_form(rest: &str) -> Result<Option<Vec<String>>, Problem> {
     let rest = rest.trim();
     if !rest.starts_with('[') {
         return Ok(None);
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn words_keep_their_quotes() {
-        let words = |text: &str| quoted(text, '\\');
+        let words = |text: &str| split_quoted(text, '\\');
         assert_eq!(words(r#"a="b c" d='e f' g=h\ i"#), [r#"a="b c""#, "d='e f'", r"g=h\ i"]);
         assert_eq!(words(r#"a="b\"c" d"#), [r#"a="b\"c""#, "d"]);
         assert_eq!(words(r"a='b\' c"), [r"a='b\'", "c"]);
@@ -151,13 +151,13 @@ mod tests {
 
     #[test]
     fn a_json_list_or_the_shell() {
-        let list = |text: &str| exec_form(text).unwrap();
+        let list = |text: &str| parse_exec_form(text).unwrap();
         assert_eq!(list(r#"[ "a", "b c" ]"#).unwrap(), ["a", "b c"]);
         assert_eq!(list("[]").unwrap(), [""; 0]);
         for shell in ["ls", "['a']", "[\"a\"", "[\"a\"] && b", "[ -f x ] && y", "", "\"[\""] {
             assert_eq!(list(shell), None, "{shell}");
         }
-        assert!(exec_form("[\"a\", [\"b\"]]").is_err());
-        assert!(exec_form("[\"a\", 1]").is_err());
+        assert!(parse_exec_form("[\"a\", [\"b\"]]").is_err());
+        assert!(parse_exec_form("[\"a\", 1]").is_err());
     }
 }

@@ -1,73 +1,74 @@
 //! The figures of a cgroup for metrics, as the kernel's documentation of cgroups v1 and v2 describes its files.
 
-use super::{Shape, keyed};
+use super::{CgroupLayout, parse_key};
 use driver::meter::Reading;
 use std::{fs, time::Duration};
 
 /// `cpuacct.stat` counts in ticks of USER_HZ, which is 100 on every architecture that Roost runs on.
 const TICK_MILLIS: u64 = 10;
 
-impl Shape {
+impl CgroupLayout {
     /// None: nothing runs in it.
-    pub fn reading(&self, path: &str) -> Option<Reading> {
+    pub fn metrics(&self, path: &str) -> Option<Reading> {
         let reading = match self {
-            Self::V1 { .. } => self.reading_v1(path),
-            Self::V2 { .. } => self.reading_v2(path),
+            Self::V1 { .. } => self.metrics_v1(path),
+            Self::V2 { .. } => self.metrics_v2(path),
         };
         let oom_kills = self.oom_kills(path);
         // Read last: a cgroup that went away meanwhile gave zeros, which would look like a reset of its counters.
-        let threads = self.number("pids", path, "pids.current");
+        let threads = self.read_number("pids", path, "pids.current");
         (threads > 0).then_some(Reading { oom_kills, threads, ..reading })
     }
 
-    fn text(&self, controller: &str, path: &str, file: &str) -> String {
+    fn read_text(&self, controller: &str, path: &str, file: &str) -> String {
         self.file(controller, path, file).and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default()
     }
 
-    fn reading_v1(&self, path: &str) -> Reading {
-        let (cpu, modes) = (self.text("cpu", path, "cpu.stat"), self.text("cpuacct", path, "cpuacct.stat"));
-        let (memory, kinds) = (self.number("memory", path, "memory.usage_in_bytes"), self.text("memory", path, "memory.stat"));
-        let disks = self.text("blkio", path, "blkio.throttle.io_service_bytes_recursive");
+    fn metrics_v1(&self, path: &str) -> Reading {
+        let (cpu, modes) = (self.read_text("cpu", path, "cpu.stat"), self.read_text("cpuacct", path, "cpuacct.stat"));
+        let (memory, kinds) =
+            (self.read_number("memory", path, "memory.usage_in_bytes"), self.read_text("memory", path, "memory.stat"));
+        let disks = self.read_text("blkio", path, "blkio.throttle.io_service_bytes_recursive");
         Reading {
-            cpu: Duration::from_nanos(self.number("cpuacct", path, "cpuacct.usage")),
-            user: Duration::from_millis(keyed(&modes, "user") * TICK_MILLIS),
-            system: Duration::from_millis(keyed(&modes, "system") * TICK_MILLIS),
-            periods: keyed(&cpu, "nr_periods"),
-            throttled_periods: keyed(&cpu, "nr_throttled"),
-            throttled: Duration::from_nanos(keyed(&cpu, "throttled_time")),
+            cpu: Duration::from_nanos(self.read_number("cpuacct", path, "cpuacct.usage")),
+            user: Duration::from_millis(parse_key(&modes, "user") * TICK_MILLIS),
+            system: Duration::from_millis(parse_key(&modes, "system") * TICK_MILLIS),
+            periods: parse_key(&cpu, "nr_periods"),
+            throttled_periods: parse_key(&cpu, "nr_throttled"),
+            throttled: Duration::from_nanos(parse_key(&cpu, "throttled_time")),
             memory,
-            working_set: memory.saturating_sub(keyed(&kinds, "total_inactive_file")),
-            rss: keyed(&kinds, "total_rss"),
-            cache: keyed(&kinds, "total_cache"),
-            read: of_all_disks(&disks, " Read "),
-            written: of_all_disks(&disks, " Write "),
+            working_set: memory.saturating_sub(parse_key(&kinds, "total_inactive_file")),
+            rss: parse_key(&kinds, "total_rss"),
+            cache: parse_key(&kinds, "total_cache"),
+            read: sum_over_disks(&disks, " Read "),
+            written: sum_over_disks(&disks, " Write "),
             ..Reading::default()
         }
     }
 
-    fn reading_v2(&self, path: &str) -> Reading {
-        let [cpu, kinds, disks] = ["cpu.stat", "memory.stat", "io.stat"].map(|file| self.text("", path, file));
-        let (memory, time) = (self.number("", path, "memory.current"), |key| Duration::from_micros(keyed(&cpu, key)));
+    fn metrics_v2(&self, path: &str) -> Reading {
+        let [cpu, kinds, disks] = ["cpu.stat", "memory.stat", "io.stat"].map(|file| self.read_text("", path, file));
+        let (memory, time) = (self.read_number("", path, "memory.current"), |key| Duration::from_micros(parse_key(&cpu, key)));
         Reading {
             cpu: time("usage_usec"),
             user: time("user_usec"),
             system: time("system_usec"),
-            periods: keyed(&cpu, "nr_periods"),
-            throttled_periods: keyed(&cpu, "nr_throttled"),
+            periods: parse_key(&cpu, "nr_periods"),
+            throttled_periods: parse_key(&cpu, "nr_throttled"),
             throttled: time("throttled_usec"),
             memory,
-            working_set: memory.saturating_sub(keyed(&kinds, "inactive_file")),
-            rss: keyed(&kinds, "anon"),
-            cache: keyed(&kinds, "file"),
-            read: of_all_disks(&disks, " rbytes="),
-            written: of_all_disks(&disks, " wbytes="),
+            working_set: memory.saturating_sub(parse_key(&kinds, "inactive_file")),
+            rss: parse_key(&kinds, "anon"),
+            cache: parse_key(&kinds, "file"),
+            read: sum_over_disks(&disks, " rbytes="),
+            written: sum_over_disks(&disks, " wbytes="),
             ..Reading::default()
         }
     }
 }
 
 /// The sum of the numbers that follow a mark.
-fn of_all_disks(text: &str, mark: &str) -> u64 {
+fn sum_over_disks(text: &str, mark: &str) -> u64 {
     text.split(mark).skip(1).filter_map(|rest| rest.split_whitespace().next()?.parse::<u64>().ok()).sum()
 }
 
@@ -78,8 +79,8 @@ mod tests {
     #[test]
     fn the_files_of_v2_are_read() {
         let top = tempfile::tempdir().unwrap();
-        let shape = Shape::V2 { mount: top.path().to_owned() };
-        assert_eq!(shape.reading(""), None);
+        let layout = CgroupLayout::V2 { mount: top.path().to_owned() };
+        assert_eq!(layout.metrics(""), None);
         for (file, text) in [
             (
                 "cpu.stat",
@@ -92,12 +93,12 @@ mod tests {
         ] {
             fs::write(top.path().join(file), text).unwrap();
         }
-        let seen = shape.reading("").unwrap();
+        let seen = layout.metrics("").unwrap();
         assert_eq!([seen.cpu, seen.user, seen.system, seen.throttled].map(|time| time.as_millis()), [3, 2, 1, 5]);
         assert_eq!(
             [seen.working_set, seen.rss, seen.cache, seen.read, seen.written, seen.throttled_periods],
             [80, 60, 30, 3, 50, 4]
         );
-        assert_eq!(of_all_disks("8:0 Read 5\n8:0 Write 7\n8:16 Read 6\nTotal 18\n", " Read "), 11);
+        assert_eq!(sum_over_disks("8:0 Read 5\n8:0 Write 7\n8:16 Read 6\nTotal 18\n", " Read "), 11);
     }
 }

@@ -1,11 +1,11 @@
 //! Commands in system containers, by `lxc-attach`, which follows the container's own configuration.
 
-use super::{DIRECTORY, required};
+use super::{LXC_PATH, require_tool};
 use crate::{
     Error, Result,
     engine::Engine,
     exec::{self, Target},
-    exec_order::{Attach, Way},
+    exec_order::{Attach, EntryMethod},
     paths::PodPaths,
     spec, sys, user,
 };
@@ -23,28 +23,28 @@ pub fn attach(engine: &Engine, id: InstanceId, request: &ExecRequest) -> Result<
     let container = &target.container;
     let root = sys::open_directory(&PathBuf::from(format!("/proc/{}/root", target.pid)))?;
     let user = user::lookup(root.as_fd(), request.user.as_deref().unwrap_or(&container.user), &[])?;
-    let words = in_directory(root.as_fd(), request)?;
+    let words = with_workdir(root.as_fd(), request)?;
     let paths = PodPaths::new(engine.options(), id).container(&container.name);
     let (name, uid, gid) = (paths.lxc_name(), user.uid.to_string(), user.gid.to_string());
     // Capabilities only: whoever left the container's cgroups as well would be held by nothing.
     let more = if request.privileged { &["--elevated-privileges=CAP"][..] } else { &[] };
-    let own = ["-n", &name, "-P", DIRECTORY, "--keep-env", "-u", &uid, "-g", &gid];
+    let own = ["-n", &name, "-P", LXC_PATH, "--keep-env", "-u", &uid, "-g", &gid];
     let own = own.iter().chain(more).chain(&["--"]);
-    let mut env = spec::overlaid(&container.env, &request.env);
+    let mut env = spec::merge_env(&container.env, &request.env);
     env.push("container=lxc".to_owned());
     let attach = Attach {
-        program: required("lxc-attach")?,
+        program: require_tool("lxc-attach")?,
         arguments: own.map(|word| (*word).to_owned()).chain(words).collect(),
         env: spec::environment(&env, &user, &target.hostname, request.terminal.is_some()),
         first: target.pid,
         uid: user.uid,
         tuning: container.tuning.clone(),
     };
-    exec::begin(engine, &target, request, Way::Attach(attach))
+    exec::start(engine, &target, request, EntryMethod::Attach(attach))
 }
 
 /// The command, in the directory asked for: `lxc-attach` itself starts it in `/`.
-fn in_directory(root: BorrowedFd<'_>, request: &ExecRequest) -> Result<Vec<String>> {
+fn with_workdir(root: BorrowedFd<'_>, request: &ExecRequest) -> Result<Vec<String>> {
     let Some(directory) = request.workdir.as_deref().filter(|directory| *directory != "/") else {
         return Ok(request.command.clone());
     };

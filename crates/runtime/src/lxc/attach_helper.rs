@@ -6,12 +6,12 @@ use super::init::same_program;
 use crate::{
     Error, Result,
     exec_order::Attach,
-    group::Group,
-    keep::{self, Begun},
+    group::ExecCgroup,
+    keep::{self, StartedCommand},
     launch, process,
     program::Sealed,
     sys,
-    tuning::Limits,
+    tuning::Rlimits,
 };
 use icmp::Broker;
 use nix::{
@@ -30,69 +30,71 @@ use std::{
 };
 
 /// How often `lxc-attach` is looked at until its command is there, and how many times at most.
-const LOOK: (Duration, u32) = (Duration::from_millis(1), 20_000);
+const POLL: (Duration, u32) = (Duration::from_millis(1), 20_000);
 
 /// Variable with a number of its own for each command.
-const MARK: &str = "INVOCATION_ID";
+const INVOCATION_ID_VAR: &str = "INVOCATION_ID";
 
 /// Starts `lxc-attach` with these streams, or a terminal, and waits until it has brought the command inside. A command that does
 /// not run as root also gets a [`Broker`], which the caller keeps until it is done with the command.
-pub fn begin(
-    words: &Attach,
+pub fn start(
+    attach: &Attach,
     streams: Vec<OwnedFd>,
     terminal: Option<(u16, u16)>,
-    group: &Group,
-) -> Result<(Begun, Option<Broker>)> {
-    let program = Sealed::new(&words.program);
+    group: &ExecCgroup,
+) -> Result<(StartedCommand, Option<Broker>)> {
+    let program = Sealed::new(&attach.program);
     let mut command = program.command();
-    command.args(&words.arguments).current_dir("/").env_clear();
-    command.envs(words.env.iter().filter_map(|entry| entry.split_once('=')));
+    command.args(&attach.arguments).current_dir("/").env_clear();
+    command.envs(attach.env.iter().filter_map(|entry| entry.split_once('=')));
     // As systemd marks each start of a service (systemd.exec(5)): by this it is known what has left its parent before we see it.
     let mark: String = base::env::random_bytes::<16>().iter().map(|byte| format!("{byte:02x}")).collect();
-    command.env(MARK, &mark);
+    command.env(INVOCATION_ID_VAR, &mark);
     let mut streams = streams.into_iter().map(Stdio::from);
     let mut next = || streams.next().unwrap_or_else(Stdio::null);
     command.stdin(next()).stdout(next()).stderr(next());
     let ours = terminal.map(|(columns, rows)| with_terminal(&mut command, columns, rows)).transpose()?;
-    hold(&mut command, words);
+    inherit_rlimits(&mut command, attach);
     let spawned =
-        if words.uid == 0 { command.spawn().map(|child| (child, None)) } else { icmp::spawn(&mut command, words.first) };
-    let (child, broker) = spawned.map_err(|e| Error::io("run", &words.program, e))?;
+        if attach.uid == 0 { command.spawn().map(|child| (child, None)) } else { icmp::spawn(&mut command, attach.first) };
+    let (child, broker) = spawned.map_err(|e| Error::io("run", &attach.program, e))?;
     // What it holds of the command's streams.
     drop(command);
     let child = i32::try_from(child.id()).map_err(|_| Error::text("lxc-attach has no number"))?;
-    let hears = inside(child).inspect(|main| group.take(*main, &format!("{MARK}={mark}"))).and_then(|main| sys::pidfd(main).ok());
-    let (end, hears) = (sys::pidfd(child)?, hears.map_or_else(|| sys::pidfd(child), Ok)?);
-    Ok(((keep::Command { child, hears, end: keep::End::Child(end) }, ours), broker))
+    let main_pidfd = find_command(child)
+        .inspect(|main| group.adopt(*main, &format!("{INVOCATION_ID_VAR}={mark}")))
+        .and_then(|main| sys::pidfd(main).ok());
+    let (end, signal_target) = (sys::pidfd(child)?, main_pidfd.map_or_else(|| sys::pidfd(child), Ok)?);
+    Ok(((keep::Command { child, signal_target, end: keep::ExitSource::Child(end) }, ours), broker))
 }
 
 /// The command has the limits of the system's first process, if it was given any of its own.
-fn hold(command: &mut Command, words: &Attach) {
-    if words.tuning.ulimits.is_empty() {
+fn inherit_rlimits(command: &mut Command, attach: &Attach) {
+    if attach.tuning.ulimits.is_empty() {
         return;
     }
-    let limits = Limits::of(words.first, &words.tuning);
+    let limits = Rlimits::from_process(attach.first, &attach.tuning);
     // SAFETY: a few system calls between fork and exec.
     unsafe {
         command.pre_exec(move || {
-            limits.take();
+            limits.apply();
             Ok(())
         });
     }
 }
 
 /// The command that `lxc-attach` runs in the container; none when that has ended already.
-fn inside(child: i32) -> Option<i32> {
-    for _ in 0..LOOK.1 {
+fn find_command(child: i32) -> Option<i32> {
+    for _ in 0..POLL.1 {
         // Until it is the command, LXC moves it from one cgroup to another.
-        if let Some(main) = process::nested(child).into_iter().find(|main| !same_program(child, *main)) {
+        if let Some(main) = process::nested_children(child).into_iter().find(|main| !same_program(child, *main)) {
             return Some(main);
         }
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
         if !matches!(waitid(Id::Pid(Pid::from_raw(child)), flags), Ok(WaitStatus::StillAlive)) {
             return None;
         }
-        std::thread::sleep(LOOK.0);
+        std::thread::sleep(POLL.0);
     }
     None
 }

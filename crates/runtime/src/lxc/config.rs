@@ -1,15 +1,15 @@
 //! Renders a system container as a configuration for LXC (lxc.container.conf(5)). Pure.
 
 use super::{finer, fstab};
-use crate::{Error, Result, cgroup::Shape, idmap, limits, spec::DEFAULT_PATH};
+use crate::{Error, Result, cgroup::CgroupLayout, idmap, limits, spec::DEFAULT_PATH};
 use driver::runtime::{ContainerRun, MountRun};
 use std::{fmt::Write as _, path::Path};
 
 /// Where LXC keeps what its configurations share.
-const SHARED: &str = "/usr/share/lxc/config";
+const LXC_CONFIG_DIR: &str = "/usr/share/lxc/config";
 
 /// All that the configuration depends on.
-pub struct Facts<'a> {
+pub struct RenderInput<'a> {
     /// Host name inside.
     pub hostname: &'a str,
     /// The container.
@@ -37,16 +37,16 @@ pub struct Facts<'a> {
     /// Path of the container's cgroup below the root of each hierarchy.
     pub cgroup: &'a str,
     /// Cgroups of this server.
-    pub shape: &'a Shape,
+    pub layout: &'a CgroupLayout,
 }
 
 /// The configuration's text. Refuses what would begin a new line: each line is a command to LXC.
-pub fn render(facts: &Facts<'_>) -> Result<String> {
-    limits::check(facts.shape, &facts.container.limits)?;
+pub fn render(input: &RenderInput<'_>) -> Result<String> {
+    limits::check(input.layout, &input.container.limits)?;
     let mut text = String::new();
-    let devices = finer::devices(&facts.container.rights, facts.shape);
-    let own: Vec<_> = limits(facts).into_iter().chain(devices).chain(finer::tuning(&facts.container.tuning)).collect();
-    for (key, value) in lines(facts, &own) {
+    let devices = finer::devices(&input.container.rights, input.layout);
+    let own: Vec<_> = limits(input).into_iter().chain(devices).chain(finer::tuning(&input.container.tuning)).collect();
+    for (key, value) in lines(input, &own) {
         if value.contains(['\n', '\r', '\0']) {
             return Err(Error::text(format!("{key} cannot hold a line feed: {value:?}")));
         }
@@ -55,42 +55,42 @@ pub fn render(facts: &Facts<'_>) -> Result<String> {
     Ok(text)
 }
 
-fn lines<'a>(facts: &Facts<'a>, own: &'a [(String, String)]) -> Vec<(&'a str, String)> {
-    let container = facts.container;
-    let mut all: Vec<(&'a str, String)> = trust(facts);
+fn lines<'a>(input: &RenderInput<'a>, own: &'a [(String, String)]) -> Vec<(&'a str, String)> {
+    let container = input.container;
+    let mut all: Vec<(&'a str, String)> = isolation(input);
     all.extend([
         ("lxc.arch", std::env::consts::ARCH.to_owned()),
-        ("lxc.uts.name", facts.hostname.to_owned()),
-        ("lxc.rootfs.path", format!("dir:{}", facts.root.display())),
+        ("lxc.uts.name", input.hostname.to_owned()),
+        ("lxc.rootfs.path", format!("dir:{}", input.root.display())),
         ("lxc.net.0.type", "none".to_owned()),
-        ("lxc.namespace.share.net", facts.netns.display().to_string()),
+        ("lxc.namespace.share.net", input.netns.display().to_string()),
         ("lxc.apparmor.profile", "unconfined".to_owned()),
-        ("lxc.seccomp.profile", facts.seccomp.display().to_string()),
-        ("lxc.console.path", facts.console.map_or_else(|| "none".to_owned(), |path| path.display().to_string())),
+        ("lxc.seccomp.profile", input.seccomp.display().to_string()),
+        ("lxc.console.path", input.console.map_or_else(|| "none".to_owned(), |path| path.display().to_string())),
         // The console is the only terminal.
         ("lxc.tty.max", "0".to_owned()),
         ("lxc.autodev", "1".to_owned()),
-        ("lxc.init.uid", facts.uid.to_string()),
-        ("lxc.init.gid", facts.gid.to_string()),
+        ("lxc.init.uid", input.uid.to_string()),
+        ("lxc.init.gid", input.gid.to_string()),
         ("lxc.signal.halt", container.stop_signal.to_string()),
         // The outer cgroup holds the limits, the inner one is all the container sees.
         ("lxc.cgroup.relative", "0".to_owned()),
-        ("lxc.cgroup.dir.monitor", format!("{}-keeper", facts.cgroup)),
-        ("lxc.cgroup.dir.container", facts.cgroup.to_owned()),
+        ("lxc.cgroup.dir.monitor", format!("{}-keeper", input.cgroup)),
+        ("lxc.cgroup.dir.container", input.cgroup.to_owned()),
         ("lxc.cgroup.dir.container.inner", "inner".to_owned()),
     ]);
     if !container.env.iter().any(|e| e.starts_with("PATH=")) {
         all.push(("lxc.environment", DEFAULT_PATH.to_owned()));
     }
-    if facts.console.is_some() {
+    if input.console.is_some() {
         // Busybox's init otherwise speaks to the streams it was started with, which are not the console but lxc-start's own.
         all.push(("lxc.environment", "CONSOLE=/dev/console".to_owned()));
     }
     // sd_notify(3): a name without a file begins with @.
-    all.extend(facts.ready.map(|name| ("lxc.environment", format!("NOTIFY_SOCKET=@{name}"))));
+    all.extend(input.ready.map(|name| ("lxc.environment", format!("NOTIFY_SOCKET=@{name}"))));
     all.extend(container.env.iter().map(|entry| ("lxc.environment", entry.clone())));
     all.extend(own.iter().map(|(key, value)| (key.as_str(), value.clone())));
-    all.extend(mounts(facts).into_iter().map(|entry| ("lxc.mount.entry", entry)));
+    all.extend(mounts(input).into_iter().map(|entry| ("lxc.mount.entry", entry)));
     if container.read_only {
         all.push(("lxc.rootfs.options", "ro".to_owned()));
     }
@@ -100,20 +100,20 @@ fn lines<'a>(facts: &Facts<'a>, own: &'a [(String, String)]) -> Vec<(&'a str, St
 }
 
 /// How far the container is trusted: whose root it is, what it sees of the kernel.
-fn trust(facts: &Facts<'_>) -> Vec<(&'static str, String)> {
-    let nesting = facts.container.system.nesting;
-    let mut all = vec![("lxc.include", format!("{SHARED}/common.conf"))];
-    if facts.container.user_namespace {
-        all.push(("lxc.include", format!("{SHARED}/userns.conf")));
-        all.push(("lxc.cap.drop", finer::WITHOUT.to_owned()));
-        all.extend(["u", "g"].map(|kind| ("lxc.idmap", format!("{kind} 0 {} {}", idmap::FIRST, idmap::COUNT))));
-        all.extend(facts.userns.map(|path| ("lxc.namespace.share.user", path.display().to_string())));
+fn isolation(input: &RenderInput<'_>) -> Vec<(&'static str, String)> {
+    let nesting = input.container.system.nesting;
+    let mut all = vec![("lxc.include", format!("{LXC_CONFIG_DIR}/common.conf"))];
+    if input.container.user_namespace {
+        all.push(("lxc.include", format!("{LXC_CONFIG_DIR}/userns.conf")));
+        all.push(("lxc.cap.drop", finer::DROPPED_BY_DEFAULT.to_owned()));
+        all.extend(["u", "g"].map(|kind| ("lxc.idmap", format!("{kind} 0 {} {}", idmap::FIRST_HOST_ID, idmap::COUNT))));
+        all.extend(input.userns.map(|path| ("lxc.namespace.share.user", path.display().to_string())));
     }
-    all.extend(finer::dropped(&facts.container.rights));
+    all.extend(finer::dropped_capabilities(&input.container.rights));
     if nesting {
-        all.push(("lxc.include", format!("{SHARED}/nesting.conf")));
+        all.push(("lxc.include", format!("{LXC_CONFIG_DIR}/nesting.conf")));
     }
-    if let Some(sys) = facts.sys {
+    if let Some(sys) = input.sys {
         // LXC's own /sys would be writable, which makes systemd wait for udev.
         let proc = if nesting { "proc:rw" } else { "proc:mixed" };
         all.push(("lxc.mount.auto", String::new()));
@@ -126,22 +126,22 @@ fn trust(facts: &Facts<'_>) -> Vec<(&'static str, String)> {
 }
 
 /// What is mounted inside another has to come after it.
-fn mounts(facts: &Facts<'_>) -> Vec<String> {
-    let directories = facts.mounts.iter().map(|m| {
+fn mounts(input: &RenderInput<'_>) -> Vec<String> {
+    let directories = input.mounts.iter().map(|m| {
         let kind = if m.source.is_file() { "file" } else { "dir" };
         let mode = if m.read_only { ",ro" } else { "" };
         let source = m.source.display().to_string();
         (m.target.as_str(), fstab::line(&source, &m.target, "none", &format!("bind,create={kind}{mode}")))
     });
-    let mut all: Vec<_> = finer::tmpfs(&facts.container.tuning).chain(directories).collect();
+    let mut all: Vec<_> = finer::tmpfs(&input.container.tuning).chain(directories).collect();
     all.sort_by_key(|(target, _)| base::root::relative(target).components().count());
     all.into_iter().map(|(_, entry)| entry).collect()
 }
 
 /// LXC writes what is not empty into files of the cgroup, by their names.
-fn limits(facts: &Facts<'_>) -> Vec<(String, String)> {
-    let kind = if matches!(facts.shape, Shape::V1 { .. }) { "lxc.cgroup" } else { "lxc.cgroup2" };
-    let all = limits::first(facts.shape, &facts.container.limits).into_iter();
+fn limits(input: &RenderInput<'_>) -> Vec<(String, String)> {
+    let kind = if matches!(input.layout, CgroupLayout::V1 { .. }) { "lxc.cgroup" } else { "lxc.cgroup2" };
+    let all = limits::initial_settings(input.layout, &input.container.limits).into_iter();
     all.map(|(_, file, value)| (format!("{kind}.{file}"), value)).collect()
 }
 
@@ -175,7 +175,7 @@ mod tests {
             awaited: false,
             init_container: false,
             after: Vec::new(),
-            rights: api::spec::Rights::default(),
+            rights: api::spec::Privileges::default(),
             tuning: api::spec::Tuning::default(),
             logging: api::spec::Logging::default(),
             journal: Vec::new(),
@@ -183,8 +183,8 @@ mod tests {
         }
     }
 
-    fn rendered(container: &ContainerRun, shape: &Shape) -> Result<String> {
-        render(&Facts {
+    fn rendered(container: &ContainerRun, layout: &CgroupLayout) -> Result<String> {
+        render(&RenderInput {
             hostname: "sys-1",
             container,
             root: Path::new("/run/roost/pods/7/c/main/root"),
@@ -198,15 +198,15 @@ mod tests {
             uid: 0,
             gid: 0,
             cgroup: "roost/7/main",
-            shape,
+            layout,
         })
     }
 
     #[test]
     fn on_v1_and_on_v2() {
-        let on = |shape: &Shape| rendered(&container(), shape).unwrap().replace(std::env::consts::ARCH, "ARCH");
-        insta::assert_snapshot!("v1", on(&Shape::V1 { mounts: Vec::new(), unified: None, swap: true }));
-        insta::assert_snapshot!("v2", on(&Shape::V2 { mount: "/sys/fs/cgroup".into() }));
+        let on = |layout: &CgroupLayout| rendered(&container(), layout).unwrap().replace(std::env::consts::ARCH, "ARCH");
+        insta::assert_snapshot!("v1", on(&CgroupLayout::V1 { mounts: Vec::new(), unified: None, swap: true }));
+        insta::assert_snapshot!("v2", on(&CgroupLayout::V2 { mount: "/sys/fs/cgroup".into() }));
     }
 
     #[test]
@@ -214,14 +214,14 @@ mod tests {
         let lxc = vec![("lxc.prlimit.nofile".to_owned(), "1024".to_owned())];
         let system = api::system::SystemRules { nesting: true, lxc, ..Default::default() };
         let mapped = ContainerRun { user_namespace: true, system, ..container() };
-        let text = rendered(&mapped, &Shape::V2 { mount: "/sys/fs/cgroup".into() }).unwrap();
+        let text = rendered(&mapped, &CgroupLayout::V2 { mount: "/sys/fs/cgroup".into() }).unwrap();
         insta::assert_snapshot!("unprivileged", text.replace(std::env::consts::ARCH, "ARCH"));
     }
 
     #[test]
     fn a_variable_cannot_smuggle_in_a_setting() {
         let evil = ContainerRun { env: vec!["A=b\nlxc.hook.pre-start = /bin/evil".to_owned()], ..container() };
-        let error = rendered(&evil, &Shape::V2 { mount: "/sys/fs/cgroup".into() }).unwrap_err().to_string();
+        let error = rendered(&evil, &CgroupLayout::V2 { mount: "/sys/fs/cgroup".into() }).unwrap_err().to_string();
         assert!(error.contains("cannot hold a line feed"), "{error}");
     }
 }

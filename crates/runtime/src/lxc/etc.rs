@@ -24,47 +24,47 @@ const FILE_MAX: u64 = 1 << 20;
 
 /// One of the files as it was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Found {
-    Nothing,
+enum FileState {
+    Missing,
     Text(String),
     /// A link, or anything else that is no text.
     Other,
 }
 
 /// Makes the files in `root` say what they should. `memory` keeps the host name that was given last, over stop and start.
-pub fn write(root: BorrowedFd<'_>, pod: &PodRun, owner: u32, memory: &Path) -> Result<()> {
-    rootfs::make_directory(root, Path::new("/etc"), owner)?;
+pub fn write(root: BorrowedFd<'_>, pod: &PodRun, owner: u32, name_file: &Path) -> Result<()> {
+    rootfs::create_dir_in_root(root, Path::new("/etc"), owner)?;
     let etc = sys::open_in_root(root, Path::new("/etc"), OFlag::O_PATH | OFlag::O_DIRECTORY)?;
     let place = |name: &str| PathBuf::from(format!("/proc/self/fd/{}", etc.as_raw_fd())).join(name);
-    let given = fs::read_to_string(memory).ok();
+    let last_name = fs::read_to_string(name_file).ok();
     let files = [
-        ("hosts", hosts(&find(&place("hosts"))?, given.is_some(), pod)),
-        ("hostname", hostname(&find(&place("hostname"))?, given.as_deref(), &pod.hostname)),
-        ("resolv.conf", resolv_conf(&find(&place("resolv.conf"))?, given.is_some(), &pod.resolv_conf)),
+        ("hosts", hosts(&read_state(&place("hosts"))?, last_name.is_some(), pod)),
+        ("hostname", hostname(&read_state(&place("hostname"))?, last_name.as_deref(), &pod.hostname)),
+        ("resolv.conf", resolv_conf(&read_state(&place("resolv.conf"))?, last_name.is_some(), &pod.resolv_conf)),
     ];
     for (name, text) in files {
         if let Some(text) = text {
             replace(&place(name), &text, owner).map_err(|e| Error::io("write", &Path::new("/etc").join(name), e))?;
         }
     }
-    if given.as_deref() == Some(&pod.hostname) {
+    if last_name.as_deref() == Some(&pod.hostname) {
         return Ok(());
     }
-    let written = memory.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(memory, &pod.hostname));
-    written.map_err(|e| Error::io("write", memory, e))
+    let written = name_file.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(name_file, &pod.hostname));
+    written.map_err(|e| Error::io("write", name_file, e))
 }
 
 /// Opens files only: a device that is opened may do something.
-fn find(path: &Path) -> Result<Found> {
+fn read_state(path: &Path) -> Result<FileState> {
     let about = match fs::symlink_metadata(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Found::Nothing),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(FileState::Missing),
         about => about.map_err(|e| Error::io("look at", path, e))?,
     };
     if !about.is_file() || about.len() > FILE_MAX {
-        return Ok(Found::Other);
+        return Ok(FileState::Other);
     }
     let bytes = fs::read(path).map_err(|e| Error::io("read", path, e))?;
-    Ok(String::from_utf8(bytes).map_or(Found::Other, Found::Text))
+    Ok(String::from_utf8(bytes).map_or(FileState::Other, FileState::Text))
 }
 
 /// Beside the old one and over it, so that it is never half there. In the directory itself: no name here is followed.
@@ -81,14 +81,14 @@ fn replace(path: &Path, text: &str, owner: u32) -> std::io::Result<()> {
 }
 
 /// What `/etc/hosts` is to say; none: it says so, or is no longer ours to write. `again`: the container has been started before.
-fn hosts(found: &Found, again: bool, pod: &PodRun) -> Option<String> {
-    let names = spec::own_names(pod);
+fn hosts(found: &FileState, restarted: bool, pod: &PodRun) -> Option<String> {
+    let names = spec::host_entries(pod);
     let text = match found {
-        Found::Other if again => return None,
-        Found::Nothing | Found::Other => "",
-        Found::Text(text) => text,
+        FileState::Other if restarted => return None,
+        FileState::Missing | FileState::Other => "",
+        FileState::Text(text) => text,
     };
-    let mut new = with_part(text, &names).unwrap_or_else(|| format!("{}{}", whole_lines(text), part(&names)));
+    let mut new = replace_block(text, &names).unwrap_or_else(|| format!("{}{}", with_final_newline(text), managed_block(&names)));
     let named =
         |line: &str| line.split('#').next().is_some_and(|line| line.split_whitespace().skip(1).any(|name| name == "localhost"));
     if !new.lines().any(named) {
@@ -98,10 +98,10 @@ fn hosts(found: &Found, again: bool, pod: &PodRun) -> Option<String> {
 }
 
 /// The name that was given last gives way to the present one; one that the system has from somebody else stays.
-fn hostname(found: &Found, given: Option<&str>, name: &str) -> Option<String> {
-    match (found, given) {
-        (Found::Other, Some(_)) => None,
-        (Found::Text(text), Some(given)) if !text.trim().is_empty() => {
+fn hostname(found: &FileState, last_name: Option<&str>, name: &str) -> Option<String> {
+    match (found, last_name) {
+        (FileState::Other, Some(_)) => None,
+        (FileState::Text(text), Some(given)) if !text.trim().is_empty() => {
             let line = |line: &str| if line.trim() == given { name.to_owned() } else { line.to_owned() };
             let new: String = text.lines().map(|old| line(old) + "\n").collect();
             (given != name && new != *text).then_some(new)
@@ -111,31 +111,31 @@ fn hostname(found: &Found, given: Option<&str>, name: &str) -> Option<String> {
 }
 
 /// Before its first start an image's own is about another network. Later one without our part is somebody's decision.
-fn resolv_conf(found: &Found, again: bool, ours: &str) -> Option<String> {
+fn resolv_conf(found: &FileState, restarted: bool, ours: &str) -> Option<String> {
     match found {
-        Found::Text(text) if !text.trim().is_empty() => match with_part(text, ours) {
+        FileState::Text(text) if !text.trim().is_empty() => match replace_block(text, ours) {
             Some(new) => (new != *text).then_some(new),
-            None if again => None,
-            None => Some(part(ours)),
+            None if restarted => None,
+            None => Some(managed_block(ours)),
         },
-        Found::Other if again => None,
-        _ => Some(part(ours)),
+        FileState::Other if restarted => None,
+        _ => Some(managed_block(ours)),
     }
 }
 
 /// What Roost says, between its two lines.
-fn part(ours: &str) -> String {
-    format!("{BEGIN}\n{}{END}\n", whole_lines(ours))
+fn managed_block(ours: &str) -> String {
+    format!("{BEGIN}\n{}{END}\n", with_final_newline(ours))
 }
 
 /// The text with another part of ours; none if there is none in it.
-fn with_part(text: &str, ours: &str) -> Option<String> {
+fn replace_block(text: &str, ours: &str) -> Option<String> {
     let (before, rest) = text.split_once(BEGIN)?;
     let (_, after) = rest.split_once(END)?;
-    Some(format!("{before}{}{}", part(ours), after.strip_prefix('\n').unwrap_or(after)))
+    Some(format!("{before}{}{}", managed_block(ours), after.strip_prefix('\n').unwrap_or(after)))
 }
 
-fn whole_lines(text: &str) -> String {
+fn with_final_newline(text: &str) -> String {
     if text.is_empty() || text.ends_with('\n') { text.to_owned() } else { format!("{text}\n") }
 }
 
@@ -153,7 +153,7 @@ mod tests {
             address: address.into(),
             resolv_conf: format!("nameserver 10.1.{}.1\n", address[2]),
             hosts: Vec::new(),
-            shared: api::spec::Shared::default(),
+            shared: api::spec::HostNamespaces::default(),
             containers: Vec::new(),
         }
     }
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_added_stays_and_what_is_ours_follows_the_container() {
+    fn user_lines_are_kept_and_the_managed_block_is_updated() {
         let system = System::new();
         fs::write(system.path("hosts"), "127.0.0.1 localhost\n192.0.2.1 of-the-image").unwrap();
         fs::write(system.path("hostname"), "builder\n").unwrap();
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_decided_is_left_alone() {
+    fn files_replaced_by_the_user_are_kept() {
         let system = System::new();
         let pod = pod("c1", [10, 1, 2, 3]);
         system.start(&pod);
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn no_name_in_a_container_leads_out_of_it() {
+    fn symlinks_cannot_escape_the_root() {
         let system = System::new();
         let outside = system.0.path().join("outside");
         fs::create_dir(&outside).unwrap();

@@ -1,12 +1,12 @@
 //! What a whole system was told of rights and tuning, as lines of LXC's configuration. Pure.
 
 use super::fstab;
-use crate::cgroup::Shape;
-use api::spec::{ALL_CAPABILITIES, CAPABILITIES, Rights, Tuning, capabilities};
+use crate::cgroup::CgroupLayout;
+use api::spec::{ALL_CAPABILITIES, CAPABILITIES, Privileges, Tuning, capability_mask};
 
 /// What root of a whole system never has: kernel modules, clocks, raw devices, labels. LXC's own list, which it clears where users
 /// are mapped; but systemd takes what it still holds for a promise that it works.
-pub const WITHOUT: &str = "mac_admin mac_override sys_time sys_module sys_rawio";
+pub const DROPPED_BY_DEFAULT: &str = "mac_admin mac_override sys_time sys_module sys_rawio";
 
 /// Lines whose keys are made of what was asked for.
 pub fn tuning(tuning: &Tuning) -> Vec<(String, String)> {
@@ -16,13 +16,13 @@ pub fn tuning(tuning: &Tuning) -> Vec<(String, String)> {
         limits.map(|(name, limit)| (format!("lxc.prlimit.{name}"), format!("{}:{}", number(limit.soft), number(limit.hard))));
     let sysctls = tuning.sysctls.iter().map(|(key, value)| (format!("lxc.sysctl.{key}"), value.clone()));
     let score = tuning.oom_score.map(|score| ("lxc.proc.oom_score_adj".to_owned(), score.to_string()));
-    let shm = tuning.shm.map(|size| in_memory("/dev/shm", &format!("nosuid,nodev,mode=1777,size={}", size.0)));
+    let shm = tuning.shm.map(|size| tmpfs_entry("/dev/shm", &format!("nosuid,nodev,mode=1777,size={}", size.0)));
     limits.chain(sysctls).chain(score).chain(shm).collect()
 }
 
 /// Devices that it may use beside those of every system.
-pub fn devices(rights: &Rights, shape: &Shape) -> Vec<(String, String)> {
-    let kind = if matches!(shape, Shape::V1 { .. }) { "lxc.cgroup" } else { "lxc.cgroup2" };
+pub fn devices(rights: &Privileges, layout: &CgroupLayout) -> Vec<(String, String)> {
+    let kind = if matches!(layout, CgroupLayout::V1 { .. }) { "lxc.cgroup" } else { "lxc.cgroup2" };
     rights.device_rules.iter().map(|rule| (format!("{kind}.devices.allow"), rule.to_string())).collect()
 }
 
@@ -30,21 +30,21 @@ pub fn devices(rights: &Rights, shape: &Shape) -> Vec<(String, String)> {
 pub fn tmpfs(tuning: &Tuning) -> impl Iterator<Item = (&str, String)> {
     tuning.tmpfs.iter().map(|(target, options)| {
         let more = if options.is_empty() { String::new() } else { format!(",{options}") };
-        (target.as_str(), in_memory(target, &format!("nosuid,nodev,noexec{more}")).1)
+        (target.as_str(), tmpfs_entry(target, &format!("nosuid,nodev,noexec{more}")).1)
     })
 }
 
-fn in_memory(target: &str, options: &str) -> (String, String) {
+fn tmpfs_entry(target: &str, options: &str) -> (String, String) {
     ("lxc.mount.entry".to_owned(), fstab::line("tmpfs", target, "tmpfs", &format!("{options},create=dir")))
 }
 
 /// Capabilities that root inside does not have: those that no system has, less those asked for, and those to be dropped. An empty line
 /// clears what LXC's own files say.
-pub fn dropped(rights: &Rights) -> Vec<(&'static str, String)> {
+pub fn dropped_capabilities(rights: &Privileges) -> Vec<(&'static str, String)> {
     if rights.add.is_empty() && rights.drop.is_empty() {
         return Vec::new();
     }
-    let usual = WITHOUT.split(' ').filter_map(capabilities).fold(0, |all, one| all | one);
+    let usual = DROPPED_BY_DEFAULT.split(' ').filter_map(capability_mask).fold(0, |all, one| all | one);
     let held = rights.capabilities(ALL_CAPABILITIES & !usual);
     let missing = CAPABILITIES.iter().enumerate().filter(|(number, _)| held >> number & 1 == 0);
     let missing: Vec<String> = missing.map(|(_, name)| name.to_ascii_lowercase()).collect();
@@ -80,10 +80,10 @@ mod tests {
     }
 
     #[test]
-    fn capabilities_that_no_system_has_can_be_asked_for() {
+    fn capabilities_dropped_by_default_can_be_added() {
         let rights = |add: &[&str], drop: &[&str]| {
             let words = |all: &[&str]| all.iter().map(|word| (*word).to_owned()).collect();
-            dropped(&Rights { add: words(add), drop: words(drop), ..Rights::default() })
+            dropped_capabilities(&Privileges { add: words(add), drop: words(drop), ..Privileges::default() })
         };
         assert!(rights(&[], &[]).is_empty());
         assert_eq!(rights(&["SYS_TIME"], &["CHOWN"])[1].1, "chown sys_module sys_rawio mac_override mac_admin");

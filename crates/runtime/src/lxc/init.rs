@@ -2,9 +2,9 @@
 
 use crate::{
     Error,
-    error::Refusal,
+    error::StartFailure,
     paths::ContainerPaths,
-    process::{self, field, is_open_to},
+    process::{self, accepts_signal, status_field},
     sys,
 };
 use driver::runtime::MountRun;
@@ -24,9 +24,9 @@ use std::{
 };
 
 /// How often a starting container is looked at, and how many times at most.
-const LOOK: (Duration, u32) = (Duration::from_millis(5), 6000);
+const POLL: (Duration, u32) = (Duration::from_millis(5), 6000);
 /// How many looks an init that runs is given until it hears the request to stop: it is up then, and may be stopped.
-const DEAF_LOOKS: u32 = 400;
+const MAX_HANDLER_POLLS: u32 = 400;
 
 /// `SIGRTMIN + 3` makes systemd halt (systemd(1), "Signals"), which ends a container; `SIGRTMIN` is 34 with glibc.
 const STOP_SYSTEMD: i32 = 37;
@@ -37,7 +37,7 @@ const INITCTL: [&str; 2] = ["/run/initctl", "/dev/initctl"];
 
 /// How a first process is asked to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum StopMethod {
     /// By a signal.
     Signal(i32),
     /// By a request for run level 0, into sysvinit's pipe.
@@ -45,62 +45,62 @@ enum Way {
 }
 
 /// Waits until the container that `keeper` starts is up: its first process, in our numbering.
-pub fn main_process(paths: &ContainerPaths, keeper: i32) -> Result<i32, Refusal> {
-    let mut deaf = 0;
-    for _ in 0..LOOK.1 {
-        match ended(keeper) {
+pub fn wait_for_init(paths: &ContainerPaths, monitor: i32) -> Result<i32, StartFailure> {
+    let mut handler_polls = 0;
+    for _ in 0..POLL.1 {
+        match peek_exit_code(monitor) {
             // It ran, and was quicker than we look. The shim's loop reaps it.
-            Some(0) => return Ok(keeper),
-            Some(_) => return Err(Refusal::before(last_words(&paths.lxc()))),
+            Some(0) => return Ok(monitor),
+            Some(_) => return Err(StartFailure::setup(failure_message(&paths.lxc()))),
             None => {}
         }
-        match first_of(keeper).filter(|main| !same_program(keeper, *main)) {
-            Some(main) if hears(main) || deaf >= DEAF_LOOKS => return Ok(main),
-            Some(_) => deaf += 1,
+        match find_init(monitor).filter(|main| !same_program(monitor, *main)) {
+            Some(main) if accepts_stop(main) || handler_polls >= MAX_HANDLER_POLLS => return Ok(main),
+            Some(_) => handler_polls += 1,
             None => {}
         }
-        std::thread::sleep(LOOK.0);
+        std::thread::sleep(POLL.0);
     }
-    Err(Refusal::before("lxc-start did not bring the container up in time"))
+    Err(StartFailure::setup("lxc-start did not bring the container up in time"))
 }
 
 /// The first process of the container now, if it has one: a system that rebooted has another than before. It is the child of
 /// the keeper that is number one in a numbering of its own.
-pub fn first_of(keeper: i32) -> Option<i32> {
-    let first = |child: &i32| field(*child, "NSpid:").unwrap_or_default().split_whitespace().last() == Some("1");
-    process::nested(keeper).into_iter().find(first)
+pub fn find_init(monitor: i32) -> Option<i32> {
+    let first = |child: &i32| status_field(*child, "NSpid:").unwrap_or_default().split_whitespace().last() == Some("1");
+    process::nested_children(monitor).into_iter().find(first)
 }
 
 /// Before it becomes the container's program, its child is the keeper's own program.
-pub fn same_program(keeper: i32, child: i32) -> bool {
+pub fn same_program(parent: i32, child: i32) -> bool {
     let file = |pid: i32| fs::metadata(format!("/proc/{pid}/exe")).ok().map(|file| (file.dev(), file.ino()));
-    file(keeper) == file(child)
+    file(parent) == file(child)
 }
 
 /// An init hears the request to stop once it handles or holds back the signal: before that the kernel throws it away.
-fn hears(main: i32) -> bool {
-    match way(main, None) {
-        Some(Way::Signal(signal)) => is_open_to(main, signal),
-        Some(Way::RunLevel) => initctl(main).is_some() || is_open_to(main, libc::SIGTERM),
+fn accepts_stop(main: i32) -> bool {
+    match stop_method(main, None) {
+        Some(StopMethod::Signal(signal)) => accepts_signal(main, signal),
+        Some(StopMethod::RunLevel) => initctl(main).is_some() || accepts_signal(main, libc::SIGTERM),
         None => true,
     }
 }
 
 /// Asks the first process to stop: an init as it wants to be asked, any other program by its own signal. False: it does not hear yet.
-pub fn ask_to_stop(asked: i32, main: i32) -> bool {
-    match way(main, Some(asked)) {
-        Some(Way::RunLevel) if request_halt(main).is_ok() => {}
+pub fn request_stop(stop_signal: i32, main: i32) -> bool {
+    match stop_method(main, Some(stop_signal)) {
+        Some(StopMethod::RunLevel) if request_halt(main).is_ok() => {}
         // Not sysvinit, for all its name: busybox under another, which takes this for an order to halt, or anybody's program.
-        Some(Way::RunLevel) if is_open_to(main, asked) => {
-            signal(main, if is_open_to(main, libc::SIGPWR) { libc::SIGPWR } else { asked });
+        Some(StopMethod::RunLevel) if accepts_signal(main, stop_signal) => {
+            signal(main, if accepts_signal(main, libc::SIGPWR) { libc::SIGPWR } else { stop_signal });
         }
         // While it boots, something is mounted over its pipe. This makes it open another (sysvinit's init(8), "SIGNALS").
-        Some(Way::RunLevel) => {
+        Some(StopMethod::RunLevel) => {
             signal(main, libc::SIGUSR1);
             return false;
         }
-        Some(Way::Signal(number)) => signal(main, number),
-        None => signal(main, asked),
+        Some(StopMethod::Signal(number)) => signal(main, number),
+        None => signal(main, stop_signal),
     }
     true
 }
@@ -111,26 +111,26 @@ fn signal(main: i32, number: i32) {
 }
 
 /// systemd says that everything it starts at boot is started (systemd(1), `$NOTIFY_SOCKET`).
-pub fn says_when_it_is_up(main: i32) -> bool {
-    way(main, None) == Some(Way::Signal(STOP_SYSTEMD))
+pub fn notifies_readiness(main: i32) -> bool {
+    stop_method(main, None) == Some(StopMethod::Signal(STOP_SYSTEMD))
 }
 
-fn way(main: i32, asked: Option<i32>) -> Option<Way> {
+fn stop_method(main: i32, stop_signal: Option<i32>) -> Option<StopMethod> {
     let program = fs::read_link(format!("/proc/{main}/exe")).unwrap_or_default();
     let arguments = fs::read(format!("/proc/{main}/cmdline")).unwrap_or_default();
-    way_of(asked.unwrap_or(libc::SIGTERM), &program, &String::from_utf8_lossy(&arguments))
+    stop_method_for(stop_signal.unwrap_or(libc::SIGTERM), &program, &String::from_utf8_lossy(&arguments))
 }
 
 /// None: it is no init that we know.
-fn way_of(asked: i32, program: &Path, arguments: &str) -> Option<Way> {
+fn stop_method_for(stop_signal: i32, program: &Path, arguments: &str) -> Option<StopMethod> {
     let name = program.file_name().and_then(|n| n.to_str()).unwrap_or_default();
     let first = arguments.split('\0').next().unwrap_or_default();
     match name {
         // Somebody knows better: the image has a signal of its own.
-        _ if asked != libc::SIGTERM => None,
-        "systemd" => Some(Way::Signal(STOP_SYSTEMD)),
-        "busybox" if first.ends_with("init") || first == "linuxrc" => Some(Way::Signal(STOP_BUSYBOX)),
-        "init" => Some(Way::RunLevel),
+        _ if stop_signal != libc::SIGTERM => None,
+        "systemd" => Some(StopMethod::Signal(STOP_SYSTEMD)),
+        "busybox" if first.ends_with("init") || first == "linuxrc" => Some(StopMethod::Signal(STOP_BUSYBOX)),
+        "init" => Some(StopMethod::RunLevel),
         _ => None,
     }
 }
@@ -163,7 +163,7 @@ fn request_halt(main: i32) -> std::io::Result<()> {
 }
 
 /// Exit code of a child that has ended, which stays to be reaped.
-fn ended(child: i32) -> Option<i32> {
+fn peek_exit_code(child: i32) -> Option<i32> {
     let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
     match waitid(Id::Pid(nix::unistd::Pid::from_raw(child)), flags) {
         Ok(WaitStatus::Exited(_, code)) => Some(code),
@@ -173,7 +173,7 @@ fn ended(child: i32) -> Option<i32> {
 }
 
 /// Why `lxc-start` ended: the first error in its log, which the others follow from.
-fn last_words(lxc: &Path) -> String {
+fn failure_message(lxc: &Path) -> String {
     let log = fs::read_to_string(lxc.join("lxc.log")).unwrap_or_default();
     format!("lxc-start failed: {}", first_error(&log).unwrap_or("it did not say why"))
 }
@@ -183,10 +183,10 @@ fn first_error(log: &str) -> Option<&str> {
 }
 
 /// Why a program cannot be the first: the error it would meet, before anything is started. What may lie in a volume is not known yet.
-pub fn check_program(root: &Path, argv: &[String], env: &[String], volumes: &[MountRun]) -> Result<(), Refusal> {
+pub fn check_program(root: &Path, argv: &[String], env: &[String], volumes: &[MountRun]) -> Result<(), StartFailure> {
     let name = argv.first().map(String::as_str).unwrap_or_default();
     if name.is_empty() {
-        return Err(Refusal::of_program(127, "there is no program to run: give one behind the image"));
+        return Err(StartFailure::permanent(127, "there is no program to run: give one behind the image"));
     }
     let search = env.iter().find_map(|entry| entry.strip_prefix("PATH=")).unwrap_or("/usr/sbin:/usr/bin:/sbin:/bin");
     let places: Vec<String> = if name.contains('/') {
@@ -197,7 +197,7 @@ pub fn check_program(root: &Path, argv: &[String], env: &[String], volumes: &[Mo
     if places.iter().any(|place| volumes.iter().any(|mount| Path::new(place).starts_with(&mount.target))) {
         return Ok(());
     }
-    let root = sys::open_directory(root).map_err(Refusal::from)?;
+    let root = sys::open_directory(root).map_err(StartFailure::from)?;
     let found = places.iter().find_map(|place| sys::open_in_root(root.as_fd(), Path::new(place), OFlag::O_PATH).ok());
     let Some(found) = found else {
         let message = if name.contains('/') {
@@ -205,12 +205,12 @@ pub fn check_program(root: &Path, argv: &[String], env: &[String], volumes: &[Mo
         } else {
             format!("program {name:?} is not in the container's PATH")
         };
-        return Err(Refusal::of_program(127, message));
+        return Err(StartFailure::permanent(127, message));
     };
     let file = fs::metadata(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&found)));
     match file.map_err(|e| Error::call("look at the program", e)) {
         Ok(file) if file.is_file() && file.mode() & 0o111 != 0 => Ok(()),
-        Ok(_) => Err(Refusal::of_program(126, format!("program {name:?} cannot be executed: it is no program"))),
+        Ok(_) => Err(StartFailure::permanent(126, format!("program {name:?} cannot be executed: it is no program"))),
         Err(error) => Err(error.into()),
     }
 }
@@ -220,20 +220,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_init_is_stopped_as_it_wants_to_be_and_a_program_by_the_signal_asked_for() {
+    fn the_stop_method_depends_on_the_init_and_the_stop_signal() {
         for (asked, program, arguments, wanted) in [
-            (libc::SIGTERM, "/usr/lib/systemd/systemd", "/sbin/init\0", Some(Way::Signal(STOP_SYSTEMD))),
-            (libc::SIGTERM, "/bin/busybox", "/sbin/init\0", Some(Way::Signal(STOP_BUSYBOX))),
-            (libc::SIGTERM, "/usr/sbin/init", "init [2]\0", Some(Way::RunLevel)),
+            (libc::SIGTERM, "/usr/lib/systemd/systemd", "/sbin/init\0", Some(StopMethod::Signal(STOP_SYSTEMD))),
+            (libc::SIGTERM, "/bin/busybox", "/sbin/init\0", Some(StopMethod::Signal(STOP_BUSYBOX))),
+            (libc::SIGTERM, "/usr/sbin/init", "init [2]\0", Some(StopMethod::RunLevel)),
             (libc::SIGTERM, "/bin/busybox", "sh\0-c\0", None),
             (libc::SIGINT, "/usr/lib/systemd/systemd", "/sbin/init\0", None),
         ] {
-            assert_eq!(way_of(asked, Path::new(program), arguments), wanted, "{program} {arguments}");
+            assert_eq!(stop_method_for(asked, Path::new(program), arguments), wanted, "{program} {arguments}");
         }
     }
 
     #[test]
-    fn a_request_to_halt_is_as_sysvinit_reads_it() {
+    fn the_halt_request_has_the_sysvinit_format() {
         let bytes = halt_request();
         assert_eq!(bytes.len(), 384);
         assert_eq!(u32::from_ne_bytes(bytes[..4].try_into().unwrap()), 0x0309_1969);
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_is_not_there_or_none_is_said_before_anything_is_started() {
+    fn a_missing_or_non_executable_program_is_rejected_early() {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("bin")).unwrap();
         fs::write(root.path().join("bin/data"), "text").unwrap();

@@ -3,13 +3,13 @@
 /// The system calls of one kind of machine that the filter knows.
 pub struct Calls {
     /// `AUDIT_ARCH_*` (linux/audit.h).
-    pub machine: u32,
+    pub arch: u32,
     /// Allowed whatever their arguments.
     pub allowed: [&'static [u32]; 2],
     /// Refused. What is neither allowed nor refused is not known, and does not exist in a container.
-    pub refused: [&'static [u32]; 2],
+    pub denied: [&'static [u32]; 2],
     /// Allowed to who holds a capability, by its number: what it is there for could not be done otherwise.
-    pub freed: &'static [(u32, &'static [u32])],
+    pub by_capability: &'static [(u32, &'static [u32])],
     /// Those that make nodes in file systems, with the index of the argument that says of which kind.
     pub nodes: &'static [(u32, u32)],
     /// `clone`, whose first argument is its flags.
@@ -65,7 +65,7 @@ macro_rules! allowed {
 
 /// Refused on every machine.
 #[rustfmt::skip]
-macro_rules! refused {
+macro_rules! denied {
     ($machine:ident) => { numbers!($machine:
         acct add_key bpf clock_settime delete_module fanotify_init finit_module fsconfig fsmount fsopen fspick get_mempolicy
         init_module io_uring_enter io_uring_register io_uring_setup kcmp kexec_file_load kexec_load keyctl lookup_dcookie mbind
@@ -77,9 +77,9 @@ macro_rules! refused {
 }
 
 /// Calls that a capability is there for, on every machine (moby's default profile).
-macro_rules! freed {
+macro_rules! by_capability {
     ($machine:ident; $($number:literal: [$($call:ident)*]),* $(,)?) => { &[$(($number, numbers!($machine: $($call)*))),*] };
-    ($machine:ident $($more:tt)*) => { freed!($machine;
+    ($machine:ident $($more:tt)*) => { by_capability!($machine;
         // DAC_READ_SEARCH, SYS_MODULE, SYS_PTRACE, SYS_PACCT
         2: [open_by_handle_at], 16: [delete_module finit_module init_module], 19: [kcmp pidfd_getfd process_madvise], 20: [acct],
         // SYS_ADMIN
@@ -98,14 +98,14 @@ macro_rules! freed {
 #[cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "tests look at every machine's"))]
 #[rustfmt::skip]
 pub const X86_64: Calls = Calls {
-    machine: 0xC000_003E,
+    arch: 0xC000_003E,
     allowed: [allowed!(x86_64), numbers!(x86_64:
         access alarm arch_prctl chmod chown creat dup2 epoll_create epoll_ctl_old epoll_wait epoll_wait_old eventfd fork futimesat
         get_thread_area getdents getpgrp inotify_init lchown link lstat mkdir modify_ldt newfstatat open pause pipe poll readlink
         rename rmdir select set_thread_area signalfd stat symlink time unlink uprobe uretprobe utime utimes vfork
     )],
-    refused: [refused!(x86_64), numbers!(x86_64: ioperm iopl sysfs uselib ustat)],
-    freed: freed!(x86_64 17: [ioperm iopl]),
+    denied: [denied!(x86_64), numbers!(x86_64: ioperm iopl sysfs uselib ustat)],
+    by_capability: by_capability!(x86_64 17: [ioperm iopl]),
     nodes: &[(number!(x86_64 mknodat), 2), (number!(x86_64 mknod), 1)],
     clone: number!(x86_64 clone),
     clone3: number!(x86_64 clone3),
@@ -116,10 +116,10 @@ pub const X86_64: Calls = Calls {
 /// ARM's with 64 bits.
 #[cfg_attr(not(target_arch = "aarch64"), allow(dead_code, reason = "tests look at every machine's"))]
 pub const AARCH64: Calls = Calls {
-    machine: 0xC000_00B7,
+    arch: 0xC000_00B7,
     allowed: [allowed!(aarch64), numbers!(aarch64: fstatat)],
-    refused: [refused!(aarch64), &[]],
-    freed: freed!(aarch64),
+    denied: [denied!(aarch64), &[]],
+    by_capability: by_capability!(aarch64),
     nodes: &[(number!(aarch64 mknodat), 2)],
     clone: number!(aarch64 clone),
     clone3: number!(aarch64 clone3),
@@ -129,6 +129,6 @@ pub const AARCH64: Calls = Calls {
 
 /// Those of this build.
 #[cfg(target_arch = "x86_64")]
-pub const HERE: &Calls = &X86_64;
+pub const NATIVE: &Calls = &X86_64;
 #[cfg(target_arch = "aarch64")]
-pub const HERE: &Calls = &AARCH64;
+pub const NATIVE: &Calls = &AARCH64;

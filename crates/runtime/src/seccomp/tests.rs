@@ -16,9 +16,9 @@ fn run(code: &[Instruction], call: u32, machine: u32, arguments: [u64; 6]) -> u3
         match i.code {
             LOAD => {
                 value = match i.k {
-                    NUMBER => call,
-                    MACHINE => machine,
-                    offset => u32::try_from(arguments[((offset - ARGUMENTS) / 8) as usize] & 0xFFFF_FFFF).unwrap(),
+                    NR_OFFSET => call,
+                    ARCH_OFFSET => machine,
+                    offset => u32::try_from(arguments[((offset - ARGS_OFFSET) / 8) as usize] & 0xFFFF_FFFF).unwrap(),
                 }
             }
             AND => value &= i.k,
@@ -33,29 +33,29 @@ fn run(code: &[Instruction], call: u32, machine: u32, arguments: [u64; 6]) -> u3
 }
 
 fn verdict(call: u32, machine: u32, arguments: [u64; 6]) -> u32 {
-    run(&program(caps::DEFAULT, false), call, machine, arguments)
+    run(&compile(caps::DEFAULT, false), call, machine, arguments)
 }
 
-fn ask(call: libc::c_long, arguments: &[u64]) -> u32 {
+fn native_verdict(call: libc::c_long, arguments: &[u64]) -> u32 {
     let mut all = [0; 6];
     all[..arguments.len()].copy_from_slice(arguments);
-    verdict(u32::try_from(call).unwrap(), HERE.machine, all)
+    verdict(u32::try_from(call).unwrap(), NATIVE.arch, all)
 }
 
 /// Every call that a kind of machine has, by name, with what its filter says.
 fn verdicts(calls: &Calls, names: impl Iterator<Item = (&'static str, i32)>) -> BTreeMap<&'static str, u32> {
-    let code = program_for(calls, caps::DEFAULT, false);
-    names.map(|(name, number)| (name, run(&code, number.cast_unsigned(), calls.machine, [0; 6]))).collect()
+    let code = compile_for(calls, caps::DEFAULT, false);
+    names.map(|(name, number)| (name, run(&code, number.cast_unsigned(), calls.arch, [0; 6]))).collect()
 }
 
-fn all_machines() -> [BTreeMap<&'static str, u32>; 2] {
+fn all_architectures() -> [BTreeMap<&'static str, u32>; 2] {
     let intel = syscalls::x86_64::Sysno::iter().map(|call| (call.name(), call.id()));
     let arm = syscalls::aarch64::Sysno::iter().map(|call| (call.name(), call.id()));
     [verdicts(&X86_64, intel), verdicts(&AARCH64, arm)]
 }
 
 #[test]
-fn each_machine_has_a_form_of_what_every_program_does() {
+fn common_calls_are_allowed_on_every_architecture() {
     // Names of one thing: older machines have them all, newer ones the last ones only. C libraries take the first that their headers have.
     let forms: [&[&str]; 20] = [
         &["rename", "renameat", "renameat2"],
@@ -79,7 +79,7 @@ fn each_machine_has_a_form_of_what_every_program_does() {
         &["fork", "vfork", "clone"],
         &["sync_file_range", "getdents64", "rt_sigtimedwait", "execve", "socket", "exit_group"],
     ];
-    for machine in all_machines() {
+    for machine in all_architectures() {
         for form in forms {
             let here: Vec<_> = form.iter().filter_map(|name| machine.get_key_value(name)).collect();
             assert!(!here.is_empty() && here.iter().all(|(_, verdict)| **verdict == ALLOW), "{form:?}: {here:x?}");
@@ -88,8 +88,8 @@ fn each_machine_has_a_form_of_what_every_program_does() {
 }
 
 #[test]
-fn machines_differ_in_what_they_have_and_not_in_what_they_allow() {
-    let [intel, arm] = all_machines();
+fn architectures_agree_on_the_calls_they_share() {
+    let [intel, arm] = all_architectures();
     for (name, verdict) in &intel {
         assert!(arm.get(name).is_none_or(|other| other == verdict), "{name}");
     }
@@ -105,15 +105,15 @@ fn machines_differ_in_what_they_have_and_not_in_what_they_allow() {
 }
 
 #[test]
-fn ordinary_programs_may_live() {
+fn basic_calls_are_allowed() {
     for call in [libc::SYS_read, libc::SYS_execve, libc::SYS_openat, libc::SYS_futex, libc::SYS_epoll_pwait, libc::SYS_exit_group]
     {
-        assert_eq!(ask(call, &[]), ALLOW, "{call}");
+        assert_eq!(native_verdict(call, &[]), ALLOW, "{call}");
     }
 }
 
 #[test]
-fn the_kernel_s_own_matters_are_refused() {
+fn administrative_calls_are_denied() {
     for call in [
         libc::SYS_mount,
         libc::SYS_umount2,
@@ -143,13 +143,13 @@ fn the_kernel_s_own_matters_are_refused() {
         libc::SYS_quotactl,
         libc::SYS_mount_setattr,
     ] {
-        assert_eq!(ask(call, &[]), DENY, "{call}");
+        assert_eq!(native_verdict(call, &[]), DENY, "{call}");
     }
 }
 
 #[test]
 fn new_namespaces_are_refused_in_clone_and_threads_allowed() {
-    assert_eq!(ask(libc::SYS_clone, &[libc::CLONE_VM as u64 | libc::CLONE_THREAD as u64]), ALLOW);
+    assert_eq!(native_verdict(libc::SYS_clone, &[libc::CLONE_VM as u64 | libc::CLONE_THREAD as u64]), ALLOW);
     for flag in [
         libc::CLONE_NEWNS,
         libc::CLONE_NEWUSER,
@@ -159,9 +159,9 @@ fn new_namespaces_are_refused_in_clone_and_threads_allowed() {
         libc::CLONE_NEWUTS,
         libc::CLONE_NEWCGROUP,
     ] {
-        assert_eq!(ask(libc::SYS_clone, &[u64::from(flag.cast_unsigned())]), DENY, "{flag:#x}");
+        assert_eq!(native_verdict(libc::SYS_clone, &[u64::from(flag.cast_unsigned())]), DENY, "{flag:#x}");
     }
-    assert_eq!(ask(libc::SYS_clone3, &[]), UNKNOWN);
+    assert_eq!(native_verdict(libc::SYS_clone3, &[]), UNKNOWN);
 }
 
 #[test]
@@ -175,41 +175,41 @@ fn nodes_are_made_but_no_devices() {
         (libc::S_IFCHR, DENY),
         (libc::S_IFBLK, DENY),
     ] {
-        assert_eq!(ask(libc::SYS_mknodat, &[dir, 0, u64::from(kind | 0o644), 8]), wanted, "{kind:o}");
+        assert_eq!(native_verdict(libc::SYS_mknodat, &[dir, 0, u64::from(kind | 0o644), 8]), wanted, "{kind:o}");
         #[cfg(target_arch = "x86_64")]
-        assert_eq!(ask(libc::SYS_mknod, &[0, u64::from(kind | 0o644), 8]), wanted, "{kind:o}");
+        assert_eq!(native_verdict(libc::SYS_mknod, &[0, u64::from(kind | 0o644), 8]), wanted, "{kind:o}");
     }
     // Of who may use devices by their numbers, the cgroup says which.
     let mknodat = u32::try_from(libc::SYS_mknodat).unwrap();
     let arguments = [dir, 0, u64::from(libc::S_IFBLK | 0o644), 8, 0, 0];
-    assert_eq!(run(&program(caps::DEFAULT, true), mknodat, HERE.machine, arguments), ALLOW);
+    assert_eq!(run(&compile(caps::DEFAULT, true), mknodat, NATIVE.arch, arguments), ALLOW);
 }
 
 #[test]
-fn other_machines_calls_and_unknown_numbers_do_not_exist() {
+fn foreign_architectures_and_unknown_numbers_get_enosys() {
     assert_eq!(verdict(4, 0x4000_0003, [0; 6]), UNKNOWN);
-    assert_eq!(verdict(X32_BIT | 1, HERE.machine, [0; 6]), UNKNOWN);
+    assert_eq!(verdict(X32_BIT | 1, NATIVE.arch, [0; 6]), UNKNOWN);
     // One that was never given out, between others that were.
     for call in [400, 4000] {
-        assert_eq!(verdict(call, HERE.machine, [0; 6]), UNKNOWN);
+        assert_eq!(verdict(call, NATIVE.arch, [0; 6]), UNKNOWN);
     }
 }
 
 #[test]
 fn sockets_of_the_hypervisor_are_refused() {
-    assert_eq!(ask(libc::SYS_socket, &[libc::AF_INET as u64]), ALLOW);
-    assert_eq!(ask(libc::SYS_socket, &[libc::AF_VSOCK as u64]), DENY);
+    assert_eq!(native_verdict(libc::SYS_socket, &[libc::AF_INET as u64]), ALLOW);
+    assert_eq!(native_verdict(libc::SYS_socket, &[libc::AF_VSOCK as u64]), DENY);
 }
 
 #[test]
-fn personality_may_be_asked_not_changed_much() {
-    assert_eq!(ask(libc::SYS_personality, &[0xFFFF_FFFF]), ALLOW);
-    assert_eq!(ask(libc::SYS_personality, &[0x0040_0000]), DENY);
+fn personality_allows_only_harmless_values() {
+    assert_eq!(native_verdict(libc::SYS_personality, &[0xFFFF_FFFF]), ALLOW);
+    assert_eq!(native_verdict(libc::SYS_personality, &[0x0040_0000]), DENY);
 }
 
 #[test]
 fn every_jump_stays_inside_and_the_kernel_would_take_it() {
-    for code in [program_for(&X86_64, caps::DEFAULT, false), program_for(&AARCH64, caps::DEFAULT, false)] {
+    for code in [compile_for(&X86_64, caps::DEFAULT, false), compile_for(&AARCH64, caps::DEFAULT, false)] {
         assert!(code.len() <= 4096, "BPF_MAXINSNS");
         for (at, i) in code.iter().enumerate() {
             assert!(at + 1 + usize::from(i.jt.max(i.jf)) < code.len() || i.code == RETURN, "{at}");
@@ -218,15 +218,15 @@ fn every_jump_stays_inside_and_the_kernel_would_take_it() {
 }
 
 #[test]
-fn a_capability_frees_the_calls_it_is_there_for_and_no_others() {
-    let says = |capabilities: u64, call: libc::c_long| {
-        run(&program(capabilities, false), u32::try_from(call).unwrap(), HERE.machine, [0; 6])
+fn a_capability_allows_only_its_own_calls() {
+    let verdict_with = |capabilities: u64, call: libc::c_long| {
+        run(&compile(capabilities, false), u32::try_from(call).unwrap(), NATIVE.arch, [0; 6])
     };
     let admin = caps::DEFAULT | 1 << 21;
     for call in [libc::SYS_mount, libc::SYS_unshare, libc::SYS_clone3] {
-        assert_eq!((says(admin, call), says(caps::DEFAULT, call) == ALLOW), (ALLOW, false), "{call}");
+        assert_eq!((verdict_with(admin, call), verdict_with(caps::DEFAULT, call) == ALLOW), (ALLOW, false), "{call}");
     }
-    assert_eq!([libc::SYS_reboot, libc::SYS_init_module, libc::SYS_kexec_load].map(|call| says(admin, call)), [DENY; 3]);
-    let whole = program(api::spec::ALL_CAPABILITIES, false);
+    assert_eq!([libc::SYS_reboot, libc::SYS_init_module, libc::SYS_kexec_load].map(|call| verdict_with(admin, call)), [DENY; 3]);
+    let whole = compile(api::spec::ALL_CAPABILITIES, false);
     assert!(whole.len() < 4096, "the kernel takes no more (BPF_MAXINSNS): {}", whole.len());
 }

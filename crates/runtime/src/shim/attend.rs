@@ -5,17 +5,17 @@ mod talk;
 
 use super::{
     client::Client,
-    log::Lines,
+    log::LineSplitter,
     now,
     start::{Container, Pod},
 };
 use crate::{
     Error, Result,
-    cgroup::Shape,
-    error::Refusal,
+    cgroup::CgroupLayout,
+    error::StartFailure,
     fence::{self, Fence},
     lxc,
-    record::{Order, Running},
+    record::{Running, ShimTask},
     sys,
 };
 use api::{Name, spec::ContainerKind, stream::FrameKind};
@@ -34,27 +34,27 @@ use std::{
 /// Bytes read from a container in one go.
 const READ_BYTES: usize = 32 << 10;
 /// Output of containers that have ended is read for so long: a program outside may hold their pipes.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A system that says when it is up is waited for so long: from then on it counts as running all the same.
-const BOOT: Duration = Duration::from_secs(10);
+const BOOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest message about that, and the line in it that says so (sd_notify(3)).
 const READY_BYTES: usize = 4096;
 const READY: &[u8] = b"READY=1";
 /// Pause before a system that did not hear it is asked to stop again.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
+const STOP_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Longest pause, in milliseconds, while a line is not finished: clocks are set.
-const MOST_PAUSE: u64 = 1000;
+const MAX_FLUSH_DELAY_MS: u64 = 1000;
 /// Pause before killing is tried again.
-const KILL_AGAIN: Duration = Duration::from_millis(500);
+const KILL_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One stream of a container's output.
 struct Output {
     container: usize,
     fd: OwnedFd,
-    lines: Lines,
+    lines: LineSplitter,
     kind: FrameKind,
     /// Who it was for has gone: its program is to notice, by a write that fails.
-    forsaken: bool,
+    abandoned: bool,
 }
 
 /// Who has something, or room for something. By index in the shim's lists.
@@ -69,23 +69,23 @@ enum Source {
 }
 
 /// All a shim holds while its pod runs.
-pub struct Attending<'a> {
-    order: &'a Order,
+pub struct EventLoop<'a> {
+    task: &'a ShimTask,
     pod: Pod,
     listener: UnixListener,
     signals: SignalFd,
     outputs: Vec<Output>,
     clients: Vec<Client>,
     /// When those that did not hear are asked to stop again.
-    ask_at: Option<Instant>,
+    stop_retry_at: Option<Instant>,
     /// When what is left is killed.
     kill_at: Option<Instant>,
     /// When the last container had ended and output is no longer waited for.
-    silent_at: Option<Instant>,
+    drain_until: Option<Instant>,
     /// Name and exit code of the container that ended first by itself, in a pod of several.
-    first_end: Option<(Name, i32)>,
+    first_exit: Option<(Name, i32)>,
     /// Why one that comes after others could not be started.
-    refused: Option<Refusal>,
+    start_failure: Option<StartFailure>,
     stopping: bool,
     killed: bool,
     /// Until when systems that boot are waited for.
@@ -94,60 +94,60 @@ pub struct Attending<'a> {
     pub fence: Option<Fence>,
 }
 
-impl<'a> Attending<'a> {
+impl<'a> EventLoop<'a> {
     /// Takes over a pod that has just been started.
-    pub fn new(order: &'a Order, pod: Pod, listener: UnixListener, signals: SignalFd) -> Self {
+    pub fn new(task: &'a ShimTask, pod: Pod, listener: UnixListener, signals: SignalFd) -> Self {
         let mut new = Self {
-            order,
+            task,
             pod,
             listener,
             signals,
             outputs: Vec::new(),
             clients: Vec::new(),
-            ask_at: None,
+            stop_retry_at: None,
             kill_at: None,
-            silent_at: None,
-            first_end: None,
-            refused: None,
+            drain_until: None,
+            first_exit: None,
+            start_failure: None,
             stopping: false,
             killed: false,
             booting: None,
             fence: None,
         };
-        new.listen_to_programs();
+        new.register_outputs();
         new
     }
 
     /// Takes the output of those that have just begun.
-    fn listen_to_programs(&mut self) {
+    fn register_outputs(&mut self) {
         for (index, container) in self.pod.containers.iter_mut().enumerate() {
             for (fd, stderr) in container.outputs.drain(..) {
                 sys::set_nonblocking(&fd);
                 let kind = if stderr { FrameKind::Stderr } else { FrameKind::Stdout };
-                self.outputs.push(Output { container: index, fd, lines: Lines::new(stderr), kind, forsaken: false });
+                self.outputs.push(Output { container: index, fd, lines: LineSplitter::new(stderr), kind, abandoned: false });
             }
         }
     }
 
     /// Attends to the pod until its systems are up, its containers have ended, or too much time has passed. Gives what runs then.
-    pub fn until_up(&mut self) -> Result<Running> {
+    pub fn run_until_ready(&mut self) -> Result<Running> {
         let mut buffer = vec![0; READ_BYTES];
-        let until = base::env::instant() + BOOT;
+        let until = base::env::instant() + BOOT_TIMEOUT;
         self.booting = Some(until);
         while self.pod.containers.iter().any(|c| c.ready.is_some() && c.exit_code.is_none()) && base::env::instant() < until {
             self.reap();
             self.stop_if_due();
-            self.write_unfinished();
+            self.flush_partial_lines();
             let ready = self.wait()?;
-            self.attend(&ready, &mut buffer);
+            self.dispatch(&ready, &mut buffer);
         }
         self.booting = None;
         self.pod.containers.iter_mut().for_each(|container| container.ready = None);
-        Ok(self.pod.running(self.order))
+        Ok(self.pod.running(self.task))
     }
 
     /// Attends to the pod until its last container has ended, then writes the record.
-    pub fn until_ended(mut self) -> Result<()> {
+    pub fn run_until_exit(mut self) -> Result<()> {
         let mut buffer = vec![0; READ_BYTES];
         loop {
             self.reap();
@@ -155,41 +155,41 @@ impl<'a> Attending<'a> {
                 return self.finish();
             }
             self.stop_if_due();
-            self.outputs.retain(|output| !output.forsaken);
-            self.write_unfinished();
+            self.outputs.retain(|output| !output.abandoned);
+            self.flush_partial_lines();
             let ready = self.wait()?;
-            self.attend(&ready, &mut buffer);
+            self.dispatch(&ready, &mut buffer);
         }
     }
 
     fn is_over(&mut self) -> bool {
         // Who waits may yet begin.
-        let waiting = !self.stopping && self.pod.containers.len() < self.order.pod.containers.len();
+        let waiting = !self.stopping && self.pod.containers.len() < self.task.pod.containers.len();
         if waiting || self.pod.containers.iter().any(|c| c.exit_code.is_none()) {
             return false;
         }
         let now = base::env::instant();
-        if self.outputs.iter().any(|output| self.waits_until(output.container, now).is_some()) {
-            self.silent_at = None;
+        if self.outputs.iter().any(|output| self.output_paused_until(output.container, now).is_some()) {
+            self.drain_until = None;
             return false;
         }
-        let silent_at = *self.silent_at.get_or_insert(now + LAST_WORDS);
+        let silent_at = *self.drain_until.get_or_insert(now + OUTPUT_DRAIN_TIMEOUT);
         self.outputs.is_empty() || now >= silent_at
     }
 
     /// Until when a container's output is not read: for who is awaited, until they are here, and as long as they have no room.
-    fn waits_until(&self, container: usize, now: Instant) -> Option<Instant> {
+    fn output_paused_until(&self, container: usize, now: Instant) -> Option<Instant> {
         let of = &self.pod.containers[container];
-        let to_come = of.awaited.filter(|until| now < *until);
+        let to_come = of.attach_deadline.filter(|until| now < *until);
         // What a program that has ended has left in its pipes is little, and nobody's news are to wait for a slow reader.
         let clients = self.clients.iter().filter(|client| of.exit_code.is_none() && client.watches(container));
-        to_come.or_else(|| clients.filter_map(|client| client.waited_for(now)).max())
+        to_come.or_else(|| clients.filter_map(|client| client.pauses_output_until(now)).max())
     }
 
     /// Who has something to read or room for what waits. The others are not asked: a hang-up that is not heeded would be told at once,
     /// again and again.
     fn wait(&self) -> Result<Vec<Source>> {
-        let (asked, timeout) = self.asked();
+        let (asked, timeout) = self.poll_set();
         let mut all: Vec<PollFd<'_>> = asked.iter().map(|(_, fd, flags)| PollFd::new(*fd, *flags)).collect();
         match poll(&mut all, timeout) {
             Ok(_) | Err(nix::Error::EINTR) => {}
@@ -200,25 +200,27 @@ impl<'a> Attending<'a> {
     }
 
     /// Who is asked, for what, and for how long.
-    fn asked(&self) -> (Vec<(Source, BorrowedFd<'_>, PollFlags)>, PollTimeout) {
+    fn poll_set(&self) -> (Vec<(Source, BorrowedFd<'_>, PollFlags)>, PollTimeout) {
         let (now, reads, writes) = (base::env::instant(), PollFlags::POLLIN, PollFlags::POLLOUT);
         let mut all = vec![(Source::Signals, self.signals.as_fd(), reads), (Source::Listener, self.listener.as_fd(), reads)];
         let unfinished = self.outputs.iter().filter_map(|output| output.lines.due()).min();
-        let unfinished = unfinished.map(|due| now + Duration::from_millis(due.0.saturating_sub(super::now().0).min(MOST_PAUSE)));
-        let lease = self.fence.as_ref().map(|_| now + fence::LOOK);
-        let mut next = [self.ask_at, lease, self.kill_at, self.silent_at, self.booting, unfinished].into_iter().flatten().min();
+        let unfinished =
+            unfinished.map(|due| now + Duration::from_millis(due.0.saturating_sub(super::now().0).min(MAX_FLUSH_DELAY_MS)));
+        let lease = self.fence.as_ref().map(|_| now + fence::POLL_INTERVAL);
+        let mut next =
+            [self.stop_retry_at, lease, self.kill_at, self.drain_until, self.booting, unfinished].into_iter().flatten().min();
         let booting = self.pod.containers.iter().enumerate().filter_map(|(index, c)| Some((index, c.ready.as_ref()?)));
         all.extend(booting.map(|(index, fd)| (Source::Ready(index), fd.as_fd(), reads)));
         for (index, output) in self.outputs.iter().enumerate() {
-            match self.waits_until(output.container, now) {
+            match self.output_paused_until(output.container, now) {
                 None => all.push((Source::Output(index), output.fd.as_fd(), reads)),
                 Some(until) => next = Some(next.map_or(until, |next| next.min(until))),
             }
         }
-        let inputs = self.pod.containers.iter().enumerate().filter_map(|(index, c)| Some((index, c.input.wants_room()?)));
+        let inputs = self.pod.containers.iter().enumerate().filter_map(|(index, c)| Some((index, c.input.pending_fd()?)));
         all.extend(inputs.map(|(index, fd)| (Source::Input(index), fd, writes)));
         for (index, client) in self.clients.iter().enumerate() {
-            let flags = match (self.hears(client), client.has_unsent()) {
+            let flags = match (self.should_read(client), client.has_unsent()) {
                 (true, true) => reads | writes,
                 (true, false) => reads,
                 (false, true) => writes,
@@ -234,13 +236,13 @@ impl<'a> Attending<'a> {
     }
 
     /// From the last to the first, so that what is removed changes no index that is still to come.
-    fn attend(&mut self, ready: &[Source], buffer: &mut [u8]) {
+    fn dispatch(&mut self, ready: &[Source], buffer: &mut [u8]) {
         for source in ready.iter().rev() {
             match *source {
                 Source::Signals => while let Ok(Some(_)) = self.signals.read_signal() {},
                 Source::Listener => self.accept(),
-                Source::Ready(container) => self.hear(container),
-                Source::Input(container) => self.pod.containers[container].input.push(),
+                Source::Ready(container) => self.read_notification(container),
+                Source::Input(container) => self.pod.containers[container].input.flush(),
                 Source::Client(index) if !self.serve(index) => drop(self.clients.swap_remove(index)),
                 Source::Output(index) if !self.relay(index, buffer) => drop(self.outputs.swap_remove(index)),
                 Source::Client(_) | Source::Output(_) => {}
@@ -249,7 +251,7 @@ impl<'a> Attending<'a> {
     }
 
     /// Writes what there is of lines that are not finished for a while.
-    fn write_unfinished(&mut self) {
+    fn flush_partial_lines(&mut self) {
         let at = now();
         for output in self.outputs.iter_mut().filter(|output| output.lines.due().is_some_and(|due| due <= at)) {
             let mut encoded = Vec::new();
@@ -259,7 +261,7 @@ impl<'a> Attending<'a> {
     }
 
     /// What a system says of its boot.
-    fn hear(&mut self, container: usize) {
+    fn read_notification(&mut self, container: usize) {
         let mut message = [0; READY_BYTES];
         let ready = &mut self.pod.containers[container].ready;
         let Some(length) = ready.as_ref().map(|socket| sys::read_some(socket, &mut message)) else { return };
@@ -291,77 +293,81 @@ impl<'a> Attending<'a> {
         }
         if !bytes.is_empty() {
             let now = base::env::instant();
-            self.clients.retain_mut(|client| !client.watches(container) || client.tell(kind, bytes, now));
+            self.clients.retain_mut(|client| !client.watches(container) || client.send_output(kind, bytes, now));
         }
         alive
     }
 
     /// Signals the main process of a container, or of each that runs.
     fn signal(&mut self, only: Option<&Name>, signal: i32) {
-        let meant = |c: &&mut Container| c.exit_code.is_none() && only.is_none_or(|only| *only == c.name);
-        for container in self.pod.containers.iter_mut().filter(meant) {
-            container.tell(signal);
+        let is_target = |c: &&mut Container| c.exit_code.is_none() && only.is_none_or(|only| *only == c.name);
+        for container in self.pod.containers.iter_mut().filter(is_target) {
+            container.send_signal(signal);
         }
     }
 
     /// Asks each container to stop in its own way; later those again that did not hear it.
-    fn ask_to_stop(&mut self, again: bool) {
-        for container in self.pod.containers.iter_mut().filter(|c| c.exit_code.is_none() && (c.deaf || !again)) {
+    fn request_stop(&mut self, retry: bool) {
+        for container in self.pod.containers.iter_mut().filter(|c| c.exit_code.is_none() && (c.stop_undelivered || !retry)) {
             let Some(main) = container.main() else { continue };
             match container.kind {
-                ContainerKind::System => container.deaf = !lxc::init::ask_to_stop(container.stop_signal, main),
+                ContainerKind::System => container.stop_undelivered = !lxc::init::request_stop(container.stop_signal, main),
                 ContainerKind::App => {
                     // SAFETY: plain numbers; the process is our child.
                     unsafe { libc::kill(main, container.stop_signal) };
                 }
             }
         }
-        self.ask_at =
-            self.pod.containers.iter().any(|c| c.deaf && c.exit_code.is_none()).then(|| base::env::instant() + ASK_AGAIN);
+        self.stop_retry_at = self
+            .pod
+            .containers
+            .iter()
+            .any(|c| c.stop_undelivered && c.exit_code.is_none())
+            .then(|| base::env::instant() + STOP_RETRY_INTERVAL);
     }
 
     /// Asks all to stop, and remembers when to kill. The shorter of two graces counts. Nobody is awaited any more.
     fn stop(&mut self, grace: Duration) {
-        self.pod.containers.iter_mut().for_each(|container| container.awaited = None);
+        self.pod.containers.iter_mut().for_each(|container| container.attach_deadline = None);
         let at = base::env::instant() + grace;
         self.kill_at = Some(self.kill_at.map_or(at, |before| before.min(at)));
         self.stopping = true;
-        self.ask_to_stop(false);
+        self.request_stop(false);
         self.thaw();
     }
 
     /// A process held still hears nothing, not even its death.
     fn thaw(&self) {
         let path = self.cgroup();
-        if let Ok(shape) = Shape::detect()
-            && shape.is_frozen(&path)
+        if let Ok(layout) = CgroupLayout::detect()
+            && layout.is_frozen(&path)
         {
-            let _ = shape.freeze(&path, false);
+            let _ = layout.freeze(&path, false);
         }
     }
 
     fn cgroup(&self) -> String {
-        format!("{}/{}", self.order.cgroup_parent, self.order.pod.id)
+        format!("{}/{}", self.task.cgroup_parent, self.task.pod.id)
     }
 
     fn stop_if_due(&mut self) {
         if let Some(fence) = &mut self.fence {
-            fence.follow(self.order);
+            fence.refresh(self.task);
         }
-        if self.ask_at.is_some_and(|at| base::env::instant() >= at) {
-            self.ask_to_stop(true);
+        if self.stop_retry_at.is_some_and(|at| base::env::instant() >= at) {
+            self.request_stop(true);
         }
         if self.kill_at.is_some_and(|at| base::env::instant() >= at) {
             self.signal(None, libc::SIGKILL);
-            self.kill_keepers();
+            self.kill_lxc_monitors();
             self.killed = true;
             self.thaw();
-            self.kill_at = Some(base::env::instant() + KILL_AGAIN);
+            self.kill_at = Some(base::env::instant() + KILL_RETRY_INTERVAL);
         }
     }
 
     /// A system without a first process, as one that is just rebooting, cannot be killed by it.
-    fn kill_keepers(&self) {
+    fn kill_lxc_monitors(&self) {
         let running = self.pod.containers.iter().filter(|c| c.exit_code.is_none());
         for container in running.filter(|c| c.kind == ContainerKind::System && c.main().is_none()) {
             // SAFETY: plain numbers; it is our child and not reaped yet.

@@ -3,7 +3,7 @@
 //! Nothing here waits. Of what a console's client is too slow to take, at most one read is kept; the rest is counted, and the client is
 //! told how much it missed.
 
-use super::control::{Answer, LINE_MAX, Request};
+use super::control::{LINE_MAX, Request, Response};
 use api::stream::{FRAME_MAX, FrameKind};
 use nix::sys::socket::{setsockopt, sockopt};
 use std::{
@@ -18,13 +18,13 @@ use std::{
 /// Kind and length in front of each frame's payload.
 const HEADER: usize = 5;
 /// Longest payload of a frame that is no input.
-const WORD_MAX: usize = 16;
+const MAX_CONTROL_PAYLOAD: usize = 16;
 /// What the kernel keeps of output for a console: a pause of some tenths of a second at full speed.
 const SEND_BUFFER: usize = 1 << 20;
 /// Who is awaited may pause for so long until its program goes on without it, and may take as long for what comes last.
-const PAUSE: Duration = Duration::from_secs(600);
+const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(600);
 /// When all has ended and is written down, other consoles have so long to take the rest.
-const FAREWELL: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// So much is kept for who is awaited: what pipes held when their program had ended.
 const UNSENT_MAX: usize = 2 << 20;
 
@@ -32,7 +32,7 @@ const UNSENT_MAX: usize = 2 << 20;
 pub struct Client {
     stream: UnixStream,
     /// What came and is not understood yet.
-    heard: Vec<u8>,
+    received: Vec<u8>,
     /// Bytes of an input frame that are yet to come.
     rest: usize,
     /// What it is connected to.
@@ -46,18 +46,18 @@ pub struct Console {
     /// By index.
     pub container: usize,
     /// It is the one that started the program in the foreground.
-    pub awaited: bool,
+    pub foreground: bool,
     /// Rest of the frame that was last begun.
     unsent: Vec<u8>,
     /// Bytes of output left out since.
     missed: u64,
     /// When it last took something.
-    took: Instant,
+    last_write: Instant,
 }
 
 /// What came from a client.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Said {
+pub enum Message {
     /// A request.
     Request(Request),
     /// Bytes for the program.
@@ -72,7 +72,7 @@ pub enum Said {
 
 /// It talks what nobody understands: let it go.
 #[derive(Debug)]
-pub struct Nonsense;
+pub struct ProtocolError;
 
 impl AsFd for Client {
     fn as_fd(&self) -> BorrowedFd<'_> {
@@ -84,16 +84,16 @@ impl Client {
     /// A new connection.
     pub fn new(stream: UnixStream) -> Option<Self> {
         stream.set_nonblocking(true).ok()?;
-        Some(Self { stream, heard: Vec::new(), rest: 0, console: None, answered: false })
+        Some(Self { stream, received: Vec::new(), rest: 0, console: None, answered: false })
     }
 
     /// Reads what is there. False: it is gone.
-    pub fn hear(&mut self) -> bool {
+    pub fn receive(&mut self) -> bool {
         let mut buffer = [0; LINE_MAX];
         match self.stream.read(&mut buffer) {
             Ok(0) => false,
             Ok(length) => {
-                self.heard.extend_from_slice(&buffer[..length]);
+                self.received.extend_from_slice(&buffer[..length]);
                 true
             }
             Err(error) => matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted),
@@ -101,71 +101,71 @@ impl Client {
     }
 
     /// The next thing it said; none until more has come.
-    pub fn said(&mut self) -> Result<Option<Said>, Nonsense> {
-        if self.console.is_some() { self.frame() } else { self.line() }
+    pub fn next_message(&mut self) -> Result<Option<Message>, ProtocolError> {
+        if self.console.is_some() { self.parse_frame() } else { self.parse_line() }
     }
 
-    fn line(&mut self) -> Result<Option<Said>, Nonsense> {
-        let Some(end) = self.heard.iter().position(|b| *b == b'\n') else {
-            return if self.heard.len() > LINE_MAX { Err(Nonsense) } else { Ok(None) };
+    fn parse_line(&mut self) -> Result<Option<Message>, ProtocolError> {
+        let Some(end) = self.received.iter().position(|b| *b == b'\n') else {
+            return if self.received.len() > LINE_MAX { Err(ProtocolError) } else { Ok(None) };
         };
-        let line: Vec<u8> = self.heard.drain(..=end).collect();
-        serde_json::from_slice(&line).map(|request| Some(Said::Request(request))).map_err(|_| Nonsense)
+        let line: Vec<u8> = self.received.drain(..=end).collect();
+        serde_json::from_slice(&line).map(|request| Some(Message::Request(request))).map_err(|_| ProtocolError)
     }
 
     /// Input is passed on as it comes, not frame by frame, so that little has to be kept.
-    fn frame(&mut self) -> Result<Option<Said>, Nonsense> {
+    fn parse_frame(&mut self) -> Result<Option<Message>, ProtocolError> {
         if self.rest == 0 {
-            let Some([kind, length @ ..]) = self.heard.first_chunk::<HEADER>().copied() else { return Ok(None) };
-            let length = usize::try_from(u32::from_be_bytes(length)).map_err(|_| Nonsense)?;
+            let Some([kind, length @ ..]) = self.received.first_chunk::<HEADER>().copied() else { return Ok(None) };
+            let length = usize::try_from(u32::from_be_bytes(length)).map_err(|_| ProtocolError)?;
             if FrameKind::from_byte(kind) != Some(FrameKind::Stdin) {
-                return self.word(kind, length);
+                return self.parse_control_frame(kind, length);
             }
             if length > FRAME_MAX {
-                return Err(Nonsense);
+                return Err(ProtocolError);
             }
-            self.heard.drain(..HEADER);
+            self.received.drain(..HEADER);
             self.rest = length;
             if length == 0 {
-                return Ok(Some(Said::End));
+                return Ok(Some(Message::End));
             }
         }
-        let here = self.heard.len().min(self.rest);
+        let here = self.received.len().min(self.rest);
         self.rest -= here;
-        let bytes: Vec<u8> = self.heard.drain(..here).collect();
-        Ok(Some(Said::Input(bytes)).filter(|_| here > 0))
+        let bytes: Vec<u8> = self.received.drain(..here).collect();
+        Ok(Some(Message::Input(bytes)).filter(|_| here > 0))
     }
 
-    fn word(&mut self, kind: u8, length: usize) -> Result<Option<Said>, Nonsense> {
-        if length > WORD_MAX {
-            return Err(Nonsense);
+    fn parse_control_frame(&mut self, kind: u8, length: usize) -> Result<Option<Message>, ProtocolError> {
+        if length > MAX_CONTROL_PAYLOAD {
+            return Err(ProtocolError);
         }
-        if self.heard.len() < HEADER + length {
+        if self.received.len() < HEADER + length {
             return Ok(None);
         }
-        let frame: Vec<u8> = self.heard.drain(..HEADER + length).collect();
+        let frame: Vec<u8> = self.received.drain(..HEADER + length).collect();
         match (FrameKind::from_byte(kind), &frame[HEADER..]) {
             (Some(FrameKind::Resize), [a, b, c, d]) => {
-                Ok(Some(Said::Resize(u16::from_be_bytes([*a, *b]), u16::from_be_bytes([*c, *d]))))
+                Ok(Some(Message::Resize(u16::from_be_bytes([*a, *b]), u16::from_be_bytes([*c, *d]))))
             }
-            (Some(FrameKind::Signal), [signal]) => Ok(Some(Said::Signal((*signal).into()))),
-            _ => Err(Nonsense),
+            (Some(FrameKind::Signal), [signal]) => Ok(Some(Message::Signal((*signal).into()))),
+            _ => Err(ProtocolError),
         }
     }
 
     /// Answers a request. An answer fits in a socket's buffer; a client that does not read is gone.
-    pub fn answer(&mut self, answer: &Answer) -> bool {
-        let mut text = serde_json::to_vec(answer).unwrap_or_default();
+    pub fn send_response(&mut self, response: &Response) -> bool {
+        let mut text = serde_json::to_vec(response).unwrap_or_default();
         text.push(b'\n');
         self.answered = true;
         self.stream.write(&text).is_ok_and(|written| written == text.len())
     }
 
     /// From the answer on it is a console.
-    pub fn open(&mut self, container: usize, awaited: bool, now: Instant) {
+    pub fn open(&mut self, container: usize, foreground: bool, now: Instant) {
         // Root may; where it may not, what the kernel gives everybody is enough.
         let _ = setsockopt(&self.stream, sockopt::SndBufForce, &SEND_BUFFER);
-        self.console = Some(Console { container, awaited, unsent: Vec::new(), missed: 0, took: now });
+        self.console = Some(Console { container, foreground, unsent: Vec::new(), missed: 0, last_write: now });
     }
 
     /// Whether this is a console of that container.
@@ -179,23 +179,23 @@ impl Client {
     }
 
     /// Until when output of its container waits for it, if it does.
-    pub fn waited_for(&self, now: Instant) -> Option<Instant> {
-        let console = self.console.as_ref().filter(|console| console.awaited && !console.unsent.is_empty())?;
-        Some(console.took + PAUSE).filter(|until| now < *until)
+    pub fn pauses_output_until(&self, now: Instant) -> Option<Instant> {
+        let console = self.console.as_ref().filter(|console| console.foreground && !console.unsent.is_empty())?;
+        Some(console.last_write + FOREGROUND_TIMEOUT).filter(|until| now < *until)
     }
 
     /// How long it is waited for when its program has ended.
-    pub fn farewell(&self) -> Duration {
-        if self.console.as_ref().is_some_and(|console| console.awaited) { PAUSE } else { FAREWELL }
+    pub fn drain_timeout(&self) -> Duration {
+        if self.console.as_ref().is_some_and(|console| console.foreground) { FOREGROUND_TIMEOUT } else { DRAIN_TIMEOUT }
     }
 
     /// Sends output, or leaves it out. False: the client is gone.
-    pub fn tell(&mut self, kind: FrameKind, bytes: &[u8], now: Instant) -> bool {
+    pub fn send_output(&mut self, kind: FrameKind, bytes: &[u8], now: Instant) -> bool {
         if !self.flush(now) {
             return false;
         }
         match &mut self.console {
-            Some(console) if !console.unsent.is_empty() && console.awaited && console.unsent.len() < UNSENT_MAX => {
+            Some(console) if !console.unsent.is_empty() && console.foreground && console.unsent.len() < UNSENT_MAX => {
                 console.unsent.extend(frame(kind, bytes));
                 true
             }
@@ -203,12 +203,12 @@ impl Client {
                 console.missed += bytes.len() as u64;
                 true
             }
-            _ => self.begin(kind, bytes, now),
+            _ => self.send_frame(kind, bytes, now),
         }
     }
 
     /// The last frame, behind everything that is still to be sent.
-    pub fn conclude(&mut self, kind: FrameKind, bytes: &[u8], now: Instant) -> bool {
+    pub fn send_final(&mut self, kind: FrameKind, bytes: &[u8], now: Instant) -> bool {
         if let Some(console) = &mut self.console {
             let missed = std::mem::take(&mut console.missed);
             if missed > 0 {
@@ -226,7 +226,7 @@ impl Client {
             match self.stream.write(&console.unsent) {
                 Ok(written) => {
                     console.unsent.drain(..written);
-                    console.took = now;
+                    console.last_write = now;
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return true,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -236,12 +236,12 @@ impl Client {
         console.unsent = Vec::new();
         match std::mem::take(&mut console.missed) {
             0 => true,
-            missed => self.begin(FrameKind::Missed, &missed.to_be_bytes(), now),
+            missed => self.send_frame(FrameKind::Missed, &missed.to_be_bytes(), now),
         }
     }
 
     /// Sends a frame, of which what finds no room is kept.
-    fn begin(&mut self, kind: FrameKind, bytes: &[u8], now: Instant) -> bool {
+    fn send_frame(&mut self, kind: FrameKind, bytes: &[u8], now: Instant) -> bool {
         let header = header(kind, bytes);
         let written = loop {
             match self.stream.write_vectored(&[IoSlice::new(&header), IoSlice::new(bytes)]) {
@@ -252,7 +252,7 @@ impl Client {
             }
         };
         if let Some(console) = &mut self.console {
-            console.took = now;
+            console.last_write = now;
             console.unsent = header.iter().chain(bytes).skip(written).copied().collect();
         }
         true

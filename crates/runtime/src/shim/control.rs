@@ -34,20 +34,20 @@ pub enum Request {
 /// Answered by a shim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Answer {
+pub enum Response {
     /// To a status request.
     Running(Running),
     /// Begun or done.
     Done,
     /// The console is open.
-    Opened(Opened),
+    Opened(ConsoleInfo),
     /// No, because.
     Refused(String),
 }
 
 /// What a console leads to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Opened {
+pub struct ConsoleInfo {
     /// A terminal.
     pub terminal: bool,
     /// A program that hears what is sent.

@@ -8,63 +8,63 @@ use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd};
 pub struct Input {
     to: Option<OwnedFd>,
     /// Taken from a client, and not by the program yet. While there is some, no client is read: that bounds it.
-    waiting: Vec<u8>,
+    pending: Vec<u8>,
     terminal: bool,
     /// Nothing follows what waits.
-    last: bool,
+    closing: bool,
 }
 
 impl Input {
     /// The write end of a pipe, or the controlling end of a terminal.
     pub fn new(to: OwnedFd, terminal: bool) -> Self {
         sys::set_nonblocking(&to);
-        Self { to: Some(to), waiting: Vec::new(), terminal, last: false }
+        Self { to: Some(to), pending: Vec::new(), terminal, closing: false }
     }
 
     /// What is sent reaches the program.
     pub const fn is_open(&self) -> bool {
-        self.to.is_some() && !self.last
+        self.to.is_some() && !self.closing
     }
 
     /// To be polled for room: there is something that waits for it.
-    pub fn wants_room(&self) -> Option<BorrowedFd<'_>> {
-        self.to.as_ref().filter(|_| !self.waiting.is_empty()).map(|fd| fd.as_fd())
+    pub fn pending_fd(&self) -> Option<BorrowedFd<'_>> {
+        self.to.as_ref().filter(|_| !self.pending.is_empty()).map(|fd| fd.as_fd())
     }
 
     /// Gives the program these bytes, as soon as it takes them.
-    pub fn give(&mut self, bytes: &[u8]) {
+    pub fn send(&mut self, bytes: &[u8]) {
         if self.is_open() {
-            self.waiting.extend_from_slice(bytes);
-            self.push();
+            self.pending.extend_from_slice(bytes);
+            self.flush();
         }
     }
 
     /// The client's input has ended, and so the program's. A terminal stays open.
     pub fn end(&mut self) {
         if !self.terminal {
-            self.last = true;
-            self.push();
+            self.closing = true;
+            self.flush();
         }
     }
 
     /// Nobody is there to read any more.
     pub fn close(&mut self) {
-        (self.to, self.waiting) = (None, Vec::new());
+        (self.to, self.pending) = (None, Vec::new());
     }
 
     /// Writes what the program takes.
-    pub fn push(&mut self) {
-        while let Some(to) = self.to.as_ref().filter(|_| !self.waiting.is_empty()) {
-            match nix::unistd::write(to, &self.waiting) {
-                Ok(written) => drop(self.waiting.drain(..written)),
+    pub fn flush(&mut self) {
+        while let Some(to) = self.to.as_ref().filter(|_| !self.pending.is_empty()) {
+            match nix::unistd::write(to, &self.pending) {
+                Ok(written) => drop(self.pending.drain(..written)),
                 Err(nix::Error::EAGAIN) => return,
                 Err(nix::Error::EINTR) => {}
                 // It reads no more.
                 Err(_) => self.close(),
             }
         }
-        self.waiting = Vec::new();
-        if self.last {
+        self.pending = Vec::new();
+        if self.closing {
             self.to = None;
         }
     }
@@ -82,12 +82,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_taken_waits_in_order_and_the_end_comes_last() {
+    fn pending_input_keeps_its_order_and_precedes_eof() {
         let (reader, writer) = sys::pipe().unwrap();
         let mut input = Input::new(writer, false);
         let sent: Vec<u8> = (0..200_000_u32).map(|n| (n % 251) as u8).collect();
-        input.give(&sent);
-        assert!(input.wants_room().is_some());
+        input.send(&sent);
+        assert!(input.pending_fd().is_some());
         input.end();
         assert!(!input.is_open());
         let (mut got, mut buffer) = (Vec::new(), vec![0; 10_000]);
@@ -96,27 +96,27 @@ mod tests {
                 0 => break,
                 length => got.extend_from_slice(&buffer[..length]),
             }
-            input.push();
+            input.flush();
         }
-        assert!(got == sent && input.wants_room().is_none());
+        assert!(got == sent && input.pending_fd().is_none());
     }
 
     #[test]
-    fn nobody_there_is_no_trouble() {
+    fn input_without_a_reader_is_discarded() {
         let (reader, writer) = sys::pipe().unwrap();
         let mut input = Input::new(writer, false);
         drop(reader);
-        input.give(b"lost");
-        assert!(!input.is_open() && input.wants_room().is_none());
-        input.give(b"lost as well");
-        Input::default().give(b"lost too");
+        input.send(b"lost");
+        assert!(!input.is_open() && input.pending_fd().is_none());
+        input.send(b"lost as well");
+        Input::default().send(b"lost too");
     }
 
     #[test]
-    fn it_stays_open_until_its_end_is_told() {
+    fn the_pipe_stays_open_until_the_input_ends() {
         let (reader, writer) = sys::pipe().unwrap();
         let mut input = Input::new(writer, false);
-        input.give(b"one");
+        input.send(b"one");
         assert_eq!(sys::read_some(&reader, &mut [0; 8]).unwrap(), 3);
         assert!(!sys::wait_readable(reader.as_fd(), 20).unwrap());
         input.end();

@@ -8,7 +8,7 @@ use std::{os::unix::net::UnixDatagram, path::Path, time::Duration};
 
 const SOCKET: &str = "/run/systemd/journal/socket";
 /// A busy journal is waited for this long. After that nothing waits until it takes an entry again.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// Priorities of syslog. Docker uses the first for standard error and the last for standard output.
 const ERROR: &str = "3";
 const WARNING: &str = "4";
@@ -27,7 +27,7 @@ pub struct Journal {
 impl Journal {
     /// Works whether journald runs or not.
     pub fn open(fields: &[(String, String)]) -> Result<Self> {
-        let socket = UnixDatagram::unbound().and_then(|socket| socket.set_write_timeout(Some(PATIENCE)).map(|()| socket));
+        let socket = UnixDatagram::unbound().and_then(|socket| socket.set_write_timeout(Some(SEND_TIMEOUT)).map(|()| socket));
         let socket = socket.map_err(|error| Error::io("open", Path::new(SOCKET), error))?;
         let mut common = Vec::new();
         fields.iter().for_each(|(name, value)| field(&mut common, name, value));

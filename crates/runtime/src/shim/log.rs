@@ -14,23 +14,23 @@ use std::{
 /// Longer lines are written in parts.
 pub const LINE_BYTES: usize = 16 << 10;
 /// A line that is not finished is written as far as it is when so many milliseconds have gone by: a prompt, as a rule.
-const UNFINISHED_MILLIS: u64 = 300;
+const PARTIAL_LINE_DELAY_MS: u64 = 300;
 
 /// The log of one container. Writing blocks, and so in the end does the container: nothing is kept in memory.
 pub struct Log {
     path: PathBuf,
     file: File,
     size: u64,
-    kept: Logging,
+    config: Logging,
     journal: Option<Journal>,
 }
 
 impl Log {
     /// Opens it, going on behind what is there. Also of one that keeps nothing there is a file, which says how far a reader has come.
-    pub fn open(path: PathBuf, kept: &Logging) -> Result<Self> {
+    pub fn open(path: PathBuf, config: &Logging) -> Result<Self> {
         let file = append(&path)?;
         let size = file.metadata().map_err(|e| Error::io("read", &path, e))?.len();
-        Ok(Self { path, file, size, kept: kept.clone(), journal: None })
+        Ok(Self { path, file, size, config: config.clone(), journal: None })
     }
 
     /// Sends each line to the journal too, if there are fields for it.
@@ -41,8 +41,8 @@ impl Log {
     /// Writes encoded lines. What the disk does not take is lost, since a container must outlive a full disk.
     pub fn write(&mut self, all: &[u8]) {
         let mut lines = all;
-        while !lines.is_empty() && !self.kept.off {
-            let (some, rest) = lines.split_at(fitting(lines, self.kept.file_size().0));
+        while !lines.is_empty() && !self.config.off {
+            let (some, rest) = lines.split_at(fitting_length(lines, self.config.file_size().0));
             self.write_some(some);
             lines = rest;
         }
@@ -52,7 +52,7 @@ impl Log {
     }
 
     fn write_some(&mut self, lines: &[u8]) {
-        if self.size > 0 && self.size + lines.len() as u64 > self.kept.file_size().0 {
+        if self.size > 0 && self.size + lines.len() as u64 > self.config.file_size().0 {
             self.rotate();
         }
         match self.file.write_all(lines) {
@@ -69,10 +69,10 @@ impl Log {
     }
 
     fn rotate(&mut self) {
-        if self.kept.files() == 1 {
+        if self.config.files() == 1 {
             let _ = fs::remove_file(&self.path);
         }
-        for number in (1..self.kept.files()).rev() {
+        for number in (1..self.config.files()).rev() {
             let from = if number == 1 { self.path.clone() } else { numbered(&self.path, number - 1) };
             let _ = fs::rename(from, numbered(&self.path, number));
         }
@@ -83,7 +83,7 @@ impl Log {
 }
 
 /// How many bytes of these lines, which are whole, one file takes: at least one line.
-fn fitting(lines: &[u8], size: u64) -> usize {
+fn fitting_length(lines: &[u8], size: u64) -> usize {
     let most = usize::try_from(size).unwrap_or(usize::MAX);
     if lines.len() <= most {
         return lines.len();
@@ -103,7 +103,7 @@ fn numbered(path: &Path, number: u32) -> PathBuf {
 }
 
 /// Cuts a stream of bytes into lines. Holds at most one unfinished line, and of a long one its end.
-pub struct Lines {
+pub struct LineSplitter {
     partial: Vec<u8>,
     /// So much of it is in the log.
     logged: usize,
@@ -114,7 +114,7 @@ pub struct Lines {
     stderr: bool,
 }
 
-impl Lines {
+impl LineSplitter {
     /// Of standard error, or of standard output.
     pub const fn new(stderr: bool) -> Self {
         Self { partial: Vec::new(), logged: 0, open: false, since: None, stderr }
@@ -141,7 +141,7 @@ impl Lines {
 
     /// When what there is of an unfinished line is to be written.
     pub fn due(&self) -> Option<Timestamp> {
-        self.since.map(|since| Timestamp(since.0.saturating_add(UNFINISHED_MILLIS)))
+        self.since.map(|since| Timestamp(since.0.saturating_add(PARTIAL_LINE_DELAY_MS)))
     }
 
     /// Writes what there is of an unfinished line.
@@ -221,7 +221,7 @@ mod tests {
         #[test]
         fn nothing_is_lost_or_doubled(lines in proptest::collection::vec("[a-z ]{0,40}", 0..20), cut in 1usize..50) {
             let text = lines.iter().map(|l| format!("{l}\n")).collect::<String>();
-            let (mut splitter, mut out) = (Lines::new(false), Vec::new());
+            let (mut splitter, mut out) = (LineSplitter::new(false), Vec::new());
             for chunk in text.as_bytes().chunks(cut) {
                 splitter.feed(chunk, Timestamp(1), &mut out);
             }
@@ -239,7 +239,7 @@ mod tests {
     fn long_lines_are_written_in_parts_without_a_character_cut_and_memory_is_bounded() {
         for (unit, lead) in [("x", ""), ("é", "a"), ("€", ""), ("😀", "ab")] {
             let line = format!("{lead}{}", unit.repeat(3 * LINE_BYTES / unit.len() + 5));
-            let (mut splitter, mut out) = (Lines::new(true), Vec::new());
+            let (mut splitter, mut out) = (LineSplitter::new(true), Vec::new());
             for chunk in format!("{line}\nnext\n").as_bytes().chunks(7_001) {
                 splitter.feed(chunk, Timestamp(7), &mut out);
             }
@@ -253,7 +253,7 @@ mod tests {
 
     #[test]
     fn an_unfinished_line_is_written_when_it_is_due_and_goes_on_later() {
-        let (mut lines, mut out) = (Lines::new(false), Vec::new());
+        let (mut lines, mut out) = (LineSplitter::new(false), Vec::new());
         lines.feed(b"one\nSure? \xc3", Timestamp(100), &mut out);
         assert_eq!(lines.due(), Some(Timestamp(400)));
         lines.write_unfinished(Timestamp(400), &mut out);
@@ -267,8 +267,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_text_is_replaced_and_carriage_returns_go() {
-        let (mut splitter, mut out) = (Lines::new(false), Vec::new());
+    fn invalid_utf8_is_replaced_and_carriage_returns_are_stripped() {
+        let (mut splitter, mut out) = (LineSplitter::new(false), Vec::new());
         splitter.feed(b"a\xffb\r\nc\rd\r\r\n\r\nrest", Timestamp(1), &mut out);
         splitter.finish(Timestamp(1), &mut out);
         assert_eq!(read(&out), ["a\u{fffd}b", "c\rd", "", "rest"]);
@@ -276,10 +276,10 @@ mod tests {
 
     #[test]
     fn as_many_files_are_kept_as_asked_for() {
-        let kept = |kept: Logging| {
+        let write_log = |write_log: Logging| {
             let directory = tempfile::tempdir().unwrap();
             let path = directory.path().join("c.log");
-            let mut log = Log::open(path.clone(), &Logging { file_size: Some(api::Bytes(100)), ..kept }).unwrap();
+            let mut log = Log::open(path.clone(), &Logging { file_size: Some(api::Bytes(100)), ..write_log }).unwrap();
             for n in 0..50 {
                 log.write(format!("line number {n:04}\n").as_bytes());
             }
@@ -288,20 +288,20 @@ mod tests {
             names.sort();
             (names, path, directory)
         };
-        let (names, path, _directory) = kept(Logging::default());
+        let (names, path, _directory) = write_log(Logging::default());
         assert_eq!(names, ["c.log", "c.log.1", "c.log.2"]);
         assert!(fs::metadata(&path).unwrap().len() <= 100);
         let newest = fs::read_to_string(&path).unwrap();
         assert!(newest.ends_with("0049\n"));
         assert!(fs::read_to_string(numbered(&path, 1)).unwrap() > fs::read_to_string(numbered(&path, 2)).unwrap());
-        assert_eq!(kept(Logging { files: Some(5), ..Logging::default() }).0.len(), 5);
+        assert_eq!(write_log(Logging { files: Some(5), ..Logging::default() }).0.len(), 5);
         assert_eq!(
-            [(b"a\nbb\nc\n", 7), (b"a\nbb\nc\n", 6), (b"a\nbb\nc\n", 1)].map(|(lines, size)| fitting(lines, size)),
+            [(b"a\nbb\nc\n", 7), (b"a\nbb\nc\n", 6), (b"a\nbb\nc\n", 1)].map(|(lines, size)| fitting_length(lines, size)),
             [7, 5, 2]
         );
-        let (names, path, _directory) = kept(Logging { files: Some(1), ..Logging::default() });
+        let (names, path, _directory) = write_log(Logging { files: Some(1), ..Logging::default() });
         assert!(names == ["c.log"] && fs::read_to_string(path).unwrap().ends_with("0049\n"));
-        let (names, path, _directory) = kept(Logging { off: true, ..Logging::default() });
+        let (names, path, _directory) = write_log(Logging { off: true, ..Logging::default() });
         assert!(names == ["c.log"] && fs::read_to_string(path).unwrap().is_empty());
     }
 }

@@ -15,11 +15,11 @@ mod turns;
 
 use crate::{
     Error, Result,
-    error::Refusal,
+    error::StartFailure,
     fence::Fence,
     paths::{SOCKET, socket_in},
     program,
-    record::{ExitRecord, Order, Started, read_json},
+    record::{ExitRecord, ShimTask, Started, read_json},
     sys,
 };
 use api::Timestamp;
@@ -40,15 +40,15 @@ use std::{
 
 /// Entry of `roost shim …`, with the arguments behind `shim`.
 pub fn main(args: Vec<OsString>) -> ExitCode {
-    ExitCode::from(code(&args))
+    ExitCode::from(exit_code(&args))
 }
 
 /// As [`main`], with the exit code as a number.
-pub fn code(args: &[OsString]) -> u8 {
+pub fn exit_code(args: &[OsString]) -> u8 {
     // Here, and not by whoever starts us: for that, the standard library would copy the whole agent before it becomes a shim.
     let _ = nix::unistd::chdir("/");
     match args {
-        [first, ..] if first == "exec" => crate::exec_helper::code(),
+        [first, ..] if first == "exec" => crate::exec_helper::run(),
         [directory] => run(Path::new(directory)),
         _ => {
             eprintln!("usage: roost shim <run directory of a pod> (started by the agent, not by hand)");
@@ -58,48 +58,48 @@ pub fn code(args: &[OsString]) -> u8 {
 }
 
 fn run(directory: &Path) -> u8 {
-    if let Err(error) = program::run_no_more() {
-        return refuse(&error.into());
+    if let Err(error) = program::set_own_mount_noexec() {
+        return report_failure(&error.into());
     }
-    let order = match read_json::<Order>(&directory.join("shim.json")) {
+    let task = match read_json::<ShimTask>(&directory.join("shim.json")) {
         Ok(Some(order)) => order,
-        Ok(None) => return refuse(&Refusal::before(format!("{} holds no order for a shim", directory.display()))),
-        Err(error) => return refuse(&error.into()),
+        Ok(None) => return report_failure(&StartFailure::setup(format!("{} holds no order for a shim", directory.display()))),
+        Err(error) => return report_failure(&error.into()),
     };
     // SAFETY: there is one thread.
     match unsafe { libc::fork() } {
-        -1 => refuse(&Error::errno("fork").into()),
-        0 => u8::from(live(&order).is_err()),
+        -1 => report_failure(&Error::errno("fork").into()),
+        0 => u8::from(run_pod(&task).is_err()),
         _ => 0,
     }
 }
 
 /// The life of a shim, from birth to exit record.
-fn live(order: &Order) -> Result<()> {
-    let begun = detach().and_then(|signals| Ok((signals, Fence::raise(order)?, listen(order)?)));
+fn run_pod(task: &ShimTask) -> Result<()> {
+    let begun = detach().and_then(|signals| Ok((signals, Fence::start(task)?, listen(task)?)));
     let (signals, fence, listener) = match begun {
         Ok(all) => all,
         Err(error) => {
-            refuse(&error.into());
+            report_failure(&error.into());
             return Ok(());
         }
     };
-    let exit = order.paths.exit();
-    let _ = ExitRecord::keep_room(&exit);
-    match start::first(order, listener.as_fd()) {
+    let exit = task.paths.exit_file();
+    let _ = ExitRecord::reserve_space(&exit);
+    match start::start_pod(task, listener.as_fd()) {
         Ok(pod) => {
-            let mut attending = attend::Attending::new(order, pod, listener, signals);
-            attending.fence = fence;
-            say(&Started::Running(attending.until_up()?));
-            silence()?;
-            attending.until_ended()
+            let mut event_loop = attend::EventLoop::new(task, pod, listener, signals);
+            event_loop.fence = fence;
+            report_start(&Started::Running(event_loop.run_until_ready()?));
+            close_stdio()?;
+            event_loop.run_until_exit()
         }
         Err(refusal) => {
             let record =
                 ExitRecord { started: None, ended: now(), exit_code: refusal.code, message: Some(refusal.message.clone()) };
             let written = record.write(&exit);
-            let _ = std::fs::remove_file(order.paths.run.join(SOCKET));
-            refuse(&refusal);
+            let _ = std::fs::remove_file(task.paths.run.join(SOCKET));
+            report_failure(&refusal);
             written
         }
     }
@@ -110,13 +110,13 @@ fn now() -> Timestamp {
     Timestamp(base::env::now_millis())
 }
 
-fn refuse(refusal: &Refusal) -> u8 {
-    say(&Started::Failed(refusal.clone()));
+fn report_failure(failure: &StartFailure) -> u8 {
+    report_start(&Started::Failed(failure.clone()));
     1
 }
 
 /// The one line the agent waits for.
-fn say(started: &Started) {
+fn report_start(started: &Started) {
     let mut text = serde_json::to_vec(started).unwrap_or_default();
     text.push(b'\n');
     let mut out = std::io::stdout().lock();
@@ -142,9 +142,9 @@ fn detach() -> Result<SignalFd> {
 }
 
 /// Listens on the pod's socket.
-fn listen(order: &Order) -> Result<UnixListener> {
-    let directory = sys::open_directory(&order.paths.run)?;
-    let socket = order.paths.run.join(SOCKET);
+fn listen(task: &ShimTask) -> Result<UnixListener> {
+    let directory = sys::open_directory(&task.paths.run)?;
+    let socket = task.paths.run.join(SOCKET);
     let _ = std::fs::remove_file(&socket);
     let listener = UnixListener::bind(socket_in(&directory)).map_err(|e| Error::io("listen on", &socket, e))?;
     let closed = std::fs::set_permissions(socket_in(&directory), std::fs::Permissions::from_mode(0o600));
@@ -153,8 +153,8 @@ fn listen(order: &Order) -> Result<UnixListener> {
 }
 
 /// Standard streams lead nowhere from now on: whoever waits for their end goes on.
-fn silence() -> Result<()> {
-    let null = crate::create::null()?;
+fn close_stdio() -> Result<()> {
+    let null = crate::create::open_null()?;
     let set = nix::unistd::dup2_stdin(&null).and_then(|()| nix::unistd::dup2_stdout(&null));
     set.and_then(|()| nix::unistd::dup2_stderr(&null)).map_err(|e| Error::call("let go of the standard streams", e))
 }

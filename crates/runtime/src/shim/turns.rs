@@ -2,20 +2,25 @@
 
 use api::{
     Name,
-    spec::{After, Condition},
+    spec::{Condition, StartDependency},
 };
 use driver::runtime::ContainerRun;
 
 /// What a container still waits for: init containers before it, then what it says itself.
-pub fn waits_for(all: &[ContainerRun], one: &ContainerRun, is_met: impl Fn(&After) -> bool) -> Option<After> {
+pub fn unmet_dependency(
+    all: &[ContainerRun],
+    one: &ContainerRun,
+    is_met: impl Fn(&StartDependency) -> bool,
+) -> Option<StartDependency> {
     let init = all.iter().filter(|other| other.init_container).take_while(|other| other.name != one.name);
-    let init = init.map(|other| After { name: other.name.clone(), is: Condition::Completed });
+    let init = init.map(|other| StartDependency { name: other.name.clone(), is: Condition::Completed });
     init.chain(one.after.iter().cloned()).find(|after| !is_met(after))
 }
 
 /// Whether the pod goes on when this container has ended well, since others wait for that.
-pub fn ends_early(all: &[ContainerRun], name: &Name) -> bool {
-    all.iter().any(|one| one.init_container && one.name == *name || one.after.iter().any(|after| after.is_end_of(name)))
+pub fn runs_to_completion(all: &[ContainerRun], name: &Name) -> bool {
+    all.iter()
+        .any(|one| one.init_container && one.name == *name || one.after.iter().any(|after| after.awaits_completion_of(name)))
 }
 
 #[cfg(test)]
@@ -32,13 +37,13 @@ mod tests {
 
     /// Who waits for whom, when so much is true.
     fn waiting(all: &[ContainerRun], met: &[&str]) -> Vec<String> {
-        let is_met = |after: &After| met.contains(&after.reason("it").as_str());
-        let of = |one: &ContainerRun| Some(format!("{}: {}", one.name, waits_for(all, one, is_met)?.name));
+        let is_met = |after: &StartDependency| met.contains(&after.reason("it").as_str());
+        let of = |one: &ContainerRun| Some(format!("{}: {}", one.name, unmet_dependency(all, one, is_met)?.name));
         all.iter().filter_map(of).collect()
     }
 
     #[test]
-    fn init_containers_begin_one_by_one_then_each_when_what_it_waits_for_is_there() {
+    fn init_containers_start_first_and_others_after_their_dependencies() {
         let after = |name: &str, is: &str| json!({ "after": [{ "name": name, "is": is }] });
         let all = [
             container("main", &after("load", "completed")),
@@ -53,7 +58,7 @@ mod tests {
         assert_eq!(waiting(&all, &[&one]), ["main: two", "load: two", "db: two"]);
         assert_eq!(waiting(&all, &[&one, &two]), ["main: load", "load: db"]);
         assert_eq!(waiting(&all, &[&one, &two, db]), ["main: load"]);
-        let early = |name: &ContainerRun| ends_early(&all, &name.name);
+        let early = |name: &ContainerRun| runs_to_completion(&all, &name.name);
         assert_eq!(all.iter().map(early).collect::<Vec<_>>(), [false, true, true, true, false]);
     }
 }

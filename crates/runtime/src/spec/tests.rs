@@ -28,7 +28,7 @@ fn container() -> ContainerRun {
         awaited: false,
         init_container: false,
         after: Vec::new(),
-        rights: api::spec::Rights::default(),
+        rights: api::spec::Privileges::default(),
         tuning: api::spec::Tuning::default(),
         logging: api::spec::Logging::default(),
         journal: Vec::new(),
@@ -36,12 +36,12 @@ fn container() -> ContainerRun {
     }
 }
 
-fn rendered(container: &ContainerRun, shape: &Shape, leader: Option<i32>) -> Value {
+fn rendered(container: &ContainerRun, layout: &CgroupLayout, leader: Option<i32>) -> Value {
     let user = User { uid: 33, gid: 33, groups: vec![4], home: "/var/www".to_owned() };
-    render(&Facts {
-        bounds: Bounds::of(&container.rights, ALL_CAPABILITIES).unwrap(),
-        own: ALL_CAPABILITIES,
-        shared: Shared::default(),
+    render(&RenderInput {
+        confinement: Confinement::from_rights(&container.rights, ALL_CAPABILITIES).unwrap(),
+        own_capabilities: ALL_CAPABILITIES,
+        shared: HostNamespaces::default(),
         hostname: "web-1",
         container,
         root: Path::new("/run/roost/pods/7/c/main/root"),
@@ -51,16 +51,16 @@ fn rendered(container: &ContainerRun, shape: &Shape, leader: Option<i32>) -> Val
         user: &user,
         devices: &[],
         cgroup: "roost/7/main",
-        shape,
+        layout,
         files_hard: 20_000,
         oom_score: -500,
     })
 }
 
-fn v1() -> Shape {
+fn v1() -> CgroupLayout {
     let mounts = ["cpu,cpuacct", "cpuset", "memory", "pids", "freezer"]
         .map(|names| (PathBuf::from("/sys/fs/cgroup").join(names), names.split(',').map(str::to_owned).collect()));
-    Shape::V1 { mounts: mounts.to_vec(), unified: None, swap: true }
+    CgroupLayout::V1 { mounts: mounts.to_vec(), unified: None, swap: true }
 }
 
 #[test]
@@ -71,19 +71,19 @@ fn an_ordinary_container() {
 #[test]
 fn a_second_container_in_a_user_namespace_on_v2() {
     let container = ContainerRun { user_namespace: true, read_only: false, terminal: true, ..container() };
-    let shape = Shape::V2 { mount: "/sys/fs/cgroup".into() };
-    insta::assert_json_snapshot!(rendered(&container, &shape, Some(4711)));
+    let layout = CgroupLayout::V2 { mount: "/sys/fs/cgroup".into() };
+    insta::assert_json_snapshot!(rendered(&container, &layout, Some(4711)));
 }
 
 #[test]
-fn what_the_image_says_goes_before_defaults() {
+fn the_image_environment_overrides_defaults() {
     let user = User { uid: 0, gid: 0, groups: vec![], home: "/root".to_owned() };
     let env = environment(&["PATH=/x".to_owned(), "TERM=vt100".to_owned()], &user, "h", true);
     assert_eq!(env, ["PATH=/x", "TERM=vt100", "HOME=/root", "HOSTNAME=h"]);
 }
 
 #[test]
-fn hosts_know_the_pod_by_long_and_short_name() {
+fn the_hosts_file_has_the_long_and_short_host_name() {
     let pod = PodRun {
         id: api::InstanceId(7),
         leases: Vec::new(),
@@ -92,7 +92,7 @@ fn hosts_know_the_pod_by_long_and_short_name() {
         address: [10, 1, 2, 3].into(),
         resolv_conf: "nameserver 10.1.2.1\n".to_owned(),
         hosts: Vec::new(),
-        shared: api::spec::Shared::default(),
+        shared: api::spec::HostNamespaces::default(),
         containers: Vec::new(),
     };
     let [(_, hosts), ..] = etc_files(&pod);

@@ -1,10 +1,10 @@
 //! The agent may die, and so may a shim: containers and exit codes are not lost.
 
-use crate::bed::{Bed, until};
+use crate::bed::{TestBed, until};
 use driver::runtime::PodState;
 use std::time::Duration;
 
-pub fn a_new_agent_finds_everything_as_it_was(bed: &mut Bed) {
+pub fn a_restarted_agent_adopts_existing_pods(bed: &mut TestBed) {
     let runs = bed.pod("echo ready; while :; do sleep 0.05; done");
     let ends = bed.pod("echo ready; while [ ! -e /go ]; do sleep 0.05; done; exit 9");
     let pid = bed.rt().ensure(&runs).unwrap().pid;
@@ -18,7 +18,7 @@ pub fn a_new_agent_finds_everything_as_it_was(bed: &mut Bed) {
     let status = bed.status(runs.id);
     assert_eq!((status.state, status.pid), (PodState::Running, pid));
     bed.until_stopped(ends.id);
-    assert_eq!(bed.status(ends.id).exit_code, Some(bed.code(9)));
+    assert_eq!(bed.status(ends.id).exit_code, Some(bed.reported_code(9)));
     // And hears of the end of what it did not start.
     bed.rt().signal(runs.id, None, libc::SIGKILL).unwrap();
     let told = bed.ended.recv_timeout(Duration::from_secs(10)).unwrap();
@@ -26,7 +26,7 @@ pub fn a_new_agent_finds_everything_as_it_was(bed: &mut Bed) {
     bed.until_stopped(runs.id);
 }
 
-pub fn a_killed_shim_takes_its_pod_with_it_and_is_told(bed: &mut Bed) {
+pub fn killing_a_shim_kills_its_pod_and_is_reported(bed: &mut TestBed) {
     let pod = bed.pod("echo ready; sleep 600 & sleep 600");
     let status = bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
@@ -45,7 +45,7 @@ pub fn a_killed_shim_takes_its_pod_with_it_and_is_told(bed: &mut Bed) {
     assert_eq!(bed.leftovers(), Vec::<String>::new());
 }
 
-pub fn a_shim_that_was_stopped_goes_on_when_it_is_asked(bed: &mut Bed) {
+pub fn a_request_resumes_a_suspended_shim(bed: &mut TestBed) {
     let stop = |pid: i32| {
         // SAFETY: a process this test started.
         unsafe { libc::kill(pid, libc::SIGSTOP) };
@@ -57,21 +57,25 @@ pub fn a_shim_that_was_stopped_goes_on_when_it_is_asked(bed: &mut Bed) {
     bed.rt().signal(pod.id, None, libc::SIGCONT).unwrap();
     stop(bed.shims()[0]);
     let ended = bed.rt().stop(pod.id, api::quantity::Span::seconds(20)).unwrap();
-    assert_eq!((ended.state, ended.exit_code), (PodState::Stopped, Some(bed.code(5))), "its program was asked, not killed");
+    assert_eq!(
+        (ended.state, ended.exit_code),
+        (PodState::Stopped, Some(bed.reported_code(5))),
+        "its program was asked, not killed"
+    );
     bed.rt().remove(pod.id).unwrap();
     until("the shim is gone", || bed.shims().is_empty());
 }
 
 #[test]
-fn looking_while_pods_start_and_end_disturbs_nothing() {
-    let bed = Bed::app();
+fn observing_does_not_disturb_pods_that_start_and_exit() {
+    let bed = TestBed::app();
     let stop = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
         let runtime = bed.rt();
         let stop = &stop;
         scope.spawn(move || {
             let begin = std::time::Instant::now();
-            while !stop.load(std::sync::atomic::Ordering::Relaxed) && begin.elapsed() < crate::bed::PATIENCE {
+            while !stop.load(std::sync::atomic::Ordering::Relaxed) && begin.elapsed() < crate::bed::WAIT_TIMEOUT {
                 runtime.observe().unwrap();
             }
         });
@@ -86,7 +90,7 @@ fn looking_while_pods_start_and_end_disturbs_nothing() {
 }
 
 /// A shim, and beside it the process that makes a container for it; once both are there.
-fn making(bed: &Bed) -> Option<i32> {
+fn shim_creating_container(bed: &TestBed) -> Option<i32> {
     let stat = |pid: i32| std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     // State, parent, group and session follow the name, which ends with the last bracket (proc(5)).
     let field = |pid: i32, number: usize| stat(pid).rsplit_once(") ")?.1.split(' ').nth(number)?.parse::<i32>().ok();
@@ -96,8 +100,8 @@ fn making(bed: &Bed) -> Option<i32> {
 }
 
 #[test]
-fn who_makes_a_container_does_not_answer_for_a_shim_that_was_killed() {
-    let bed = Bed::app();
+fn killing_a_shim_during_container_creation_fails_the_start() {
+    let bed = TestBed::app();
     // Whoever wants to enter this network waits for somebody at the other end.
     let nowhere = bed.dir.path().join("nowhere");
     crate::bed::run("mkfifo", &[&nowhere.display().to_string()]);
@@ -105,9 +109,9 @@ fn who_makes_a_container_does_not_answer_for_a_shim_that_was_killed() {
     std::thread::scope(|scope| {
         let (runtime, pod) = (bed.rt(), &pod);
         let starting = scope.spawn(move || runtime.ensure(pod).map(drop));
-        until("the container is being made", || making(&bed).is_some());
+        until("the container is being made", || shim_creating_container(&bed).is_some());
         // SAFETY: a process this test started.
-        unsafe { libc::kill(making(&bed).unwrap(), libc::SIGKILL) };
+        unsafe { libc::kill(shim_creating_container(&bed).unwrap(), libc::SIGKILL) };
         assert!(starting.join().unwrap().is_err());
     });
     until("the maker has gone with its shim", || bed.shims().is_empty());

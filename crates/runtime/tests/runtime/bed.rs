@@ -20,9 +20,9 @@ use std::{
 };
 
 /// Waits no longer than this for anything.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub struct Bed {
+pub struct TestBed {
     pub kind: ContainerKind,
     pub options: Options,
     pub runtime: Option<Box<dyn Runtime>>,
@@ -33,14 +33,14 @@ pub struct Bed {
     next: std::cell::Cell<u64>,
 }
 
-impl Bed {
+impl TestBed {
     pub fn new(kind: ContainerKind) -> Self {
         let dir = tempfile::tempdir().unwrap();
         static NEXT: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(1);
         let number = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let tag = format!("rt{}-{number}{}", std::process::id(), if kind == ContainerKind::App { "o" } else { "l" });
         let layer = dir.path().join("layer");
-        busybox(&layer);
+        create_busybox_root(&layer);
         let netns = network_namespace();
         let options = Options {
             run_dir: dir.path().join("run"),
@@ -55,7 +55,7 @@ impl Bed {
 
     /// The exit code that is told of a program that ended with this one. `lxc-start` keeps a system's to itself: it is 0, or 137
     /// when the system was killed.
-    pub fn code(&self, own: i32) -> i32 {
+    pub fn reported_code(&self, own: i32) -> i32 {
         if self.kind == ContainerKind::App { own } else { 0 }
     }
 
@@ -90,7 +90,7 @@ impl Bed {
             address: "10.9.8.7".parse().unwrap(),
             resolv_conf: "nameserver 10.9.8.1\n".to_owned(),
             hosts: Vec::new(),
-            shared: api::spec::Shared::default(),
+            shared: api::spec::HostNamespaces::default(),
             containers: vec![self.container("main", script)],
         }
     }
@@ -116,7 +116,7 @@ impl Bed {
             awaited: false,
             init_container: false,
             after: Vec::new(),
-            rights: api::spec::Rights::default(),
+            rights: api::spec::Privileges::default(),
             tuning: api::spec::Tuning::default(),
             logging: api::spec::Logging::default(),
             journal: Vec::new(),
@@ -158,7 +158,7 @@ impl Bed {
     pub fn until_logged(&self, id: InstanceId, line: &str) {
         let begin = Instant::now();
         while !self.log(id, "main").iter().any(|l| l == line) {
-            assert!(begin.elapsed() < PATIENCE, "not in time: {line:?} is logged by {id}: {:?}", self.log(id, "main"));
+            assert!(begin.elapsed() < WAIT_TIMEOUT, "not in time: {line:?} is logged by {id}: {:?}", self.log(id, "main"));
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -216,7 +216,7 @@ pub fn shims(run_dir: &Path) -> Vec<i32> {
         .collect()
 }
 
-impl Drop for Bed {
+impl Drop for TestBed {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             for status in runtime.observe().unwrap_or_default() {
@@ -231,15 +231,15 @@ impl Drop for Bed {
 }
 
 fn open(kind: ContainerKind, options: &Options) -> (Box<dyn Runtime>, Receiver<InstanceId>) {
-    let (tell, told) = channel();
+    let (sender, receiver) = channel();
     let changed = Box::new(move |id| {
-        let _ = tell.send(id);
+        let _ = sender.send(id);
     });
     let runtime: Box<dyn Runtime> = match kind {
         ContainerKind::App => Box::new(Oci::new(options.clone(), changed).unwrap()),
         ContainerKind::System => Box::new(Lxc::new(options.clone(), changed).unwrap()),
     };
-    (runtime, told)
+    (runtime, receiver)
 }
 
 pub fn request(command: &[&str]) -> ExecRequest {
@@ -259,10 +259,10 @@ pub fn request(command: &[&str]) -> ExecRequest {
 pub const NO_GRACE: Span = Span(0);
 
 /// Waits until it is so, or fails.
-pub fn until(what: &str, so: impl Fn() -> bool) {
+pub fn until(what: &str, condition: impl Fn() -> bool) {
     let begin = Instant::now();
-    while !so() {
-        assert!(begin.elapsed() < PATIENCE, "not in time: {what}");
+    while !condition() {
+        assert!(begin.elapsed() < WAIT_TIMEOUT, "not in time: {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -280,7 +280,7 @@ fn network_namespace() -> tempfile::NamedTempFile {
 }
 
 /// A root file system of one program with many names.
-fn busybox(root: &Path) {
+fn create_busybox_root(root: &Path) {
     for directory in ["bin", "etc", "proc", "sys", "dev", "tmp", "run", "root"] {
         std::fs::create_dir_all(root.join(directory)).unwrap();
     }

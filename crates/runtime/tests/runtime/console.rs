@@ -1,6 +1,6 @@
 //! Consoles: what programs say comes out as it is, what is typed goes in, and nobody has to wait for a slow one.
 
-use crate::bed::{Bed, NO_GRACE, PATIENCE, until};
+use crate::bed::{NO_GRACE, TestBed, WAIT_TIMEOUT, until};
 use api::{
     InstanceId,
     stream::{FrameKind, LogLine},
@@ -13,7 +13,7 @@ use std::{
 };
 
 /// A console, and all that came from it.
-pub struct Talk {
+pub struct ConsoleClient {
     stream: UnixStream,
     console: (bool, bool),
     bytes: Vec<u8>,
@@ -23,25 +23,25 @@ pub struct Talk {
     exit: Option<(i32, String)>,
 }
 
-impl Talk {
-    pub fn with(bed: &Bed, id: InstanceId, whole: bool) -> Self {
+impl ConsoleClient {
+    pub fn attach(bed: &TestBed, id: InstanceId, whole: bool) -> Self {
         let Console { stream, terminal, input, .. } = bed.inspector().attach(id, None, whole).unwrap();
         stream.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
         let (bytes, out, err) = (Vec::new(), Vec::new(), Vec::new());
         Self { stream, console: (terminal, input), bytes, out, err, missed: 0, exit: None }
     }
 
-    fn say(&mut self, kind: FrameKind, bytes: &[u8]) {
+    fn send_frame(&mut self, kind: FrameKind, bytes: &[u8]) {
         let length = u32::try_from(bytes.len()).unwrap().to_be_bytes();
         self.stream.write_all(&[&[kind as u8][..], &length, bytes].concat()).unwrap();
     }
 
-    pub fn typed(&mut self, text: &str) {
-        self.say(FrameKind::Stdin, text.as_bytes());
+    pub fn send_input(&mut self, text: &str) {
+        self.send_frame(FrameKind::Stdin, text.as_bytes());
     }
 
     /// Reads once. False: nothing follows.
-    fn listen(&mut self) -> bool {
+    fn receive(&mut self) -> bool {
         let mut buffer = vec![0; 100_000];
         match self.stream.read(&mut buffer) {
             Ok(0) => return false,
@@ -68,17 +68,17 @@ impl Talk {
         true
     }
 
-    fn until(&mut self, what: &str) {
+    fn wait_for_output(&mut self, what: &str) {
         let begin = Instant::now();
         while !self.text().contains(what) {
-            assert!(self.listen() && begin.elapsed() < PATIENCE, "not in time: {what:?} in {:?}", self.text());
+            assert!(self.receive() && begin.elapsed() < WAIT_TIMEOUT, "not in time: {what:?} in {:?}", self.text());
         }
     }
 
-    fn run_out(&mut self) -> i32 {
+    fn wait_for_exit(&mut self) -> i32 {
         let begin = Instant::now();
-        while self.listen() {
-            assert!(begin.elapsed() < PATIENCE, "it does not end: {:?}", self.text());
+        while self.receive() {
+            assert!(begin.elapsed() < WAIT_TIMEOUT, "it does not end: {:?}", self.text());
         }
         self.exit.as_ref().unwrap_or_else(|| panic!("no exit code: {:?}", self.text())).0
     }
@@ -88,19 +88,19 @@ impl Talk {
     }
 }
 
-fn with_stdin(bed: &Bed, script: &str) -> PodRun {
+fn with_stdin(bed: &TestBed, script: &str) -> PodRun {
     let mut pod = bed.pod(script);
     pod.containers[0].stdin = true;
     pod
 }
 
-fn with_terminal(bed: &Bed, script: &str) -> PodRun {
+fn with_terminal(bed: &TestBed, script: &str) -> PodRun {
     let mut pod = bed.pod(script);
     pod.containers[0].terminal = true;
     pod
 }
 
-fn awaited(bed: &Bed, script: &str) -> PodRun {
+fn with_awaited_client(bed: &TestBed, script: &str) -> PodRun {
     let mut pod = with_stdin(bed, script);
     pod.containers[0].awaited = true;
     pod
@@ -108,7 +108,7 @@ fn awaited(bed: &Bed, script: &str) -> PodRun {
 
 #[test]
 fn a_terminal_shows_its_prompt_takes_keys_and_has_a_size() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     let mut pod = with_terminal(
         &bed,
         "tty; stty size; printf 'name? '; read line; echo got $line; stty size; trap 'echo caught; exit 4' INT; echo ready; while :; do sleep 0.05; done",
@@ -117,19 +117,19 @@ fn a_terminal_shows_its_prompt_takes_keys_and_has_a_size() {
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "27 91");
     assert!(bed.log(pod.id, "main").contains(&"/dev/pts/0".to_owned()));
-    let mut talk = Talk::with(&bed, pod.id, false);
-    assert_eq!(talk.console, (true, true));
-    talk.until("name? ");
-    assert_eq!(talk.text(), "name? ", "it begins with the line that is being written");
-    talk.say(FrameKind::Resize, &[0, 100, 0, 40]);
-    talk.typed("word\n");
-    talk.until("got word\r\n40 100\r\n");
-    talk.until("ready");
-    let mut other = Talk::with(&bed, pod.id, false);
-    talk.typed("\u{3}");
-    talk.until("^C");
-    other.until("caught");
-    assert_eq!((talk.run_out(), other.run_out()), (4, 4));
+    let mut client = ConsoleClient::attach(&bed, pod.id, false);
+    assert_eq!(client.console, (true, true));
+    client.wait_for_output("name? ");
+    assert_eq!(client.text(), "name? ", "it begins with the line that is being written");
+    client.send_frame(FrameKind::Resize, &[0, 100, 0, 40]);
+    client.send_input("word\n");
+    client.wait_for_output("got word\r\n40 100\r\n");
+    client.wait_for_output("ready");
+    let mut other = ConsoleClient::attach(&bed, pod.id, false);
+    client.send_input("\u{3}");
+    client.wait_for_output("^C");
+    other.wait_for_output("caught");
+    assert_eq!((client.wait_for_exit(), other.wait_for_exit()), (4, 4));
     bed.until_stopped(pod.id);
     let log = bed.log(pod.id, "main");
     assert!(log.contains(&"name? word".to_owned()) && log.contains(&"got word".to_owned()), "{log:?}");
@@ -137,36 +137,36 @@ fn a_terminal_shows_its_prompt_takes_keys_and_has_a_size() {
 }
 
 #[test]
-fn standard_input_stays_open_whoever_comes_and_goes_until_its_end_is_told() {
-    let bed = Bed::app();
+fn stdin_stays_open_across_clients_until_one_closes_it() {
+    let bed = TestBed::app();
     let pod = with_stdin(&bed, "printf '> '; while read line; do echo got $line; done; echo done; exit 6");
     bed.rt().ensure(&pod).unwrap();
     for word in ["one", "two"] {
-        let mut talk = Talk::with(&bed, pod.id, false);
-        assert_eq!(talk.console, (false, true));
-        talk.typed(&format!("{word}\n"));
-        talk.until(&format!("got {word}\n"));
+        let mut client = ConsoleClient::attach(&bed, pod.id, false);
+        assert_eq!(client.console, (false, true));
+        client.send_input(&format!("{word}\n"));
+        client.wait_for_output(&format!("got {word}\n"));
     }
     assert_eq!(bed.status(pod.id).state, PodState::Running);
-    let mut talk = Talk::with(&bed, pod.id, false);
-    talk.typed("thr");
-    talk.typed("ee\n");
-    talk.say(FrameKind::Stdin, b"");
-    assert_eq!(talk.run_out(), 6);
-    assert_eq!(talk.text(), "got three\ndone\n");
+    let mut client = ConsoleClient::attach(&bed, pod.id, false);
+    client.send_input("thr");
+    client.send_input("ee\n");
+    client.send_frame(FrameKind::Stdin, b"");
+    assert_eq!(client.wait_for_exit(), 6);
+    assert_eq!(client.text(), "got three\ndone\n");
     let pod = bed.pod("cat; echo nothing to read");
     assert_eq!(bed.run(&pod).0, Some(0));
 }
 
 #[test]
 fn input_that_is_not_read_waits_and_none_of_it_is_lost() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     let pod = with_stdin(&bed, "while [ ! -e /go ]; do sleep 0.05; done; md5sum; wc -c < /dev/null");
     let pid = bed.rt().ensure(&pod).unwrap().pid.unwrap();
-    let mut talk = Talk::with(&bed, pod.id, false);
+    let mut client = ConsoleClient::attach(&bed, pod.id, false);
     let much: Vec<u8> = (0..3_000_000_u32).map(|n| (n * 7 % 253) as u8).collect();
     let sums = std::thread::scope(|scope| {
-        let (mut to, sent) = (talk.stream.try_clone().unwrap(), &much);
+        let (mut to, sent) = (client.stream.try_clone().unwrap(), &much);
         let sender = scope.spawn(move || {
             for chunk in sent.chunks(50_000) {
                 let length = u32::try_from(chunk.len()).unwrap().to_be_bytes();
@@ -178,8 +178,8 @@ fn input_that_is_not_read_waits_and_none_of_it_is_lost() {
         until("the shim answers while its program does not read", || bed.status(pod.id).state == PodState::Running);
         std::fs::write(format!("/proc/{pid}/root/go"), "").unwrap();
         sender.join().unwrap();
-        talk.run_out();
-        talk.text()
+        client.wait_for_exit();
+        client.text()
     });
     std::fs::write(bed.dir.path().join("much"), &much).unwrap();
     let own = std::process::Command::new("md5sum").arg(bed.dir.path().join("much")).output().unwrap();
@@ -187,43 +187,43 @@ fn input_that_is_not_read_waits_and_none_of_it_is_lost() {
 }
 
 #[test]
-fn who_is_awaited_gets_every_byte_as_it_was() {
-    let bed = Bed::app();
-    let pod = awaited(&bed, "cat; echo no >&2; head -c 3000000 /dev/zero; printf '\\377end'; exit 3");
+fn an_awaited_client_receives_every_byte_unchanged() {
+    let bed = TestBed::app();
+    let pod = with_awaited_client(&bed, "cat; echo no >&2; head -c 3000000 /dev/zero; printf '\\377end'; exit 3");
     bed.rt().ensure(&pod).unwrap();
-    let mut talk = Talk::with(&bed, pod.id, true);
-    talk.say(FrameKind::Stdin, b"in\r\xfe");
-    talk.say(FrameKind::Stdin, b"");
+    let mut client = ConsoleClient::attach(&bed, pod.id, true);
+    client.send_frame(FrameKind::Stdin, b"in\r\xfe");
+    client.send_frame(FrameKind::Stdin, b"");
     // Slower than the program, but it reads.
-    while talk.exit.is_none() && talk.listen() {
+    while client.exit.is_none() && client.receive() {
         std::thread::sleep(Duration::from_millis(3));
     }
-    assert_eq!((talk.exit, talk.missed), (Some((3, String::new())), 0));
-    assert_eq!(talk.err, b"no\n");
-    assert!(talk.out.starts_with(b"in\r\xfe\0\0") && talk.out.ends_with(b"\0\xffend"));
-    assert_eq!(talk.out.len(), 4 + 3_000_000 + 4);
+    assert_eq!((client.exit, client.missed), (Some((3, String::new())), 0));
+    assert_eq!(client.err, b"no\n");
+    assert!(client.out.starts_with(b"in\r\xfe\0\0") && client.out.ends_with(b"\0\xffend"));
+    assert_eq!(client.out.len(), 4 + 3_000_000 + 4);
     bed.until_stopped(pod.id);
     assert_eq!(bed.status(pod.id).exit_code, Some(3));
 }
 
 #[test]
-fn who_is_awaited_may_come_after_the_end() {
-    let bed = Bed::app();
-    let pod = awaited(&bed, "echo quick; exit 5");
+fn an_awaited_client_may_attach_after_the_exit() {
+    let bed = TestBed::app();
+    let pod = with_awaited_client(&bed, "echo quick; exit 5");
     bed.rt().ensure(&pod).unwrap();
     std::thread::sleep(Duration::from_millis(300));
     assert_eq!(bed.status(pod.id).state, PodState::Running, "its output waits, and so does its end");
-    let mut talk = Talk::with(&bed, pod.id, true);
-    assert_eq!(talk.run_out(), 5);
-    assert_eq!(talk.text(), "quick\n");
+    let mut client = ConsoleClient::attach(&bed, pod.id, true);
+    assert_eq!(client.wait_for_exit(), 5);
+    assert_eq!(client.text(), "quick\n");
     bed.until_stopped(pod.id);
     assert_eq!(bed.log(pod.id, "main"), ["quick"]);
 }
 
 #[test]
-fn nobody_is_awaited_for_ever_nor_beyond_a_stop() {
-    let bed = Bed::app();
-    let (left, stopped) = (awaited(&bed, "echo quick; exit 5"), awaited(&bed, "echo quick; exit 5"));
+fn waiting_for_a_client_ends_on_timeout_or_stop() {
+    let bed = TestBed::app();
+    let (left, stopped) = (with_awaited_client(&bed, "echo quick; exit 5"), with_awaited_client(&bed, "echo quick; exit 5"));
     bed.rt().ensure(&left).unwrap();
     bed.rt().ensure(&stopped).unwrap();
     // The stop is to end only the wait for a reader. It would kill a program that has not had its turn yet.
@@ -239,7 +239,7 @@ fn nobody_is_awaited_for_ever_nor_beyond_a_stop() {
 }
 
 /// Private memory of the bed's shim, in KiB.
-fn private(bed: &Bed) -> u64 {
+fn shim_private_kib(bed: &TestBed) -> u64 {
     let rollup = std::fs::read_to_string(format!("/proc/{}/smaps_rollup", bed.shims()[0])).unwrap();
     let lines = rollup.lines().filter(|line| line.starts_with("Private_"));
     lines.map(|line| line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()).sum()
@@ -247,11 +247,11 @@ fn private(bed: &Bed) -> u64 {
 
 #[test]
 fn a_client_that_does_not_read_holds_up_neither_program_nor_log() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     let pod = with_stdin(&bed, "read go; seq 1 1000000; echo all; read go");
     bed.rt().ensure(&pod).unwrap();
-    let mut talk = Talk::with(&bed, pod.id, false);
-    talk.typed("go\n");
+    let mut client = ConsoleClient::attach(&bed, pod.id, false);
+    client.send_input("go\n");
     bed.until_logged(pod.id, "all");
     let path = bed.options.log_dir.join(pod.id.to_string()).join("main.log");
     let text = std::fs::read_to_string(path).unwrap();
@@ -260,37 +260,37 @@ fn a_client_that_does_not_read_holds_up_neither_program_nor_log() {
     // Its newest file: without a gap, to the end.
     assert!(numbers.len() > 100 && numbers.windows(2).all(|two| two[0] + 1 == two[1]));
     assert_eq!(numbers.last(), Some(&1_000_000));
-    let private = private(&bed);
+    let private = shim_private_kib(&bed);
     eprintln!("private memory of the shim with a slow client: {private} KiB");
     assert!(private < 4096, "{private} KiB private, in a build without optimisation");
     // It is heard all the same, and in the end knows how much it missed.
-    talk.typed("go\n");
-    assert_eq!(talk.run_out(), 0);
+    client.send_input("go\n");
+    assert_eq!(client.wait_for_exit(), 0);
     let all: u64 = (1..=1_000_000_u32).map(|n| n.to_string().len() as u64 + 1).sum::<u64>() + 4;
-    assert!(talk.missed > 0 && talk.out.len() as u64 + talk.missed == all, "{} {}", talk.out.len(), talk.missed);
+    assert!(client.missed > 0 && client.out.len() as u64 + client.missed == all, "{} {}", client.out.len(), client.missed);
     bed.rt().remove(pod.id).unwrap();
     until("the shim is gone", || bed.shims().is_empty());
 }
 
 #[test]
-fn a_reader_of_ones_own_program_may_stall_and_still_gets_every_byte() {
-    let bed = Bed::app();
+fn an_awaited_client_may_stall_and_still_gets_every_byte() {
+    let bed = TestBed::app();
     // One whose program has ended when it goes on, and one whose program waits for it.
     for bytes in [60_000, 9_000_000] {
-        let pod = awaited(&bed, &format!("yes | head -c {bytes}; echo end; exit 7"));
+        let pod = with_awaited_client(&bed, &format!("yes | head -c {bytes}; echo end; exit 7"));
         bed.rt().ensure(&pod).unwrap();
-        let mut talk = Talk::with(&bed, pod.id, true);
+        let mut client = ConsoleClient::attach(&bed, pod.id, true);
         std::thread::sleep(Duration::from_secs(6));
-        assert!(bytes < 100_000 || private(&bed) < 6144, "{} KiB private", private(&bed));
-        assert_eq!((talk.run_out(), talk.out.len(), talk.missed), (7, bytes + 4, 0));
+        assert!(bytes < 100_000 || shim_private_kib(&bed) < 6144, "{} KiB private", shim_private_kib(&bed));
+        assert_eq!((client.wait_for_exit(), client.out.len(), client.missed), (7, bytes + 4, 0));
         bed.rt().remove(pod.id).unwrap();
         until("the shim is gone", || bed.shims().is_empty());
     }
 }
 
 #[test]
-fn so_many_consoles_and_no_more_and_the_agent_always_gets_through() {
-    let bed = Bed::app();
+fn the_console_limit_does_not_lock_out_the_agent() {
+    let bed = TestBed::app();
     let pod = with_terminal(&bed, "echo ready; sleep 600");
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");

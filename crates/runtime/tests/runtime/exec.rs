@@ -1,18 +1,18 @@
 //! Commands in containers that run.
 
-use crate::bed::{Bed, request, until};
+use crate::bed::{TestBed, request, until};
 use api::stream::ExecRequest;
 use std::io::{Read as _, Write as _};
 
-fn running(bed: &Bed) -> api::InstanceId {
+fn start_idle_pod(bed: &TestBed) -> api::InstanceId {
     let pod = bed.pod("echo ready; sleep 600");
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
     pod.id
 }
 
-pub fn codes_input_environment_and_user(bed: &mut Bed) {
-    let id = running(bed);
+pub fn codes_input_environment_and_user(bed: &mut TestBed) {
+    let id = start_idle_pod(bed);
     assert_eq!(bed.exec(id, &["sh", "-c", "echo $COLOUR; exit 5"]), (5, "blue\n".to_owned()));
     let asked = ExecRequest { stdin: true, ..request(&["wc", "-l"]) };
     assert_eq!(bed.exec_request(id, &asked, "a\nb\n").1.trim(), "2");
@@ -23,8 +23,8 @@ pub fn codes_input_environment_and_user(bed: &mut Bed) {
     assert_eq!(bed.exec(id, &["sh", "-c", "kill -9 $$"]).0, 137);
 }
 
-pub fn what_is_not_there_and_what_is_no_program(bed: &mut Bed) {
-    let id = running(bed);
+pub fn missing_and_non_executable_commands_exit_with_127_and_126(bed: &mut TestBed) {
+    let id = start_idle_pod(bed);
     let (code, text) = bed.exec(id, &["nonesuch"]);
     assert_eq!(code, 127, "{text}");
     assert!(text.contains("nonesuch"), "{text}");
@@ -32,8 +32,8 @@ pub fn what_is_not_there_and_what_is_no_program(bed: &mut Bed) {
     assert_eq!(code, 126, "{text}");
 }
 
-pub fn a_terminal_is_a_terminal(bed: &mut Bed) {
-    let id = running(bed);
+pub fn a_command_can_have_a_terminal(bed: &mut TestBed) {
+    let id = start_idle_pod(bed);
     let asked = ExecRequest {
         terminal: Some((91, 27)),
         stdin: true,
@@ -56,9 +56,9 @@ pub fn a_terminal_is_a_terminal(bed: &mut Bed) {
 }
 
 #[test]
-fn it_is_inside_in_every_respect() {
-    let bed = Bed::app();
-    let id = running(&bed);
+fn a_command_is_confined_like_its_container() {
+    let bed = TestBed::app();
+    let id = start_idle_pod(&bed);
     let (code, text) = bed.exec(
         id,
         &[
@@ -93,8 +93,8 @@ fn sleepers(mark: u32) -> Vec<i32> {
     ours.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 
-pub fn nothing_is_left_of_a_command_that_nobody_wants_any_more(bed: &mut Bed) {
-    let id = running(bed);
+pub fn an_abandoned_command_is_killed_with_its_descendants(bed: &mut TestBed) {
+    let id = start_idle_pod(bed);
     let mark = 1_000_000 + std::process::id();
     // A child, one in a session of its own whose parent is gone, and a shell that is deaf to what ends terminals.
     let script = format!("trap '' HUP TERM; (setsid sleep {mark} &) ; sleep {mark} & sleep {mark}; true");
@@ -109,7 +109,7 @@ pub fn nothing_is_left_of_a_command_that_nobody_wants_any_more(bed: &mut Bed) {
         let mut handle = bed.rt().exec(id, &asked).unwrap();
         until("it runs", || sleepers(mark).len() == 1);
         if alone {
-            handle.control.write_all(&[driver::runtime::ALONE]).unwrap();
+            handle.control.write_all(&[driver::runtime::KILL_LEFTOVERS]).unwrap();
         }
         drop(handle.stdin.take());
         assert_eq!((handle.wait().unwrap(), sleepers(mark).len()), (4, usize::from(!alone)));
@@ -126,15 +126,15 @@ pub fn nothing_is_left_of_a_command_that_nobody_wants_any_more(bed: &mut Bed) {
 }
 
 /// How many in a container have ended, and nobody has waited for them.
-fn dead(bed: &Bed, id: api::InstanceId) -> usize {
+fn zombie_count(bed: &TestBed, id: api::InstanceId) -> usize {
     let (_, text) = bed.exec(id, &["sh", "-c", "cat /proc/[0-9]*/stat 2>/dev/null"]);
     text.lines().filter(|line| line.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('Z'))).count()
 }
 
 /// The first program of an application waits for nobody; that of a system waits for all.
 #[test]
-fn what_commands_leave_behind_does_not_stay_dead() {
-    let bed = Bed::app();
+fn orphans_of_commands_are_reaped() {
+    let bed = TestBed::app();
     let pod = bed.pod("echo ready; exec sleep 600");
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
@@ -149,7 +149,7 @@ fn what_commands_leave_behind_does_not_stay_dead() {
         let script = format!("(sleep {mark} >/dev/null 2>&1 &) ; (sleep {mark} >/dev/null 2>&1 &) ; read x");
         let mut handle = bed.rt().exec(pod.id, &ExecRequest { stdin: true, ..request(&["sh", "-c", &script]) }).unwrap();
         until("both run", || sleepers(mark).len() == 2);
-        handle.control.write_all(&[driver::runtime::ALONE]).unwrap();
+        handle.control.write_all(&[driver::runtime::KILL_LEFTOVERS]).unwrap();
         if wait {
             drop(handle.stdin.take());
             handle.wait().unwrap();
@@ -157,7 +157,7 @@ fn what_commands_leave_behind_does_not_stay_dead() {
         drop(handle);
         until("both are gone", || sleepers(mark).is_empty());
     }
-    until("nobody is left dead", || dead(&bed, pod.id) == 0);
+    until("nobody is left dead", || zombie_count(&bed, pod.id) == 0);
     // What lives on is the container's, and does not hold up its end.
     bed.exec(pod.id, &["sh", "-c", &format!("(sleep {mark} >/dev/null 2>&1 &)")]);
     let begin = std::time::Instant::now();
@@ -165,7 +165,7 @@ fn what_commands_leave_behind_does_not_stay_dead() {
     assert!(begin.elapsed().as_secs() < 10 && sleepers(mark).is_empty());
 }
 
-pub fn a_pod_that_does_not_run_says_so(bed: &mut Bed) {
+pub fn exec_in_a_stopped_pod_is_an_error(bed: &mut TestBed) {
     let pod = bed.pod("exit 0");
     bed.run(&pod);
     let error = bed.rt().exec(pod.id, &request(&["true"])).err().unwrap();

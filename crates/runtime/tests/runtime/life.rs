@@ -1,15 +1,15 @@
 //! Start, end, stop, start again, remove.
 
-use crate::bed::{Bed, NO_GRACE, request, until};
+use crate::bed::{NO_GRACE, TestBed, request, until};
 use api::{
     Name,
     quantity::Span,
-    spec::{After, Condition},
+    spec::{Condition, StartDependency},
 };
-use driver::runtime::{ContainerRun, Inspect as _, MountRun, PodState, PodStatus, Turn};
+use driver::runtime::{ContainerRun, Inspect as _, MountRun, PodState, PodStatus, StartState};
 use std::time::{Duration, Instant};
 
-pub fn a_pod_runs_is_observed_and_stops(bed: &mut Bed) {
+pub fn a_pod_runs_is_observed_and_stops(bed: &mut TestBed) {
     let pod = bed.pod("trap 'echo bye; exit 7' TERM; echo hello; while :; do sleep 0.05; done");
     let status = bed.rt().ensure(&pod).unwrap();
     assert_eq!(status.state, PodState::Running);
@@ -21,15 +21,15 @@ pub fn a_pod_runs_is_observed_and_stops(bed: &mut Bed) {
     let stopped = bed.rt().stop(pod.id, Span::seconds(10)).unwrap();
     assert!(begin.elapsed() < Duration::from_secs(5));
     assert_eq!(stopped.state, PodState::Stopped);
-    assert_eq!(stopped.exit_code, Some(bed.code(7)));
+    assert_eq!(stopped.exit_code, Some(bed.reported_code(7)));
     assert!(bed.log(pod.id, "main").contains(&"bye".to_owned()));
     assert_eq!(bed.ended.recv_timeout(Duration::from_secs(5)).unwrap(), pod.id);
     until("the shim is gone", || bed.shims().is_empty());
 }
 
-pub fn exit_codes_output_and_environment_come_through(bed: &mut Bed) {
+pub fn exit_codes_output_and_environment_come_through(bed: &mut TestBed) {
     let pod = bed.pod("echo out $COLOUR; echo err >&2; hostname; cat /etc/hosts /etc/resolv.conf; exit 42");
-    assert_eq!(bed.run(&pod), (Some(bed.code(42)), None));
+    assert_eq!(bed.run(&pod), (Some(bed.reported_code(42)), None));
     let log = bed.log(pod.id, "main");
     for line in ["out blue", "!err", "c1", "10.9.8.7\tc1", "nameserver 10.9.8.1"] {
         assert!(log.contains(&line.to_owned()), "{line}: {log:?}");
@@ -37,7 +37,7 @@ pub fn exit_codes_output_and_environment_come_through(bed: &mut Bed) {
     assert_eq!(bed.ended.recv_timeout(Duration::from_secs(5)).unwrap(), pod.id);
 }
 
-pub fn one_that_does_not_listen_is_killed_after_its_grace(bed: &mut Bed) {
+pub fn a_pod_that_ignores_sigterm_is_killed_after_its_grace(bed: &mut TestBed) {
     let pod = bed.pod("trap '' TERM; echo ready; while :; do sleep 0.05; done");
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
@@ -49,7 +49,7 @@ pub fn one_that_does_not_listen_is_killed_after_its_grace(bed: &mut Bed) {
     assert_eq!(stopped.state, PodState::Stopped);
 }
 
-pub fn files_are_kept_over_stop_and_start(bed: &mut Bed) {
+pub fn files_are_kept_over_stop_and_start(bed: &mut TestBed) {
     let pod = bed.pod("cat /kept; echo once >> /kept; echo ready; trap 'exit 0' TERM; while :; do sleep 0.05; done");
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
@@ -60,7 +60,7 @@ pub fn files_are_kept_over_stop_and_start(bed: &mut Bed) {
     bed.rt().stop(pod.id, NO_GRACE).unwrap();
 }
 
-pub fn removing_leaves_nothing(bed: &mut Bed) {
+pub fn removing_leaves_nothing(bed: &mut TestBed) {
     let pod = bed.pod("echo ready; sleep 600 & sleep 600");
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
@@ -72,7 +72,7 @@ pub fn removing_leaves_nothing(bed: &mut Bed) {
     assert!(bed.rt().observe().unwrap().is_empty());
 }
 
-pub fn signals_reach_the_main_process(bed: &mut Bed) {
+pub fn signals_reach_the_main_process(bed: &mut TestBed) {
     let pod = bed.pod("trap 'echo hup' HUP; echo ready; while :; do sleep 0.05; done");
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
@@ -80,7 +80,7 @@ pub fn signals_reach_the_main_process(bed: &mut Bed) {
     bed.until_logged(pod.id, "hup");
 }
 
-pub fn frozen_is_still_and_can_be_stopped(bed: &mut Bed) {
+pub fn a_frozen_pod_is_paused_and_can_be_stopped(bed: &mut TestBed) {
     let pod = bed.pod("trap 'exit 0' TERM; while :; do echo tick; sleep 0.02; done");
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "tick");
@@ -97,7 +97,7 @@ pub fn frozen_is_still_and_can_be_stopped(bed: &mut Bed) {
     assert_eq!(bed.rt().stop(pod.id, Span::seconds(5)).unwrap().state, PodState::Stopped);
 }
 
-pub fn what_cannot_start_says_why_and_leaves_nothing_running(bed: &mut Bed) {
+pub fn a_failed_start_reports_why_and_leaves_nothing_running(bed: &mut TestBed) {
     for (program, code, words) in [
         ("nonesuch", 127, "\"nonesuch\" is not in the container's PATH"),
         ("/bin/nonesuch", 127, "does not exist in the container"),
@@ -121,7 +121,7 @@ pub fn what_cannot_start_says_why_and_leaves_nothing_running(bed: &mut Bed) {
     assert_eq!(bed.leftovers(), Vec::<String>::new());
 }
 
-pub fn mounts_show_what_they_should(bed: &mut Bed) {
+pub fn bind_mounts_are_writable_or_read_only(bed: &mut TestBed) {
     let data = bed.dir.path().join("data");
     std::fs::create_dir(&data).unwrap();
     std::fs::write(data.join("in"), "from outside\n").unwrap();
@@ -138,7 +138,7 @@ pub fn mounts_show_what_they_should(bed: &mut Bed) {
 }
 
 /// Whoever stops or removes a pod at the moment when it ends by itself notices nothing.
-pub fn a_pod_that_is_just_ending_is_stopped(bed: &mut Bed) {
+pub fn a_pod_that_is_just_ending_is_stopped(bed: &mut TestBed) {
     for delay in (0..20).map(|n| std::time::Duration::from_micros(n * 800)) {
         let pod = bed.pod("exit 3");
         bed.rt().ensure(&pod).unwrap();
@@ -148,26 +148,26 @@ pub fn a_pod_that_is_just_ending_is_stopped(bed: &mut Bed) {
 }
 
 /// A file system that a test has mounted.
-struct Mounted(std::path::PathBuf);
+struct TmpfsMount(std::path::PathBuf);
 
-impl Mounted {
-    fn on(path: &std::path::Path) -> Self {
+impl TmpfsMount {
+    fn new(path: &std::path::Path) -> Self {
         std::fs::create_dir_all(path).unwrap();
         nix::mount::mount(Some("tmpfs"), path, Some("tmpfs"), nix::mount::MsFlags::empty(), Some("size=64k")).unwrap();
         Self(path.to_owned())
     }
 }
 
-impl Drop for Mounted {
+impl Drop for TmpfsMount {
     fn drop(&mut self) {
         nix::mount::umount2(&self.0, nix::mount::MntFlags::MNT_DETACH).unwrap();
     }
 }
 
 /// Also on other file systems below, as those of a server are when somebody mounts `/`.
-pub fn nothing_below_a_read_only_mount_can_be_written(bed: &mut Bed) {
+pub fn nothing_below_a_read_only_mount_can_be_written(bed: &mut TestBed) {
     let data = bed.dir.path().join("data");
-    let below = Mounted::on(&data.join("below"));
+    let below = TmpfsMount::new(&data.join("below"));
     std::fs::write(data.join("file"), "").unwrap();
     for user_namespace in [false, true] {
         let mut pod = bed.pod("for f in /all/x /all/below/x /one; do echo x >$f || echo refused; done; echo x >/rw/x; echo done");
@@ -189,7 +189,7 @@ pub fn nothing_below_a_read_only_mount_can_be_written(bed: &mut Bed) {
 }
 
 /// In whatever order they are asked for, what is mounted below another mount is seen.
-pub fn mounts_within_mounts_are_seen(bed: &mut Bed) {
+pub fn mounts_within_mounts_are_seen(bed: &mut TestBed) {
     let folder = |name: &str| {
         let path = bed.dir.path().join(name);
         std::fs::create_dir_all(path.join("b/c")).unwrap();
@@ -213,8 +213,8 @@ pub fn mounts_within_mounts_are_seen(bed: &mut Bed) {
 }
 
 #[test]
-fn more_open_files_are_there_for_who_asks() {
-    let bed = Bed::app();
+fn a_container_can_raise_its_open_file_limit() {
+    let bed = TestBed::app();
     let pod = bed.pod("ulimit -S -n; ulimit -H -n; (ulimit -S -n $(ulimit -H -n) && echo raised); sleep 600");
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "raised");
@@ -226,7 +226,7 @@ fn more_open_files_are_there_for_who_asks() {
 
 #[test]
 fn a_working_directory_is_made() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     let mut pod = bed.pod("echo $HOME $PWD");
     pod.containers[0].workdir = "/srv/made".to_owned();
     assert_eq!(bed.run(&pod), (Some(0), None));
@@ -235,7 +235,7 @@ fn a_working_directory_is_made() {
 
 #[test]
 fn a_root_can_be_read_only() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     let mut pod = bed.pod("echo x > /file || echo refused; echo x > /dev/shm/file && echo written");
     pod.containers[0].read_only = true;
     bed.run(&pod);
@@ -245,7 +245,7 @@ fn a_root_can_be_read_only() {
 
 #[test]
 fn many_layers_are_one_root() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     let mut pod = bed.pod("cat /number; ls / | grep -c layer");
     for n in 0..200 {
         let layer = bed.dir.path().join(format!("a-long-name-of-a-directory-as-digests-are-{n:064}"));
@@ -260,7 +260,7 @@ fn many_layers_are_one_root() {
 
 #[test]
 fn containers_of_a_pod_share_network_names_and_end_together() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     // The first ends when the other is there.
     let own = "readlink /proc/self/ns/net /proc/self/ns/ipc /proc/self/ns/uts";
     let mut pod = bed.pod(&format!("{own}; until [ -e /both/side ]; do sleep 0.05; done; exit 3"));
@@ -275,7 +275,7 @@ fn containers_of_a_pod_share_network_names_and_end_together() {
     assert_eq!(main[..3], side[..3]);
 }
 
-pub fn files_can_be_seen_from_outside_running_or_stopped(bed: &mut Bed) {
+pub fn files_can_be_seen_from_outside_running_or_stopped(bed: &mut TestBed) {
     let pod = bed.pod("echo content > /made; echo ready; trap 'exit 0' TERM; while :; do sleep 0.05; done");
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
@@ -294,7 +294,7 @@ pub fn files_can_be_seen_from_outside_running_or_stopped(bed: &mut Bed) {
 
 #[test]
 fn reading_files_while_the_pod_starts_deletes_none_of_them() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     let pod = bed.pod("echo run >> /runs");
     let (inspector, is_done) = (bed.inspector(), std::sync::atomic::AtomicBool::new(false));
     let starts = 25;
@@ -317,8 +317,8 @@ fn reading_files_while_the_pod_starts_deletes_none_of_them() {
 }
 
 #[test]
-fn output_faster_than_anything_is_rotated_and_costs_the_shim_no_memory() {
-    let bed = Bed::app();
+fn heavy_output_is_rotated_and_costs_the_shim_no_memory() {
+    let bed = TestBed::app();
     let pod = bed.pod(&format!("yes {} | head -c 25000000; touch /ready; sleep 600", "x".repeat(1000)));
     let pid = bed.rt().ensure(&pod).unwrap().pid.unwrap();
     until("all is written", || std::path::Path::new(&format!("/proc/{pid}/root/ready")).exists());
@@ -340,7 +340,7 @@ fn output_faster_than_anything_is_rotated_and_costs_the_shim_no_memory() {
 
 #[test]
 fn init_containers_run_to_their_end_before_the_others_start() {
-    let bed = &mut Bed::app();
+    let bed = &mut TestBed::app();
     let shared = bed.dir.path().join("shared");
     std::fs::create_dir(&shared).unwrap();
     let mount = || MountRun { subpath: None, source: shared.clone(), target: "/shared".to_owned(), read_only: false };
@@ -358,16 +358,16 @@ fn init_containers_run_to_their_end_before_the_others_start() {
         with("two", "echo second >> /shared/all", true),
     ];
     let begun = bed.rt().ensure(&pod).unwrap();
-    assert_eq!((begun.state, begun.is_complete(), begun.pid), (PodState::Running, false, None));
+    assert_eq!((begun.state, begun.all_started(), begun.pid), (PodState::Running, false, None));
     let error = bed.inspector().attach(pod.id, None, false).err().unwrap().message;
     assert!(error.contains("container main has not started yet: it comes after one, which has not done"), "{error}");
     // Whoever runs the agent next finds it as it is.
     bed.restart_agent();
-    assert!(!bed.status(pod.id).is_complete());
+    assert!(!bed.status(pod.id).all_started());
     bed.ended.try_iter().for_each(drop);
     std::fs::write(shared.join("go"), "").unwrap();
     assert_eq!(bed.ended.recv_timeout(std::time::Duration::from_secs(20)), Ok(pod.id), "it is told, not found out");
-    until("all have begun", || bed.status(pod.id).is_complete());
+    until("all have begun", || bed.status(pod.id).all_started());
     assert!(bed.status(pod.id).pid.is_some());
     until("all came in turn", || bed.log(pod.id, "main") == ["first", "second", "main"]);
     bed.rt().remove(pod.id).unwrap();
@@ -375,41 +375,46 @@ fn init_containers_run_to_their_end_before_the_others_start() {
 }
 
 /// A container that begins after others of its pod.
-fn ordered(bed: &Bed, name: &str, script: &str, after: &[(&str, Condition)]) -> ContainerRun {
-    let after = after.iter().map(|(name, is)| After { name: Name::parse("container", name).unwrap(), is: *is });
+fn container_after(bed: &TestBed, name: &str, script: &str, after: &[(&str, Condition)]) -> ContainerRun {
+    let after = after.iter().map(|(name, is)| StartDependency { name: Name::parse("container", name).unwrap(), is: *is });
     ContainerRun { after: after.collect(), ..bed.container(name, script) }
 }
 
 #[test]
-fn containers_begin_when_what_they_come_after_is_there_at_every_start() {
-    let bed = &mut Bed::app();
+fn containers_wait_for_their_dependencies_at_every_start() {
+    let bed = &mut TestBed::app();
     let mut pod = bed.pod("");
     pod.containers = vec![
-        ordered(bed, "main", "echo main; exec sleep 600", &[("load", Condition::Completed), ("side", Condition::Started)]),
-        ordered(bed, "load", "echo loaded", &[("db", Condition::Healthy)]),
-        ordered(bed, "side", "trap exit TERM; while :; do sleep 0.05; done", &[]),
-        ordered(bed, "db", "exec sleep 600", &[]),
+        container_after(
+            bed,
+            "main",
+            "echo main; exec sleep 600",
+            &[("load", Condition::Completed), ("side", Condition::Started)],
+        ),
+        container_after(bed, "load", "echo loaded", &[("db", Condition::Healthy)]),
+        container_after(bed, "side", "trap exit TERM; while :; do sleep 0.05; done", &[]),
+        container_after(bed, "db", "exec sleep 600", &[]),
     ];
     let db = Name::parse("container", "db").unwrap();
     for round in 1..=2 {
         let begun = bed.rt().ensure(&pod).unwrap();
         let waiting = |status: &PodStatus| -> Vec<String> {
-            pod.containers.iter().map(|one| &one.name).filter(|name| !status.has_begun(name)).map(Name::to_string).collect()
+            pod.containers.iter().map(|one| &one.name).filter(|name| !status.has_started(name)).map(Name::to_string).collect()
         };
         assert_eq!((begun.state, waiting(&begun)), (PodState::Running, vec!["main".to_owned(), "load".to_owned()]));
         // Nobody but the agent knows who is healthy, and the next one may say it.
         bed.restart_agent();
         assert_eq!(waiting(&bed.status(pod.id)), ["main", "load"]);
-        let told = bed.rt().proceed(pod.id, &db).unwrap();
-        assert_eq!(told.turns[&pod.containers[1].name], Turn::Next);
-        until("all have begun", || bed.status(pod.id).is_complete());
+        let told = bed.rt().mark_healthy(pod.id, &db).unwrap();
+        assert_eq!(told.turns[&pod.containers[1].name], StartState::Next);
+        until("all have begun", || bed.status(pod.id).all_started());
         until("the pod goes on without who has done its work", || bed.log(pod.id, "main").len() == round);
         assert_eq!((bed.status(pod.id).state, bed.log(pod.id, "load").len()), (PodState::Running, round));
         bed.rt().stop(pod.id, Span::seconds(0)).unwrap();
     }
     // Who fails before others could begin takes the pod along, which has not done its work then, whatever the code.
     for (code, pods) in [(3, 3), (0, 137)] {
-        pod.containers[3] = ordered(bed, "db", &format!("exit {code}"), &[]);
+        pod.containers[3] = container_after(bed, "db", &format!("exit {code}"), &[]);
         let said = format!("container db ended with exit code {code}, so the pod was stopped");
         assert_eq!(bed.run(&pod), (Some(pods), Some(said)));
     }
@@ -418,8 +423,8 @@ fn containers_begin_when_what_they_come_after_is_there_at_every_start() {
 }
 
 #[test]
-fn an_init_container_that_fails_or_is_stopped_lets_nobody_else_start() {
-    let bed = Bed::app();
+fn no_container_starts_after_a_failed_or_stopped_init_container() {
+    let bed = TestBed::app();
     let pod = |init: &str, main: &str| {
         let mut pod = bed.pod(main);
         pod.containers.push(ContainerRun { init_container: true, ..bed.container("init", init) });

@@ -1,14 +1,14 @@
 //! Memory, processes, processor: asked for, and held.
 
-use crate::bed::Bed;
+use crate::bed::TestBed;
 use api::{
     Bytes, Cpu,
     spec::{Limits, Swap},
 };
 
 #[test]
-fn who_takes_more_memory_than_allowed_is_killed_and_it_is_said() {
-    let bed = Bed::app();
+fn exceeding_the_memory_limit_is_reported_as_an_oom_kill() {
+    let bed = TestBed::app();
     let mut pod = bed.pod("echo ready; exec tail /dev/zero");
     pod.containers[0].limits = Limits { memory: Some(Bytes(32 << 20)), ..Limits::default() };
     let (code, message) = bed.run(&pod);
@@ -19,7 +19,7 @@ fn who_takes_more_memory_than_allowed_is_killed_and_it_is_said() {
     assert_eq!(bed.run(&calm), (Some(1), None));
 }
 
-pub fn processes_are_limited_and_a_command_counts(bed: &mut Bed) {
+pub fn processes_are_limited_and_a_command_counts(bed: &mut TestBed) {
     let mut pod = bed.pod("i=0; while [ $i -lt 60 ]; do sleep 600 & i=$((i+1)); done; echo never");
     pod.containers[0].limits = Limits { pids: Some(20), ..Limits::default() };
     let held = bed.pod("echo ready; sleep 600");
@@ -42,8 +42,8 @@ pub fn processes_are_limited_and_a_command_counts(bed: &mut Bed) {
 }
 
 #[test]
-fn the_processor_is_shared_out() {
-    let bed = Bed::app();
+fn the_cpu_limit_is_enforced() {
+    let bed = TestBed::app();
     let mut pod = bed.pod("echo ready; while :; do :; done");
     pod.containers[0].limits = Limits { cpu: Some(Cpu(200)), ..Limits::default() };
     bed.rt().ensure(&pod).unwrap();
@@ -58,7 +58,7 @@ fn the_processor_is_shared_out() {
 
 #[test]
 fn a_container_cannot_raise_its_own_limits() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     let script = "cat /sys/fs/cgroup/memory/memory.limit_in_bytes /sys/fs/cgroup/memory.max; \
         for f in /sys/fs/cgroup/memory/memory.limit_in_bytes /sys/fs/cgroup/memory.max /sys/fs/cgroup/pids/pids.max; do \
         echo 999999999 > $f && echo raised; done; mkdir /sys/fs/cgroup/x && echo made; echo done";
@@ -71,7 +71,7 @@ fn a_container_cannot_raise_its_own_limits() {
     assert!(log.contains(&"done".to_owned()));
 }
 
-pub fn memory_is_limited_and_changed_while_it_runs(bed: &mut Bed) {
+pub fn memory_is_limited_and_changed_while_it_runs(bed: &mut TestBed) {
     let mut pod = bed.pod("echo ready; sleep 600");
     pod.containers[0].limits = Limits { memory: Some(Bytes(64 << 20)), ..Limits::default() };
     let pid = bed.rt().ensure(&pod).unwrap().pid;
@@ -83,7 +83,7 @@ pub fn memory_is_limited_and_changed_while_it_runs(bed: &mut Bed) {
     };
     assert_eq!((take("16M"), take("100M")), ("0".to_owned(), "137".to_owned()));
     let name = pod.containers[0].name.clone();
-    let limit = |limits: Limits| bed.rt().limit(pod.id, &[(name.clone(), limits)]).unwrap();
+    let limit = |limits: Limits| bed.rt().set_limits(pod.id, &[(name.clone(), limits)]).unwrap();
     limit(Limits { memory: Some(Bytes(256 << 20)), cpu: Some(Cpu(1500)), pids: Some(100), ..Limits::default() });
     assert_eq!(take("100M"), "0", "more than before");
     limit(Limits { memory: Some(Bytes(32 << 20)), ..Limits::default() });
@@ -92,18 +92,18 @@ pub fn memory_is_limited_and_changed_while_it_runs(bed: &mut Bed) {
     assert_eq!(take("100M"), "0", "no limit");
     assert_eq!(bed.status(pod.id).pid, pid, "nothing was restarted");
     bed.rt().stop(pod.id, crate::bed::NO_GRACE).unwrap();
-    assert!(bed.rt().limit(pod.id, &[(name, Limits::default())]).unwrap_err().message.contains("does not run"));
+    assert!(bed.rt().set_limits(pod.id, &[(name, Limits::default())]).unwrap_err().message.contains("does not run"));
 }
 
 /// What the kernel says of a container's cgroup: the file of v1 or that of v2. A whole system sees only one below it.
-fn seen(bed: &Bed, id: api::InstanceId, (controller, v1, v2): (&str, &str, &str)) -> String {
+fn read_cgroup_file(bed: &TestBed, id: api::InstanceId, (controller, v1, v2): (&str, &str, &str)) -> String {
     let (top, own) = (std::path::Path::new("/sys/fs/cgroup"), format!("{}/{id}/main", bed.options.cgroup_parent));
     let text = std::fs::read_to_string(top.join(controller).join(&own).join(v1));
     text.or_else(|_| std::fs::read_to_string(top.join(&own).join(v2))).unwrap().trim().to_owned()
 }
 
 /// What a kernel with cgroups v1 says of 32 MiB that are reserved: the latest take the number and forget it, since only v2 has that now.
-fn reserved() -> String {
+fn v1_soft_limit_readback() -> String {
     let own = std::path::PathBuf::from(format!("/sys/fs/cgroup/memory/reserved-{}", std::process::id()));
     let file = own.join("memory.soft_limit_in_bytes");
     let tried =
@@ -112,7 +112,7 @@ fn reserved() -> String {
     tried.unwrap_or_default().trim().to_owned()
 }
 
-pub fn finer_limits_hold_and_change_while_it_runs(bed: &mut Bed) {
+pub fn advanced_limits_apply_and_change_while_it_runs(bed: &mut TestBed) {
     let mut pod = bed.pod("echo ready; sleep 600");
     let fine = Limits {
         memory: Some(Bytes(64 << 20)),
@@ -127,19 +127,19 @@ pub fn finer_limits_hold_and_change_while_it_runs(bed: &mut Bed) {
     bed.until_logged(pod.id, "ready");
     let values = || {
         [
-            seen(bed, pod.id, ("memory", "memory.soft_limit_in_bytes", "memory.low")),
-            seen(bed, pod.id, ("memory", "memory.memsw.limit_in_bytes", "memory.swap.max")),
-            seen(bed, pod.id, ("cpu", "cpu.shares", "cpu.weight")),
+            read_cgroup_file(bed, pod.id, ("memory", "memory.soft_limit_in_bytes", "memory.low")),
+            read_cgroup_file(bed, pod.id, ("memory", "memory.memsw.limit_in_bytes", "memory.swap.max")),
+            read_cgroup_file(bed, pod.id, ("cpu", "cpu.shares", "cpu.weight")),
             bed.exec(pod.id, &["nproc"]).1.trim().to_owned(),
         ]
     };
     let v2 = bed.rt().info().cgroups == "v2";
     let told = |v1: [&str; 3], other: [&str; 3]| if v2 { other } else { v1 }.map(str::to_owned);
     let all = std::thread::available_parallelism().unwrap().to_string();
-    assert_eq!(values()[..3], told([&reserved(), "100663296", "512"], ["33554432", "33554432", "59"]));
+    assert_eq!(values()[..3], told([&v1_soft_limit_readback(), "100663296", "512"], ["33554432", "33554432", "59"]));
     assert_eq!(values()[3], "1");
     let name = pod.containers[0].name.clone();
-    let limit = |limits: Limits| bed.rt().limit(pod.id, &[(name.clone(), limits)]);
+    let limit = |limits: Limits| bed.rt().set_limits(pod.id, &[(name.clone(), limits)]);
     limit(Limits { cpu_shares: Some(2048), cpuset: None, ..fine.clone() }).unwrap();
     assert_eq!(values()[2..], [told(["", "", "2048"], ["", "", "174"])[2].clone(), all], "all cores again");
     let nowhere = limit(Limits { cpuset: Some("900".to_owned()), ..fine }).unwrap_err();
@@ -147,8 +147,8 @@ pub fn finer_limits_hold_and_change_while_it_runs(bed: &mut Bed) {
 }
 
 #[test]
-fn cores_that_a_server_does_not_have_are_refused_in_a_sentence() {
-    let bed = Bed::app();
+fn missing_cores_are_rejected_with_a_clear_error() {
+    let bed = TestBed::app();
     let mut pod = bed.pod("true");
     pod.containers[0].limits.cpuset = Some("900".to_owned());
     let error = bed.rt().ensure(&pod).unwrap_err();
@@ -157,7 +157,7 @@ fn cores_that_a_server_does_not_have_are_refused_in_a_sentence() {
 
 #[test]
 fn the_smallest_memory_is_enough_for_a_small_program() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     let mut pod = bed.pod("echo lives");
     pod.containers[0].limits.memory = Some(Bytes(4 << 20));
     assert_eq!(bed.run(&pod), (Some(0), None));

@@ -28,10 +28,10 @@ use api::spec::ContainerKind;
 macro_rules! suite {
     ($($module:ident::$case:ident;)*) => {
         mod app {
-            $(#[test] fn $case() { super::$module::$case(&mut super::bed::Bed::new(super::ContainerKind::App)); })*
+            $(#[test] fn $case() { super::$module::$case(&mut super::bed::TestBed::new(super::ContainerKind::App)); })*
         }
         mod system {
-            $(#[test] fn $case() { super::$module::$case(&mut super::bed::Bed::new(super::ContainerKind::System)); })*
+            $(#[test] fn $case() { super::$module::$case(&mut super::bed::TestBed::new(super::ContainerKind::System)); })*
         }
     };
 }
@@ -39,33 +39,33 @@ macro_rules! suite {
 suite! {
     life::a_pod_runs_is_observed_and_stops;
     life::exit_codes_output_and_environment_come_through;
-    life::one_that_does_not_listen_is_killed_after_its_grace;
+    life::a_pod_that_ignores_sigterm_is_killed_after_its_grace;
     life::files_are_kept_over_stop_and_start;
     life::removing_leaves_nothing;
     life::signals_reach_the_main_process;
-    life::frozen_is_still_and_can_be_stopped;
-    life::what_cannot_start_says_why_and_leaves_nothing_running;
-    shortage::a_start_without_room_may_work_later;
-    life::mounts_show_what_they_should;
+    life::a_frozen_pod_is_paused_and_can_be_stopped;
+    life::a_failed_start_reports_why_and_leaves_nothing_running;
+    shortage::a_start_on_a_full_disk_is_retryable;
+    life::bind_mounts_are_writable_or_read_only;
     life::a_pod_that_is_just_ending_is_stopped;
     life::mounts_within_mounts_are_seen;
     life::nothing_below_a_read_only_mount_can_be_written;
     life::files_can_be_seen_from_outside_running_or_stopped;
     exec::codes_input_environment_and_user;
-    exec::what_is_not_there_and_what_is_no_program;
-    exec::a_terminal_is_a_terminal;
-    exec::nothing_is_left_of_a_command_that_nobody_wants_any_more;
-    exec::a_pod_that_does_not_run_says_so;
-    adopt::a_new_agent_finds_everything_as_it_was;
-    adopt::a_killed_shim_takes_its_pod_with_it_and_is_told;
-    adopt::a_shim_that_was_stopped_goes_on_when_it_is_asked;
+    exec::missing_and_non_executable_commands_exit_with_127_and_126;
+    exec::a_command_can_have_a_terminal;
+    exec::an_abandoned_command_is_killed_with_its_descendants;
+    exec::exec_in_a_stopped_pod_is_an_error;
+    adopt::a_restarted_agent_adopts_existing_pods;
+    adopt::killing_a_shim_kills_its_pod_and_is_reported;
+    adopt::a_request_resumes_a_suspended_shim;
     limits::processes_are_limited_and_a_command_counts;
     limits::memory_is_limited_and_changed_while_it_runs;
-    limits::finer_limits_hold_and_change_while_it_runs;
-    tuning::limits_parameters_and_file_systems_are_as_asked;
-    surroundings::further_hosts_are_known_by_name;
-    userns::root_inside_is_nobody_outside_and_files_follow;
-    security::sockets_that_lead_past_the_network_are_refused;
+    limits::advanced_limits_apply_and_change_while_it_runs;
+    tuning::ulimits_sysctls_and_tmpfs_are_applied;
+    surroundings::extra_hosts_are_in_etc_hosts;
+    userns::root_is_unprivileged_on_the_host_and_file_owners_are_mapped;
+    security::sockets_that_bypass_the_network_are_denied;
 }
 
 /// Runs before `main`, while there is one thread: `<this binary> shim …` is a shim, as `roost shim …` is.
@@ -76,6 +76,6 @@ static SHIM: extern "C" fn() = shim;
 extern "C" fn shim() {
     let args: Vec<_> = std::env::args_os().skip(1).collect();
     if args.first().is_some_and(|first| first == "shim") {
-        std::process::exit(runtime::shim::code(&args[1..]).into());
+        std::process::exit(runtime::shim::exit_code(&args[1..]).into());
     }
 }

@@ -1,11 +1,11 @@
 //! Rights beyond those of a plain container, and rights taken from it: each seen from inside.
 
-use crate::bed::{Bed, until};
-use api::spec::{Device, Rights};
+use crate::bed::{TestBed, until};
+use api::spec::{Device, Privileges};
 
 /// The lines of a script in a container with these rights, and of the same script as a command beside it.
-fn both(rights: Rights, user: &str, script: &str) -> [Vec<String>; 2] {
-    let bed = Bed::app();
+fn run_and_exec(rights: Privileges, user: &str, script: &str) -> [Vec<String>; 2] {
+    let bed = TestBed::app();
     let mut pod = bed.pod(&format!("exec 2>&1; {script}; echo done; sleep 600"));
     pod.containers[0].rights = rights;
     pod.containers[0].user = user.to_owned();
@@ -28,21 +28,21 @@ fn capabilities_are_added_and_dropped() {
     for (add, drop, mask) in
         [("NET_ADMIN", "CAP_CHOWN", "00000000a80435fa"), ("", "ALL", "0000000000000000"), ("SYS_TIME", "ALL", "0000000002000000")]
     {
-        let rights = Rights { add: words(add), drop: words(drop), ..Rights::default() };
-        for lines in both(rights, "", STATUS) {
+        let rights = Privileges { add: words(add), drop: words(drop), ..Privileges::default() };
+        for lines in run_and_exec(rights, "", STATUS) {
             assert_eq!(lines, [mask, mask, "1", "2"], "+{add} -{drop}");
         }
     }
     let mount = "mkdir -p /tmp/m; mount -t tmpfs t /tmp/m && grep -c /tmp/m /proc/mounts; umount /tmp/m";
-    for lines in both(Rights { add: words("SYS_ADMIN"), ..Rights::default() }, "", mount) {
+    for lines in run_and_exec(Privileges { add: words("SYS_ADMIN"), ..Privileges::default() }, "", mount) {
         assert_eq!(lines, ["1"], "the calls it is there for are let through");
     }
 }
 
 #[test]
-fn programs_may_give_more_rights_where_that_is_asked_for() {
+fn setuid_programs_work_only_with_new_privileges() {
     // Whoever calls this copy of busybox is root, who has no password here.
-    let bed = Bed::app();
+    let bed = TestBed::app();
     std::fs::remove_file(bed.layer.join("bin/su")).unwrap();
     std::fs::copy("/usr/bin/busybox", bed.layer.join("bin/su")).unwrap();
     std::fs::set_permissions(bed.layer.join("bin/su"), std::os::unix::fs::PermissionsExt::from_mode(0o4755)).unwrap();
@@ -50,7 +50,7 @@ fn programs_may_give_more_rights_where_that_is_asked_for() {
     let rise = "/bin/su -c 'id -u' 2>&1";
     for (new_privileges, effective) in [(true, "0"), (false, "su: must be suid to work properly")] {
         let mut pod = bed.pod(&format!("{rise}; {STATUS}; id -G; echo $HOME; sleep 600"));
-        pod.containers[0].rights = Rights { new_privileges, groups: words("log 77"), ..Rights::default() };
+        pod.containers[0].rights = Privileges { new_privileges, groups: words("log 77"), ..Privileges::default() };
         pod.containers[0].user = "web".to_owned();
         bed.rt().ensure(&pod).unwrap();
         until("it has said all", || bed.log(pod.id, "main").len() == 7);
@@ -69,20 +69,20 @@ fn devices_are_there_with_the_access_that_was_given() {
     let device =
         |access: &str| Device { source: "/dev/fuse".to_owned(), target: "/dev/news".to_owned(), access: access.to_owned() };
     let script = "ls /dev/news /dev/fuse 2>/dev/null; (: < /dev/news) 2>/dev/null && echo read; (: >> /dev/news) 2>/dev/null && echo written";
-    let with = |devices: Vec<Device>| both(Rights { devices, ..Rights::default() }, "", script);
+    let with = |devices: Vec<Device>| run_and_exec(Privileges { devices, ..Privileges::default() }, "", script);
     assert_eq!(with(vec![device("r")]), [["/dev/news", "read"], ["/dev/news", "read"]]);
     assert_eq!(with(vec![device("rw")])[0], ["/dev/news", "read", "written"]);
-    assert!(both(Rights::default(), "", "ls /dev/fuse 2>/dev/null")[0].is_empty());
+    assert!(run_and_exec(Privileges::default(), "", "ls /dev/fuse 2>/dev/null")[0].is_empty());
 }
 
 #[test]
-fn who_is_not_filtered_or_masked_still_has_limits() {
+fn an_unfiltered_and_unmasked_container_is_still_restricted() {
     let script = format!(
         "{STATUS}; (echo x > /proc/sys/kernel/domainname) 2>/dev/null && echo open || echo closed; mkdir /sys/fs/cgroup/x; unshare -m true"
     );
-    let plain = both(Rights::default(), "", &script)[0].clone();
+    let plain = run_and_exec(Privileges::default(), "", &script)[0].clone();
     assert_eq!(plain[3..5], ["2", "closed"], "{plain:?}");
-    let free = both(Rights { unfiltered: true, unmasked: true, ..Rights::default() }, "", &script);
+    let free = run_and_exec(Privileges { unfiltered: true, unmasked: true, ..Privileges::default() }, "", &script);
     for lines in free {
         assert_eq!(lines[2..5], ["1", "0", "open"], "{lines:?}");
         assert!(lines[5].contains("Read-only") && lines[6].contains("Operation not permitted"), "{lines:?}");
@@ -90,11 +90,11 @@ fn who_is_not_filtered_or_masked_still_has_limits() {
 }
 
 #[test]
-fn who_is_privileged_can_do_what_root_can() {
+fn a_privileged_container_can_do_what_root_can() {
     let script = format!(
         "{STATUS}; mkdir -p /tmp/m; mount -t tmpfs t /tmp/m && echo mounted; ls /dev/kmsg; unshare -m true && echo apart"
     );
-    for lines in both(Rights { privileged: true, ..Rights::default() }, "", &script) {
+    for lines in run_and_exec(Privileges { privileged: true, ..Privileges::default() }, "", &script) {
         let own = std::fs::read_to_string("/proc/self/status").unwrap();
         let own = own.lines().find_map(|line| line.strip_prefix("CapEff:\t")).unwrap();
         assert_eq!(lines, [own, own, "0", "0", "mounted", "/dev/kmsg", "apart"]);

@@ -1,25 +1,25 @@
 //! What a container cannot do. Each as root inside.
 
-use crate::bed::Bed;
+use crate::bed::TestBed;
 
 /// Runs a script; its lines.
-fn inside(script: &str) -> Vec<String> {
-    let bed = Bed::app();
+fn run_in_container(script: &str) -> Vec<String> {
+    let bed = TestBed::app();
     let pod = bed.pod(script);
     bed.run(&pod);
     bed.log(pod.id, "main")
 }
 
 /// The container's walls refuse it to root inside, for this reason, and nothing else does: root outside, in namespaces of its own, can do it.
-fn refused(command: &str, why: &str) {
-    let bed = Bed::app();
+fn assert_denied(command: &str, why: &str) {
+    let bed = TestBed::app();
     let script = format!("mount -t tmpfs t /tmp; {command}");
-    let (done, said) = outside(&bed, &script);
+    let (done, said) = run_on_host(&bed, &script);
     assert!(done, "{command} is refused to everybody: {said}");
-    refused_in(&bed, command, why);
+    assert_denied_in(&bed, command, why);
 }
 
-fn refused_in(bed: &Bed, command: &str, why: &str) {
+fn assert_denied_in(bed: &TestBed, command: &str, why: &str) {
     let pod = bed.pod(&format!("if {command}; then echo allowed; else echo refused; fi"));
     bed.run(&pod);
     let log = bed.log(pod.id, "main");
@@ -27,7 +27,7 @@ fn refused_in(bed: &Bed, command: &str, why: &str) {
 }
 
 /// The same programs as in the container, run by root of this machine. What they mount and name ends with them.
-fn outside(bed: &Bed, script: &str) -> (bool, String) {
+fn run_on_host(bed: &TestBed, script: &str) -> (bool, String) {
     let bin = bed.layer.join("bin");
     let own = ["--mount", "--uts", "--ipc", "--pid", "--fork", "--mount-proc"];
     let mut command = std::process::Command::new("/usr/bin/unshare");
@@ -39,47 +39,47 @@ const DENIED: &str = "Operation not permitted";
 
 #[test]
 fn mount() {
-    refused("mount -t tmpfs tmpfs /tmp", "permission denied");
-    refused("chroot / mount -t proc proc /proc", "permission denied");
-    refused("umount -l /proc", DENIED);
+    assert_denied("mount -t tmpfs tmpfs /tmp", "permission denied");
+    assert_denied("chroot / mount -t proc proc /proc", "permission denied");
+    assert_denied("umount -l /proc", DENIED);
 }
 
 #[test]
 fn change_the_kernel_s_settings() {
-    refused("hostname other", DENIED);
-    let bed = Bed::app();
+    assert_denied("hostname other", DENIED);
+    let bed = TestBed::app();
     // Not every kernel has them all.
     for file in ["sys/kernel/core_pattern", "sys/vm/swappiness", "sys/kernel/sysrq", "sysrq-trigger", "irq/default_smp_affinity"]
     {
         let path = std::path::Path::new("/proc").join(file);
         let Ok(before) = std::fs::metadata(&path).map(|_| std::fs::read(&path).ok()) else { continue };
-        refused_in(&bed, &format!("echo 0 > /proc/{file}"), "Read-only file system");
+        assert_denied_in(&bed, &format!("echo 0 > /proc/{file}"), "Read-only file system");
         assert_eq!(std::fs::read(&path).ok(), before, "{file}");
     }
 }
 
 #[test]
 fn make_devices() {
-    refused("mknod /tmp/sda b 8 0", DENIED);
-    refused("mknod /tmp/kmem c 1 2", DENIED);
-    let log = inside("mknod /tmp/pipe p && echo pipe");
+    assert_denied("mknod /tmp/sda b 8 0", DENIED);
+    assert_denied("mknod /tmp/kmem c 1 2", DENIED);
+    let log = run_in_container("mknod /tmp/pipe p && echo pipe");
     assert!(log.contains(&"pipe".to_owned()), "{log:?}");
 }
 
 #[test]
 fn load_modules_or_leave_its_namespaces() {
     for command in ["unshare -U true", "unshare -m true", "nsenter -t 1 -m true"] {
-        refused(command, DENIED);
+        assert_denied(command, DENIED);
     }
     // A text is no module: the kernel says so to root outside, or that it takes none. Inside it is not even looked at.
-    let bed = Bed::app();
-    let (done, said) = outside(&bed, &format!("insmod {}", bed.layer.join("bin/data").display()));
+    let bed = TestBed::app();
+    let (done, said) = run_on_host(&bed, &format!("insmod {}", bed.layer.join("bin/data").display()));
     assert!(!done && said.contains("can't insert") && !said.contains(DENIED), "{said}");
-    refused_in(&bed, "insmod /bin/data", DENIED);
+    assert_denied_in(&bed, "insmod /bin/data", DENIED);
 }
 
 /// Makes the server's own Perl run in the container: busybox has no way to call the kernel by number.
-fn with_perl(bed: &Bed, script: &str) -> driver::runtime::PodRun {
+fn with_perl(bed: &TestBed, script: &str) -> driver::runtime::PodRun {
     for link in ["lib", "lib64"] {
         let _ = std::os::unix::fs::symlink(format!("usr/{link}"), bed.layer.join(link));
     }
@@ -91,7 +91,7 @@ fn with_perl(bed: &Bed, script: &str) -> driver::runtime::PodRun {
 }
 
 /// For whole systems as for programs: the hypervisor is reached past every network.
-pub fn sockets_that_lead_past_the_network_are_refused(bed: &mut Bed) {
+pub fn sockets_that_bypass_the_network_are_denied(bed: &mut TestBed) {
     const SCRIPT: &str =
         "$| = 1; for (2, 38, 40) { print socket(my $s, $_, $_ == 38 ? 5 : 1, 0) ? \"made\\n\" : \"$!\\n\" } sleep 600";
     let out = std::process::Command::new("/usr/bin/perl").args(["-e", SCRIPT.trim_end_matches(" sleep 600")]).output().unwrap();
@@ -105,10 +105,10 @@ pub fn sockets_that_lead_past_the_network_are_refused(bed: &mut Bed) {
 }
 
 #[test]
-fn make_calls_that_nobody_knows() {
+fn make_unknown_system_calls() {
     // Numbers that no kernel has given out.
-    let pod = |bed: &Bed| with_perl(bed, "for (400, 900, 9999) { syscall($_, 0, 0, 0, 0) < 0 and print \"$!\\n\" }");
-    let bed = Bed::app();
+    let pod = |bed: &TestBed| with_perl(bed, "for (400, 900, 9999) { syscall($_, 0, 0, 0, 0) < 0 and print \"$!\\n\" }");
+    let bed = TestBed::app();
     let pod = pod(&bed);
     bed.run(&pod);
     assert_eq!(bed.log(pod.id, "main"), ["Function not implemented"; 3], "as on a kernel that does not have them");
@@ -116,7 +116,7 @@ fn make_calls_that_nobody_knows() {
 
 #[test]
 fn see_other_processes_or_hidden_files() {
-    let log = inside(
+    let log = run_in_container(
         "ls -d /proc/[0-9]* | wc -l; cat /proc/kcore 2>/dev/null | wc -c; cat /proc/keys | wc -c; ls /sys/firmware | wc -l; readlink /proc/1/exe",
     );
     assert!(log[0].parse::<u32>().unwrap() <= 4, "{log:?}");
@@ -124,8 +124,8 @@ fn see_other_processes_or_hidden_files() {
 }
 
 #[test]
-fn hold_more_than_it_should() {
-    let log = inside("grep -E 'Cap|NoNewPrivs|Seccomp:|Sig(Blk|Ign)' /proc/self/status; cat /proc/self/oom_score_adj");
+fn hold_extra_privileges() {
+    let log = run_in_container("grep -E 'Cap|NoNewPrivs|Seccomp:|Sig(Blk|Ign)' /proc/self/status; cat /proc/self/oom_score_adj");
     for line in [
         "CapInh:\t0000000000000000",
         "CapPrm:\t00000000a80425fb",
@@ -142,8 +142,8 @@ fn hold_more_than_it_should() {
 }
 
 #[test]
-fn another_user_holds_nothing() {
-    let bed = Bed::app();
+fn a_non_root_user_has_no_capabilities() {
+    let bed = TestBed::app();
     let mut pod = bed.pod("id -u; id -g; id -G; grep CapEff /proc/self/status; { echo x > /file; } 2>/dev/null || echo refused");
     pod.containers[0].user = "web".to_owned();
     bed.run(&pod);
@@ -154,14 +154,14 @@ fn another_user_holds_nothing() {
 }
 
 #[test]
-fn keep_open_files_of_ours() {
+fn inherit_our_file_descriptors() {
     // Three streams and the directory being listed.
-    assert_eq!(inside("ls /proc/self/fd"), ["0", "1", "2", "3"]);
+    assert_eq!(run_in_container("ls /proc/self/fd"), ["0", "1", "2", "3"]);
 }
 
 #[test]
 fn reach_another_network() {
-    let log = inside("ls /sys/class/net; readlink /proc/self/ns/net");
+    let log = run_in_container("ls /sys/class/net; readlink /proc/self/ns/net");
     let own = std::fs::read_link("/proc/self/ns/net").unwrap().display().to_string();
     assert_eq!(log[0], "lo");
     assert_ne!(log.last().unwrap(), &own);
@@ -170,7 +170,7 @@ fn reach_another_network() {
 /// Until it is the container's, its first process is ours.
 #[test]
 fn run_our_own_binary() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     std::fs::write(bed.layer.join("bin/script"), "#!/proc/self/exe\n").unwrap();
     std::fs::set_permissions(bed.layer.join("bin/script"), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     std::os::unix::fs::symlink("/proc/self/exe", bed.layer.join("bin/ours")).unwrap();
@@ -191,7 +191,7 @@ fn run_our_own_binary() {
 
 #[test]
 fn write_to_our_own_binary() {
-    let mut bed = Bed::app();
+    let mut bed = TestBed::app();
     // A binary that nobody else runs, or the kernel would refuse anyway.
     let copy = bed.dir.path().join("shim");
     std::fs::copy(std::env::current_exe().unwrap(), &copy).unwrap();

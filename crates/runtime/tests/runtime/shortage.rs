@@ -1,6 +1,6 @@
 //! What is no fault of a pod that shall start: a full disk, and processes that are killed before they have become its program.
 
-use crate::bed::Bed;
+use crate::bed::TestBed;
 use driver::runtime::PodState;
 use nix::{
     mount::{MntFlags, MsFlags, mount, umount2},
@@ -17,13 +17,13 @@ use std::{
 struct Disk(PathBuf);
 
 impl Disk {
-    fn on(place: &Path) -> Self {
+    fn mount_at(place: &Path) -> Self {
         mount(Some("small"), place, Some("tmpfs"), MsFlags::empty(), Some("size=16m,nr_inodes=2000,mode=711")).unwrap();
         Self(place.to_owned())
     }
 
     /// Lets so many more files be made while something is done.
-    fn with_files<T>(&self, free: u32, work: impl FnOnce() -> T) -> T {
+    fn with_free_inodes<T>(&self, free: u32, work: impl FnOnce() -> T) -> T {
         let filled = self.0.join("filled");
         fs::create_dir(&filled).unwrap();
         (0_u32..).take_while(|number| File::create(filled.join(number.to_string())).is_ok()).for_each(drop);
@@ -41,11 +41,11 @@ impl Drop for Disk {
 }
 
 /// At whatever point the last file is used up: what did not work is no fault of the pod's, and works when there is room.
-pub fn a_start_without_room_may_work_later(bed: &mut Bed) {
-    let disk = Disk::on(&bed.options.state_dir);
+pub fn a_start_on_a_full_disk_is_retryable(bed: &mut TestBed) {
+    let disk = Disk::mount_at(&bed.options.state_dir);
     for free in 0.. {
         let pod = bed.pod("sleep 600");
-        let Err(error) = disk.with_files(free, || bed.rt().ensure(&pod)) else {
+        let Err(error) = disk.with_free_inodes(free, || bed.rt().ensure(&pod)) else {
             assert!(free > 0, "the test sees that there is no room");
             break;
         };
@@ -61,7 +61,7 @@ pub fn a_start_without_room_may_work_later(bed: &mut Bed) {
 /// Whichever process is killed at whatever moment of a start: it may work later.
 #[test]
 fn a_start_that_was_killed_may_work_later() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     let mut refused = 0;
     for millis in 0..60 {
         let (pod, ours) = (bed.pod("sleep 600"), bed.options.run_dir.clone());

@@ -1,25 +1,25 @@
 //! What a pod shares with its server, and what it is told of names: seen from inside.
 
-use crate::bed::{Bed, until};
-use api::spec::Shared;
+use crate::bed::{TestBed, until};
+use api::spec::HostNamespaces;
 
 /// The numbers of a process's namespaces, in this order.
-fn namespaces(of: &str) -> Vec<String> {
+fn namespaces(pid: &str) -> Vec<String> {
     ["pid", "ipc", "uts", "net", "mnt"]
-        .map(|kind| std::fs::read_link(format!("/proc/{of}/ns/{kind}")).unwrap().display().to_string())
+        .map(|kind| std::fs::read_link(format!("/proc/{pid}/ns/{kind}")).unwrap().display().to_string())
         .into()
 }
 
 #[test]
-fn namespaces_are_the_servers_where_that_is_asked_for_and_no_others() {
+fn only_the_requested_namespaces_are_shared_with_the_server() {
     let ours = namespaces("self");
     for (shared, netns, same) in [
-        (Shared::default(), None, [false; 5]),
-        (Shared { pid: true, ..Shared::default() }, None, [true, false, false, false, false]),
-        (Shared { ipc: true, uts: true, ..Shared::default() }, None, [false, true, true, false, false]),
-        (Shared::default(), Some(driver::network::OWN_NAMESPACE), [false, false, false, true, false]),
+        (HostNamespaces::default(), None, [false; 5]),
+        (HostNamespaces { pid: true, ..HostNamespaces::default() }, None, [true, false, false, false, false]),
+        (HostNamespaces { ipc: true, uts: true, ..HostNamespaces::default() }, None, [false, true, true, false, false]),
+        (HostNamespaces::default(), Some(driver::network::OWN_NAMESPACE), [false, false, false, true, false]),
     ] {
-        let bed = Bed::app();
+        let bed = TestBed::app();
         let mut pod = bed.pod("echo ready; sleep 600 & wait");
         pod.shared = shared;
         if let Some(netns) = netns {
@@ -48,11 +48,11 @@ fn namespaces_are_the_servers_where_that_is_asked_for_and_no_others() {
 
 #[test]
 fn shared_memory_and_the_host_name_are_the_servers() {
-    let bed = Bed::app();
+    let bed = TestBed::app();
     let name = format!("/dev/shm/roost-test-{}", std::process::id());
     std::fs::write(&name, "here").unwrap();
     let mut pod = bed.pod("sleep 600");
-    pod.shared = Shared { ipc: true, uts: true, ..Shared::default() };
+    pod.shared = HostNamespaces { ipc: true, uts: true, ..HostNamespaces::default() };
     bed.rt().ensure(&pod).unwrap();
     let said = bed.exec(pod.id, &["sh", "-c", &format!("cat {name}; echo; hostname")]).1;
     std::fs::remove_file(&name).unwrap();
@@ -60,7 +60,7 @@ fn shared_memory_and_the_host_name_are_the_servers() {
     assert_eq!(said, format!("here\n{own}\n"));
 }
 
-pub fn further_hosts_are_known_by_name(bed: &mut Bed) {
+pub fn extra_hosts_are_in_etc_hosts(bed: &mut TestBed) {
     let mut pod = bed.pod("echo ready; sleep 600");
     pod.hosts = vec![("db".to_owned(), "10.0.0.7".parse().unwrap()), ("six".to_owned(), "2001:db8::1".parse().unwrap())];
     pod.hostname = "web.example.org".to_owned();

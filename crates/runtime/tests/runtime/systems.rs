@@ -1,14 +1,14 @@
 //! What is only true of whole systems: an init, with a console, that shuts down and reboots.
 
 use crate::{
-    bed::{Bed, until},
-    console::Talk,
+    bed::{TestBed, until},
+    console::ConsoleClient,
 };
 use api::{quantity::Span, spec::ContainerKind};
 use driver::runtime::{PodRun, PodState};
 
 /// A pod whose first program is busybox's init, which runs what its table says.
-fn with_init(bed: &Bed, table: &str) -> PodRun {
+fn with_init(bed: &TestBed, table: &str) -> PodRun {
     let mut pod = bed.pod("");
     std::fs::write(bed.layer.join("etc/inittab"), table).unwrap();
     pod.containers[0].argv = vec!["/bin/init".to_owned()];
@@ -16,16 +16,16 @@ fn with_init(bed: &Bed, table: &str) -> PodRun {
     pod
 }
 
-const TABLE: &str = "::sysinit:/bin/sh -c 'echo up; cat /kept; echo once >> /kept'\n\
+const INITTAB: &str = "::sysinit:/bin/sh -c 'echo up; cat /kept; echo once >> /kept'\n\
     ::respawn:/bin/sh -c 'read line; echo got $line'\n::shutdown:/bin/echo going down\n";
 
 #[test]
 fn an_init_has_a_console_that_is_logged_and_shuts_down_when_asked() {
-    let bed = Bed::new(ContainerKind::System);
-    let pod = with_init(&bed, TABLE);
+    let bed = TestBed::new(ContainerKind::System);
+    let pod = with_init(&bed, INITTAB);
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "up");
-    Talk::with(&bed, pod.id, false).typed("word\n");
+    ConsoleClient::attach(&bed, pod.id, false).send_input("word\n");
     bed.until_logged(pod.id, "got word");
     let begin = std::time::Instant::now();
     let stopped = bed.rt().stop(pod.id, Span::seconds(15)).unwrap();
@@ -36,8 +36,8 @@ fn an_init_has_a_console_that_is_logged_and_shuts_down_when_asked() {
 
 #[test]
 fn a_system_that_reboots_is_the_same_with_another_first_process() {
-    let bed = Bed::new(ContainerKind::System);
-    let pod = with_init(&bed, TABLE);
+    let bed = TestBed::new(ContainerKind::System);
+    let pod = with_init(&bed, INITTAB);
     let first = bed.rt().ensure(&pod).unwrap().pid.unwrap();
     bed.until_logged(pod.id, "up");
     // Which may end together with what asked for it.
@@ -53,8 +53,8 @@ fn a_system_that_reboots_is_the_same_with_another_first_process() {
 }
 
 #[test]
-fn files_of_etc_are_files_like_others_and_poweroff_is_the_end() {
-    let bed = Bed::new(ContainerKind::System);
+fn etc_files_are_editable_and_poweroff_stops_the_pod() {
+    let bed = TestBed::new(ContainerKind::System);
     let pod = with_init(&bed, "::respawn:/bin/sleep 600\n::shutdown:/bin/echo going down\n");
     // A program of its own, which nobody would take for busybox.
     std::fs::remove_file(bed.layer.join("bin/init")).unwrap();

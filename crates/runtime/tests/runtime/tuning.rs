@@ -1,35 +1,35 @@
 //! What Docker's finer flags mean, each seen from inside.
 
-use crate::bed::{Bed, until};
+use crate::bed::{TestBed, until};
 use api::{
     Bytes,
     quantity::Span,
     spec::{ContainerKind, Tuning, Ulimit},
 };
 
-fn word(text: &str) -> String {
+fn owned(text: &str) -> String {
     text.to_owned()
 }
 
-pub fn limits_parameters_and_file_systems_are_as_asked(bed: &mut Bed) {
+pub fn ulimits_sysctls_and_tmpfs_are_applied(bed: &mut TestBed) {
     let mut pod = bed.pod("echo ready; sleep 600");
     pod.containers[0].tuning = Tuning {
         shm: Some(Bytes(1 << 20)),
         oom_score: Some(300),
         ulimits: [
-            (word("nofile"), Ulimit { soft: Some(100), hard: Some(200) }),
-            (word("memlock"), Ulimit { soft: Some(0), hard: Some(4096) }),
-            (word("core"), Ulimit { soft: Some(0), hard: Some(0) }),
+            (owned("nofile"), Ulimit { soft: Some(100), hard: Some(200) }),
+            (owned("memlock"), Ulimit { soft: Some(0), hard: Some(4096) }),
+            (owned("core"), Ulimit { soft: Some(0), hard: Some(0) }),
         ]
         .into(),
-        sysctls: [(word("net.core.somaxconn"), word("77"))].into(),
-        tmpfs: [(word("/run"), word("size=64k,mode=0700")), (word("/made/here"), String::new())].into(),
+        sysctls: [(owned("net.core.somaxconn"), owned("77"))].into(),
+        tmpfs: [(owned("/run"), owned("size=64k,mode=0700")), (owned("/made/here"), String::new())].into(),
         ..Tuning::default()
     };
     // Those of queues and shared memory are an application's only.
     let app = bed.kind == ContainerKind::App;
     if app {
-        pod.containers[0].tuning.sysctls.insert(word("kernel.shmmni"), word("88"));
+        pod.containers[0].tuning.sysctls.insert(owned("kernel.shmmni"), owned("88"));
     }
     bed.rt().ensure(&pod).unwrap();
     bed.until_logged(pod.id, "ready");
@@ -56,26 +56,26 @@ pub fn limits_parameters_and_file_systems_are_as_asked(bed: &mut Bed) {
 }
 
 #[test]
-fn what_the_kernel_does_not_take_is_said() {
-    let bed = Bed::app();
+fn options_that_the_kernel_rejects_are_reported() {
+    let bed = TestBed::app();
     let mut pod = bed.pod("true");
-    pod.containers[0].tuning.sysctls = [(word("net.core.nonesuch"), word("1"))].into();
+    pod.containers[0].tuning.sysctls = [(owned("net.core.nonesuch"), owned("1"))].into();
     let error = bed.rt().ensure(&pod).unwrap_err();
     assert!(error.message.contains("its parameter net.core.nonesuch") && !error.retryable, "{}", error.message);
-    pod.containers[0].tuning = Tuning { tmpfs: [(word("/x"), word("nonesuch=1"))].into(), ..Tuning::default() };
+    pod.containers[0].tuning = Tuning { tmpfs: [(owned("/x"), owned("nonesuch=1"))].into(), ..Tuning::default() };
     let error = bed.rt().ensure(&pod).unwrap_err();
     eprintln!("{}", error.message);
 }
 
-fn with_init(bed: &Bed, script: &str) -> driver::runtime::PodRun {
+fn with_init(bed: &TestBed, script: &str) -> driver::runtime::PodRun {
     let mut pod = bed.pod(script);
     pod.containers[0].tuning.init = true;
     pod
 }
 
 #[test]
-fn an_init_clears_up_passes_signals_on_and_ends_with_the_program() {
-    let bed = Bed::app();
+fn an_init_reaps_orphans_forwards_signals_and_exits_with_the_program() {
+    let bed = TestBed::app();
     // The inner shell ends before its child, which the init inherits.
     let pod = with_init(&bed, "sh -c 'sleep 0.1 &'; trap 'echo told; exit 7' TERM; echo $$; while :; do sleep 0.05; done");
     bed.rt().ensure(&pod).unwrap();
@@ -87,16 +87,16 @@ fn an_init_clears_up_passes_signals_on_and_ends_with_the_program() {
     assert_eq!(bed.exec(pod.id, &["cat", "/proc/1/environ"]).0, 1, "nobody looks into it");
     let stopped = bed.rt().stop(pod.id, Span::seconds(15)).unwrap();
     assert_eq!(stopped.exit_code, Some(7));
-    assert!(bed.log(pod.id, "main").contains(&word("told")));
+    assert!(bed.log(pod.id, "main").contains(&owned("told")));
 }
 
 #[test]
-fn below_an_init_codes_and_refusals_are_the_programs() {
-    let bed = Bed::app();
+fn an_init_passes_on_exit_codes_and_start_errors() {
+    let bed = TestBed::app();
     assert_eq!(bed.run(&with_init(&bed, "exit 42")), (Some(42), None));
     assert_eq!(bed.run(&with_init(&bed, "kill -TERM $$")), (Some(143), None));
     let mut pod = with_init(&bed, "");
-    pod.containers[0].argv = vec![word("/bin/nonesuch")];
+    pod.containers[0].argv = vec![owned("/bin/nonesuch")];
     let error = bed.rt().ensure(&pod).unwrap_err();
     assert!(error.message.contains("does not exist in the container"), "{}", error.message);
     // With a terminal, whose foreground is the program's.
@@ -104,7 +104,7 @@ fn below_an_init_codes_and_refusals_are_the_programs() {
     pod.containers[0].terminal = true;
     pod.containers[0].stdin = true;
     bed.rt().ensure(&pod).unwrap();
-    crate::console::Talk::with(&bed, pod.id, false).typed("word\n");
+    crate::console::ConsoleClient::attach(&bed, pod.id, false).send_input("word\n");
     bed.until_stopped(pod.id);
     assert_eq!(bed.status(pod.id).exit_code, Some(3));
     assert!(bed.log(pod.id, "main").iter().any(|line| line.contains("got word")), "{:?}", bed.log(pod.id, "main"));

@@ -1,10 +1,10 @@
 //! Root inside is an unprivileged user outside.
 
-use crate::bed::{Bed, request};
+use crate::bed::{TestBed, request};
 use driver::runtime::MountRun;
 use std::os::unix::fs::MetadataExt as _;
 
-pub fn root_inside_is_nobody_outside_and_files_follow(bed: &mut Bed) {
+pub fn root_is_unprivileged_on_the_host_and_file_owners_are_mapped(bed: &mut TestBed) {
     let data = bed.dir.path().join("data");
     std::fs::create_dir(&data).unwrap();
     let mut pod = bed.pod(

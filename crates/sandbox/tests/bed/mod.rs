@@ -11,14 +11,14 @@ use std::{
 use tempfile::TempDir;
 
 /// A place for one sandbox.
-pub struct Bed {
+pub struct TestBed {
     pub options: Options,
     dir: TempDir,
 }
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-impl Bed {
+impl TestBed {
     pub fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let name = format!("t{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
@@ -31,7 +31,7 @@ impl Bed {
     }
 
     /// Everything on this machine that belongs to the sandbox, in words.
-    pub fn left(&self) -> Vec<String> {
+    pub fn leftovers(&self) -> Vec<String> {
         let mut left = Vec::new();
         let base = self.options.base_dir.to_string_lossy().into_owned();
         if self.options.base_dir.exists() {
@@ -50,7 +50,7 @@ impl Bed {
     }
 }
 
-impl Drop for Bed {
+impl Drop for TestBed {
     fn drop(&mut self) {
         if let Err(error) = Sandbox::remove(self.options.clone()) {
             eprintln!("the sandbox in {} stays: {error}", self.dir.path().display());
@@ -75,19 +75,19 @@ fn groups_named(name: &str) -> Vec<PathBuf> {
 }
 
 /// Living processes whose command line or control groups the filter knows.
-fn processes(known: impl Fn(&str) -> bool) -> Vec<String> {
+fn processes(matches: impl Fn(&str) -> bool) -> Vec<String> {
     let pids = fs::read_dir("/proc").unwrap().flatten().filter_map(|e| e.file_name().to_string_lossy().parse::<u32>().ok());
     let described = pids.filter(|pid| *pid != std::process::id()).filter_map(|pid| {
         let read =
             |file: &str| fs::read(format!("/proc/{pid}/{file}")).map(|b| String::from_utf8_lossy(&b).replace('\0', " ")).ok();
-        lives(Path::new(&format!("/proc/{pid}")))
+        is_alive(Path::new(&format!("/proc/{pid}")))
             .then(|| format!("process {pid}: {} {}", read("cmdline").unwrap_or_default(), read("cgroup").unwrap_or_default()))
     });
-    described.filter(|text| known(text)).collect()
+    described.filter(|text| matches(text)).collect()
 }
 
 /// Whether a process is more than a number that waits to be reaped, which the machine's first process may do late.
-fn lives(proc: &Path) -> bool {
+fn is_alive(proc: &Path) -> bool {
     let stat = fs::read_to_string(proc.join("stat")).unwrap_or_default();
     stat.rsplit(')').next().is_some_and(|rest| !rest.trim_start().starts_with('Z') && !rest.is_empty())
 }
@@ -99,13 +99,13 @@ pub fn namespaces(pid: i32) -> Vec<String> {
 }
 
 /// Now, in hundredths of a second since the machine has started.
-pub fn moment() -> u64 {
+pub fn uptime_ticks() -> u64 {
     let uptime = fs::read_to_string("/proc/uptime").unwrap();
     uptime.split(' ').next().unwrap().replace('.', "").parse().unwrap()
 }
 
 /// When a process began, as in [`moment`]: field 22 of proc_pid_stat(5).
-fn began(proc: &Path) -> Option<u64> {
+fn start_ticks(proc: &Path) -> Option<u64> {
     let stat = fs::read_to_string(proc.join("stat")).ok()?;
     stat.rsplit(')').next()?.split_whitespace().nth(19)?.parse().ok()
 }
@@ -114,8 +114,8 @@ fn began(proc: &Path) -> Option<u64> {
 /// a process that came later may be in another one of the same number.
 pub fn in_namespaces(spaces: &[String], at: u64) -> Vec<String> {
     let mut found = Vec::new();
-    for entry in fs::read_dir("/proc").unwrap().flatten().filter(|entry| lives(&entry.path())) {
-        if began(&entry.path()).is_none_or(|began| began > at) {
+    for entry in fs::read_dir("/proc").unwrap().flatten().filter(|entry| is_alive(&entry.path())) {
+        if start_ticks(&entry.path()).is_none_or(|began| began > at) {
             continue;
         }
         let of = |kind: &str| fs::read_link(entry.path().join("ns").join(kind)).map(|l| l.to_string_lossy().into_owned());
@@ -136,7 +136,7 @@ pub fn run(sandbox: &Sandbox, server: &str, words: &[&str]) -> Output {
 }
 
 /// What a program in a server prints; it must succeed.
-pub fn text(sandbox: &Sandbox, server: &str, words: &[&str]) -> String {
+pub fn stdout_of(sandbox: &Sandbox, server: &str, words: &[&str]) -> String {
     let output = run(sandbox, server, words);
     assert!(output.status.success(), "{words:?} in {server}: {output:?}");
     String::from_utf8(output.stdout).unwrap().trim().to_owned()

@@ -2,7 +2,7 @@
 //!
 //! On cgroups v1 a frozen process does not die, and the server's first process waits for it. On v2 it dies, so nothing is tried there.
 
-use crate::bed::{Bed, eventually, text};
+use crate::bed::{TestBed, eventually, stdout_of};
 use sandbox::{Sandbox, SandboxError};
 use std::{
     fs,
@@ -20,7 +20,7 @@ struct Delay {
 }
 
 impl Delay {
-    fn of(pid: i32) -> Self {
+    fn freeze_process(pid: i32) -> Self {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap();
         let home = Path::new(FREEZER).join(groups.lines().find_map(|line| line.split_once(":freezer:/")).unwrap().1);
         let delay = Self { group: Path::new(FREEZER).join(format!("roost-test-delay-{pid}")), home, pid };
@@ -39,33 +39,33 @@ impl Drop for Delay {
     }
 }
 
-fn is(group: &Path, state: &str) -> bool {
+fn has_state(group: &Path, state: &str) -> bool {
     fs::read_to_string(group.join("freezer.state")).unwrap().trim() == state
 }
 
 fn freeze(group: &Path) {
     eventually("the group is frozen", || {
         fs::write(group.join("freezer.state"), "FROZEN").unwrap();
-        is(group, "FROZEN")
+        has_state(group, "FROZEN")
     });
 }
 
 fn ends_in_spite_of_a_late_freeze(end: fn(Sandbox) -> Result<(), SandboxError>) {
     assert!(Path::new(FREEZER).exists(), "this test needs the freezer of cgroups v1; `make test` skips it where that is missing");
-    let bed = Bed::new();
+    let bed = TestBed::new();
     let sandbox = bed.up(1);
     let script = format!("sleep 300 >/dev/null 2>&1 & mkdir {FREEZER}/x; echo $! >{FREEZER}/x/cgroup.procs");
-    text(&sandbox, "s1", &["sh", "-c", &script]);
-    let delay = Delay::of(crate::init_of(&bed, 0));
+    stdout_of(&sandbox, "s1", &["sh", "-c", &script]);
+    let delay = Delay::freeze_process(crate::init_of(&bed, 0));
     let container = delay.home.join("x");
     freeze(&container);
     let ending = std::thread::spawn(move || end(sandbox));
-    eventually("the container is thawed", || is(&container, "THAWED"));
+    eventually("the container is thawed", || has_state(&container, "THAWED"));
     freeze(&container);
     drop(delay);
     ending.join().unwrap().unwrap();
     Sandbox::remove(bed.options.clone()).unwrap();
-    assert_eq!(bed.left(), Vec::<String>::new());
+    assert_eq!(bed.leftovers(), Vec::<String>::new());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Replaces the collations of MySQL 8 and of newer MariaDB with the closest ones that the instance has.
 
-use crate::{Facts, statement::Statement};
+use crate::{InstanceFacts, statement::Statement};
 
 /// MySQL's language codes and MariaDB's names for the same rules.
 const LANGUAGES: [(&str, &str); 22] = [
@@ -29,12 +29,12 @@ const LANGUAGES: [(&str, &str); 22] = [
 ];
 
 /// MariaDB lists its `uca1400` collations once, without a character set.
-pub fn exists(name: &str, facts: &Facts) -> bool {
+pub fn exists(name: &str, facts: &InstanceFacts) -> bool {
     facts.has("collation", name) || name.find("uca1400").is_some_and(|at| facts.has("collation", &name[at..]))
 }
 
 /// The replacement for a collation that the instance lacks. It keeps the sensitivity to case and accents, on which unique keys depend.
-pub fn substitute(name: &str, facts: &Facts) -> Option<String> {
+pub fn substitute(name: &str, facts: &InstanceFacts) -> Option<String> {
     if exists(name, facts) {
         return None;
     }
@@ -49,14 +49,15 @@ pub fn substitute(name: &str, facts: &Facts) -> Option<String> {
 }
 
 /// Replaces the unknown collations that a statement names, and returns each with its replacement.
-pub fn replace_unknown(statement: &mut Statement, facts: &Facts) -> Vec<(String, String)> {
+pub fn replace_unknown(statement: &mut Statement, facts: &InstanceFacts) -> Vec<(String, String)> {
     let mut replaced = Vec::new();
     if statement.starts("INSERT|REPLACE") {
         return replaced;
     }
     for index in 1..statement.len() {
-        let is_assigned = statement.before(index, 2, "COLLATE|collation_connection|collation_database|collation_server =");
-        if !is_assigned && !statement.before(index, 1, "COLLATE") {
+        let is_assigned =
+            statement.matches_before(index, 2, "COLLATE|collation_connection|collation_database|collation_server =");
+        if !is_assigned && !statement.matches_before(index, 1, "COLLATE") {
             continue;
         }
         let old = statement.value(index).to_ascii_lowercase();
@@ -71,8 +72,8 @@ pub fn replace_unknown(statement: &mut Statement, facts: &Facts) -> Vec<(String,
 /// The character set and collation among the options of a `CREATE DATABASE`, which start at `first`.
 pub fn database_options(statement: &Statement, first: usize) -> String {
     let mut options = Vec::new();
-    for index in (first..statement.len()).filter(|index| statement.at(*index, "SET|CHARSET|COLLATE")) {
-        let option = if statement.at(index, "COLLATE") { "COLLATE" } else { "CHARACTER SET" };
+    for index in (first..statement.len()).filter(|index| statement.matches_at(*index, "SET|CHARSET|COLLATE")) {
+        let option = if statement.matches_at(index, "COLLATE") { "COLLATE" } else { "CHARACTER SET" };
         let at = statement.skip(index + 1, "=");
         let value = statement.edits.get(&at).cloned().unwrap_or_else(|| statement.value(at));
         options.push(format!("{option} `{}`", value.replace('`', "``")));

@@ -11,14 +11,14 @@ use std::ops::Range;
 /// The clause gets a line of its own with doubled spaces. The instance removes those lines for its trial load, in which every object
 /// belongs to the account that loads it.
 pub fn assign(statement: &mut Statement, script: &mut Script<'_>) -> Result<()> {
-    let Some(clause) = clause(statement) else { return Ok(()) };
+    let Some(clause) = find_clause(statement) else { return Ok(()) };
     let target = script.target;
     let (user, host) = account(statement, clause.clone());
     let is_own = host == "%" && target.users.contains(&user);
     let (user, host) = if is_own || target.options.trusted && target.facts.has("account", &format!("{user}@{host}")) {
         (user, host)
     } else {
-        let (heir, heir_host) = match target.users.first() {
+        let (new_user, new_host) = match target.users.first() {
             Some(first) => (first.as_str(), "%"),
             None if target.options.trusted => ("root", "localhost"),
             None => {
@@ -27,9 +27,9 @@ pub fn assign(statement: &mut Statement, script: &mut Script<'_>) -> Result<()> 
             }
         };
         if !host.is_empty() {
-            script.note("definers were replaced", format!("{user}@{host} with {heir}@{heir_host}"));
+            script.note("definers were replaced", format!("{user}@{host} with {new_user}@{new_host}"));
         }
-        (heir.to_owned(), heir_host.to_owned())
+        (new_user.to_owned(), new_host.to_owned())
     };
     let line = format!("\nDEFINER  =  `{}`@`{}`\n", user.replace('`', "``"), host.replace('`', "``"));
     if clause.is_empty() {
@@ -42,15 +42,16 @@ pub fn assign(statement: &mut Statement, script: &mut Script<'_>) -> Result<()> 
 }
 
 /// The tokens of the clause. The range is empty, and marks the place for one, if the statement has none.
-fn clause(statement: &Statement) -> Option<Range<usize>> {
+fn find_clause(statement: &Statement) -> Option<Range<usize>> {
     const OBJECTS: &str = "VIEW|TRIGGER|FUNCTION|PROCEDURE|EVENT|PACKAGE";
     if !statement.starts("CREATE|ALTER") || statement.starts("ALTER FUNCTION|PROCEDURE") {
         return None;
     }
     let start = statement.skip(statement.skip(1, "OR REPLACE"), "ALGORITHM = UNDEFINED|MERGE|TEMPTABLE");
-    let is_rest =
-        |index: &usize| statement.at(*index, "SQL SECURITY") || statement.at(statement.skip(*index, "AGGREGATE"), OBJECTS);
-    if statement.at(start, "DEFINER =") {
+    let is_rest = |index: &usize| {
+        statement.matches_at(*index, "SQL SECURITY") || statement.matches_at(statement.skip(*index, "AGGREGATE"), OBJECTS)
+    };
+    if statement.matches_at(start, "DEFINER =") {
         return (start + 3..statement.len()).find(is_rest).map(|end| start..end);
     }
     is_rest(&start).then_some(start..start)

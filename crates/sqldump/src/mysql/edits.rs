@@ -1,7 +1,7 @@
 //! Edits that make a statement of another server valid in the target database.
 
 use crate::{
-    Facts,
+    InstanceFacts,
     statement::{Kind, Statement},
 };
 
@@ -12,17 +12,17 @@ const BEFORE_OBJECT: &str = "FROM|JOIN|INTO|UPDATE|TABLE|TABLES|VIEW|EXISTS|REFE
     SEQUENCE|NEXTVAL|LASTVAL|SETVAL";
 
 /// Disables the assignments of a `SET` that concern the whole server, its replication, or variables that the instance lacks.
-pub fn disable_foreign_settings(statement: &mut Statement, facts: &Facts) {
+pub fn disable_foreign_settings(statement: &mut Statement, facts: &InstanceFacts) {
     let is_unknown = |statement: &Statement, index| !facts.has("setting", &statement.value(index).to_ascii_lowercase());
-    for item in statement.list(1..statement.len()) {
-        let Some(equals) = item.clone().find(|index| statement.at(*index, "=")) else { continue };
-        let name = if statement.before(equals, 1, ":") { equals - 2 } else { equals - 1 };
-        let is_user_variable = statement.at(item.start, "@") && !statement.at(item.start, "@ @");
-        let is_global = (item.start..name).any(|index| statement.at(index, "GLOBAL|PERSIST|PERSIST_ONLY"));
-        let writes_foreign = is_global || statement.at(name, REPLICATION_SETTINGS) || is_unknown(statement, name);
+    for item in statement.split_list(1..statement.len()) {
+        let Some(equals) = item.clone().find(|index| statement.matches_at(*index, "=")) else { continue };
+        let name = if statement.matches_before(equals, 1, ":") { equals - 2 } else { equals - 1 };
+        let is_user_variable = statement.matches_at(item.start, "@") && !statement.matches_at(item.start, "@ @");
+        let is_global = (item.start..name).any(|index| statement.matches_at(index, "GLOBAL|PERSIST|PERSIST_ONLY"));
+        let writes_foreign = is_global || statement.matches_at(name, REPLICATION_SETTINGS) || is_unknown(statement, name);
         let reads_unknown =
-            statement.at(equals + 1, "@ @") && is_unknown(statement, statement.skip(equals + 3, "SESSION|GLOBAL ."));
-        if !statement.at(item.start, "STATEMENT") && (!is_user_variable && writes_foreign || reads_unknown) {
+            statement.matches_at(equals + 1, "@ @") && is_unknown(statement, statement.skip(equals + 3, "SESSION|GLOBAL ."));
+        if !statement.matches_at(item.start, "STATEMENT") && (!is_user_variable && writes_foreign || reads_unknown) {
             statement.replace(item, "@roost_ignored = 0");
         }
     }
@@ -40,14 +40,14 @@ pub fn unqualify(statement: &mut Statement, database: &str) {
     };
     let (qualifiers, others): (Vec<usize>, Vec<usize>) = (0..statement.len())
         .filter(is_named)
-        .partition(|index| statement.at(index + 1, ".") && !statement.before(*index, 1, ".|@"));
+        .partition(|index| statement.matches_at(index + 1, ".") && !statement.matches_before(*index, 1, ".|@"));
     // If a table or an alias has the database's name, `name.x` can also mean one of its columns.
     let is_database = |index: &usize| {
-        let previous = (0..*index).rev().find(|at| !statement.at(*at, "("));
+        let previous = (0..*index).rev().find(|at| !statement.matches_at(*at, "("));
         others.is_empty()
-            || statement.at(index + 3, ".|(")
-            || statement.at(index + 3, "FOR EACH")
-            || previous.is_some_and(|at| statement.at(at, BEFORE_OBJECT) && !statement.before(at, 1, "KEY"))
+            || statement.matches_at(index + 3, ".|(")
+            || statement.matches_at(index + 3, "FOR EACH")
+            || previous.is_some_and(|at| statement.matches_at(at, BEFORE_OBJECT) && !statement.matches_before(at, 1, "KEY"))
     };
     for index in qualifiers.into_iter().filter(is_database).collect::<Vec<_>>() {
         statement.replace(index..index + 2, "");
@@ -57,7 +57,7 @@ pub fn unqualify(statement: &mut Statement, database: &str) {
 /// Removes any database's name from the sequences that a statement uses.
 pub fn unqualify_sequences(statement: &mut Statement) {
     for index in 0..statement.len() {
-        if statement.at(index, "NEXTVAL|LASTVAL (") && statement.at(index + 3, ".") {
+        if statement.matches_at(index, "NEXTVAL|LASTVAL (") && statement.matches_at(index + 3, ".") {
             statement.replace(index + 2..index + 4, "");
         }
     }
@@ -69,10 +69,11 @@ pub fn remove_mysql_table_options(statement: &mut Statement) -> Vec<String> {
     if !statement.starts("CREATE|ALTER TABLE") {
         return removed;
     }
-    let options = (0..statement.len()).rfind(|index| statement.at(*index, "ENGINE =")).unwrap_or(statement.len());
+    let options = (0..statement.len()).rfind(|index| statement.matches_at(*index, "ENGINE =")).unwrap_or(statement.len());
     for index in 0..statement.len() {
-        let is_option = index > options && statement.at(index, "ENCRYPTION|COMPRESSION =");
-        let is_parser = statement.at(index, "WITH PARSER") && matches!(statement.value(index + 2).as_str(), "ngram" | "mecab");
+        let is_option = index > options && statement.matches_at(index, "ENCRYPTION|COMPRESSION =");
+        let is_parser =
+            statement.matches_at(index, "WITH PARSER") && matches!(statement.value(index + 2).as_str(), "ngram" | "mecab");
         if !is_option && !is_parser {
             continue;
         }

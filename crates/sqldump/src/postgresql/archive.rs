@@ -3,10 +3,10 @@
 //! The instance's own pg_restore is not used: it refuses the archives of newer versions, and its SQL could not be adapted. Both formats
 //! have a table of contents with the SQL of each object, followed by the rows of the tables in the same order.
 
-use super::identifier;
+use super::quote_identifier;
 use crate::{
+    read_error,
     source::{ARCHIVE_MAGIC, Archive},
-    unreadable,
 };
 use api::{Error, Result};
 use std::{
@@ -18,9 +18,9 @@ use std::{
 /// The minor versions of the format that pg_dump 9.0 to 18 write.
 const VERSIONS: RangeInclusive<u8> = 12..=16;
 /// Bytes of a large object that one statement writes.
-const LARGE_OBJECT_CHUNK: u64 = 256 << 10;
+const LARGE_OBJECT_CHUNK_BYTES: u64 = 256 << 10;
 /// Maximum size of the table of contents, in bytes. It is held in memory.
-const CONTENTS_MAX: u64 = 1 << 30;
+const MAX_TOC_BYTES: u64 = 1 << 30;
 const CONVERT_HINT: &str = "turn it into SQL with pg_restore --create --file dump.sql, and restore that file";
 
 /// Receives each piece of SQL. A piece ends between two statements.
@@ -61,43 +61,43 @@ pub fn read(archive: Archive<'_>, sink: &mut Sink<'_>) -> Result<()> {
         Archive::Tar(mut input) => read_tar(&mut input, sink).map(|()| input)?,
     };
     // The checksum of a compressed file is at its end.
-    io::copy(&mut rest, &mut io::sink()).map(drop).map_err(unreadable)
+    io::copy(&mut rest, &mut io::sink()).map(drop).map_err(read_error)
 }
 
 fn read_custom(input: &mut dyn Read, sink: &mut Sink<'_>) -> Result<()> {
-    let (header, entries) = contents(input)?;
+    let (header, entries) = read_toc(input)?;
     if !header.is_custom {
         return Err(Error::failed("the file is only the table of contents of a dump in directory format").hint(CONVERT_HINT));
     }
-    let mut definitions = Definitions::new(&entries);
+    let mut definitions = DefinitionWriter::new(&entries);
     for entry in &entries {
         definitions.write(entry, sink)?;
         if !entry.has_data {
             continue;
         }
-        let (_kind, id) = (byte(input)?, integer(input)?);
+        let (_kind, id) = (read_byte(input)?, read_int(input)?);
         if id != entry.id {
             return Err(Error::failed("the archive is damaged, or its data is not in the usual order").hint(CONVERT_HINT));
         }
         if entry.kind != "BLOBS" {
-            block(input, header.compression, &mut |rows: &mut dyn Read| sink(&mut entry.copy.as_slice().chain(rows)))?;
+            read_block(input, header.compression, &mut |rows: &mut dyn Read| sink(&mut entry.copy.as_slice().chain(rows)))?;
             continue;
         }
         // The id is unsigned, and is stored as a signed number of 32 bits.
-        while let oid @ 1.. = integer(input)? as u32 {
-            block(input, header.compression, &mut |bytes: &mut dyn Read| large_object(oid, bytes, sink))?;
+        while let oid @ 1.. = read_int(input)? as u32 {
+            read_block(input, header.compression, &mut |bytes: &mut dyn Read| write_large_object(oid, bytes, sink))?;
         }
     }
     Ok(())
 }
 
 fn read_tar(input: &mut dyn Read, sink: &mut Sink<'_>) -> Result<()> {
-    let cut_off = || unreadable(ErrorKind::UnexpectedEof.into());
+    let cut_off = || read_error(ErrorKind::UnexpectedEof.into());
     let mut archive = tar::Archive::new(input);
-    let mut files = archive.entries().map_err(unreadable)?;
-    let mut next = || files.next().ok_or_else(cut_off)?.map_err(unreadable);
-    let (_, entries) = contents(&mut next()?)?;
-    let mut definitions = Definitions::new(&entries);
+    let mut files = archive.entries().map_err(read_error)?;
+    let mut next = || files.next().ok_or_else(cut_off)?.map_err(read_error);
+    let (_, entries) = read_toc(&mut next()?)?;
+    let mut definitions = DefinitionWriter::new(&entries);
     for entry in &entries {
         definitions.write(entry, sink)?;
         if !entry.has_data {
@@ -106,7 +106,7 @@ fn read_tar(input: &mut dyn Read, sink: &mut Sink<'_>) -> Result<()> {
         // The files of large objects are followed by a list of them, which is not needed.
         let mut file = next()?;
         while let Some(oid) = large_object_id(&file) {
-            large_object(oid, &mut file, sink)?;
+            write_large_object(oid, &mut file, sink)?;
             file = next()?;
         }
         if entry.kind == "BLOBS" {
@@ -119,7 +119,7 @@ fn read_tar(input: &mut dyn Read, sink: &mut Sink<'_>) -> Result<()> {
     }
     // pg_dump ends with a script that nothing needs, which shows that no data is missing.
     let mut script = next()?;
-    if io::copy(&mut script, &mut io::sink()).map_err(unreadable)? == script.size() { Ok(()) } else { Err(cut_off()) }
+    if io::copy(&mut script, &mut io::sink()).map_err(read_error)? == script.size() { Ok(()) } else { Err(cut_off()) }
 }
 
 fn large_object_id(file: &tar::Entry<'_, impl Read>) -> Option<u32> {
@@ -127,11 +127,11 @@ fn large_object_id(file: &tar::Entry<'_, impl Read>) -> Option<u32> {
     str::from_utf8(&path).ok()?.strip_prefix("blob_")?.strip_suffix(".dat")?.parse().ok()
 }
 
-fn large_object(oid: u32, bytes: &mut dyn Read, sink: &mut Sink<'_>) -> Result<()> {
+fn write_large_object(oid: u32, bytes: &mut dyn Read, sink: &mut Sink<'_>) -> Result<()> {
     let mut offset = 0;
     loop {
         let mut chunk = Vec::new();
-        if Read::take(&mut *bytes, LARGE_OBJECT_CHUNK).read_to_end(&mut chunk).map_err(unreadable)? == 0 {
+        if Read::take(&mut *bytes, LARGE_OBJECT_CHUNK_BYTES).read_to_end(&mut chunk).map_err(read_error)? == 0 {
             return Ok(());
         }
         let sql = format!("SELECT pg_catalog.lo_put('{oid}', {offset}, pg_catalog.decode('{}', 'hex'));", hex::encode(&chunk));
@@ -141,7 +141,7 @@ fn large_object(oid: u32, bytes: &mut dyn Read, sink: &mut Sink<'_>) -> Result<(
 }
 
 /// Writes the SQL of entries, with the settings that pg_restore puts before it.
-struct Definitions {
+struct DefinitionWriter {
     /// Archives from before PostgreSQL 10.3 have unqualified names.
     needs_search_path: bool,
     /// The value that was last written for each setting.
@@ -150,7 +150,7 @@ struct Definitions {
     groups: BTreeMap<String, Vec<String>>,
 }
 
-impl Definitions {
+impl DefinitionWriter {
     fn new(entries: &[Entry]) -> Self {
         let needs_search_path = entries.iter().all(|entry| entry.kind != "SEARCHPATH");
         Self { needs_search_path, settings: BTreeMap::new(), groups: BTreeMap::new() }
@@ -165,7 +165,7 @@ impl Definitions {
         ];
         for (setting, value) in settings {
             if !value.is_empty() && self.settings.insert(setting, value.to_owned()).is_none_or(|previous| previous != value) {
-                sink(&mut format!("SET {setting} {};", identifier(value)).as_bytes())?;
+                sink(&mut format!("SET {setting} {};", quote_identifier(value)).as_bytes())?;
             }
         }
         let text = String::from_utf8_lossy(&entry.definition);
@@ -185,72 +185,72 @@ impl Definitions {
     }
 }
 
-fn contents(input: &mut dyn Read) -> Result<(Header, Vec<Entry>)> {
-    let input: &mut dyn Read = &mut Read::take(input, CONTENTS_MAX);
-    let header = header(input)?;
-    let entries = (0..integer(input)?).map(|_| entry(input, header)).collect::<Result<_>>()?;
+fn read_toc(input: &mut dyn Read) -> Result<(Header, Vec<Entry>)> {
+    let input: &mut dyn Read = &mut Read::take(input, MAX_TOC_BYTES);
+    let header = read_header(input)?;
+    let entries = (0..read_int(input)?).map(|_| read_entry(input, header)).collect::<Result<_>>()?;
     Ok((header, entries))
 }
 
-fn header(input: &mut dyn Read) -> Result<Header> {
+fn read_header(input: &mut dyn Read) -> Result<Header> {
     let mut start = [0; 11];
-    input.read_exact(&mut start).map_err(unreadable)?;
+    input.read_exact(&mut start).map_err(read_error)?;
     let [.., major, version, _revision, integer_size, offset_size, format] = start;
     if !start.starts_with(ARCHIVE_MAGIC) || major != 1 || !VERSIONS.contains(&version) || integer_size != 4 {
         return Err(
             Error::failed(format!("version {major}.{version} of pg_dump's archive format is not supported")).hint(CONVERT_HINT)
         );
     }
-    let compression = match if version >= 15 { byte(input)? } else { u8::from(integer(input)? != 0) } {
+    let compression = match if version >= 15 { read_byte(input)? } else { u8::from(read_int(input)? != 0) } {
         0 => Compression::None,
         1 => Compression::Zlib,
         3 => Compression::Zstd,
         _ => return Err(Error::failed("the archive is compressed with LZ4, which is not supported").hint(CONVERT_HINT)),
     };
     // Seven numbers hold the time. The database's name and the versions of the server and of pg_dump follow.
-    (0..7).try_for_each(|_| integer(input).map(drop))?;
+    (0..7).try_for_each(|_| read_int(input).map(drop))?;
     skip_strings(input, 3)?;
     Ok(Header { version, offset_size, is_custom: format == 1, compression })
 }
 
-fn entry(input: &mut dyn Read, header: Header) -> Result<Entry> {
-    let (id, has_dumper) = (integer(input)?, integer(input)? != 0);
+fn read_entry(input: &mut dyn Read, header: Header) -> Result<Entry> {
+    let (id, has_dumper) = (read_int(input)?, read_int(input)? != 0);
     // The object's catalog, id and name.
     skip_strings(input, 3)?;
-    let (kind, _section) = (name(input)?, integer(input)?);
-    let (definition, _drop) = (string(input)?.unwrap_or_default(), string(input)?);
-    let (copy, namespace, _tablespace) = (string(input)?.unwrap_or_default(), name(input)?, string(input)?);
-    let access_method = if header.version >= 14 { name(input)? } else { String::new() };
+    let (kind, _section) = (read_name(input)?, read_int(input)?);
+    let (definition, _drop) = (read_string(input)?.unwrap_or_default(), read_string(input)?);
+    let (copy, namespace, _tablespace) = (read_string(input)?.unwrap_or_default(), read_name(input)?, read_string(input)?);
+    let access_method = if header.version >= 14 { read_name(input)? } else { String::new() };
     if header.version >= 16 {
-        let _relation_kind = integer(input)?;
+        let _relation_kind = read_int(input)?;
     }
-    let (owner, _with_oids) = (name(input)?, string(input)?);
+    let (owner, _with_oids) = (read_name(input)?, read_string(input)?);
     // The ids of the entries that this one depends on.
-    while string(input)?.is_some() {}
+    while read_string(input)?.is_some() {}
     let (has_data, file) = if header.is_custom {
         const NO_DATA: u8 = 3;
-        let state = byte(input)?;
-        (0..header.offset_size).try_for_each(|_| byte(input).map(drop))?;
+        let state = read_byte(input)?;
+        (0..header.offset_size).try_for_each(|_| read_byte(input).map(drop))?;
         (state != NO_DATA, Vec::new())
     } else {
-        let file = string(input)?.unwrap_or_default();
+        let file = read_string(input)?.unwrap_or_default();
         (!file.is_empty(), file)
     };
     Ok(Entry { id, kind, definition, copy, namespace, access_method, owner, has_data: has_data && has_dumper, file })
 }
 
-fn byte(input: &mut dyn Read) -> Result<u8> {
+fn read_byte(input: &mut dyn Read) -> Result<u8> {
     let mut byte = [0];
-    input.read_exact(&mut byte).map_err(unreadable)?;
+    input.read_exact(&mut byte).map_err(read_error)?;
     Ok(byte[0])
 }
 
-fn integer(input: &mut dyn Read) -> Result<i64> {
-    read_integer(input).map_err(unreadable)
+fn read_int(input: &mut dyn Read) -> Result<i64> {
+    read_raw_int(input).map_err(read_error)
 }
 
 /// A number is a sign byte and its magnitude in little-endian order.
-fn read_integer(input: &mut dyn Read) -> io::Result<i64> {
+fn read_raw_int(input: &mut dyn Read) -> io::Result<i64> {
     let mut bytes = [0; 5];
     input.read_exact(&mut bytes)?;
     let [sign, magnitude @ ..] = bytes;
@@ -258,43 +258,43 @@ fn read_integer(input: &mut dyn Read) -> io::Result<i64> {
 }
 
 /// A string is its length and its bytes. A negative length stands for no string.
-fn string(input: &mut dyn Read) -> Result<Option<Vec<u8>>> {
-    let Ok(length) = u64::try_from(integer(input)?) else { return Ok(None) };
+fn read_string(input: &mut dyn Read) -> Result<Option<Vec<u8>>> {
+    let Ok(length) = u64::try_from(read_int(input)?) else { return Ok(None) };
     let mut bytes = Vec::new();
-    let read = Read::take(input, length).read_to_end(&mut bytes).map_err(unreadable)?;
-    if read as u64 == length { Ok(Some(bytes)) } else { Err(unreadable(ErrorKind::UnexpectedEof.into())) }
+    let read = Read::take(input, length).read_to_end(&mut bytes).map_err(read_error)?;
+    if read as u64 == length { Ok(Some(bytes)) } else { Err(read_error(ErrorKind::UnexpectedEof.into())) }
 }
 
-fn name(input: &mut dyn Read) -> Result<String> {
-    Ok(String::from_utf8_lossy(&string(input)?.unwrap_or_default()).into_owned())
+fn read_name(input: &mut dyn Read) -> Result<String> {
+    Ok(String::from_utf8_lossy(&read_string(input)?.unwrap_or_default()).into_owned())
 }
 
 fn skip_strings(input: &mut dyn Read, count: usize) -> Result<()> {
-    (0..count).try_for_each(|_| string(input).map(drop))
+    (0..count).try_for_each(|_| read_string(input).map(drop))
 }
 
 /// Passes the content of one compressed block to `sink`, and leaves the input after it.
-fn block(input: &mut dyn Read, compression: Compression, sink: &mut Sink<'_>) -> Result<()> {
-    let mut chunks = Chunks { input, left: 0, has_ended: false };
+fn read_block(input: &mut dyn Read, compression: Compression, sink: &mut Sink<'_>) -> Result<()> {
+    let mut chunks = ChunkReader { input, left: 0, has_ended: false };
     match compression {
         Compression::None => sink(&mut chunks)?,
         Compression::Zlib => sink(&mut flate2::read::ZlibDecoder::new(&mut chunks))?,
-        Compression::Zstd => sink(&mut zstd::Decoder::new(&mut chunks).map_err(unreadable)?)?,
+        Compression::Zstd => sink(&mut zstd::Decoder::new(&mut chunks).map_err(read_error)?)?,
     }
-    io::copy(&mut chunks, &mut io::sink()).map(drop).map_err(unreadable)
+    io::copy(&mut chunks, &mut io::sink()).map(drop).map_err(read_error)
 }
 
 /// The bytes of a block, which is stored as chunks with a length each. An empty chunk ends it.
-struct Chunks<'a> {
+struct ChunkReader<'a> {
     input: &'a mut dyn Read,
     left: u64,
     has_ended: bool,
 }
 
-impl Read for Chunks<'_> {
+impl Read for ChunkReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.left == 0 && !self.has_ended {
-            self.left = read_integer(self.input)?.unsigned_abs();
+            self.left = read_raw_int(self.input)?.unsigned_abs();
             self.has_ended = self.left == 0;
         }
         if self.has_ended || buffer.is_empty() {

@@ -1,6 +1,6 @@
 //! The locale and encoding of the restored database.
 
-use super::literal;
+use super::quote_literal;
 use crate::{Target, statement::Statement};
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub struct Options(BTreeMap<&'static str, String>);
 impl Options {
     pub fn parse(statement: &Statement) -> Self {
         let value = |key: &'static str| {
-            let at = (3..statement.len()).find(|index| statement.at(*index, key))?;
+            let at = (3..statement.len()).find(|index| statement.matches_at(*index, key))?;
             Some((key, statement.value(statement.skip(at + 1, "="))))
         };
         let mut options: BTreeMap<_, _> = KEYS.into_iter().filter_map(value).collect();
@@ -25,7 +25,7 @@ impl Options {
 
     fn render(&self, keys: &[&str]) -> String {
         let options = self.0.iter().filter(|(key, _)| keys.contains(*key));
-        options.map(|(key, value)| format!("{key} {}", literal(value))).collect::<Vec<_>>().join(" ")
+        options.map(|(key, value)| format!("{key} {}", quote_literal(value))).collect::<Vec<_>>().join(" ")
     }
 }
 

@@ -1,6 +1,6 @@
 //! Adapts the statements that name roles to the roles of the instance.
 
-use super::identifier;
+use super::quote_identifier;
 use crate::{Target, script::Script, statement::Statement};
 use std::{collections::BTreeSet, ops::Range};
 
@@ -28,20 +28,20 @@ impl<'a> Roles<'a> {
 
     pub fn adapt(&mut self, statement: &mut Statement, script: &mut Script<'_>) -> Verdict {
         let length = statement.len();
-        if statement.starts("ALTER") && statement.before(length, 3, "OWNER TO") && !statement.contains("RENAME") {
-            self.add_owner(statement.folded(length - 1));
-            if !statement.before(length, 4, ",") {
+        if statement.starts("ALTER") && statement.matches_before(length, 3, "OWNER TO") && !statement.contains("RENAME") {
+            self.add_owner(statement.folded_name(length - 1));
+            if !statement.matches_before(length, 4, ",") {
                 return Verdict::Skip;
             }
             statement.replace(length - 4..length, "");
-        } else if statement.starts("CREATE SCHEMA") && statement.before(length, 2, "AUTHORIZATION") && length > 4 {
+        } else if statement.starts("CREATE SCHEMA") && statement.matches_before(length, 2, "AUTHORIZATION") && length > 4 {
             statement.replace(length - 2..length, "");
         } else if statement.starts("GRANT|REVOKE") || statement.starts("ALTER DEFAULT PRIVILEGES") {
-            return self.privileges(statement, script);
+            return self.adapt_privileges(statement, script);
         } else if statement.starts("CREATE|ALTER POLICY") && !statement.contains("RENAME") {
             let end = statement.find("USING|WITH").unwrap_or(length);
             if statement.find("TO").is_some_and(|to| to < end && !self.replace_list(statement, to + 1..end, script)) {
-                script.note("policies for roles that do not exist here were left out", statement.folded(2));
+                script.note("policies for roles that do not exist here were left out", statement.folded_name(2));
                 return Verdict::Skip;
             }
         } else if statement.starts("CREATE USER MAPPING FOR") && !self.replace_list(statement, 4..5, script) {
@@ -52,14 +52,14 @@ impl<'a> Roles<'a> {
         Verdict::Run
     }
 
-    fn privileges(&self, statement: &mut Statement, script: &mut Script<'_>) -> Verdict {
+    fn adapt_privileges(&self, statement: &mut Statement, script: &mut Script<'_>) -> Verdict {
         let length = statement.len();
-        let Some(to) = (0..length).rfind(|index| statement.at(*index, "TO|FROM")) else { return Verdict::Run };
-        let end = (to..length).find(|index| statement.at(*index, "WITH|GRANTED|CASCADE|RESTRICT")).unwrap_or(length);
+        let Some(to) = (0..length).rfind(|index| statement.matches_at(*index, "TO|FROM")) else { return Verdict::Run };
+        let end = (to..length).find(|index| statement.matches_at(*index, "WITH|GRANTED|CASCADE|RESTRICT")).unwrap_or(length);
         if let Some(at) = statement.find("GRANTED BY") {
             statement.replace(at..at + 3, "");
         }
-        if statement.at(3, "FOR ROLE|USER") {
+        if statement.matches_at(3, "FOR ROLE|USER") {
             if !self.replace_list(statement, 5..6, script) {
                 return Verdict::Skip;
             }
@@ -78,8 +78,8 @@ impl<'a> Roles<'a> {
         let on = statement.find("ON").unwrap_or(0);
         let found = statement.find("MAINTAIN ,|ON").filter(|at| *at < on && self.target.facts.major_version() < 17);
         match found {
-            Some(at) if statement.before(at, 1, ",") => statement.replace(at - 1..at + 1, ""),
-            Some(at) if statement.at(at + 1, ",") => statement.replace(at..at + 2, ""),
+            Some(at) if statement.matches_before(at, 1, ",") => statement.replace(at - 1..at + 1, ""),
+            Some(at) if statement.matches_at(at + 1, ",") => statement.replace(at..at + 2, ""),
             Some(_) => return false,
             None => {}
         }
@@ -89,14 +89,14 @@ impl<'a> Roles<'a> {
     /// Rewrites a list of roles, without those that do not exist. Returns whether any is left.
     fn replace_list(&self, statement: &mut Statement, range: Range<usize>, script: &mut Script<'_>) -> bool {
         let mut kept = Vec::new();
-        for at in statement.list(range.clone()).into_iter().map(|item| item.end.saturating_sub(1)) {
-            let name = statement.folded(at);
-            if statement.at(at, "PUBLIC") {
+        for at in statement.split_list(range.clone()).into_iter().map(|item| item.end.saturating_sub(1)) {
+            let name = statement.folded_name(at);
+            if statement.matches_at(at, "PUBLIC") {
                 kept.push("PUBLIC".to_owned());
-            } else if statement.at(at, "CURRENT_USER|CURRENT_ROLE|SESSION_USER|USER") || self.is_former_owner(&name) {
+            } else if statement.matches_at(at, "CURRENT_USER|CURRENT_ROLE|SESSION_USER|USER") || self.is_replaced_owner(&name) {
                 kept.push(self.owner());
             } else if self.target.facts.has("account", &name) {
-                kept.push(identifier(&name));
+                kept.push(quote_identifier(&name));
             } else {
                 script.note("rights of roles that do not exist here were left out", name);
             }
@@ -106,12 +106,12 @@ impl<'a> Roles<'a> {
     }
 
     /// A user of the target acts as its owner, so rights that are meant for the user must go to that role.
-    fn is_former_owner(&self, name: &str) -> bool {
+    fn is_replaced_owner(&self, name: &str) -> bool {
         let is_here = self.target.facts.has("account", name) && !self.target.users.iter().any(|user| user == name);
         self.owners.contains(name) && (!is_here || name.starts_with("roost_owner_"))
     }
 
     fn owner(&self) -> String {
-        identifier(&format!("roost_owner_{}", self.target.database))
+        quote_identifier(&format!("roost_owner_{}", self.target.database))
     }
 }

@@ -2,7 +2,7 @@
 
 use super::run;
 use api::Bytes;
-use driver::volume::Site;
+use driver::volume::VolumeLocation;
 use nix::{
     fcntl::{FallocateFlags, fallocate},
     mount::{MntFlags, umount2},
@@ -16,23 +16,23 @@ use std::{
 };
 
 /// In smaller pools data and metadata share their block groups. Separate ones would waste much of the room.
-const SMALL: Bytes = Bytes(1 << 30);
+const MIXED_MODE_THRESHOLD: Bytes = Bytes(1 << 30);
 /// A pool leaves this part of the disk free, but no more than [`RESERVE_MAX`] bytes.
-const RESERVE_PART: u64 = 20;
+const RESERVE_DIVISOR: u64 = 20;
 const RESERVE_MAX: u64 = 2 << 30;
 
-fn path(site: &Site) -> PathBuf {
-    site.home().join("pool.img")
+fn path(site: &VolumeLocation) -> PathBuf {
+    site.store_dir().join("pool.img")
 }
 
 /// Creates the pool or grows it, and mounts it.
-pub fn ensure(site: &Site, size: Bytes) -> io::Result<()> {
+pub fn ensure(site: &VolumeLocation, size: Bytes) -> io::Result<()> {
     let pool = path(site);
     if !pool.try_exists()? {
         let new = pool.with_extension("new");
         format(&new, size).inspect_err(|_| drop(fs::remove_file(&new)))?;
         fs::rename(new, pool)?;
-        File::open(site.home())?.sync_all()?;
+        File::open(site.store_dir())?.sync_all()?;
         return mount(site);
     }
     mount(site)?;
@@ -47,14 +47,14 @@ fn format(pool: &Path, size: Bytes) -> io::Result<()> {
     // On a disk with copy on write, overwriting would need new blocks. Other file systems refuse the attribute.
     let _ = run("chattr", &["+C"], &[pool]);
     allocate(&file, size)?;
-    let layout = if size < SMALL { "--mixed" } else { "--metadata=dup" };
+    let layout = if size < MIXED_MODE_THRESHOLD { "--mixed" } else { "--metadata=dup" };
     run("mkfs.btrfs", &["--quiet", "--nodiscard", layout], &[pool])?;
     file.sync_all()
 }
 
 fn allocate(file: &File, size: Bytes) -> io::Result<()> {
     let (disk, needed) = (fstatvfs(file)?, Bytes(size.0.saturating_sub(file.metadata()?.len())));
-    let reserve = (disk.blocks() * disk.fragment_size() / RESERVE_PART).min(RESERVE_MAX);
+    let reserve = (disk.blocks() * disk.fragment_size() / RESERVE_DIVISOR).min(RESERVE_MAX);
     let free = Bytes((disk.blocks_available() * disk.fragment_size()).saturating_sub(reserve));
     if needed > free {
         return Err(io::Error::new(io::ErrorKind::StorageFull, format!("it needs {needed}, and the disk has {free} to spare")));
@@ -63,12 +63,12 @@ fn allocate(file: &File, size: Bytes) -> io::Result<()> {
     file.sync_all()
 }
 
-fn is_mounted(site: &Site) -> bool {
-    matches!((site.home().metadata(), site.trees().metadata()), (Ok(home), Ok(trees)) if home.dev() != trees.dev())
+fn is_mounted(site: &VolumeLocation) -> bool {
+    matches!((site.store_dir().metadata(), site.trees().metadata()), (Ok(home), Ok(trees)) if home.dev() != trees.dev())
 }
 
 /// `mount` reuses the loop device of a pool that a container still has mounted, and frees it after the last unmount.
-pub fn mount(site: &Site) -> io::Result<()> {
+pub fn mount(site: &VolumeLocation) -> io::Result<()> {
     if is_mounted(site) {
         return Ok(());
     }
@@ -82,6 +82,6 @@ pub fn mount(site: &Site) -> io::Result<()> {
     Ok(())
 }
 
-pub fn unmount(site: &Site) -> io::Result<()> {
+pub fn unmount(site: &VolumeLocation) -> io::Result<()> {
     if is_mounted(site) { Ok(umount2(&site.trees(), MntFlags::MNT_DETACH)?) } else { Ok(()) }
 }

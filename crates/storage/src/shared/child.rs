@@ -1,6 +1,6 @@
 //! Short-lived programs with a deadline.
 
-use api::{Error, error::sentence};
+use api::{Error, error::sanitise_message};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -13,16 +13,16 @@ use std::{
 };
 
 /// Longer than a GlusterFS client stalls when a brick vanishes.
-pub const PATIENCE: Duration = Duration::from_secs(15);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs a program, and returns what it printed.
 pub fn run(command: &mut Command) -> io::Result<String> {
-    run_within(command, PATIENCE, ())
+    run_with_timeout(command, DEFAULT_TIMEOUT, ())
 }
 
 /// Kills the program at the deadline. One that waits for FUSE survives even that, so another thread waits for it, and holds `token`
 /// until it is gone.
-pub fn run_within(command: &mut Command, patience: Duration, token: impl Send + 'static) -> io::Result<String> {
+pub fn run_with_timeout(command: &mut Command, timeout: Duration, token: impl Send + 'static) -> io::Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
     let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let child = child.map_err(|error| io::Error::other(format!("cannot run {program}: {error}")))?;
@@ -32,9 +32,9 @@ pub fn run_within(command: &mut Command, patience: Duration, token: impl Send + 
         drop(token);
         let _ = sender.send(output);
     })?;
-    let output = ended.recv_timeout(patience).map_err(|_| {
+    let output = ended.recv_timeout(timeout).map_err(|_| {
         let _ = kill(pid, Signal::SIGKILL);
-        silent()
+        timeout_error()
     })??;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
@@ -43,7 +43,7 @@ pub fn run_within(command: &mut Command, patience: Duration, token: impl Send + 
     Err(io::Error::other(format!("{program}: {}", String::from_utf8_lossy(&words).lines().next().unwrap_or_default())))
 }
 
-pub fn silent() -> io::Error {
+pub fn timeout_error() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, Error::not_placed("the file system does not answer"))
 }
 
@@ -51,11 +51,11 @@ pub fn is_installed(program: &str) -> bool {
     std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).any(|directory| directory.join(program).is_file())
 }
 
-pub fn said(error: &io::Error) -> String {
-    sentence(error.to_string())
+pub fn error_message(error: &io::Error) -> String {
+    sanitise_message(error.to_string())
 }
 
 /// Keeps the kind of an error that has one.
-pub fn typed(error: io::Error) -> Error {
-    error.downcast().unwrap_or_else(|error| Error::failed(said(&error)))
+pub fn to_api_error(error: io::Error) -> Error {
+    error.downcast().unwrap_or_else(|error| Error::failed(error_message(&error)))
 }

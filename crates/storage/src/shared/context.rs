@@ -2,7 +2,7 @@
 
 use api::{
     Name,
-    shared::{AssignedSource, MOUNTS},
+    shared::{AssignedSource, MOUNTS_DIR},
 };
 use std::{
     fs, io,
@@ -13,7 +13,7 @@ use std::{
 };
 
 /// A daemon that accepts no connection within this time is down.
-pub const CONNECT: Duration = Duration::from_secs(2);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Where mfsmount listens for MooseFS's tools. It believes the user id they claim, so the fence admits only root.
 pub const TOOLS_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 74, 1);
 
@@ -27,17 +27,17 @@ pub struct Layout {
 }
 
 impl Layout {
-    pub(super) fn homes(&self) -> PathBuf {
+    pub(super) fn sources_dir(&self) -> PathBuf {
         self.run.join("shared")
     }
 
     /// Holds a source's configuration, process ids, logs and bind mounts.
-    pub(super) fn home(&self, name: &Name) -> PathBuf {
-        self.homes().join(name.as_str())
+    pub(super) fn source_dir(&self, name: &Name) -> PathBuf {
+        self.sources_dir().join(name.as_str())
     }
 
     pub(super) fn mount_point(&self, name: &Name) -> PathBuf {
-        self.run.join(MOUNTS).join(name.as_str())
+        self.run.join(MOUNTS_DIR).join(name.as_str())
     }
 }
 
@@ -47,16 +47,16 @@ pub struct Context<'a> {
     pub layout: &'a Layout,
     pub server: &'a Name,
     pub name: &'a Name,
-    pub told: &'a AssignedSource,
+    pub assigned: &'a AssignedSource,
 }
 
 impl Context<'_> {
     pub fn file(&self, file: &str) -> PathBuf {
-        self.layout.home(self.name).join(file)
+        self.layout.source_dir(self.name).join(file)
     }
 
     pub fn address(&self, server: &Name) -> io::Result<Ipv4Addr> {
-        self.told
+        self.assigned
             .addresses
             .get(server)
             .copied()
@@ -64,21 +64,21 @@ impl Context<'_> {
     }
 
     pub fn connect(&self, server: &Name, port: u16) -> io::Result<TcpStream> {
-        TcpStream::connect_timeout(&(self.address(server)?, port).into(), CONNECT)
+        TcpStream::connect_timeout(&(self.address(server)?, port).into(), CONNECT_TIMEOUT)
     }
 }
 
 /// Makes a file have this text, atomically. Returns whether that changed it.
-pub fn put(path: &Path, text: &str) -> io::Result<bool> {
+pub fn write_if_changed(path: &Path, text: &str) -> io::Result<bool> {
     if fs::read_to_string(path).is_ok_and(|known| known == text) {
         return Ok(false);
     }
-    path.parent().map_or(Ok(()), private_directory)?;
+    path.parent().map_or(Ok(()), create_private_dir)?;
     let new = path.with_extension("new");
     fs::write(&new, text).and_then(|()| fs::rename(&new, path)).map(|()| true)
 }
 
-pub fn private_directory(path: &Path) -> io::Result<()> {
+pub fn create_private_dir(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
@@ -96,6 +96,6 @@ pub fn entries(path: &Path) -> impl Iterator<Item = String> + use<> {
     fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.file_name().to_string_lossy().into_owned())
 }
 
-pub fn joined<T: ToString>(items: impl IntoIterator<Item = T>, between: &str) -> String {
-    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(between)
+pub fn joined<T: ToString>(items: impl IntoIterator<Item = T>, separator: &str) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
 }

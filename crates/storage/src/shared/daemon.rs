@@ -1,6 +1,6 @@
 //! Long-lived programs. They outlive the agent, as shims do, and the next agent finds them by process id and start time.
 
-use super::context::{entries, put, remove};
+use super::context::{entries, remove, write_if_changed};
 use nix::{
     sys::signal::{Signal, kill, killpg},
     unistd::Pid,
@@ -14,11 +14,11 @@ use std::{
 };
 
 /// A log is emptied when it is larger, in bytes. Logs are in memory.
-const LOG_MAX: u64 = 1 << 20;
+const MAX_LOG_BYTES: u64 = 1 << 20;
 /// A daemon has this long to end after each signal.
 const GRACE: Duration = Duration::from_secs(5);
 /// Time between two looks whether it has.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A daemon, named by the path of its files without their extensions.
 pub struct Daemon(pub PathBuf);
@@ -50,17 +50,17 @@ impl Daemon {
         (start_ticks(pid)? == started.parse::<u64>().ok()?).then(|| Pid::from_raw(pid.cast_signed()))
     }
 
-    pub fn runs(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.pid().is_some()
     }
 
     /// Starts it unless it runs. The command must stay in the foreground.
     pub fn ensure(&self, command: &mut Command) -> io::Result<()> {
         let log = fs::OpenOptions::new().create(true).append(true).open(self.file("log"))?;
-        if log.metadata()?.len() > LOG_MAX {
+        if log.metadata()?.len() > MAX_LOG_BYTES {
             log.set_len(0)?;
         }
-        if self.runs() {
+        if self.is_running() {
             return Ok(());
         }
         command
@@ -74,7 +74,8 @@ impl Daemon {
             .spawn()
             .map_err(|error| io::Error::other(format!("cannot run {}: {error}", command.get_program().display())))?;
         tracing::debug!(daemon = %self.0.display(), "started");
-        let noted = put(&self.file("process"), &format!("{} {}", child.id(), start_ticks(child.id()).unwrap_or_default()));
+        let noted =
+            write_if_changed(&self.file("process"), &format!("{} {}", child.id(), start_ticks(child.id()).unwrap_or_default()));
         if noted.is_err() {
             child.kill()?;
         }
@@ -89,7 +90,7 @@ impl Daemon {
 
     /// Writes one of its files, and has it read its configuration again if that changed the file.
     pub fn reload_with(&self, extension: &str, text: &str) -> io::Result<()> {
-        if put(&self.file(extension), text)?
+        if write_if_changed(&self.file(extension), text)?
             && let Some(pid) = self.pid()
         {
             kill(pid, Signal::SIGHUP)?;
@@ -102,7 +103,7 @@ impl Daemon {
         if fs::read_to_string(self.file(extension)).is_ok_and(|known| known != text) {
             self.stop()?;
         }
-        put(&self.file(extension), text).map(drop)
+        write_if_changed(&self.file(extension), text).map(drop)
     }
 
     pub fn stop(&self) -> io::Result<()> {
@@ -125,6 +126,8 @@ impl Daemon {
     }
 
     fn wait(&self) {
-        (0..GRACE.as_millis() / LOOK.as_millis()).take_while(|_| self.runs()).for_each(|_| std::thread::sleep(LOOK));
+        (0..GRACE.as_millis() / POLL_INTERVAL.as_millis())
+            .take_while(|_| self.is_running())
+            .for_each(|_| std::thread::sleep(POLL_INTERVAL));
     }
 }

@@ -5,14 +5,14 @@ mod layout;
 mod volfile;
 
 use super::{
-    check::library,
+    check::find_library,
     child,
-    context::{Context, entries, private_directory},
+    context::{Context, create_private_dir, entries},
     daemon::Daemon,
-    mount::{self, Client},
+    mount::{self, MountMethod},
     mounts::is_mounted,
     part,
-    worker::{self, Order},
+    worker::{self, Operation},
 };
 use api::{
     noun::{Pool, pool::Part},
@@ -29,11 +29,11 @@ use std::{
 /// Where GlusterFS's programs fetch their volfiles.
 const SOCKET: &str = "volfile.socket";
 /// In the foreground, with warnings on standard error.
-const FOREGROUND: [&str; 5] = ["-N", "-l", "/dev/stderr", "-L", "WARNING"];
+const FOREGROUND_ARGS: [&str; 5] = ["-N", "-l", "/dev/stderr", "-L", "WARNING"];
 /// Files that wait for healing are counted up to this number.
 const PENDING_MAX: usize = 100_000;
 /// While files wait for healing, they are searched for split brain this often.
-const SPLIT_PERIOD: Duration = Duration::from_secs(30);
+const SPLIT_BRAIN_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub struct Gluster {
@@ -43,9 +43,9 @@ pub struct Gluster {
 }
 
 /// Arguments of a program that follows changes of its volfile. The transport must come after the server, which resets it.
-fn fetching(here: Context<'_>, volfile: &str) -> Vec<String> {
+fn volfile_server_args(here: Context<'_>, volfile: &str) -> Vec<String> {
     let socket = here.file(SOCKET).display().to_string();
-    FOREGROUND
+    FOREGROUND_ARGS
         .into_iter()
         .chain(["-s", &socket, "--volfile-server-transport", "unix", "--volfile-id", volfile])
         .map(str::to_owned)
@@ -57,19 +57,19 @@ impl Gluster {
         if self.volfiles.is_none() {
             self.volfiles = Some(getspec::Server::start(&here.file(SOCKET))?);
         }
-        let mut parts = part::serve_all(here, pool, |index| brick(here, pool, index))?;
+        let mut parts = part::serve_all(here, pool, |index| ensure_brick(here, pool, index))?;
         match parts.iter_mut().find(|part| part.pending > 0) {
-            Some(part) => part.damaged = self.split_brain(here, pool),
+            Some(part) => part.damaged = self.count_split_brain(here, pool),
             None => self.split = None,
         }
         Ok(parts)
     }
 
     /// Asks the program behind `gluster volume heal info`. It can tell only while all bricks are up.
-    fn split_brain(&mut self, here: Context<'_>, pool: &Pool) -> u64 {
+    fn count_split_brain(&mut self, here: Context<'_>, pool: &Pool) -> u64 {
         let (looked, count) = self.split.get_or_insert_with(|| (base::env::instant(), 0));
-        if looked.elapsed() > SPLIT_PERIOD {
-            let program = library("glusterfs/glfsheal")
+        if looked.elapsed() > SPLIT_BRAIN_INTERVAL {
+            let program = find_library("glusterfs/glfsheal")
                 .filter(|_| pool.parts.iter().all(|part| here.connect(&part.server, part.port).is_ok()));
             let ask = |program| {
                 child::run(
@@ -85,7 +85,7 @@ impl Gluster {
     }
 }
 
-fn brick(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<PartReport> {
+fn ensure_brick(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<PartReport> {
     let part = &pool.parts[index];
     let directory = volfile::directory(part);
     let indices = Path::new(&directory).join(volfile::INDICES);
@@ -99,7 +99,7 @@ fn brick(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<PartReport>
     })?;
     let (brick, healer) = (part::daemon(here, "brick", part), part::daemon(here, "heal", part));
     brick.reload_with("vol", &volfile::brick(here, pool, index))?;
-    brick.ensure(Command::new("glusterfsd").args(fetching(here, &format!("brick-{}", part.port))))?;
+    brick.ensure(Command::new("glusterfsd").args(volfile_server_args(here, &format!("brick-{}", part.port))))?;
     here.connect(here.server, part.port).map_err(|_| brick.not_ready("glusterfsd"))?;
     healer.restart_with("vol", &volfile::healer(here, pool, index))?;
     healer.ensure(internal_client(&healer, "--client-pid=-6").args(["--process-name", "glustershd"]))?;
@@ -111,7 +111,7 @@ fn brick(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<PartReport>
 /// GlusterFS tells its own clients by negative process ids.
 fn internal_client(daemon: &Daemon, pid: &str) -> Command {
     let mut command = Command::new("glusterfs");
-    command.args(FOREGROUND).args([pid, "-f"]).arg(daemon.file("vol"));
+    command.args(FOREGROUND_ARGS).args([pid, "-f"]).arg(daemon.file("vol"));
     command
 }
 
@@ -121,25 +121,25 @@ fn mark_as_empty(here: Context<'_>, pool: &Pool, index: usize) -> io::Result<()>
     let at = marker.file("mount");
     if !is_mounted(&at)? {
         marker.restart_with("vol", &volfile::replica_set(here, pool, index, &[]))?;
-        if !marker.runs() {
-            private_directory(&at)?;
+        if !marker.is_running() {
+            create_private_dir(&at)?;
         }
         marker.ensure(internal_client(&marker, "--client-pid=-12").arg(&at))?;
         return Err(marker.not_ready("the replacement"));
     }
-    let marked = worker::ask(&Order::SetAttribute {
+    let marked = worker::call(&Operation::SetAttribute {
         path: at.clone(),
         key: "trusted.replace-brick".to_owned(),
         value: volfile::client_name(index),
     });
     marker.kill()?;
-    worker::ask::<()>(&Order::Unmount { at, force: true })?;
+    worker::call::<()>(&Operation::Unmount { at, force: true })?;
     marked
 }
 
-pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<Client>> {
+pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<MountMethod>> {
     let daemon = mount::daemon(here.layout, here.name);
-    if !daemon.runs() && (!child::is_installed("glusterfs") || here.address(here.server).is_err()) {
+    if !daemon.is_running() && (!child::is_installed("glusterfs") || here.address(here.server).is_err()) {
         return Ok(None);
     }
     // A running client would fail to create the files that belong on a new replica set, so it hears of one only when that is up.
@@ -147,7 +147,7 @@ pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<Client>> {
     let is_coming = |(index, part): &(usize, &Part)| {
         !known.contains(&volfile::client_name(*index)) && here.connect(&part.server, part.port).is_err()
     };
-    if daemon.runs()
+    if daemon.is_running()
         && let Some((_, part)) = pool.parts.iter().enumerate().find(is_coming)
     {
         return Err(io::Error::other(format!("it waits for the new part {part}")));
@@ -155,5 +155,5 @@ pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<Client>> {
     daemon.reload_with("vol", &volfile::mount(here, pool))?;
     // With ACLs the client checks permissions, not the kernel. A name that the kernel has cached would skip the check of its directory.
     let options = ["--acl", "--entry-timeout=0", "--capability", "--fuse-mountopts=nosuid,nodev"].map(str::to_owned);
-    Ok(Some(Client::Fuse("glusterfs", [&fetching(here, "mount")[..], &options].concat())))
+    Ok(Some(MountMethod::Fuse("glusterfs", [&volfile_server_args(here, "mount")[..], &options].concat())))
 }

@@ -2,9 +2,9 @@
 
 use super::{
     child::{is_installed, run},
-    context::{CONNECT, Context, TOOLS_ADDRESS, entries, private_directory, put},
+    context::{CONNECT_TIMEOUT, Context, TOOLS_ADDRESS, create_private_dir, entries, write_if_changed},
     daemon::Daemon,
-    mount::Client,
+    mount::MountMethod,
     part,
 };
 use api::{
@@ -26,11 +26,11 @@ use std::{
 /// What a master loads. It renames the file while it runs, so the file is missing after a crash.
 const METADATA: &str = "metadata.mfs";
 /// A metalogger's copy of it.
-const COPY: &str = "metadata_ml.mfs.back";
+const METADATA_COPY: &str = "metadata_ml.mfs.back";
 /// In a pool's home: its number of replicas.
-const GOAL: &str = "goal";
+const GOAL_FILE: &str = "goal";
 /// So many bytes at the end of a change log hold its last line.
-const TAIL: u64 = 256 << 10;
+const CHANGELOG_TAIL_BYTES: u64 = 256 << 10;
 
 /// One part of this server.
 struct Node<'a> {
@@ -47,30 +47,30 @@ fn master(pool: &Pool) -> io::Result<(Master, &Name)> {
 
 pub fn serve(here: Context<'_>, pool: &Pool) -> io::Result<Vec<PartReport>> {
     let (master, leader) = master(pool)?;
-    put(&here.file(GOAL), &pool.replicas.to_string())?;
+    write_if_changed(&here.file(GOAL_FILE), &pool.replicas.to_string())?;
     part::serve_all(here, pool, |index| {
         let node = Node { here, part: &pool.parts[index], master, leader };
         part::open(here, node.part, || node.format())?;
-        let report = if node.is_master() { node.master() } else { node.metalogger() }?;
+        let report = if node.is_master() { node.ensure_master() } else { node.ensure_metalogger() }?;
         if report.orphaned.is_none() {
-            node.chunk_server()?;
+            node.ensure_chunk_server()?;
         }
         Ok(report)
     })
 }
 
-pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<Client>> {
+pub fn client(here: Context<'_>, pool: &Pool) -> io::Result<Option<MountMethod>> {
     let (master, leader) = master(pool)?;
     let Some(own) = here.address(here.server).ok().filter(|_| is_installed("mfsmount")) else { return Ok(None) };
     let (address, port) = (here.address(leader)?, master.clients);
     let options =
         format!("mfsmaster={address},mfsport={port},mfsbind={own},mfsproxy={TOOLS_ADDRESS},mfsnice=0,mfserroronnospace");
-    Ok(Some(Client::Fuse("mfsmount", ["-f", "-c", "/dev/null", "-o", &options].map(str::to_owned).into())))
+    Ok(Some(MountMethod::Fuse("mfsmount", ["-f", "-c", "/dev/null", "-o", &options].map(str::to_owned).into())))
 }
 
 /// Sets what the files of a volume inherit, and its quota. Deleted files free their space at once.
 pub fn set_up_volume(home: &Path, directory: &Path, size: Option<Bytes>) -> io::Result<()> {
-    set_copies(directory, &fs::read_to_string(home.join(GOAL))?)?;
+    set_copies(directory, &fs::read_to_string(home.join(GOAL_FILE))?)?;
     run(Command::new("mfssettrashtime").arg("0").arg(directory))?;
     size.map(|size| run(Command::new("mfssetquota").args(["-L", &size.0.to_string()]).arg(directory))).transpose().map(drop)
 }
@@ -108,7 +108,7 @@ impl Node<'_> {
     }
 
     fn format(&self) -> io::Result<()> {
-        ["chunks", "state", "meta"].into_iter().try_for_each(|name| private_directory(&self.path(name)))?;
+        ["chunks", "state", "meta"].into_iter().try_for_each(|name| create_private_dir(&self.path(name)))?;
         if self.is_master() {
             // Metaloggers reject this empty form. Under the name that a crash leaves, it is restored to the full form before the start.
             let mut empty = File::create(self.path("meta").join(format!("{METADATA}.back")))?;
@@ -129,18 +129,18 @@ impl Node<'_> {
         Ok(command)
     }
 
-    fn following(&self, port: u16) -> io::Result<String> {
+    fn master_settings(&self, port: u16) -> io::Result<String> {
         let (master, own) = (self.here.address(self.leader)?, self.here.address(self.here.server)?);
         Ok(format!("MASTER_HOST = {master}\nMASTER_PORT = {port}\nBIND_HOST = {own}\nMASTER_RECONNECTION_DELAY = 1\n"))
     }
 
     /// It syncs every change to its log, and puts the copies of a chunk on different servers.
-    fn master(&self) -> io::Result<PartReport> {
+    fn ensure_master(&self) -> io::Result<PartReport> {
         self.daemon("logger").stop()?;
         let (daemon, restore, Master { loggers, chunks, clients, .. }) =
             (self.daemon("master"), self.daemon("restore"), self.master);
         let exports: String =
-            self.here.told.addresses.values().map(|client| format!("{client} / rw,alldirs,admin,maproot=0:0\n")).collect();
+            self.here.assigned.addresses.values().map(|client| format!("{client} / rw,alldirs,admin,maproot=0:0\n")).collect();
         daemon.reload_with("exports", &exports)?;
         let settings = format!(
             "EXPORTS_FILENAME = {}
@@ -157,22 +157,22 @@ CS_TEMP_MAINTENANCE_MODE_TIMEOUT = 10
             daemon.file("exports").display()
         );
         let mut command = self.configure(&daemon, "mfsmaster", "meta", &settings)?;
-        if !daemon.runs() && (restore.runs() || !self.path("meta").join(METADATA).exists()) {
+        if !daemon.is_running() && (restore.is_running() || !self.path("meta").join(METADATA).exists()) {
             restore.ensure(command.arg("restore"))?;
             return Err(restore.not_ready("the metadata"));
         }
         daemon.ensure(&mut command)?;
-        self.ask_master().map_err(|_| daemon.not_ready("mfsmaster"))
+        self.query_master().map_err(|_| daemon.not_ready("mfsmaster"))
     }
 
-    fn ask_master(&self) -> io::Result<PartReport> {
+    fn query_master(&self) -> io::Result<PartReport> {
         self.here.connect(self.leader, self.master.clients).and_then(count_chunks)
     }
 
-    fn metalogger(&self) -> io::Result<PartReport> {
+    fn ensure_metalogger(&self) -> io::Result<PartReport> {
         let (daemon, meta) = (self.daemon("logger"), self.path("meta"));
-        if self.ask_master().is_err() {
-            return Ok(PartReport { orphaned: Some(version(&meta)), ..PartReport::default() });
+        if self.query_master().is_err() {
+            return Ok(PartReport { orphaned: Some(metadata_version(&meta)), ..PartReport::default() });
         }
         // The log of a former master does not continue in that of the new one.
         let (follows, master) = (meta.join("master"), self.master.part.to_string());
@@ -180,16 +180,16 @@ CS_TEMP_MAINTENANCE_MODE_TIMEOUT = 10
             daemon.stop()?;
             fs::rename(&meta, self.path(&format!("meta-{}", base::env::now_millis())))?;
         }
-        put(&follows, &master)?;
-        let settings = self.following(self.master.loggers)? + "META_DOWNLOAD_FREQ = 1\n";
+        write_if_changed(&follows, &master)?;
+        let settings = self.master_settings(self.master.loggers)? + "META_DOWNLOAD_FREQ = 1\n";
         daemon.ensure(&mut self.configure(&daemon, "mfsmetalogger", "meta", &settings)?)?;
-        let fault = (!meta.join(COPY).exists()).then(|| daemon.not_ready("mfsmetalogger").to_string());
+        let fault = (!meta.join(METADATA_COPY).exists()).then(|| daemon.not_ready("mfsmetalogger").to_string());
         Ok(PartReport { fault, ..PartReport::default() })
     }
 
-    fn chunk_server(&self) -> io::Result<()> {
+    fn ensure_chunk_server(&self) -> io::Result<()> {
         let (daemon, port) = (self.daemon("chunks"), self.part.port);
-        put(&daemon.file("disks"), &format!("{}\n", self.path("chunks").display()))?;
+        write_if_changed(&daemon.file("disks"), &format!("{}\n", self.path("chunks").display()))?;
         let own = format!(
             "CSSERV_LISTEN_PORT = {port}\nHDD_CONF_FILENAME = {}\nHDD_FSYNC_BEFORE_CLOSE = 1\n",
             daemon.file("disks").display()
@@ -198,7 +198,7 @@ CS_TEMP_MAINTENANCE_MODE_TIMEOUT = 10
             &daemon,
             "mfschunkserver",
             "state",
-            &(self.following(self.master.chunks)? + &own),
+            &(self.master_settings(self.master.chunks)? + &own),
         )?)?;
         self.here.connect(self.here.server, port).map(drop).map_err(|_| daemon.not_ready("mfschunkserver"))
     }
@@ -208,7 +208,7 @@ CS_TEMP_MAINTENANCE_MODE_TIMEOUT = 10
 fn count_chunks(mut master: TcpStream) -> io::Result<PartReport> {
     const CLTOMA_CHUNKS_MATRIX: u32 = 516;
     const SIDE: usize = 11;
-    master.set_read_timeout(Some(CONNECT))?;
+    master.set_read_timeout(Some(CONNECT_TIMEOUT))?;
     master.write_all(&[&CLTOMA_CHUNKS_MATRIX.to_be_bytes()[..], &1_u32.to_be_bytes(), &[0]].concat())?;
     let mut answer = [[0; 4]; 2 + SIDE * SIDE];
     master.read_exact(answer.as_flattened_mut())?;
@@ -225,15 +225,15 @@ fn count_chunks(mut master: TcpStream) -> io::Result<PartReport> {
 }
 
 /// The number of the last change that a metalogger has; 0 if it has no metadata to apply changes to.
-fn version(meta: &Path) -> u64 {
+fn metadata_version(meta: &Path) -> u64 {
     let last = |name: String| {
         let (mut log, mut tail) = (File::open(meta.join(name)).ok()?, Vec::new());
-        log.seek(SeekFrom::Start(log.metadata().ok()?.len().saturating_sub(TAIL)))
+        log.seek(SeekFrom::Start(log.metadata().ok()?.len().saturating_sub(CHANGELOG_TAIL_BYTES)))
             .and_then(|_| log.read_to_end(&mut tail))
             .ok()?;
         String::from_utf8_lossy(&tail).lines().rev().find_map(|line| line.split_once(": ")?.0.parse::<u64>().ok())
     };
-    if meta.join(COPY).exists() {
+    if meta.join(METADATA_COPY).exists() {
         entries(meta).filter(|name| name.starts_with("changelog_ml")).filter_map(last).fold(1, u64::max)
     } else {
         0

@@ -1,14 +1,14 @@
 //! Keeps a source mounted, and finds out whether it answers.
 
 use super::{
-    child::silent,
-    context::{Context, Layout, entries, private_directory, put, remove},
+    child::timeout_error,
+    context::{Context, Layout, create_private_dir, entries, remove, write_if_changed},
     daemon::Daemon,
     mounts::{self, is_mounted},
-    worker::{self, Order},
+    worker::{self, Operation},
 };
 use api::{Name, shared::MountState};
-use driver::volume::DIRECTORY;
+use driver::volume::VOLUMES_DIR;
 use nix::time::{ClockId, clock_gettime};
 use std::{
     fs, io,
@@ -18,13 +18,13 @@ use std::{
 };
 
 /// A mount that does not answer within this time hangs.
-const PROBE: Duration = Duration::from_secs(4);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// A mount that has hung for this much longer is aborted if no container needs it. That lets stopped containers exit.
-const ABORT: Duration = Duration::from_secs(10);
+const ABORT_AFTER: Duration = Duration::from_secs(10);
 
 /// How a source is mounted.
 #[derive(Debug)]
-pub enum Client {
+pub enum MountMethod {
     /// By a program that takes the mount point as its last argument.
     Fuse(&'static str, Vec<String>),
     /// By the kernel: see [`Order::Mount`].
@@ -32,108 +32,111 @@ pub enum Client {
 }
 
 #[derive(Default)]
-pub struct Watch {
+pub struct MountMonitor {
     /// Shared with a worker that has not ended yet. No second one is sent after it.
     worker: Arc<()>,
-    hung: Option<Instant>,
+    hung_since: Option<Instant>,
 }
 
 pub fn daemon(layout: &Layout, name: &Name) -> Daemon {
-    Daemon(layout.home(name).join("mount"))
+    Daemon(layout.source_dir(name).join("mount"))
 }
 
 /// When the present mount first answered, in clock ticks since boot.
-pub fn since(layout: &Layout, name: &Name) -> Option<u64> {
+pub fn mounted_since(layout: &Layout, name: &Name) -> Option<u64> {
     fs::read_to_string(daemon(layout, name).file("since")).ok()?.parse().ok()
 }
 
-pub fn answers(layout: &Layout, name: &Name) -> bool {
-    worker::ask_within::<serde::de::IgnoredAny>(&Order::Probe(layout.mount_point(name)), PROBE, ()).is_ok()
+pub fn is_responsive(layout: &Layout, name: &Name) -> bool {
+    worker::call_with_timeout::<serde::de::IgnoredAny>(&Operation::Probe(layout.mount_point(name)), PROBE_TIMEOUT, ()).is_ok()
 }
 
 /// Unmounts a source and its volumes.
 pub fn release(layout: &Layout, name: &Name, force: bool) -> io::Result<()> {
-    let (client, root, home) = (daemon(layout, name), layout.mount_point(name), layout.home(name));
+    let (client, root, home) = (daemon(layout, name), layout.mount_point(name), layout.source_dir(name));
     for (at, _) in mounts::all()?.into_iter().rev().filter(|(point, _)| *point == root || point.starts_with(&home)) {
-        worker::ask::<()>(&Order::Unmount { at, force })?;
+        worker::call::<()>(&Operation::Unmount { at, force })?;
     }
     client.kill()?;
-    let binds = home.join(DIRECTORY);
+    let binds = home.join(VOLUMES_DIR);
     entries(&binds)
         .map(|volume| binds.join(volume))
         .chain([root, client.file("since"), client.file("how")])
         .try_for_each(|path| remove(&path))
 }
 
-impl Watch {
-    pub fn ensure(&mut self, here: Context<'_>, client: Option<Client>, in_use: bool) -> io::Result<MountState> {
+impl MountMonitor {
+    pub fn ensure(&mut self, here: Context<'_>, client: Option<MountMethod>, in_use: bool) -> io::Result<MountState> {
         let Some(client) = client else {
-            return release(here.layout, here.name, self.hung.take().is_some()).map(|()| MountState::Absent);
+            return release(here.layout, here.name, self.hung_since.take().is_some()).map(|()| MountState::Absent);
         };
-        let was_used = entries(&here.file(DIRECTORY)).next().is_some();
-        if is_broken(here, &client)? || was_used && !in_use && self.hung.is_some_and(|since| since.elapsed() > ABORT) {
+        let was_used = entries(&here.file(VOLUMES_DIR)).next().is_some();
+        if is_broken(here, &client)? || was_used && !in_use && self.hung_since.is_some_and(|since| since.elapsed() > ABORT_AFTER)
+        {
             tracing::warn!(source = %here.name, "mounting again");
-            release(here.layout, here.name, std::mem::take(self).hung.is_some())?;
+            release(here.layout, here.name, std::mem::take(self).hung_since.is_some())?;
         }
         let state = self.mount(here, client).and_then(|()| self.probe(here));
         let hangs = state.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut);
-        self.hung = hangs.then(|| self.hung.unwrap_or_else(base::env::instant));
+        self.hung_since = hangs.then(|| self.hung_since.unwrap_or_else(base::env::instant));
         state
     }
 
-    fn ask<T: serde::de::DeserializeOwned>(&self, order: &Order, patience: Duration) -> io::Result<T> {
+    fn run_worker<T: serde::de::DeserializeOwned>(&self, operation: &Operation, timeout: Duration) -> io::Result<T> {
         if Arc::strong_count(&self.worker) > 1 {
-            Err(silent())
+            Err(timeout_error())
         } else {
-            worker::ask_within(order, patience, Arc::clone(&self.worker))
+            worker::call_with_timeout(operation, timeout, Arc::clone(&self.worker))
         }
     }
 
-    fn mount(&self, here: Context<'_>, client: Client) -> io::Result<()> {
+    fn mount(&self, here: Context<'_>, client: MountMethod) -> io::Result<()> {
         let (daemon, at) = (daemon(here.layout, here.name), here.layout.mount_point(here.name));
         let was_mounted = is_mounted(&at)?;
-        if !was_mounted && !daemon.runs() {
-            put(&daemon.file("how"), &how(&client))?;
-            private_directory(&at)?;
+        if !was_mounted && !daemon.is_running() {
+            write_if_changed(&daemon.file("how"), &mount_signature(&client))?;
+            create_private_dir(&at)?;
         }
         match client {
-            Client::Fuse(program, arguments) => {
+            MountMethod::Fuse(program, arguments) => {
                 daemon.ensure(Command::new(program).args(arguments).arg(&at))?;
                 was_mounted.then_some(()).ok_or_else(|| daemon.not_ready(program))
             }
-            Client::Kernel { .. } if was_mounted => Ok(()),
-            Client::Kernel { from, options } => self.ask(&Order::Mount { from, options, at }, super::child::PATIENCE),
+            MountMethod::Kernel { .. } if was_mounted => Ok(()),
+            MountMethod::Kernel { from, options } => {
+                self.run_worker(&Operation::Mount { from, options, at }, super::child::DEFAULT_TIMEOUT)
+            }
         }
     }
 
     fn probe(&self, here: Context<'_>) -> io::Result<MountState> {
-        let Some(space) = self.ask(&Order::Probe(here.layout.mount_point(here.name)), PROBE)? else {
+        let Some(space) = self.run_worker(&Operation::Probe(here.layout.mount_point(here.name)), PROBE_TIMEOUT)? else {
             release(here.layout, here.name, true)?;
             return Err(io::Error::other("the mount was stale"));
         };
-        if since(here.layout, here.name).is_none() {
+        if mounted_since(here.layout, here.name).is_none() {
             // Linux has 100 ticks a second.
             let ticks = Duration::from(clock_gettime(ClockId::CLOCK_BOOTTIME)?).as_millis() / 10;
-            put(&daemon(here.layout, here.name).file("since"), &ticks.to_string())?;
+            write_if_changed(&daemon(here.layout, here.name).file("since"), &ticks.to_string())?;
         }
         Ok(MountState::Ready(space))
     }
 }
 
-fn how(client: &Client) -> String {
+fn mount_signature(client: &MountMethod) -> String {
     match client {
-        Client::Fuse(_, arguments) => arguments.join(" "),
-        Client::Kernel { from, .. } => from.clone(),
+        MountMethod::Fuse(_, arguments) => arguments.join(" "),
+        MountMethod::Kernel { from, .. } => from.clone(),
     }
 }
 
 /// The mount has vanished, has lost its FUSE program, or leads to a former server.
-fn is_broken(here: Context<'_>, client: &Client) -> io::Result<bool> {
+fn is_broken(here: Context<'_>, client: &MountMethod) -> io::Result<bool> {
     let daemon = daemon(here.layout, here.name);
-    let has_moved = fs::read_to_string(daemon.file("how")).is_ok_and(|known| known != how(client));
+    let has_moved = fs::read_to_string(daemon.file("how")).is_ok_and(|known| known != mount_signature(client));
     Ok(has_moved
         || match is_mounted(&here.layout.mount_point(here.name))? {
-            true => matches!(client, Client::Fuse(..)) && !daemon.runs(),
-            false => since(here.layout, here.name).is_some(),
+            true => matches!(client, MountMethod::Fuse(..)) && !daemon.is_running(),
+            false => mounted_since(here.layout, here.name).is_some(),
         })
 }

@@ -1,11 +1,11 @@
 //! Shares: exports of one nfs-ganesha for each server, or of the kernel's NFS server.
 
 use super::{
-    check::kernel_serves,
+    check::is_kernel_nfs_running,
     child::run,
-    context::{Context, Layout, entries, joined, private_directory, put, remove},
+    context::{Context, Layout, create_private_dir, entries, joined, remove, write_if_changed},
     daemon::Daemon,
-    mount::Client,
+    mount::MountMethod,
     mounts::is_mounted,
     part,
 };
@@ -22,13 +22,13 @@ use std::{
 };
 
 /// Where exportfs(8) finds further exports.
-const EXPORTS: &str = "/etc/exports.d";
+const EXPORTS_DIR: &str = "/etc/exports.d";
 
 fn daemon(layout: &Layout) -> Daemon {
     Daemon(layout.run.join("ganesha/ganesha"))
 }
 
-fn has_data(share: &Share) -> io::Result<()> {
+fn require_data(share: &Share) -> io::Result<()> {
     if !is_mounted(Path::new(&share.export.disk))? {
         return Err(io::Error::other(format!("its disk is not mounted at {}", share.export.disk)));
     }
@@ -43,7 +43,7 @@ fn clients(here: Context<'_>, share: &Share) -> Vec<Ipv4Addr> {
 pub fn serve(here: Context<'_>, share: &Share, export_all: impl FnOnce() -> io::Result<()>) -> Vec<PartReport> {
     let serve = || {
         let exported = if share.export.kernel { export_by_kernel(here, share) } else { export_all() };
-        has_data(share).and(exported)?;
+        require_data(share).and(exported)?;
         here.connect(here.server, share.port()).map(|_| PartReport::default()).map_err(|_| match share.export.kernel {
             true => io::Error::other("the kernel's NFS server does not run"),
             false => daemon(here.layout).not_ready("nfs-ganesha"),
@@ -53,30 +53,30 @@ pub fn serve(here: Context<'_>, share: &Share, export_all: impl FnOnce() -> io::
 }
 
 /// The share's own server binds the directory: NFS over loopback can deadlock when memory is short.
-pub fn client(here: Context<'_>, share: &Share) -> io::Result<Option<Client>> {
+pub fn client(here: Context<'_>, share: &Share) -> io::Result<Option<MountMethod>> {
     if share.server == *here.server {
-        return Ok(has_data(share).ok().map(|()| Client::Kernel { from: share.path.clone(), options: None }));
+        return Ok(require_data(share).ok().map(|()| MountMethod::Kernel { from: share.path.clone(), options: None }));
     } else if !share.is_mounted_on(here.server) {
         return Ok(None);
     }
     let (address, own, port) = (here.address(&share.server)?, here.address(here.server)?, share.port());
     let from = if share.export.kernel { format!("{address}:{}", share.path) } else { format!("{address}:/{}", here.name) };
     // A soft mount would lose writes when the server restarts.
-    Ok(Some(Client::Kernel {
+    Ok(Some(MountMethod::Kernel {
         from,
         options: Some(format!("vers=4.2,hard,timeo=50,retrans=3,addr={address},port={port},clientaddr={own}")),
     }))
 }
 
 /// Runs ganesha with all shares of this server, or stops it if there are none.
-pub fn ganesha<'a>(layout: &Layout, all: impl Iterator<Item = Context<'a>>) -> io::Result<()> {
+pub fn ensure_ganesha<'a>(layout: &Layout, all: impl Iterator<Item = Context<'a>>) -> io::Result<()> {
     let (daemon, exports): (_, String) = (daemon(layout), all.filter_map(export).collect());
     if exports.is_empty() {
         return daemon.stop();
     }
     // Clients reclaim their locks from this after a reboot.
     let recovery = layout.state.join("ganesha");
-    private_directory(&recovery)?;
+    create_private_dir(&recovery)?;
     // Without the setting for the I/O flusher, version 6 exits on a server that lacks CAP_SYS_RESOURCE. The flag protects only NFS mounts
     // over loopback, which Roost never makes. Older versions log the setting as unknown, and ignore it.
     let general = format!(
@@ -101,9 +101,9 @@ MDCACHE {{ Dir_Chunk = 0; }}
 
 /// Ganesha caches nothing, because containers on its own server write past it. Root is not squashed, because images chown their data.
 fn export(here: Context<'_>) -> Option<String> {
-    let Source::Share(share) = &here.told.source else { return None };
+    let Source::Share(share) = &here.assigned.source else { return None };
     let (name, Share { number, path, .. }, clients) = (here.name, share, joined(clients(here, share), ", "));
-    (share.server == *here.server && !share.export.kernel && has_data(share).is_ok()).then(|| {
+    (share.server == *here.server && !share.export.kernel && require_data(share).is_ok()).then(|| {
         format!(
             "EXPORT {{
     Export_Id = {number}; Path = \"{path}\"; Pseudo = \"/{name}\"; FSAL {{ Name = VFS; }}
@@ -116,22 +116,22 @@ fn export(here: Context<'_>) -> Option<String> {
 }
 
 fn exports_file(name: &Name) -> PathBuf {
-    Path::new(EXPORTS).join(format!("roost-{name}.exports"))
+    Path::new(EXPORTS_DIR).join(format!("roost-{name}.exports"))
 }
 
 /// The shares that the kernel exports.
 pub fn kernel_exports() -> impl Iterator<Item = Name> {
-    entries(Path::new(EXPORTS)).filter_map(|file| file.strip_prefix("roost-")?.strip_suffix(".exports")?.parse().ok())
+    entries(Path::new(EXPORTS_DIR)).filter_map(|file| file.strip_prefix("roost-")?.strip_suffix(".exports")?.parse().ok())
 }
 
 fn export_by_kernel(here: Context<'_>, share: &Share) -> io::Result<()> {
     let entry = |client| format!("{client}(rw,sync,no_root_squash,no_subtree_check,mountpoint={})", share.export.disk);
     let line = format!("{} {}\n", share.path, joined(clients(here, share).into_iter().map(entry), " "));
     let (file, loaded) = (exports_file(here.name), here.file("exported"));
-    if put(&file, &line)? || !loaded.exists() {
+    if write_if_changed(&file, &line)? || !loaded.exists() {
         remove(&loaded)?;
         run(Command::new("exportfs").arg("-r"))?;
-        put(&loaded, "")?;
+        write_if_changed(&loaded, "")?;
     }
     Ok(())
 }
@@ -139,7 +139,7 @@ fn export_by_kernel(here: Context<'_>, share: &Share) -> io::Result<()> {
 pub fn unexport_from_kernel(name: &Name) -> io::Result<()> {
     if exports_file(name).exists() {
         remove(&exports_file(name))?;
-        kernel_serves().then(|| run(Command::new("exportfs").arg("-r"))).transpose()?;
+        is_kernel_nfs_running().then(|| run(Command::new("exportfs").arg("-r"))).transpose()?;
     }
     Ok(())
 }

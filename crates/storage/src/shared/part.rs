@@ -1,7 +1,7 @@
 //! The directory of a pool's part. It is formatted once, after the manager has claimed it. If its disk is missing later, the part stays down.
 
 use super::{
-    child::said,
+    child::error_message,
     context::Context,
     daemon::{self, Daemon},
 };
@@ -17,36 +17,36 @@ use std::{
 };
 
 /// The file that allows a part to be formatted.
-pub const CLAIM: &str = ".roost-claim";
+pub const CLAIM_FILE: &str = ".roost-claim";
 /// What that file is called afterwards.
-const MARK: &str = ".roost-part";
+const FORMATTED_FILE: &str = ".roost-part";
 
 fn label(pool: &Name, port: u16) -> String {
     format!("{pool} {port}\n")
 }
 
 pub fn claim(path: &Path, pool: &Name, port: u16) -> io::Result<()> {
-    fs::write(path.join(CLAIM), label(pool, port))?;
-    File::open(path.join(CLAIM))?.sync_all()?;
+    fs::write(path.join(CLAIM_FILE), label(pool, port))?;
+    File::open(path.join(CLAIM_FILE))?.sync_all()?;
     File::open(path)?.sync_all()
 }
 
-fn has(here: Context<'_>, part: &Part, file: &str) -> bool {
+fn has_marker(here: Context<'_>, part: &Part, file: &str) -> bool {
     fs::read_to_string(Path::new(&part.path).join(file)).is_ok_and(|text| text == label(here.name, part.port))
 }
 
 /// Calls `format` if the part is new. Fails if the directory is not this part's.
 pub fn open(here: Context<'_>, part: &Part, format: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     let path = Path::new(&part.path);
-    if has(here, part, CLAIM) {
+    if has_marker(here, part, CLAIM_FILE) {
         format()?;
-        fs::rename(path.join(CLAIM), path.join(MARK))?;
+        fs::rename(path.join(CLAIM_FILE), path.join(FORMATTED_FILE))?;
         File::open(path)?.sync_all()?;
     }
-    if has(here, part, MARK) {
+    if has_marker(here, part, FORMATTED_FILE) {
         return Ok(());
     }
-    Err(io::Error::other(match [MARK, CLAIM].iter().any(|file| path.join(file).exists()) {
+    Err(io::Error::other(match [FORMATTED_FILE, CLAIM_FILE].iter().any(|file| path.join(file).exists()) {
         true => "the directory holds another part: each part needs its own, also where servers share a disk",
         false => "its data is missing: check that its disk is mounted",
     }))
@@ -64,12 +64,18 @@ pub fn serve_all(
     mut serve: impl FnMut(usize) -> io::Result<PartReport>,
 ) -> io::Result<Vec<PartReport>> {
     let own = || pool.parts.iter().enumerate().filter(|(_, part)| part.server == *here.server);
-    let is_wanted =
-        |port: &str| own().any(|(_, part)| port == part.port.to_string() && (has(here, part, MARK) || has(here, part, CLAIM)));
-    daemon::retain(&here.layout.home(here.name), |name| name.split_once('-').is_none_or(|(_, port)| is_wanted(port)))?;
+    let is_wanted = |port: &str| {
+        own().any(|(_, part)| {
+            port == part.port.to_string() && (has_marker(here, part, FORMATTED_FILE) || has_marker(here, part, CLAIM_FILE))
+        })
+    };
+    daemon::retain(&here.layout.source_dir(here.name), |name| name.split_once('-').is_none_or(|(_, port)| is_wanted(port)))?;
     Ok(own().map(|(index, part)| report(part.port, serve(index))).collect())
 }
 
 pub fn report(port: u16, served: io::Result<PartReport>) -> PartReport {
-    PartReport { port, ..served.unwrap_or_else(|error| PartReport { fault: Some(said(&error)), ..PartReport::default() }) }
+    PartReport {
+        port,
+        ..served.unwrap_or_else(|error| PartReport { fault: Some(error_message(&error)), ..PartReport::default() })
+    }
 }

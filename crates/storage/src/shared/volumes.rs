@@ -7,10 +7,10 @@ use super::{
     child,
     context::{Layout, entries, remove},
     moosefs, mount,
-    worker::{self, Order, VOLUMES},
+    worker::{self, Operation, VOLUMES},
 };
 use api::{Error, Name, volume::Driver};
-use driver::volume::{DIRECTORY, Site, Volumes};
+use driver::volume::{VOLUMES_DIR, VolumeLocation, Volumes};
 use std::{
     collections::BTreeSet,
     fs, io,
@@ -20,9 +20,9 @@ use std::{
 };
 
 /// A pod's start holds up other starts, so it waits for its storage only briefly, and is tried again.
-const ATTACH: Duration = Duration::from_secs(5);
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest time for deleting a volume's files. The next try goes on where this one was stopped.
-const DESTROY: Duration = Duration::from_secs(600);
+const DESTROY_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub struct SharedVolumes {
     pub driver: Driver,
@@ -30,33 +30,33 @@ pub struct SharedVolumes {
 }
 
 fn bind_point(layout: &Layout, source: &Name, volume: &str) -> PathBuf {
-    layout.home(source).join(DIRECTORY).join(volume)
+    layout.source_dir(source).join(VOLUMES_DIR).join(volume)
 }
 
 /// The volumes that have a link here, each with its source.
 pub fn links(layout: &Layout) -> impl Iterator<Item = (Name, String)> {
-    let volumes = layout.state.join(DIRECTORY);
+    let volumes = layout.state.join(VOLUMES_DIR);
     entries(&volumes).filter_map(move |volume| {
         let target = fs::read_link(volumes.join(&volume)).ok()?;
-        Some((target.strip_prefix(layout.homes()).ok()?.iter().next()?.to_str()?.parse().ok()?, volume))
+        Some((target.strip_prefix(layout.sources_dir()).ok()?.iter().next()?.to_str()?.parse().ok()?, volume))
     })
 }
 
 /// Removes the links and bind mounts of a source's volumes, except these.
-pub fn sweep(layout: &Layout, name: &Name, kept: &BTreeSet<String>) -> io::Result<()> {
+pub fn detach_except(layout: &Layout, name: &Name, kept: &BTreeSet<String>) -> io::Result<()> {
     for (_, volume) in links(layout).filter(|(source, volume)| source == name && !kept.contains(volume)) {
-        remove(&layout.state.join(DIRECTORY).join(&volume))?;
-        worker::ask::<()>(&Order::Unmount { at: bind_point(layout, name, &volume), force: false })?;
+        remove(&layout.state.join(VOLUMES_DIR).join(&volume))?;
+        worker::call::<()>(&Operation::Unmount { at: bind_point(layout, name, &volume), force: false })?;
     }
     Ok(())
 }
 
 impl SharedVolumes {
     /// Does something with the volume's source and its mount point, and names both in an error.
-    fn with(&self, site: &Site, work: impl FnOnce(&Name, PathBuf) -> io::Result<()>) -> io::Result<()> {
+    fn with_source(&self, site: &VolumeLocation, work: impl FnOnce(&Name, PathBuf) -> io::Result<()>) -> io::Result<()> {
         let source = site.storage.source.as_ref().ok_or_else(|| io::Error::other("it names no share or pool"))?;
         let word = if self.driver == Driver::Nfs { "share" } else { "pool" };
-        work(source, self.layout.mount_point(source)).map_err(child::typed).map_err(|error| {
+        work(source, self.layout.mount_point(source)).map_err(child::to_api_error).map_err(|error| {
             let message = format!("volume {} in {word} {source}: {}", site.name, error.message);
             io::Error::other(Error { message, ..error }.hint(format!("see: roost why {source}")))
         })
@@ -68,37 +68,37 @@ impl Volumes for SharedVolumes {
         self.driver
     }
 
-    fn create(&self, site: &Site) -> io::Result<()> {
-        self.with(site, |source, root| {
+    fn create(&self, site: &VolumeLocation) -> io::Result<()> {
+        self.with_source(site, |source, root| {
             let directory = root.join(VOLUMES).join(&site.name);
-            worker::ask::<()>(&Order::Create { root, volume: site.name.clone(), storage: site.storage.clone() })?;
+            worker::call::<()>(&Operation::Create { root, volume: site.name.clone(), storage: site.storage.clone() })?;
             if self.driver == Driver::Moosefs {
-                moosefs::set_up_volume(&self.layout.home(source), &directory, site.storage.size)?;
+                moosefs::set_up_volume(&self.layout.source_dir(source), &directory, site.storage.size)?;
             }
             Ok(())
         })
     }
 
-    fn attach(&self, site: &Site) -> io::Result<()> {
-        self.with(site, |source, root| {
+    fn attach(&self, site: &VolumeLocation) -> io::Result<()> {
+        self.with_source(site, |source, root| {
             let (at, volume) = (
                 bind_point(&self.layout, source, &site.name),
                 (!site.storage.is_whole_share(&site.name)).then(|| site.name.clone()),
             );
-            worker::ask_within::<()>(&Order::Bind { root, volume, at: at.clone() }, ATTACH, ())?;
+            worker::call_with_timeout::<()>(&Operation::Bind { root, volume, at: at.clone() }, ATTACH_TIMEOUT, ())?;
             link(site, &at)
         })
     }
 
-    fn destroy(&self, site: &Site) -> io::Result<()> {
-        self.with(site, |source, root| {
-            mount::answers(&self.layout, source).then_some(()).ok_or_else(child::silent)?;
-            worker::ask_within(&Order::Destroy { root, volume: site.name.clone() }, DESTROY, ())
+    fn destroy(&self, site: &VolumeLocation) -> io::Result<()> {
+        self.with_source(site, |source, root| {
+            mount::is_responsive(&self.layout, source).then_some(()).ok_or_else(child::timeout_error)?;
+            worker::call_with_timeout(&Operation::Destroy { root, volume: site.name.clone() }, DESTROY_TIMEOUT, ())
         })
     }
 }
 
-fn link(site: &Site, to: &Path) -> io::Result<()> {
+fn link(site: &VolumeLocation, to: &Path) -> io::Result<()> {
     fs::create_dir_all(&site.volumes)?;
     match symlink(to, site.path()) {
         Err(_) if site.path().read_link().is_ok_and(|known| known == to) => Ok(()),

@@ -2,8 +2,8 @@
 
 use super::{
     check::check,
-    child::{self, PATIENCE},
-    context::{private_directory, remove},
+    child::{self, DEFAULT_TIMEOUT},
+    context::{create_private_dir, remove},
     mounts,
 };
 use api::{Bytes, Error, noun::health::Space, shared::Check, volume::Storage};
@@ -29,7 +29,7 @@ use std::{
 pub const VOLUMES: &str = ".volumes";
 
 #[derive(Serialize, Deserialize)]
-pub enum Order {
+pub enum Operation {
     Check(Check),
     /// Mounts NFS with these options. Without any it binds a directory.
     Mount {
@@ -72,25 +72,29 @@ pub enum Order {
     },
 }
 
-pub fn command(order: &Order) -> io::Result<Command> {
+pub fn command(operation: &Operation) -> io::Result<Command> {
     let mut command = Command::new("/proc/self/exe");
-    command.args(["mount-worker", &serde_json::to_string(order)?]);
+    command.args(["mount-worker", &serde_json::to_string(operation)?]);
     Ok(command)
 }
 
-pub fn ask<T: DeserializeOwned>(order: &Order) -> io::Result<T> {
-    ask_within(order, PATIENCE, ())
+pub fn call<T: DeserializeOwned>(operation: &Operation) -> io::Result<T> {
+    call_with_timeout(operation, DEFAULT_TIMEOUT, ())
 }
 
-pub fn ask_within<T: DeserializeOwned>(order: &Order, patience: Duration, token: impl Send + 'static) -> io::Result<T> {
-    let answer = child::run_within(&mut command(order)?, patience, token)?;
+pub fn call_with_timeout<T: DeserializeOwned>(
+    operation: &Operation,
+    timeout: Duration,
+    token: impl Send + 'static,
+) -> io::Result<T> {
+    let answer = child::run_with_timeout(&mut command(operation)?, timeout, token)?;
     serde_json::from_str::<Result<T, Error>>(&answer)?.map_err(io::Error::other)
 }
 
 /// Carries out the order in the process's last argument, and prints the outcome. Returns the exit code.
 pub fn main() -> u8 {
-    let order = serde_json::from_str(&std::env::args().next_back().unwrap_or_default());
-    let outcome = order.map_err(io::Error::from).and_then(carry_out).map_err(child::typed);
+    let operation = serde_json::from_str(&std::env::args().next_back().unwrap_or_default());
+    let outcome = operation.map_err(io::Error::from).and_then(execute).map_err(child::to_api_error);
     u8::from(
         serde_json::to_writer(io::stdout(), &outcome)
             .and_then(|()| io::Write::flush(&mut io::stdout()).map_err(serde_json::Error::io))
@@ -98,20 +102,20 @@ pub fn main() -> u8 {
     )
 }
 
-fn carry_out(order: Order) -> io::Result<Value> {
-    match order {
-        Order::Check(asked) => return Ok(to_value(check(&asked)?)?),
-        Order::Probe(path) => return Ok(to_value(probe(&path)?)?),
-        Order::Mount { from, options, at } => {
+fn execute(operation: Operation) -> io::Result<Value> {
+    match operation {
+        Operation::Check(asked) => return Ok(to_value(check(&asked)?)?),
+        Operation::Probe(path) => return Ok(to_value(probe(&path)?)?),
+        Operation::Mount { from, options, at } => {
             let flags = if options.is_some() { MsFlags::MS_NOSUID | MsFlags::MS_NODEV } else { MsFlags::MS_BIND };
             mount(Some(from.as_str()), &at, Some("nfs4"), flags, options.as_deref())?;
         }
-        Order::Unmount { at, force } => unmount(&at, force)?,
-        Order::SetAttribute { path, key, value } => xattr::set(path, key, value.as_bytes())?,
-        Order::LayOut { root, set, done } => lay_out(&root, &set, &done)?,
-        Order::Create { root, volume, storage } => create(&root, &volume, &storage)?,
-        Order::Bind { root, volume, at } => bind(&root, volume.as_deref(), &at)?,
-        Order::Destroy { root, volume } => {
+        Operation::Unmount { at, force } => unmount(&at, force)?,
+        Operation::SetAttribute { path, key, value } => xattr::set(path, key, value.as_bytes())?,
+        Operation::LayOut { root, set, done } => lay_out(&root, &set, &done)?,
+        Operation::Create { root, volume, storage } => create(&root, &volume, &storage)?,
+        Operation::Bind { root, volume, at } => bind(&root, volume.as_deref(), &at)?,
+        Operation::Destroy { root, volume } => {
             enter_source(&root)?;
             enter(VOLUMES)
                 .and_then(|()| fs::remove_dir_all(volume))
@@ -177,7 +181,7 @@ fn enter_source(root: &Path) -> io::Result<()> {
 
 fn create(root: &Path, volume: &str, storage: &Storage) -> io::Result<()> {
     enter_source(root)?;
-    private_directory(Path::new(VOLUMES)).and_then(|()| enter(VOLUMES))?;
+    create_private_dir(Path::new(VOLUMES)).and_then(|()| enter(VOLUMES))?;
     match fs::create_dir(volume) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
         made => made.and_then(|()| enter(volume))?,
@@ -203,7 +207,7 @@ fn bind(root: &Path, volume: Option<&str>, at: &Path) -> io::Result<()> {
     }
     // Pods that start together bind the same volume.
     let binds = at.parent().unwrap_or(at);
-    let turn = private_directory(binds).and_then(|()| File::open(binds))?;
+    let turn = create_private_dir(binds).and_then(|()| File::open(binds))?;
     turn.lock()?;
     let identity = |path: &Path| path.metadata().map(|stat| (stat.dev(), stat.ino()));
     if identity(at).ok() != Some(identity(Path::new("."))?) || !can_be_bound(at, &binds.join(".probe"))? {

@@ -1,6 +1,6 @@
 //! The file: how it is made, what is in it, how it is read.
 
-use super::{FILE_FORMAT, room::Roomy};
+use super::{FILE_FORMAT, room::PreallocatedFile};
 use crate::{Entry, Result, Revision, StoreError};
 use bytes::Bytes;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
@@ -37,7 +37,7 @@ pub(super) struct Opened {
 pub(super) fn open(path: &Path) -> Result<Opened> {
     let failed = |cause: String| StoreError::Io { path: path.display().to_string(), cause };
     if !path.exists() {
-        make(path).map_err(&failed)?;
+        create(path).map_err(&failed)?;
     }
     let database = open_database(path, false).map_err(&failed)?;
     let [format, history, revision] = numbers(&database).map_err(|e| failed(format!("is not a store of ours: {e}")))?;
@@ -56,13 +56,13 @@ fn open_database(path: &Path, create: bool) -> Result<Database, String> {
         Err(TryLockError::WouldBlock) => return Err("is in use by another process".to_owned()),
         Err(TryLockError::Error(error)) => return Err(format!("cannot be locked: {error}")),
     }
-    let roomy = Roomy::new(file).map_err(|e| e.to_string())?;
+    let roomy = PreallocatedFile::new(file).map_err(|e| e.to_string())?;
     Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(roomy).map_err(|e| e.to_string())
 }
 
 /// Makes an empty store beside the path and moves it there when it is whole: a process killed on the way leaves nothing
 /// that looks like a store. The lock on the directory keeps two processes from doing so at once.
-fn make(path: &Path) -> Result<(), String> {
+fn create(path: &Path) -> Result<(), String> {
     let directory = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
@@ -72,7 +72,7 @@ fn make(path: &Path) -> Result<(), String> {
     if path.exists() {
         return Ok(());
     }
-    let beside = beside(path);
+    let beside = temp_path(path);
     match std::fs::remove_file(&beside) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(format!("cannot remove {}: {e}", beside.display())),
         _ => {}
@@ -81,7 +81,7 @@ fn make(path: &Path) -> Result<(), String> {
     std::fs::rename(&beside, path).and_then(|()| lock.sync_all()).map_err(|e| format!("cannot make it: {e}"))
 }
 
-fn beside(path: &Path) -> PathBuf {
+fn temp_path(path: &Path) -> PathBuf {
     let mut name: OsString = path.as_os_str().to_owned();
     name.push(".new");
     name.into()
@@ -127,7 +127,7 @@ pub(super) fn get(database: &Database, key: String) -> Result<Option<Entry>, red
 }
 
 /// Everything below a prefix, and the revision it is from.
-pub(super) fn below(database: &Database, prefix: &str) -> Result<(Revision, Vec<Entry>), redb::Error> {
+pub(super) fn read_prefix(database: &Database, prefix: &str) -> Result<(Revision, Vec<Entry>), redb::Error> {
     let transaction = database.begin_read()?;
     let revision = number(&transaction.open_table(NUMBERS)?, REVISION)?;
     let table = transaction.open_table(ENTRIES)?;

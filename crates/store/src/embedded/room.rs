@@ -19,57 +19,57 @@ use std::{
 };
 
 /// Room kept beyond twice the file, which is what a database grows to: 1 MiB for a large value that comes just then.
-const SPARE: u64 = 1 << 20;
+const EXTRA_RESERVE_BYTES: u64 = 1 << 20;
 /// A disk that had no room is asked again after this time.
-const PATIENCE: Duration = Duration::from_secs(1);
+const RESERVE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A file with room for itself. Who opens it has locked it.
 #[derive(Debug)]
-pub(super) struct Roomy {
+pub(super) struct PreallocatedFile {
     file: File,
-    ahead: Mutex<Ahead>,
+    reservation: Mutex<Reservation>,
 }
 
 /// Room behind the end.
 #[derive(Debug)]
-enum Ahead {
+enum Reservation {
     /// Up to this byte.
-    Taken(u64),
+    UpTo(u64),
     /// The disk had none at that time.
-    Refused(Instant),
+    Failed(Instant),
 }
 
-impl Roomy {
+impl PreallocatedFile {
     /// Takes the room that is missing. That there is none is no reason not to open a store.
     pub(super) fn new(file: File) -> io::Result<Self> {
         let length = file.metadata()?.len();
         if length > 0 {
             // One of an earlier version has holes.
-            let _ = take(&file, FallocateFlags::FALLOC_FL_KEEP_SIZE, length);
+            let _ = allocate(&file, FallocateFlags::FALLOC_FL_KEEP_SIZE, length);
         }
-        let roomy = Self { file, ahead: Mutex::new(Ahead::Taken(0)) };
-        roomy.look_ahead(length);
+        let roomy = Self { file, reservation: Mutex::new(Reservation::UpTo(0)) };
+        roomy.reserve_growth(length);
         Ok(roomy)
     }
 
-    fn look_ahead(&self, length: u64) {
-        let wanted = length * 2 + SPARE;
-        let mut ahead = self.ahead.lock().ignore_poison();
+    fn reserve_growth(&self, length: u64) {
+        let wanted = length * 2 + EXTRA_RESERVE_BYTES;
+        let mut ahead = self.reservation.lock().ignore_poison();
         let due = match *ahead {
-            Ahead::Taken(up_to) => up_to < wanted,
-            Ahead::Refused(at) => at.elapsed() >= PATIENCE,
+            Reservation::UpTo(up_to) => up_to < wanted,
+            Reservation::Failed(at) => at.elapsed() >= RESERVE_RETRY_INTERVAL,
         };
         if due {
-            *ahead = match take(&self.file, FallocateFlags::FALLOC_FL_KEEP_SIZE, wanted) {
-                Ok(()) => Ahead::Taken(wanted),
-                Err(_) => Ahead::Refused(base::env::instant()),
+            *ahead = match allocate(&self.file, FallocateFlags::FALLOC_FL_KEEP_SIZE, wanted) {
+                Ok(()) => Reservation::UpTo(wanted),
+                Err(_) => Reservation::Failed(base::env::instant()),
             };
         }
     }
 }
 
 /// Blocks for everything up to this byte. A file system that cannot do so has given what it can.
-fn take(file: &File, flags: FallocateFlags, length: u64) -> io::Result<()> {
+fn allocate(file: &File, flags: FallocateFlags, length: u64) -> io::Result<()> {
     let length = i64::try_from(length).map_err(io::Error::other)?;
     match fallocate(file, flags, 0, length) {
         Err(Errno::EOPNOTSUPP | Errno::ENOSYS) | Ok(()) => Ok(()),
@@ -77,7 +77,7 @@ fn take(file: &File, flags: FallocateFlags, length: u64) -> io::Result<()> {
     }
 }
 
-impl StorageBackend for Roomy {
+impl StorageBackend for PreallocatedFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
     }
@@ -88,19 +88,19 @@ impl StorageBackend for Roomy {
 
     fn set_len(&self, length: u64) -> io::Result<()> {
         if length > self.len()? {
-            take(&self.file, FallocateFlags::empty(), length)?;
+            allocate(&self.file, FallocateFlags::empty(), length)?;
         } else {
             // What was taken behind the end goes with the rest.
-            *self.ahead.lock().ignore_poison() = Ahead::Taken(0);
+            *self.reservation.lock().ignore_poison() = Reservation::UpTo(0);
         }
         self.file.set_len(length)?;
-        self.look_ahead(length);
+        self.reserve_growth(length);
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()?;
-        self.look_ahead(self.len()?);
+        self.reserve_growth(self.len()?);
         Ok(())
     }
 
@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn a_file_has_the_blocks_of_its_next_growth() {
         let file = tempfile::tempfile().unwrap();
-        let roomy = Roomy::new(file.try_clone().unwrap()).unwrap();
+        let roomy = PreallocatedFile::new(file.try_clone().unwrap()).unwrap();
         for length in [1 << 20, 2 << 20, 5 << 20, 1 << 20] {
             roomy.set_len(length).unwrap();
             let found = file.metadata().unwrap();

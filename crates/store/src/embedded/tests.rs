@@ -16,13 +16,13 @@ async fn what_was_committed_is_there_when_opened_again() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("store");
     let store = Embedded::open(&path).unwrap();
-    let history = store.history();
+    let history = store.history_id();
     assert_eq!(store.commit(Commit::new().put("a", "1").put("b", "1")).await, Ok(1));
     assert_eq!(store.commit(Commit::new().delete("a")).await, Ok(2));
     let before = store.read("").await.unwrap();
     drop(store);
     let store = Embedded::open(&path).unwrap();
-    assert_eq!((store.read("").await.unwrap(), store.history()), (before, history));
+    assert_eq!((store.read("").await.unwrap(), store.history_id()), (before, history));
     assert_eq!(store.commit(Commit::new().if_unchanged("b", 1)).await, Ok(3));
     // What came before is not in memory any more.
     let mut old = store.watch("b", 1).await.unwrap();
@@ -34,7 +34,7 @@ async fn what_was_committed_is_there_when_opened_again() {
 fn histories_differ() {
     let directory = tempfile::tempdir().unwrap();
     let [a, b] = ["a", "b"].map(|name| Embedded::open(&directory.path().join(name)).unwrap());
-    assert_ne!(a.history(), b.history());
+    assert_ne!(a.history_id(), b.history_id());
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn one_process_at_a_time() {
 }
 
 #[test]
-fn a_store_half_made_is_made_anew() {
+fn a_partly_created_store_is_recreated() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("store");
     let beside = directory.path().join("store.new");
@@ -94,7 +94,7 @@ fn a_store_half_made_is_made_anew() {
 }
 
 #[test]
-fn of_many_that_make_it_at_once_one_has_it() {
+fn only_one_of_many_concurrent_creators_opens_the_store() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("store");
     let stores: Vec<_> = std::thread::scope(|scope| {

@@ -1,13 +1,13 @@
 //! The one thread that writes: takes what is queued and makes it durable in one transaction.
 
 use super::{
-    Shared,
+    SharedState,
     file::{self, ENTRIES, NUMBERS, REVISION},
 };
 use crate::{
     Entry, Result, Revision, StoreError,
     commit::Prepared,
-    log::{Change, Log},
+    log::{Change, ChangeLog},
 };
 use redb::{Database, ReadableTable, Table};
 use std::{
@@ -29,29 +29,30 @@ pub(super) struct Queued {
 }
 
 /// Starts the thread. It ends when the queue's senders are gone and the queue is empty.
-pub(super) fn start(shared: Arc<Shared>, queue: mpsc::Receiver<Queued>) -> Result<JoinHandle<()>> {
+pub(super) fn start(shared: Arc<SharedState>, queue: mpsc::Receiver<Queued>) -> Result<JoinHandle<()>> {
     let path = shared.path.clone();
     let thread = Builder::new().name("store-writer".to_owned()).spawn(move || write_all(&shared, queue));
     thread.map_err(|e| StoreError::Io { path, cause: format!("cannot start the writer thread: {e}") })
 }
 
 /// Closes the log however the writer ends, so that no watcher waits for ever.
-struct CloseAtEnd<'a>(&'a Log);
+struct CloseOnDrop<'a>(&'a ChangeLog);
 
-impl Drop for CloseAtEnd<'_> {
+impl Drop for CloseOnDrop<'_> {
     fn drop(&mut self) {
         self.0.close();
     }
 }
 
-fn write_all(shared: &Shared, mut queue: mpsc::Receiver<Queued>) {
-    let _close = CloseAtEnd(&shared.log);
+fn write_all(shared: &SharedState, mut queue: mpsc::Receiver<Queued>) {
+    let _close = CloseOnDrop(&shared.log);
     while let Some(first) = queue.blocking_recv() {
-        let (commits, replies): (Vec<_>, Vec<_>) = gather(first, &mut queue).into_iter().map(|q| (q.commit, q.reply)).unzip();
+        let (commits, replies): (Vec<_>, Vec<_>) =
+            collect_batch(first, &mut queue).into_iter().map(|q| (q.commit, q.reply)).unzip();
         match write(&shared.database, commits) {
-            Ok(outcomes) => answer(&shared.log, outcomes, replies),
+            Ok(outcomes) => publish_results(&shared.log, outcomes, replies),
             Err(e) => {
-                let error = shared.failed(e);
+                let error = shared.io_error(e);
                 tracing::error!(%error, commits = replies.len(), "commits failed");
                 replies.into_iter().for_each(|reply| drop(reply.send(Err(error.clone()))));
                 // The database can be used no more, not even read, until it is opened again. Whose store it is sees it closed.
@@ -62,7 +63,7 @@ fn write_all(shared: &Shared, mut queue: mpsc::Receiver<Queued>) {
 }
 
 /// What is queued now, within the bounds of a batch.
-fn gather(first: Queued, queue: &mut mpsc::Receiver<Queued>) -> Vec<Queued> {
+fn collect_batch(first: Queued, queue: &mut mpsc::Receiver<Queued>) -> Vec<Queued> {
     let mut bytes = first.commit.bytes;
     let mut batch = vec![first];
     while batch.len() < MAX_BATCH && bytes < MAX_BATCH_BYTES {
@@ -74,7 +75,7 @@ fn gather(first: Queued, queue: &mut mpsc::Receiver<Queued>) -> Vec<Queued> {
 }
 
 /// Watchers first: who is told of its own commit finds it in every watch.
-fn answer(log: &Log, outcomes: Vec<Result<Change>>, replies: Vec<oneshot::Sender<Result<Revision>>>) {
+fn publish_results(log: &ChangeLog, outcomes: Vec<Result<Change>>, replies: Vec<oneshot::Sender<Result<Revision>>>) {
     for (outcome, reply) in outcomes.into_iter().zip(replies) {
         let told = outcome.map(|change| {
             let revision = change.revision;
@@ -112,18 +113,18 @@ fn write(database: &Database, commits: Vec<Prepared>) -> Result<Vec<Result<Chang
 }
 
 /// Refused or failed.
-enum Not {
+enum CheckError {
     Refused(StoreError),
     Failed(redb::Error),
 }
 
-impl From<StoreError> for Not {
+impl From<StoreError> for CheckError {
     fn from(error: StoreError) -> Self {
         Self::Refused(error)
     }
 }
 
-impl From<redb::StorageError> for Not {
+impl From<redb::StorageError> for CheckError {
     fn from(error: redb::StorageError) -> Self {
         Self::Failed(error.into())
     }
@@ -135,11 +136,11 @@ fn apply(
     commit: Prepared,
     revision: Revision,
 ) -> Result<Result<Change>, redb::Error> {
-    let last_change = |key: &str| Ok::<_, Not>(entries.get(key)?.map_or(0, |found| found.value().0));
+    let last_change = |key: &str| Ok::<_, CheckError>(entries.get(key)?.map_or(0, |found| found.value().0));
     match commit.check(last_change) {
         Ok(()) => {}
-        Err(Not::Refused(error)) => return Ok(Err(error)),
-        Err(Not::Failed(error)) => return Err(error),
+        Err(CheckError::Refused(error)) => return Ok(Err(error)),
+        Err(CheckError::Failed(error)) => return Err(error),
     }
     let mut change = Change { revision, puts: Vec::new(), deletes: Vec::new() };
     for (key, value) in commit.writes {
@@ -156,10 +157,10 @@ fn apply(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Commit, MAX_VALUE, State};
+    use crate::{Commit, KeyState, MAX_VALUE};
 
     #[test]
-    fn each_commit_of_a_batch_meets_what_those_before_it_left() {
+    fn each_commit_in_a_batch_sees_the_earlier_ones() {
         let directory = tempfile::tempdir().unwrap();
         let opened = file::open(&directory.path().join("store")).unwrap();
         let batch = [
@@ -172,10 +173,15 @@ mod tests {
         let outcomes = write(&opened.database, batch.map(|c| c.prepare().unwrap()).into()).unwrap();
         let revisions: Vec<_> = outcomes.into_iter().map(|outcome| outcome.map(|change| change.revision)).collect();
         let refused = |key: &str, expected, found| Err(StoreError::Refused { key: key.to_owned(), expected, found });
-        let expected =
-            [Ok(1), refused("a", State::Absent, State::At(1)), Ok(2), refused("b", State::Present, State::Absent), Ok(3)];
+        let expected = [
+            Ok(1),
+            refused("a", KeyState::Absent, KeyState::At(1)),
+            Ok(2),
+            refused("b", KeyState::Present, KeyState::Absent),
+            Ok(3),
+        ];
         assert_eq!(revisions, expected);
-        let (revision, entries) = file::below(&opened.database, "").unwrap();
+        let (revision, entries) = file::read_prefix(&opened.database, "").unwrap();
         let found: Vec<_> = entries.iter().map(|e| (e.key.as_str(), e.value.as_ref(), e.revision)).collect();
         assert_eq!((revision, found), (3, vec![("a", &b"3"[..], 3)]));
     }
@@ -190,11 +196,11 @@ mod tests {
         for _ in 0..MAX_BATCH + 10 {
             send.try_send(queued(Commit::new())).map_err(|_| "full").unwrap();
         }
-        assert_eq!(gather(queued(Commit::new()), &mut queue).len(), MAX_BATCH);
-        assert_eq!(gather(queued(Commit::new()), &mut queue).len(), 12);
+        assert_eq!(collect_batch(queued(Commit::new()), &mut queue).len(), MAX_BATCH);
+        assert_eq!(collect_batch(queued(Commit::new()), &mut queue).len(), 12);
         for _ in 0..5 {
             send.try_send(queued(Commit::new().put("k", vec![0; MAX_VALUE]))).map_err(|_| "full").unwrap();
         }
-        assert_eq!(gather(queued(Commit::new()), &mut queue).len(), 1 + MAX_BATCH_BYTES / MAX_VALUE);
+        assert_eq!(collect_batch(queued(Commit::new()), &mut queue).len(), 1 + MAX_BATCH_BYTES / MAX_VALUE);
     }
 }

@@ -5,11 +5,11 @@ use crate::Time;
 use tar::{EntryType, GnuSparseHeader, Header};
 
 /// Pax keys of extended attributes begin so (the form GNU tar, star and Go's archive/tar share).
-const XATTR: &[u8] = b"SCHILY.xattr.";
+const XATTR_PREFIX: &[u8] = b"SCHILY.xattr.";
 /// Attributes that are taken, by name: file capabilities and access control lists (acl(5)). Users' own are taken as well.
-const TAKEN: [&[u8]; 3] = [b"security.capability", b"system.posix_acl_access", b"system.posix_acl_default"];
+const ALLOWED_XATTRS: [&[u8]; 3] = [b"security.capability", b"system.posix_acl_access", b"system.posix_acl_default"];
 /// What overlays note beside files in user namespaces: none of an archive's business.
-const OVERLAY: &[u8] = b"user.overlay.";
+const OVERLAY_PREFIX: &[u8] = b"user.overlay.";
 
 /// What extension headers said about the entry to come.
 #[derive(Default)]
@@ -31,11 +31,11 @@ impl Extension {
     }
 
     /// Takes in the data of one extension header.
-    pub fn take(&mut self, kind: EntryType, mut text: Vec<u8>) -> Result<(), String> {
+    pub fn parse_header(&mut self, kind: EntryType, mut text: Vec<u8>) -> Result<(), String> {
         match kind {
             // Comments and defaults for the whole archive; none in use concerns us.
             EntryType::XGlobalHeader => return Ok(()),
-            EntryType::XHeader => records(&text, |key, value| self.record(key, value))?,
+            EntryType::XHeader => for_each_record(&text, |key, value| self.apply_record(key, value))?,
             long => {
                 while text.last() == Some(&0) {
                     text.pop();
@@ -47,20 +47,20 @@ impl Extension {
         Ok(())
     }
 
-    fn record(&mut self, key: &[u8], value: &[u8]) -> Result<(), String> {
+    fn apply_record(&mut self, key: &[u8], value: &[u8]) -> Result<(), String> {
         let bad = || format!("pax record {} has the value {}", key.escape_ascii(), value.escape_ascii());
         match key {
             b"path" => self.path = Some(value.to_vec()),
             b"linkpath" => self.link = Some(value.to_vec()),
-            b"size" => self.size = Some(number(value).ok_or_else(bad)?),
-            b"uid" => self.uid = Some(number(value).ok_or_else(bad)?),
-            b"gid" => self.gid = Some(number(value).ok_or_else(bad)?),
+            b"size" => self.size = Some(parse_number(value).ok_or_else(bad)?),
+            b"uid" => self.uid = Some(parse_number(value).ok_or_else(bad)?),
+            b"gid" => self.gid = Some(parse_number(value).ok_or_else(bad)?),
             b"mtime" => self.mtime = Some(Time::parse(value).ok_or_else(bad)?),
             sparse if sparse.starts_with(b"GNU.sparse.") => {
                 return Err("sparse files in pax form are not supported: make the archive without --sparse".to_owned());
             }
             _ => {
-                let name = key.strip_prefix(XATTR).filter(|name| is_taken(name));
+                let name = key.strip_prefix(XATTR_PREFIX).filter(|name| is_allowed_xattr(name));
                 self.xattrs.extend(name.map(|name| (name.to_vec(), value.to_vec())));
             }
         }
@@ -68,16 +68,16 @@ impl Extension {
     }
 }
 
-fn is_taken(name: &[u8]) -> bool {
-    TAKEN.contains(&name) || name.starts_with(b"user.") && !name.starts_with(OVERLAY) && !name.contains(&0)
+fn is_allowed_xattr(name: &[u8]) -> bool {
+    ALLOWED_XATTRS.contains(&name) || name.starts_with(b"user.") && !name.starts_with(OVERLAY_PREFIX) && !name.contains(&0)
 }
 
 /// Calls `each` for every record: decimal length of the whole, space, key, `=`, value, newline.
-fn records(mut text: &[u8], mut each: impl FnMut(&[u8], &[u8]) -> Result<(), String>) -> Result<(), String> {
+fn for_each_record(mut text: &[u8], mut each: impl FnMut(&[u8], &[u8]) -> Result<(), String>) -> Result<(), String> {
     let bad = || "a pax record is malformed".to_owned();
     while !text.is_empty() {
         let space = text.iter().position(|b| *b == b' ').ok_or_else(bad)?;
-        let length = number(text.get(..space).unwrap_or_default()).and_then(|n| usize::try_from(n).ok()).ok_or_else(bad)?;
+        let length = parse_number(text.get(..space).unwrap_or_default()).and_then(|n| usize::try_from(n).ok()).ok_or_else(bad)?;
         let record = text.get(space + 1..length).and_then(|r| r.strip_suffix(b"\n")).ok_or_else(bad)?;
         let equals = record.iter().position(|b| *b == b'=').ok_or_else(bad)?;
         let (key, value) = record.split_at(equals);
@@ -87,24 +87,25 @@ fn records(mut text: &[u8], mut each: impl FnMut(&[u8], &[u8]) -> Result<(), Str
     Ok(())
 }
 
-fn number(text: &[u8]) -> Option<u64> {
+fn parse_number(text: &[u8]) -> Option<u64> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
 /// Header and extension as an entry.
 pub fn entry(header: &Header, extension: Extension) -> Result<Entry, String> {
-    let said = |e: std::io::Error| e.to_string();
+    let to_message = |e: std::io::Error| e.to_string();
     let path = extension.path.unwrap_or_else(|| header.path_bytes().into_owned());
     let link = extension.link.or_else(|| header.link_name_bytes().map(|l| l.into_owned())).unwrap_or_default();
     let kind = kind(header, &path)?;
     let old = header.as_old();
-    let claimed = extension.size.map_or_else(|| field(&old.size, header.entry_size()), Ok)?;
+    let claimed = extension.size.map_or_else(|| numeric_field(&old.size, header.entry_size()), Ok)?;
     // Only files have data, whatever the field says (as in Go's archive/tar, which most images were written with).
     let stored = if kind == Kind::File { claimed } else { 0 };
     let device = match kind {
-        Kind::Character | Kind::Block => {
-            (header.device_major().map_err(said)?.unwrap_or_default(), header.device_minor().map_err(said)?.unwrap_or_default())
-        }
+        Kind::Character | Kind::Block => (
+            header.device_major().map_err(to_message)?.unwrap_or_default(),
+            header.device_minor().map_err(to_message)?.unwrap_or_default(),
+        ),
         _ => (0, 0),
     };
     Ok(Entry {
@@ -114,22 +115,22 @@ pub fn entry(header: &Header, extension: Extension) -> Result<Entry, String> {
         stored,
         size: stored,
         pieces: Vec::new(),
-        mode: field(&old.mode, header.mode())? & 0o7777,
-        uid: extension.uid.map_or_else(|| field(&old.uid, header.uid()), Ok)?,
-        gid: extension.gid.map_or_else(|| field(&old.gid, header.gid()), Ok)?,
-        mtime: extension.mtime.map_or_else(|| field(&old.mtime, header.mtime()).map(whole), Ok)?,
+        mode: numeric_field(&old.mode, header.mode())? & 0o7777,
+        uid: extension.uid.map_or_else(|| numeric_field(&old.uid, header.uid()), Ok)?,
+        gid: extension.gid.map_or_else(|| numeric_field(&old.gid, header.gid()), Ok)?,
+        mtime: extension.mtime.map_or_else(|| numeric_field(&old.mtime, header.mtime()).map(time_from_seconds), Ok)?,
         device,
         xattrs: extension.xattrs,
     })
 }
 
 /// Headers know whole seconds only.
-const fn whole(seconds: u64) -> Time {
+const fn time_from_seconds(seconds: u64) -> Time {
     Time { seconds: seconds.cast_signed(), nanos: 0 }
 }
 
 /// A number of the header; a blank one is zero.
-fn field<T: Default>(raw: &[u8], read: std::io::Result<T>) -> Result<T, String> {
+fn numeric_field<T: Default>(raw: &[u8], read: std::io::Result<T>) -> Result<T, String> {
     if raw.iter().all(|b| matches!(b, 0 | b' ')) { Ok(T::default()) } else { read.map_err(|e| e.to_string()) }
 }
 

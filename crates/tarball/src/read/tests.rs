@@ -3,7 +3,7 @@
 use super::*;
 use tar::Builder;
 
-fn all(bytes: &[u8]) -> Result<Vec<(Entry, Vec<u8>)>, TarError> {
+fn read_all(bytes: &[u8]) -> Result<Vec<(Entry, Vec<u8>)>, TarError> {
     let mut walker = Walker::new(bytes);
     let mut found = Vec::new();
     while let Some(entry) = walker.advance()? {
@@ -40,7 +40,7 @@ fn reads_what_the_tar_crate_writes() {
         ])
         .unwrap();
     builder.append_data(&mut header(EntryType::Regular, 0), "short", &b""[..]).unwrap();
-    let found = all(&builder.into_inner().unwrap()).unwrap();
+    let found = read_all(&builder.into_inner().unwrap()).unwrap();
     let (tool, data) = &found[0];
     assert_eq!((&tool.path[..], &data[..], tool.mode, tool.uid, tool.gid), (&b"bin/tool"[..], &b"hello"[..], 0o4755, 7, 8));
     assert_eq!((tool.mtime, tool.kind, tool.size), (Time { seconds: 1_700_000_000, nanos: 0 }, Kind::File, 5));
@@ -54,7 +54,7 @@ fn reads_what_the_tar_crate_writes() {
 }
 
 #[test]
-fn every_cut_is_noticed_or_leaves_no_end_marker() {
+fn every_truncation_is_an_error_or_lacks_the_end_marker() {
     let mut builder = Builder::new(Vec::new());
     builder.append_data(&mut header(EntryType::Regular, 700), "a", &[1u8; 700][..]).unwrap();
     builder.append_data(&mut header(EntryType::Regular, 10), "b", &[2u8; 10][..]).unwrap();
@@ -69,35 +69,35 @@ fn every_cut_is_noticed_or_leaves_no_end_marker() {
                 Err(e) => break Err(e),
             }
         };
-        assert!(matches!(outcome, Err(TarError::Truncated(_))) || !walker.marked_end(), "cut at {cut}: {outcome:?}");
+        assert!(matches!(outcome, Err(TarError::Truncated(_))) || !walker.has_end_marker(), "cut at {cut}: {outcome:?}");
     }
 }
 
 #[test]
-fn claims_are_bounded_before_they_are_believed() {
+fn oversized_and_invalid_headers_are_rejected() {
     let huge = |kind| {
         let mut header = header(kind, 1 << 40);
         header.set_path("././@LongLink").unwrap();
         header.set_cksum();
-        all(header.as_bytes()).unwrap_err().to_string()
+        read_all(header.as_bytes()).unwrap_err().to_string()
     };
     for kind in [EntryType::GNULongName, EntryType::GNULongLink, EntryType::XHeader] {
         assert!(huge(kind).contains("too long"), "{kind:?}");
     }
-    assert!(all(&[b'x'; 512]).unwrap_err().to_string().contains("check sum"));
+    assert!(read_all(&[b'x'; 512]).unwrap_err().to_string().contains("check sum"));
     let mut strange = header(EntryType::new(b'Q'), 0);
     strange.set_path("what").unwrap();
     strange.set_cksum();
-    assert!(all(strange.as_bytes()).unwrap_err().to_string().contains("unknown type"));
+    assert!(read_all(strange.as_bytes()).unwrap_err().to_string().contains("unknown type"));
 }
 
 #[test]
-fn what_is_quoted_of_a_damaged_header_cannot_act_on_a_terminal() {
+fn errors_escape_control_characters_from_headers() {
     let mut device = header(EntryType::Char, 0);
     device.set_path("null").unwrap();
     device.as_gnu_mut().unwrap().dev_major.copy_from_slice(b"\x1b[2J\x1b[1m");
     device.set_cksum();
-    let says = all(device.as_bytes()).unwrap_err().to_string();
+    let says = read_all(device.as_bytes()).unwrap_err().to_string();
     assert!(says.contains(r"\u{1b}[2J") && !says.contains(char::is_control), "{says}");
 }
 
@@ -105,7 +105,7 @@ fn what_is_quoted_of_a_damaged_header_cannot_act_on_a_terminal() {
 fn malformed_pax_records_are_refused() {
     for bad in ["5 a=b\n", "999 a=b\n", "x a=b\n", "7 size=", "12 size=-10\n", "6 abc\n", "22 GNU.sparse.major=1\n"] {
         let mut extension = extension::Extension::default();
-        assert!(extension.take(EntryType::XHeader, bad.as_bytes().to_vec()).is_err(), "{bad:?}");
+        assert!(extension.parse_header(EntryType::XHeader, bad.as_bytes().to_vec()).is_err(), "{bad:?}");
     }
 }
 
@@ -123,7 +123,7 @@ fn sparse_files_keep_their_pieces() {
     let mut archive = bytes.as_bytes().to_vec();
     archive.extend([7u8; 522]);
     archive.extend([0u8; 502 + 1024]);
-    let found = all(&archive).unwrap();
+    let found = read_all(&archive).unwrap();
     assert_eq!((found[0].0.size, &found[0].0.pieces[..]), (1 << 21, &[(0, 512), (1 << 20, 10)][..]));
     assert_eq!(found[0].1.len(), 522);
 }
@@ -131,7 +131,7 @@ fn sparse_files_keep_their_pieces() {
 proptest::proptest! {
     #[test]
     fn no_input_makes_it_panic_or_read_without_end(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..4096)) {
-        let _either = all(&bytes);
+        let _either = read_all(&bytes);
     }
 
     #[test]
@@ -142,6 +142,6 @@ proptest::proptest! {
         let mut bytes = builder.into_inner().unwrap();
         let at = at % bytes.len();
         bytes[at] ^= with;
-        let _either = all(&bytes);
+        let _either = read_all(&bytes);
     }
 }

@@ -14,8 +14,8 @@ use tokio::{
 };
 
 /// TCP connections at a time, and how long each may last.
-const CONNECTIONS: usize = 32;
-const PATIENCE: Duration = Duration::from_secs(3);
+const MAX_CONNECTIONS: usize = 32;
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Port 53 of one address. Questions wait in the sockets until it serves.
 pub struct Responder {
@@ -33,18 +33,18 @@ impl Responder {
 
     /// Answers until it is dropped.
     pub async fn serve(&self, proof: &str) -> Infallible {
-        let streams = join_all((0..CONNECTIONS).map(|_| self.streams(proof)));
-        tokio::join!(self.datagrams(proof), streams);
+        let streams = join_all((0..MAX_CONNECTIONS).map(|_| self.serve_tcp(proof)));
+        tokio::join!(self.serve_udp(proof), streams);
         std::future::pending().await
     }
 
-    async fn streams(&self, proof: &str) {
+    async fn serve_tcp(&self, proof: &str) {
         while let Ok((stream, _)) = self.tcp.accept().await {
-            let _ = tokio::time::timeout(PATIENCE, self.converse(stream, proof)).await;
+            let _ = tokio::time::timeout(CONNECTION_TIMEOUT, self.serve_connection(stream, proof)).await;
         }
     }
 
-    async fn datagrams(&self, proof: &str) {
+    async fn serve_udp(&self, proof: &str) {
         let mut question = [0; 1_232];
         while let Ok((length, from)) = self.udp.recv_from(&mut question).await {
             if let Some(reply) = answer(&question[..length], &self.name, proof) {
@@ -53,7 +53,7 @@ impl Responder {
         }
     }
 
-    async fn converse(&self, mut stream: TcpStream, proof: &str) -> Option<()> {
+    async fn serve_connection(&self, mut stream: TcpStream, proof: &str) -> Option<()> {
         loop {
             let mut question = vec![0; stream.read_u16().await.ok()?.into()];
             stream.read_exact(&mut question).await.ok()?;

@@ -37,7 +37,8 @@ pub struct Transport {
 
 impl Transport {
     pub fn new(acme: &Acme) -> Result<Self> {
-        let unusable = |error: reqwest::Error| Error::failed(format!("the CA's root cannot be used: {}", web::cause(&error)));
+        let unusable =
+            |error: reqwest::Error| Error::failed(format!("the CA's root cannot be used: {}", web::root_cause(&error)));
         let mut client = web::builder().timeout(REQUEST_TIMEOUT);
         if let Some(ca) = &acme.ca {
             client = client.tls_certs_only(reqwest::Certificate::from_pem_bundle(ca.as_bytes()).map_err(unusable)?);
@@ -75,12 +76,12 @@ impl Transport {
     async fn send(&self, request: reqwest::RequestBuilder) -> Result<Response<Bytes>, Unavailable> {
         let unreachable = |cause: String| Unavailable(format!("cannot speak with the CA: {cause}"));
         self.set_retry_after(None);
-        let response = request.send().await.map_err(|error| unreachable(web::cause(&error)))?;
+        let response = request.send().await.map_err(|error| unreachable(web::root_cause(&error)))?;
         let (mut head, body) = Response::<reqwest::Body>::from(response).into_parts();
         self.set_retry_after(parse_retry_after(&head.headers, Timestamp(base::env::now_millis())));
         // The library adds the header's value to a time without a check, and panics at a huge one.
         head.headers.remove(header::RETRY_AFTER);
-        let body = Limited::new(body, BODY_MAX).collect().await.map_err(|error| unreachable(web::cause(&*error)))?;
+        let body = Limited::new(body, BODY_MAX).collect().await.map_err(|error| unreachable(web::root_cause(&*error)))?;
         Ok(Response::from_parts(head, body.to_bytes()))
     }
 
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn outages_and_rate_limits_are_told_from_rejections() {
+    fn outages_and_rate_limits_are_distinguished_from_rejections() {
         let response = |status: u16, body: &'static str| Response::builder().status(status).body(Bytes::from(body)).unwrap();
         let (limited, gateway) = (response(429, r#"{"detail": "too many"}"#), response(502, "<html>"));
         assert!(is_unavailable(&limited) && is_unavailable(&gateway));

@@ -1,6 +1,6 @@
 //! A request to a server, and where that server is.
 
-use super::link::Linked;
+use super::link::LinkConnector;
 use crate::{io::Upgraded, tls::Remote};
 use api::{Error, Result};
 use axum::body::Body;
@@ -38,7 +38,7 @@ pub(crate) enum Endpoint {
     Tls(Remote),
     /// TLS inside a stream that this function opens.
     Dialled(Remote, Box<dyn Fn() -> BoxFuture<'static, Result<Upgraded>> + Send + Sync>),
-    Linked(Linked),
+    Linked(LinkConnector),
 }
 
 impl Endpoint {

@@ -7,26 +7,26 @@ use http::StatusCode;
 use std::error::Error as StdError;
 
 /// Characters of a foreign answer that are shown.
-const SHOWN: usize = 200;
+const MAX_SHOWN_CHARS: usize = 200;
 
 impl Endpoint {
     /// The connection broke off before the request was answered.
-    pub(crate) fn lost(&self, call: &Call, error: &hyper::Error) -> Error {
+    pub(crate) fn connection_error(&self, call: &Call, error: &hyper::Error) -> Error {
         if let Endpoint::Tls(remote) | Endpoint::Dialled(remote, _) = self
             && let Some(error) = explain_io(error, remote)
         {
             return error;
         }
         if error.is_user() {
-            let cause = error.source().map_or_else(|| error.to_string(), innermost);
+            let cause = error.source().map_or_else(|| error.to_string(), root_cause);
             return Error::failed(format!("what {call} should send cannot be read: {cause}"));
         }
         let peer = self.name();
-        Error::unreachable(format!("{peer} broke off the connection before it answered {call}")).detail(innermost(error))
+        Error::unreachable(format!("{peer} broke off the connection before it answered {call}")).detail(root_cause(error))
     }
 }
 
-fn innermost(error: &(dyn StdError + 'static)) -> String {
+fn root_cause(error: &(dyn StdError + 'static)) -> String {
     let mut last = error;
     while let Some(cause) = last.source() {
         last = cause;
@@ -35,14 +35,14 @@ fn innermost(error: &(dyn StdError + 'static)) -> String {
 }
 
 /// The server's "no": its own words if it is a server of ours.
-pub(crate) fn answered(call: &Call, status: StatusCode, body: &[u8]) -> Error {
+pub(crate) fn response_error(call: &Call, status: StatusCode, body: &[u8]) -> Error {
     if let Ok(error) = serde_json::from_slice::<Error>(body) {
         return error;
     }
     let error = Error::new(kind(status), format!("{call} was answered with {status}"));
     match String::from_utf8_lossy(body).trim() {
         "" => error,
-        text => error.detail(text.chars().take(SHOWN).collect::<String>()),
+        text => error.detail(text.chars().take(MAX_SHOWN_CHARS).collect::<String>()),
     }
 }
 

@@ -17,16 +17,16 @@ use std::{
 use tokio::{net::lookup_host, time::timeout};
 
 /// Head start of one address over the next (RFC 8305, section 5).
-const HEAD_START: Duration = Duration::from_millis(250);
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-pub(crate) struct Linked {
+pub(crate) struct LinkConnector {
     link: Link,
     pub authorization: HeaderValue,
     /// Index of the address that answered last. It is tried first.
     preferred: AtomicUsize,
 }
 
-impl Linked {
+impl LinkConnector {
     pub fn new(link: Link) -> Result<Self> {
         let header = HeaderValue::try_from(format!("Bearer {}", link.token));
         let mut authorization = header.map_err(|_| Error::usage("the token cannot be sent as a header"))?;
@@ -65,7 +65,7 @@ async fn race<T>(attempts: Vec<impl Future<Output = Result<T>>>) -> Result<T> {
     let (mut waiting, mut running, mut errors) = (attempts.into_iter(), FuturesUnordered::new(), Vec::new());
     loop {
         running.extend(waiting.next());
-        match timeout(HEAD_START, running.next()).await {
+        match timeout(ATTEMPT_DELAY, running.next()).await {
             Ok(Some(Ok(winner))) => return Ok(winner),
             Ok(Some(Err(error))) => errors.push(error),
             Ok(None) if errors.len() == 1 => return Err(errors.remove(0)),
@@ -90,7 +90,7 @@ mod tests {
     async fn a_silent_address_costs_one_head_start_and_a_refusing_one_nothing() {
         let began = base::env::timer();
         assert_eq!(race(vec![attempt(3000, false), attempt(0, false), attempt(10, true)]).await, Ok(10));
-        assert_eq!(began.elapsed(), HEAD_START + Duration::from_millis(10));
+        assert_eq!(began.elapsed(), ATTEMPT_DELAY + Duration::from_millis(10));
         assert_eq!(race(vec![attempt(900, true), attempt(1, false)]).await, Ok(900));
         assert_eq!(race(vec![attempt(900, false), attempt(1, false)]).await.unwrap_err().details, ["1", "900"]);
     }

@@ -25,11 +25,11 @@ use std::{
 /// Idle connections kept for one server.
 const IDLE_MAX: usize = 4;
 /// How long one is kept: less than [`crate::server::HEADER_TIMEOUT`], after which the server closes it.
-const IDLE_FOR: Duration = Duration::from_secs(25);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a connection that has just worked may be given to a stream, which cannot be sent again if the connection is stale.
-const OFFERED_FOR: Duration = Duration::from_millis(100);
+const STREAM_REUSE_WINDOW: Duration = Duration::from_millis(100);
 /// Longest answer that is taken whole.
-pub(crate) const ANSWER_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 
 pub(crate) type Sender = SendRequest<Body>;
 
@@ -43,8 +43,8 @@ pub(crate) struct Pool {
 }
 
 /// A request that failed: whether it may be sent again, and why it failed.
-struct Broken {
-    again: bool,
+struct RequestFailure {
+    can_retry: bool,
     error: Error,
 }
 
@@ -61,7 +61,7 @@ impl Pool {
     /// The connection that was offered a moment ago, or a new one.
     pub async fn connect_for_stream(&self) -> Result<Sender> {
         let offered = self.offered.lock().ignore_poison().take();
-        match offered.filter(|at| at.elapsed() < OFFERED_FOR).and_then(|_| self.take()) {
+        match offered.filter(|at| at.elapsed() < STREAM_REUSE_WINDOW).and_then(|_| self.take_idle()) {
             Some(sender) => Ok(sender),
             None => self.connect().await,
         }
@@ -89,38 +89,39 @@ impl Pool {
     /// Sends a small request over a kept connection, or a new one. Tried once more, on a new one, if the kept connection turns
     /// out to be stale and nothing has been done yet: nothing of the request was sent, or it is a `GET`.
     pub async fn exchange(&self, call: &Call, body: Bytes) -> Result<(StatusCode, Bytes)> {
-        if let Some(kept) = self.take() {
-            match self.once(kept, call, body.clone()).await {
-                Err(Broken { again: true, error }) => tracing::debug!(%error, "kept connection was stale"),
-                Err(Broken { error, .. }) => return Err(error),
+        if let Some(kept) = self.take_idle() {
+            match self.try_exchange(kept, call, body.clone()).await {
+                Err(RequestFailure { can_retry: true, error }) => tracing::debug!(%error, "kept connection was stale"),
+                Err(RequestFailure { error, .. }) => return Err(error),
                 Ok(answer) => return Ok(answer),
             }
         }
         let fresh = self.connect().await?;
-        self.once(fresh, call, body).await.map_err(|broken| broken.error)
+        self.try_exchange(fresh, call, body).await.map_err(|broken| broken.error)
     }
 
-    async fn once(&self, mut sender: Sender, call: &Call, body: Bytes) -> Result<(StatusCode, Bytes), Broken> {
+    async fn try_exchange(&self, mut sender: Sender, call: &Call, body: Bytes) -> Result<(StatusCode, Bytes), RequestFailure> {
         let idempotent = call.method == Method::GET;
-        let broken = |error| Broken { again: idempotent, error };
-        let request = self.endpoint.request(call, Body::from(body)).map_err(|error| Broken { again: false, error })?;
-        let answer = sender.try_send_request(request).await.map_err(|mut unsent| Broken {
-            again: idempotent || unsent.take_message().is_some(),
-            error: self.endpoint.lost(call, unsent.error()),
+        let broken = |error| RequestFailure { can_retry: idempotent, error };
+        let request =
+            self.endpoint.request(call, Body::from(body)).map_err(|error| RequestFailure { can_retry: false, error })?;
+        let answer = sender.try_send_request(request).await.map_err(|mut unsent| RequestFailure {
+            can_retry: idempotent || unsent.take_message().is_some(),
+            error: self.endpoint.connection_error(call, unsent.error()),
         })?;
         let answer = collect(call, &self.endpoint, answer).await.map_err(broken)?;
-        self.keep(sender);
+        self.put_idle(sender);
         Ok(answer)
     }
 
-    fn take(&self) -> Option<Sender> {
+    fn take_idle(&self) -> Option<Sender> {
         let now = env::instant();
         let mut idle = self.lock();
-        idle.retain(|(sender, since)| sender.is_ready() && now.duration_since(*since) < IDLE_FOR);
+        idle.retain(|(sender, since)| sender.is_ready() && now.duration_since(*since) < IDLE_TIMEOUT);
         idle.pop().map(|(sender, _)| sender)
     }
 
-    fn keep(&self, sender: Sender) {
+    fn put_idle(&self, sender: Sender) {
         let mut idle = self.lock();
         if idle.len() < IDLE_MAX && !sender.is_closed() {
             idle.push((sender, env::instant()));
@@ -135,13 +136,13 @@ impl Pool {
 /// The whole answer, at most [`ANSWER_MAX`] bytes.
 pub(crate) async fn collect(call: &Call, endpoint: &Endpoint, answer: Response<Incoming>) -> Result<(StatusCode, Bytes)> {
     let status = answer.status();
-    match Limited::new(answer.into_body(), ANSWER_MAX).collect().await {
+    match Limited::new(answer.into_body(), MAX_RESPONSE_BYTES).collect().await {
         Ok(body) => Ok((status, body.to_bytes())),
         Err(error) if error.is::<LengthLimitError>() => {
-            Err(Error::failed(format!("the answer to {call} is longer than {} MiB", ANSWER_MAX >> 20)))
+            Err(Error::failed(format!("the answer to {call} is longer than {} MiB", MAX_RESPONSE_BYTES >> 20)))
         }
         Err(error) => Err(match error.downcast_ref::<hyper::Error>() {
-            Some(error) => endpoint.lost(call, error),
+            Some(error) => endpoint.connection_error(call, error),
             None => Error::unreachable(format!("the answer to {call} broke off: {error}")),
         }),
     }

@@ -1,6 +1,6 @@
 //! The cluster's certificate authority: makes and signs certificates, whose subject the caller decides.
 
-use super::{Identity, Who};
+use super::{Identity, Principal};
 use api::{Error, Name, Result};
 use base::env;
 use rcgen::{
@@ -12,11 +12,11 @@ use sha2::{Digest as _, Sha256};
 use std::{collections::BTreeSet, fmt, net::IpAddr, sync::Arc, time::Duration};
 
 /// How long an authority's certificate is valid. Replacing one touches every server, so it outlives most clusters.
-pub const AUTHORITY_VALID: Duration = Duration::from_secs(3650 * 86_400);
+pub const AUTHORITY_VALIDITY: Duration = Duration::from_secs(3650 * 86_400);
 /// Certificates begin this much before they are made, because clocks differ between servers.
 pub const CLOCK_SKEW: Duration = Duration::from_secs(60);
 /// No certificate is made for longer than this, whatever is asked for; also keeps the date inside what X.509 can write.
-const VALID_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+const MAX_VALIDITY: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// Whom a certificate is for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,16 +45,16 @@ pub struct Authority {
 }
 
 /// When a certificate begins and ends, milliseconds since 1970.
-pub(crate) struct Period {
+pub(crate) struct ValidityPeriod {
     pub from: u64,
     pub until: u64,
 }
 
-impl Period {
+impl ValidityPeriod {
     /// From a little before now, for this long.
-    pub fn lasting(valid: Duration) -> Self {
+    pub fn from_now(valid: Duration) -> Self {
         let now = env::now_millis();
-        Self { from: now.saturating_sub(millis(CLOCK_SKEW)), until: now.saturating_add(millis(valid.min(VALID_MAX))) }
+        Self { from: now.saturating_sub(millis(CLOCK_SKEW)), until: now.saturating_add(millis(valid.min(MAX_VALIDITY))) }
     }
 }
 
@@ -62,7 +62,7 @@ impl Authority {
     /// A new authority for the cluster of this name, valid for [`AUTHORITY_VALID`].
     pub fn create(cluster: &str) -> Result<Self> {
         let key = KeyPair::generate().map_err(|e| failed("cannot make the authority's key", &e))?;
-        let mut params = params(&format!("roost authority of {cluster}"), &Period::lasting(AUTHORITY_VALID));
+        let mut params = params(&format!("roost authority of {cluster}"), &ValidityPeriod::from_now(AUTHORITY_VALIDITY));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params.self_signed(&key).map_err(|e| failed("cannot make the authority's certificate", &e))?;
@@ -98,10 +98,10 @@ impl Authority {
 
     /// Makes a key and a certificate for it: the first server, users.
     pub fn issue(&self, subject: &Subject, valid: Duration, addresses: &[IpAddr]) -> Result<Identity> {
-        self.issue_for(subject, &Period::lasting(valid), addresses)
+        self.issue_for(subject, &ValidityPeriod::from_now(valid), addresses)
     }
 
-    pub(crate) fn issue_for(&self, subject: &Subject, period: &Period, addresses: &[IpAddr]) -> Result<Identity> {
+    pub(crate) fn issue_for(&self, subject: &Subject, period: &ValidityPeriod, addresses: &[IpAddr]) -> Result<Identity> {
         let key = KeyPair::generate().map_err(|e| failed("cannot make a key", &e))?;
         let certificate = self.certify(&key, &leaf(subject, period, addresses))?;
         Ok(Identity { certificate, key: key.serialize_pem(), authority: self.certificate.to_string() })
@@ -111,15 +111,18 @@ impl Authority {
     pub fn sign(&self, csr_pem: &str, subject: &Subject, valid: Duration, addresses: &[IpAddr]) -> Result<String> {
         let request = CertificateSigningRequestParams::from_pem(csr_pem)
             .map_err(|e| Error::usage(format!("the certificate signing request for {subject} cannot be used: {e}")))?;
-        self.certify(&request.public_key, &leaf(subject, &Period::lasting(valid), addresses))
+        self.certify(&request.public_key, &leaf(subject, &ValidityPeriod::from_now(valid), addresses))
     }
 
     /// A server's identity with a certificate for these host names and IP addresses. Key, subject and validity stay.
     pub(crate) fn with_hosts(&self, identity: &Identity, hosts: &BTreeSet<String>) -> Result<Identity> {
-        let Who::Server { name, .. } = identity.who()? else { return Err(Error::failed("only servers have host names")) };
+        let Principal::Server { name, .. } = identity.principal()? else {
+            return Err(Error::failed("only servers have host names"));
+        };
         let key = KeyPair::from_pem(&identity.key).map_err(|e| failed("cannot read this server's key", &e))?;
         let begin = super::parse(&identity.certificate_der()?)?.validity().not_before.timestamp();
-        let period = Period { from: u64::try_from(begin).unwrap_or(0).saturating_mul(1000), until: identity.expires()?.0 };
+        let period =
+            ValidityPeriod { from: u64::try_from(begin).unwrap_or(0).saturating_mul(1000), until: identity.expires()?.0 };
         let named = CertificateParams::new(Vec::from_iter(hosts.clone())).map_err(|e| failed("cannot name a host", &e))?;
         let mut params = leaf(&Subject::Server(name), &period, &[]);
         params.subject_alt_names = named.subject_alt_names;
@@ -133,25 +136,25 @@ impl Authority {
 }
 
 /// A request for another certificate of a key (PEM) that is there already: CSR PEM.
-pub fn request_for(key: &str) -> Result<String> {
+pub fn signing_request_for(key: &str) -> Result<String> {
     let key = KeyPair::from_pem(key).map_err(|e| failed("cannot read this server's key", &e))?;
-    request_of(&key)
+    serialize_request(&key)
 }
 
 /// A new key and a request for a certificate of it: (CSR PEM, key PEM). The key never leaves the server.
-pub fn request() -> Result<(String, String)> {
+pub fn signing_request() -> Result<(String, String)> {
     let key = KeyPair::generate().map_err(|e| failed("cannot make a key", &e))?;
-    Ok((request_of(&key)?, key.serialize_pem()))
+    Ok((serialize_request(&key)?, key.serialize_pem()))
 }
 
-fn request_of(key: &KeyPair) -> Result<String> {
+fn serialize_request(key: &KeyPair) -> Result<String> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     let csr = params.serialize_request(key).and_then(|csr| csr.pem());
     csr.map_err(|e| failed("cannot make a certificate signing request", &e))
 }
 
-fn leaf(subject: &Subject, period: &Period, addresses: &[IpAddr]) -> CertificateParams {
+fn leaf(subject: &Subject, period: &ValidityPeriod, addresses: &[IpAddr]) -> CertificateParams {
     let mut params = params(&subject.to_string(), period);
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -164,7 +167,7 @@ fn leaf(subject: &Subject, period: &Period, addresses: &[IpAddr]) -> Certificate
     params
 }
 
-pub(crate) fn params(common_name: &str, period: &Period) -> CertificateParams {
+pub(crate) fn params(common_name: &str, period: &ValidityPeriod) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
@@ -189,7 +192,7 @@ fn failed(what: &str, error: &dyn std::error::Error) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::Who;
+    use crate::identity::Principal;
     use api::Kind;
 
     const DAY: Duration = Duration::from_secs(86_400);
@@ -199,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_survives_being_kept() {
+    fn an_authority_round_trips_through_pem() {
         let authority = Authority::create("test").unwrap();
         let again = Authority::from_pem(authority.certificate_pem(), &authority.key_pem()).unwrap();
         assert_eq!(again.fingerprint(), authority.fingerprint());
@@ -213,22 +216,22 @@ mod tests {
     fn the_subject_decides_not_the_request() {
         let authority = Authority::create("test").unwrap();
         let key = KeyPair::generate().unwrap();
-        let mut wish = CertificateParams::new(vec!["manager.example".to_owned()]).unwrap();
-        wish.distinguished_name.push(DnType::CommonName, "server:manager");
-        wish.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let csr = wish.serialize_request(&key).unwrap().pem().unwrap();
+        let mut requested = CertificateParams::new(vec!["manager.example".to_owned()]).unwrap();
+        requested.distinguished_name.push(DnType::CommonName, "server:manager");
+        requested.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let csr = requested.serialize_request(&key).unwrap().pem().unwrap();
         let certificate = authority.sign(&csr, &alice(), DAY, &[]).unwrap();
         let der = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();
-        assert_eq!(Who::from_certificate(&der).unwrap(), Who::User("alice".parse().unwrap()));
+        assert_eq!(Principal::from_certificate(&der).unwrap(), Principal::User("alice".parse().unwrap()));
         let (_, parsed) = x509_parser::parse_x509_certificate(&der).unwrap();
         assert!(!parsed.is_ca());
         assert!(parsed.subject_alternative_name().unwrap().is_none());
     }
 
     #[test]
-    fn a_request_that_is_none_is_refused() {
+    fn an_invalid_signing_request_is_rejected() {
         let authority = Authority::create("test").unwrap();
-        let (csr, _) = request().unwrap();
+        let (csr, _) = signing_request().unwrap();
         let middle = csr.len() / 2;
         let forged = format!("{}{}", &csr[..middle], csr[middle..].replacen('A', "B", 1));
         for text in ["", "hello", authority.certificate_pem(), &forged] {

@@ -13,9 +13,9 @@ use std::{
 
 /// A set of keys. Clones share it.
 #[derive(Clone)]
-pub struct Keys(Arc<Mutex<Held>>);
+pub struct Keys(Arc<Mutex<KeysState>>);
 
-struct Held {
+struct KeysState {
     keys: Vec<SealKey>,
     /// None: they are in memory only.
     file: Option<PathBuf>,
@@ -25,14 +25,14 @@ struct Held {
 
 impl From<SealKey> for Keys {
     fn from(key: SealKey) -> Self {
-        Self(Arc::new(Mutex::new(Held { keys: vec![key], file: None, unsaved: false })))
+        Self(Arc::new(Mutex::new(KeysState { keys: vec![key], file: None, unsaved: false })))
     }
 }
 
 impl Keys {
     /// No keys yet. The first change replaces the file.
     pub fn empty(file: &Path) -> Self {
-        Self(Arc::new(Mutex::new(Held { keys: Vec::new(), file: Some(file.to_owned()), unsaved: false })))
+        Self(Arc::new(Mutex::new(KeysState { keys: Vec::new(), file: Some(file.to_owned()), unsaved: false })))
     }
 
     /// The keys in a file; none when there is no such file.
@@ -42,17 +42,17 @@ impl Keys {
             other => other.map_err(|error| Error::failed(format!("cannot read {}: {error}", file.display())))?,
         };
         let keys = Self::empty(file);
-        keys.held().keys = parse(&text).map_err(|_| Error::failed(format!("the key file {} is damaged", file.display())))?;
+        keys.lock().keys = parse(&text).map_err(|_| Error::failed(format!("the key file {} is damaged", file.display())))?;
         Ok(keys)
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
+    fn lock(&self) -> MutexGuard<'_, KeysState> {
         self.0.lock().ignore_poison()
     }
 
     /// Their ids, oldest first.
     pub fn ids(&self) -> Vec<String> {
-        self.held().keys.iter().map(SealKey::id).collect()
+        self.lock().keys.iter().map(SealKey::id).collect()
     }
 
     /// Whether all of these keys are here.
@@ -63,17 +63,17 @@ impl Keys {
 
     /// Whether the file has these keys and no others.
     pub fn is_exactly(&self, ids: &[String]) -> bool {
-        self.has(ids) && self.ids().len() == ids.len() && !self.held().unsaved
+        self.has(ids) && self.ids().len() == ids.len() && !self.lock().unsaved
     }
 
     /// Those of these keys that are here, in the form of the file.
     pub fn export(&self, ids: &[String]) -> String {
-        text(self.held().keys.iter().filter(|key| ids.contains(&key.id())))
+        format_keys(self.lock().keys.iter().filter(|key| ids.contains(&key.id())))
     }
 
     /// Adds keys in the form of the file, and flushes the file. They are usable even when that fails. Blocks.
     pub fn add(&self, exported: &str) -> Result<()> {
-        let mut held = self.held();
+        let mut held = self.lock();
         for key in parse(exported)? {
             held.keys.retain(|own| own.id() != key.id());
             held.keys.push(key);
@@ -83,19 +83,19 @@ impl Keys {
 
     /// Deletes all keys but these. Blocks.
     pub fn retain(&self, ids: &[String]) -> Result<()> {
-        let mut held = self.held();
+        let mut held = self.lock();
         held.keys.retain(|key| ids.contains(&key.id()));
         held.save()
     }
 
     /// The newest key.
     pub fn newest(&self) -> Option<SealKey> {
-        self.held().keys.last().cloned()
+        self.lock().keys.last().cloned()
     }
 
     /// Decrypts a value with whichever key fits.
     pub fn open(&self, sealed: &str) -> Result<Vec<u8>> {
-        let keys = self.held().keys.clone();
+        let keys = self.lock().keys.clone();
         keys.iter().rev().find_map(|key| key.open(sealed).ok()).ok_or_else(damaged)
     }
 
@@ -103,7 +103,7 @@ impl Keys {
     ///
     /// The nonce stays, and so identifies the value across rotations. That is safe: no key sees one nonce with two values.
     pub fn reseal(&self, sealed: &str, id: &str) -> Result<Option<String>> {
-        let key = self.held().keys.iter().find(|key| key.id() == id).cloned().ok_or_else(damaged)?;
+        let key = self.lock().keys.iter().find(|key| key.id() == id).cloned().ok_or_else(damaged)?;
         if key.open(sealed).is_ok() {
             return Ok(None);
         }
@@ -113,10 +113,10 @@ impl Keys {
     }
 }
 
-impl Held {
+impl KeysState {
     fn save(&mut self) -> Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
-        let written = replace(file, &text(self.keys.iter()));
+        let written = replace(file, &format_keys(self.keys.iter()));
         self.unsaved = written.is_err();
         written.map_err(|error| Error::failed(format!("cannot write {}: {error}", file.display())))
     }
@@ -126,7 +126,7 @@ fn parse(text: &str) -> Result<Vec<SealKey>> {
     text.split_whitespace().map(SealKey::from_hex).collect()
 }
 
-fn text<'a>(keys: impl Iterator<Item = &'a SealKey>) -> String {
+fn format_keys<'a>(keys: impl Iterator<Item = &'a SealKey>) -> String {
     keys.map(|key| key.to_hex() + "\n").collect()
 }
 

@@ -4,7 +4,7 @@
 //! the passphrase, and an old key does not help to unwrap a new one. The wrapping follows age's X25519 recipients: an ephemeral key
 //! agreement, HKDF-SHA-256 over both public keys, ChaCha20-Poly1305.
 
-use super::{KEY, SealKey};
+use super::{KEY_LEN, SealKey};
 use api::{Error, Result, keyring::Recovery, text::BOM};
 use argon2::{Algorithm, Argon2, Params, Version};
 use base::env;
@@ -38,40 +38,40 @@ fn stored_forms(passphrase: &str) -> Vec<String> {
 /// What keys can be wrapped for. Blocks for a fraction of a second.
 pub fn recipient(passphrase: &str) -> Result<Recovery> {
     let salt = hex::encode(env::random_bytes::<16>());
-    Ok(Recovery { recipient: public(&private(canonical(passphrase), &salt)?), salt, ..Recovery::default() })
+    Ok(Recovery { recipient: public_key_hex(&derive_private_key(canonical(passphrase), &salt)?), salt, ..Recovery::default() })
 }
 
 /// These keys, wrapped for the same passphrase.
 pub fn wrap(recovery: &Recovery, keys: &str) -> Result<Recovery> {
-    let once = StaticSecret::from(env::random_bytes::<KEY>());
-    let mut fresh = Recovery { sender: public(&once), ..recovery.clone() };
-    fresh.wrapped = agree(&once, &fresh.recipient, &fresh)?.seal(keys.as_bytes());
+    let once = StaticSecret::from(env::random_bytes::<KEY_LEN>());
+    let mut fresh = Recovery { sender: public_key_hex(&once), ..recovery.clone() };
+    fresh.wrapped = derive_wrapping_key(&once, &fresh.recipient, &fresh)?.seal(keys.as_bytes());
     Ok(fresh)
 }
 
 /// The keys again. Blocks for a fraction of a second for each form of the passphrase that it tries.
 pub fn unwrap(recovery: &Recovery, passphrase: &str) -> Result<String> {
-    let mut candidates = stored_forms(passphrase).into_iter().map(|form| private(&form, &recovery.salt));
-    let own = candidates.find(|key| !key.as_ref().is_ok_and(|key| public(key) != recovery.recipient));
+    let mut candidates = stored_forms(passphrase).into_iter().map(|form| derive_private_key(&form, &recovery.salt));
+    let own = candidates.find(|key| !key.as_ref().is_ok_and(|key| public_key_hex(key) != recovery.recipient));
     let own = own.ok_or_else(|| Error::not_allowed("this is not the recovery passphrase of the cluster"))??;
-    let keys = agree(&own, &recovery.sender, recovery)?.open(&recovery.wrapped).map_err(damaged)?;
+    let keys = derive_wrapping_key(&own, &recovery.sender, recovery)?.open(&recovery.wrapped).map_err(damaged)?;
     String::from_utf8(keys).map_err(damaged)
 }
 
-fn private(passphrase: &str, salt: &str) -> Result<StaticSecret> {
+fn derive_private_key(passphrase: &str, salt: &str) -> Result<StaticSecret> {
     let failed = |error: argon2::Error| Error::failed(format!("cannot derive a key from the passphrase: {error}"));
     let argon = Argon2::new(Algorithm::Argon2id, Version::V0x13, Params::new(COST.0, COST.1, COST.2, None).map_err(failed)?);
-    let mut key = [0; KEY];
+    let mut key = [0; KEY_LEN];
     argon.hash_password_into(passphrase.as_bytes(), salt.as_bytes(), &mut key).map_err(failed)?;
     Ok(key.into())
 }
 
-fn public(private: &StaticSecret) -> String {
+fn public_key_hex(private: &StaticSecret) -> String {
     hex::encode(PublicKey::from(private))
 }
 
-fn agree(own: &StaticSecret, other: &str, both: &Recovery) -> Result<SealKey> {
-    let (mut peer, mut key) = ([0; KEY], [0; KEY]);
+fn derive_wrapping_key(own: &StaticSecret, other: &str, both: &Recovery) -> Result<SealKey> {
+    let (mut peer, mut key) = ([0; KEY_LEN], [0; KEY_LEN]);
     hex::decode_to_slice(other, &mut peer).map_err(damaged)?;
     let shared = own.diffie_hellman(&peer.into());
     if !shared.was_contributory() {
@@ -79,7 +79,7 @@ fn agree(own: &StaticSecret, other: &str, both: &Recovery) -> Result<SealKey> {
     }
     let extracted = Salt::new(HKDF_SHA256, format!("{}{}", both.sender, both.recipient).as_bytes()).extract(shared.as_bytes());
     extracted.expand(&[b"roost-recovery-1"], HKDF_SHA256).and_then(|expanded| expanded.fill(&mut key)).map_err(damaged)?;
-    Ok(SealKey::of(key))
+    Ok(SealKey::from_bytes(key))
 }
 
 fn damaged<E>(_: E) -> Error {
@@ -100,7 +100,7 @@ mod tests {
             (format!("{CLEAN} "), CLEAN.to_owned()),
             (format!("{BOM}{CLEAN} \t  "), format!("{BOM}{CLEAN} \t  ")),
         ] {
-            let recipient = public(&private(&stored, &salt).unwrap());
+            let recipient = public_key_hex(&derive_private_key(&stored, &salt).unwrap());
             let recovery = wrap(&Recovery { recipient, salt: salt.clone(), ..Recovery::default() }, "keys").unwrap();
             assert_eq!(unwrap(&recovery, &given).unwrap(), "keys", "{stored:?}");
         }
@@ -109,6 +109,6 @@ mod tests {
     #[test]
     fn a_new_passphrase_is_stored_without_invisible_characters() {
         let recovery = recipient(&format!("{BOM}{CLEAN} \t\r\n")).unwrap();
-        assert_eq!(recovery.recipient, public(&private(CLEAN, &recovery.salt).unwrap()));
+        assert_eq!(recovery.recipient, public_key_hex(&derive_private_key(CLEAN, &recovery.salt).unwrap()));
     }
 }

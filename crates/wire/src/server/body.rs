@@ -2,7 +2,7 @@
 
 use api::{
     Error, Result,
-    registry::{Refusal, Refusals},
+    registry::{OciError, OciErrorBody},
     spec::limits::REQUEST_BODY,
 };
 use axum::{
@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 /// A request's JSON body must have arrived this long after its head.
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Lines that are sent together at the most.
-const TOGETHER: usize = 256;
+const MAX_BATCH_LINES: usize = 256;
 const NDJSON: HeaderValue = HeaderValue::from_static("application/x-ndjson");
 
 /// An error as an HTTP answer: status from its kind, itself as JSON.
@@ -42,10 +42,10 @@ impl IntoResponse for ApiError {
 
 /// A refusal of the registry as an HTTP answer, as its specification has them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RegistryError(pub Refusal);
+pub struct RegistryError(pub OciError);
 
-impl From<Refusal> for RegistryError {
-    fn from(refusal: Refusal) -> Self {
+impl From<OciError> for RegistryError {
+    fn from(refusal: OciError) -> Self {
         Self(refusal)
     }
 }
@@ -53,7 +53,7 @@ impl From<Refusal> for RegistryError {
 impl IntoResponse for RegistryError {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.0.code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        (status, axum::Json(Refusals { errors: vec![self.0] })).into_response()
+        (status, axum::Json(OciErrorBody { errors: vec![self.0] })).into_response()
     }
 }
 
@@ -61,16 +61,16 @@ impl IntoResponse for RegistryError {
 pub struct Body<T>(pub T);
 
 /// Why a body was refused, with the status that says it.
-pub struct Refused(StatusCode, Error);
+pub struct BodyRejection(StatusCode, Error);
 
-impl Refused {
+impl BodyRejection {
     fn too_large() -> Self {
         let error = Error::usage(format!("the request's body is too large: at most {} MiB are accepted", REQUEST_BODY >> 20));
         Self(StatusCode::PAYLOAD_TOO_LARGE, error)
     }
 }
 
-impl IntoResponse for Refused {
+impl IntoResponse for BodyRejection {
     fn into_response(self) -> Response {
         let mut response = ApiError(self.1).into_response();
         *response.status_mut() = self.0;
@@ -83,22 +83,25 @@ impl IntoResponse for Refused {
 }
 
 impl<T: DeserializeOwned, S: Sync> FromRequest<S> for Body<T> {
-    type Rejection = Refused;
+    type Rejection = BodyRejection;
 
-    async fn from_request(request: Request, _: &S) -> Result<Self, Refused> {
+    async fn from_request(request: Request, _: &S) -> Result<Self, BodyRejection> {
         let body = request.into_body();
         if hyper::body::Body::size_hint(&body).lower() > REQUEST_BODY as u64 {
-            return Err(Refused::too_large());
+            return Err(BodyRejection::too_large());
         }
         let bytes = tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, REQUEST_BODY).collect()).await.map_err(|_| {
             let seconds = BODY_TIMEOUT.as_secs();
-            Refused(StatusCode::REQUEST_TIMEOUT, Error::usage(format!("the request's body did not arrive within {seconds} s")))
+            BodyRejection(
+                StatusCode::REQUEST_TIMEOUT,
+                Error::usage(format!("the request's body did not arrive within {seconds} s")),
+            )
         })?;
         let bytes = bytes.map_err(|error| match error.is::<LengthLimitError>() {
-            true => Refused::too_large(),
-            false => Refused(StatusCode::BAD_REQUEST, Error::usage(format!("the request's body broke off: {error}"))),
+            true => BodyRejection::too_large(),
+            false => BodyRejection(StatusCode::BAD_REQUEST, Error::usage(format!("the request's body broke off: {error}"))),
         })?;
-        decode(&bytes.to_bytes()).map(Self).map_err(|error| Refused(StatusCode::BAD_REQUEST, error))
+        decode(&bytes.to_bytes()).map(Self).map_err(|error| BodyRejection(StatusCode::BAD_REQUEST, error))
     }
 }
 
@@ -110,13 +113,13 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
 }
 
 /// What a channel brings, until nobody sends any more.
-pub fn received<T>(receiver: mpsc::Receiver<T>) -> impl Stream<Item = T> {
+pub fn receiver_stream<T>(receiver: mpsc::Receiver<T>) -> impl Stream<Item = T> {
     futures_util::stream::unfold(receiver, |mut receiver| async { receiver.recv().await.map(|value| (value, receiver)) })
 }
 
 /// An answer of one JSON line for each value, sent as they come.
 pub fn ndjson<T: Serialize + Send + 'static>(stream: impl Stream<Item = T> + Send + 'static) -> Response {
-    answer(stream.map(|value| line(&value)))
+    batched_response(stream.map(|value| line(&value)))
 }
 
 /// Like [`ndjson`]; an error ends the stream, and the client's [`crate::client::Lines`] hands it on in its own words.
@@ -132,13 +135,13 @@ pub fn ndjson_results<T: Serialize + Send + 'static>(stream: impl Stream<Item = 
         };
         std::future::ready(line)
     });
-    answer(lines)
+    batched_response(lines)
 }
 
 /// Lines that are there together go together: one at a time, each would cost a system call and a chunk on every server it passes.
-fn answer(lines: impl Stream<Item = Result<Bytes, serde_json::Error>> + Send + 'static) -> Response {
+fn batched_response(lines: impl Stream<Item = Result<Bytes, serde_json::Error>> + Send + 'static) -> Response {
     let together = lines
-        .ready_chunks(TOGETHER)
+        .ready_chunks(MAX_BATCH_LINES)
         .map(|lines| lines.into_iter().collect::<Result<Vec<Bytes>, _>>().map(|lines| lines.concat()));
     ([(header::CONTENT_TYPE, NDJSON)], axum::body::Body::from_stream(together)).into_response()
 }

@@ -24,7 +24,7 @@ impl Certificate {
     }
 
     /// A certificate for the identity's key that is signed again whenever `hosts` gives other names or addresses.
-    pub fn following(
+    pub fn for_hosts(
         identity: Identity,
         authority: Authority,
         hosts: impl Fn() -> BTreeSet<String> + Send + Sync + 'static,

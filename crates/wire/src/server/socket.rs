@@ -40,7 +40,7 @@ impl Drop for UnixSocket {
 
 /// Listens for root at this path, whose directory is made if need be.
 pub async fn bind_unix(path: &Path) -> Result<UnixSocket> {
-    refuse_live(path).await?;
+    ensure_not_in_use(path).await?;
     let cannot = |e: io::Error| cannot_listen(&path.display().to_string(), &e);
     if let Some(dir) = path.parent() {
         fs::create_dir_all(dir).map_err(cannot)?;
@@ -61,7 +61,7 @@ pub async fn bind_unix(path: &Path) -> Result<UnixSocket> {
     })
 }
 
-async fn refuse_live(path: &Path) -> Result<()> {
+async fn ensure_not_in_use(path: &Path) -> Result<()> {
     match fs::symlink_metadata(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
         Ok(found) if !found.file_type().is_socket() => {

@@ -4,7 +4,7 @@ use super::{accept, bind_unix};
 use crate::{
     client::outage,
     identity::Identity,
-    io::{carry, connect_tls, linger},
+    io::{connect_tls, copy_duplex, linger},
     tls::Remote,
 };
 use api::{Error, Result};
@@ -32,7 +32,7 @@ pub async fn tunnel(path: &Path, manager: watch::Receiver<SocketAddr>, identity:
         |caller, place| {
             let (address, identity) = (*manager.borrow(), Arc::clone(&identity));
             async move {
-                pass_on(caller, address, &identity).await;
+                relay(caller, address, &identity).await;
                 drop(place);
             }
         },
@@ -40,16 +40,16 @@ pub async fn tunnel(path: &Path, manager: watch::Receiver<SocketAddr>, identity:
     .await
 }
 
-async fn pass_on(caller: UnixStream, manager: SocketAddr, identity: &Identity) {
+async fn relay(caller: UnixStream, manager: SocketAddr, identity: &Identity) {
     let connected = async { connect_tls(&Remote::new(manager, identity, None)?).await };
     match connected.await {
-        Ok(onward) => carry(caller, onward).await,
-        Err(error) => refuse(caller, &outage::explain(&manager.to_string(), error)).await,
+        Ok(onward) => copy_duplex(caller, onward).await,
+        Err(error) => respond_with_error(caller, &outage::explain(&manager.to_string(), error)).await,
     }
 }
 
 /// Answers whatever is asked with the error. Only after the request's head: an answer to nothing would be a protocol error.
-async fn refuse(mut caller: UnixStream, error: &Error) {
+async fn respond_with_error(mut caller: UnixStream, error: &Error) {
     let body = serde_json::to_string(error).unwrap_or_default();
     let status = http::StatusCode::from_u16(error.kind.http_status()).unwrap_or(http::StatusCode::SERVICE_UNAVAILABLE);
     let answer = format!(

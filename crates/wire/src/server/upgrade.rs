@@ -1,6 +1,6 @@
 //! The server's side of `roost-stream/1`.
 
-use super::{ApiError, Place};
+use super::{ApiError, ConnectionPermit};
 use crate::io::Upgraded;
 use api::{Error, Result, stream::PROTOCOL};
 use axum::response::{IntoResponse as _, Response};
@@ -15,7 +15,7 @@ pub fn upgrade(mut parts: impl BorrowMut<Parts>) -> (Response, BoxFuture<'static
     let parts = parts.borrow_mut();
     let asked =
         parts.headers.get(header::UPGRADE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(PROTOCOL.as_bytes()));
-    let place = parts.extensions.get::<Place>().cloned();
+    let place = parts.extensions.get::<ConnectionPermit>().cloned();
     let Some(pending) = parts.extensions.remove::<OnUpgrade>().filter(|_| asked) else {
         let error =
             Error::usage(format!("{} is a stream: ask with `Connection: upgrade` and `Upgrade: {PROTOCOL}`", parts.uri.path()));

@@ -1,10 +1,10 @@
 //! Puts certificates into the order in which a server sends them, and finds what engines or clients would object to.
 
 use super::{
-    Contents, der,
+    CertificateFile, der,
     key::{PrivateKey, PublicKey, RSA_PSS},
 };
-use api::{Error, Result, Timestamp, error::sentence};
+use api::{Error, Result, Timestamp, error::sanitise_message};
 use std::{cmp::Reverse, net::IpAddr};
 use x509_parser::{
     certificate::X509Certificate,
@@ -54,7 +54,7 @@ impl<'a> Certificate<'a> {
     }
 
     /// Whether the names and the key identifiers say that this certificate signed `other`.
-    fn issued(&self, other: &Self) -> bool {
+    fn is_issuer_of(&self, other: &Self) -> bool {
         if self.subject != other.issuer {
             return false;
         }
@@ -70,7 +70,7 @@ impl<'a> Certificate<'a> {
     }
 
     fn is_self_signed(&self) -> bool {
-        self.issued(self)
+        self.is_issuer_of(self)
     }
 
     /// Whether the two differ only as a certificate and its renewal do.
@@ -123,18 +123,18 @@ fn timestamp(time: ASN1Time) -> Timestamp {
 
 fn title(name: &X509Name<'_>) -> String {
     let common = name.iter_common_name().find_map(|common| common.as_str().ok());
-    sentence(format!("\"{}\"", common.map_or_else(|| name.to_string(), str::to_owned)))
+    sanitise_message(format!("\"{}\"", common.map_or_else(|| name.to_string(), str::to_owned)))
 }
 
-fn read(certificates: &str) -> Result<Contents> {
-    Contents::read(certificates.as_bytes(), "the certificate")
+fn read(certificates: &str) -> Result<CertificateFile> {
+    CertificateFile::read(certificates.as_bytes(), "the certificate")
 }
 
 fn read_key(key: &str) -> Result<PrivateKey> {
-    Contents::read(key.as_bytes(), "the key")?.private_key().cloned()
+    CertificateFile::read(key.as_bytes(), "the key")?.private_key().cloned()
 }
 
-fn parse_all(contents: &Contents) -> Result<Vec<Certificate<'_>>> {
+fn parse_all(contents: &CertificateFile) -> Result<Vec<Certificate<'_>>> {
     contents.require_certificates()?;
     let count = contents.certificates.len();
     let damaged =
@@ -187,7 +187,7 @@ fn with_issuers<'c, 'a>(leaf: &'c Certificate<'a>, all: &'c [Certificate<'a>]) -
     let (mut chain, mut next) = (vec![leaf], 0);
     while let Some(child) = chain.get(next).copied().filter(|_| chain.len() <= CHAIN_MAX) {
         next += 1;
-        for issuer in latest_first.iter().copied().filter(|one| one.issued(child) && !child.is_self_signed()) {
+        for issuer in latest_first.iter().copied().filter(|one| one.is_issuer_of(child) && !child.is_self_signed()) {
             if !chain.iter().any(|known| known.is_version_of(issuer)) {
                 chain.push(issuer);
             }
@@ -227,7 +227,7 @@ pub fn warnings(chain: &str, given: &str, host: Option<&str>, now: Timestamp) ->
     out.extend(issuers.iter().filter_map(|one| {
         Some(format!("the CA certificate {} {}: get the current chain from the CA", one.title(), one.validity_warning(now)?))
     }));
-    out.extend(host.and_then(|host| other_name(leaf, host)));
+    out.extend(host.and_then(|host| host_mismatch_warning(leaf, host)));
     if leaf.parsed.extended_key_usage().is_ok_and(|usage| usage.is_some_and(|usage| !usage.value.server_auth && !usage.value.any))
     {
         out.push("the certificate's extended key usage lacks server authentication: clients will refuse it".to_owned());
@@ -236,7 +236,7 @@ pub fn warnings(chain: &str, given: &str, host: Option<&str>, now: Timestamp) ->
     out
 }
 
-fn other_name(leaf: &Certificate<'_>, host: &str) -> Option<String> {
+fn host_mismatch_warning(leaf: &Certificate<'_>, host: &str) -> Option<String> {
     let names = leaf.names();
     let listed = match names.len() {
         _ if leaf.covers(host) => return None,
@@ -244,7 +244,7 @@ fn other_name(leaf: &Certificate<'_>, host: &str) -> Option<String> {
         1..=NAMES_MAX => names.join(", "),
         count => format!("{} and {} more", names[..NAMES_MAX].join(", "), count - NAMES_MAX),
     };
-    Some(sentence(format!("{host} is not among the certificate's alternative names ({listed}): browsers will refuse it")))
+    Some(sanitise_message(format!("{host} is not among the certificate's alternative names ({listed}): browsers will refuse it")))
 }
 
 /// A chain normally ends below a root that clients have. It is incomplete if it has no issuer at all, or if it does not reach the CA

@@ -52,7 +52,7 @@ impl Unusable {
     }
 
     /// Recognises a format that is neither PEM nor DER by its first bytes.
-    fn of_start(bytes: &[u8]) -> Option<Self> {
+    fn from_magic_bytes(bytes: &[u8]) -> Option<Self> {
         match bytes {
             [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => Some(Self::JavaKeystore),
             [b'P', b'K', 3, 4, ..] | [0x1f, 0x8b, ..] => Some(Self::Archive),
@@ -63,7 +63,7 @@ impl Unusable {
 }
 
 /// What one file contains. Errors name the file, and never quote it.
-pub struct Contents {
+pub struct CertificateFile {
     name: String,
     /// The certificates in DER, each once. They are parsed when a chain is built.
     pub(super) certificates: Vec<Vec<u8>>,
@@ -71,14 +71,14 @@ pub struct Contents {
     unusable: Vec<Unusable>,
 }
 
-impl Contents {
+impl CertificateFile {
     /// Reads PEM in any encoding and with any text around it, DER, PKCS#7, or one of these in Base64. Errors call the file `name`.
     pub fn read(bytes: &[u8], name: &str) -> Result<Self> {
         if bytes.trim_ascii().is_empty() {
             return Err(Error::usage(format!("{name} is empty")));
         }
         let mut contents = Self { name: name.to_owned(), certificates: Vec::new(), keys: Vec::new(), unusable: Vec::new() };
-        contents.unusable.extend(Unusable::of_start(bytes));
+        contents.unusable.extend(Unusable::from_magic_bytes(bytes));
         if contents.is_empty() {
             contents.add_file(bytes)?;
         }
@@ -107,7 +107,9 @@ impl Contents {
     fn add_file(&mut self, bytes: &[u8]) -> Result<()> {
         ascii(bytes).split("BEGIN ").skip(1).try_for_each(|block| self.add_block(block))?;
         if self.is_empty() {
-            der::elements(bytes).take_while(|value| value.tag == SEQUENCE).try_for_each(|value| self.add(Value::of(value)))?;
+            der::elements(bytes)
+                .take_while(|value| value.tag == SEQUENCE)
+                .try_for_each(|value| self.add(Value::classify(value)))?;
         }
         Ok(())
     }
@@ -135,7 +137,7 @@ impl Contents {
         }
         let bytes = decode_base64(&body.replace('-', "")).ok_or_else(|| refused(&damaged))?;
         let value = Element::first(&bytes).filter(|value| value.tag == SEQUENCE);
-        match value.map(Value::of) {
+        match value.map(Value::classify) {
             Some(Value::Unknown) | None if is_certificate => self.add_certificate(&bytes),
             Some(Value::Unknown) | None => Err(refused(&damaged)),
             Some(known) => self.add(known),
@@ -224,7 +226,10 @@ impl Contents {
 }
 
 /// Returns the certificates of both files and the key, all as PEM. Without a key file, the key is that in the certificate's file, if any.
-pub fn separate(certificate: &Contents, key: Option<&Contents>) -> Result<(String, Option<String>)> {
+pub fn split_certificates_and_key(
+    certificate: &CertificateFile,
+    key: Option<&CertificateFile>,
+) -> Result<(String, Option<String>)> {
     let Some(key) = key else {
         return Ok((certificate.certificates()?, certificate.has_key().then(|| certificate.key()).transpose()?));
     };
@@ -245,7 +250,7 @@ enum Value<'a> {
 }
 
 impl<'a> Value<'a> {
-    fn of(value: Element<'a>) -> Self {
+    fn classify(value: Element<'a>) -> Self {
         let fields = value.children();
         match fields.iter().map(|field| field.tag).collect::<Vec<_>>()[..] {
             [SEQUENCE, SEQUENCE, BIT_STRING] if X509CertificationRequest::from_der(value.raw).is_ok() => {

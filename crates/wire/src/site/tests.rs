@@ -43,8 +43,8 @@ impl Pki {
 
 /// The chain and the key that two files give.
 fn import(certificate: &[u8], key: Option<&[u8]>) -> Result<(String, String)> {
-    let key = key.map(|key| Contents::read(key, "K")).transpose()?;
-    let (certificates, key) = separate(&Contents::read(certificate, "C")?, key.as_ref())?;
+    let key = key.map(|key| CertificateFile::read(key, "K")).transpose()?;
+    let (certificates, key) = split_certificates_and_key(&CertificateFile::read(certificate, "C")?, key.as_ref())?;
     let key = key.unwrap_or_default();
     Ok((chain_for(&certificates, &key)?, key))
 }
@@ -69,7 +69,7 @@ fn a_certificate_covers_its_own_names() {
 }
 
 #[test]
-fn a_pair_belongs_together_and_what_does_not_is_said() {
+fn mismatched_pairs_are_rejected_with_a_reason() {
     let (certificate, key) = self_signed("blog.example").unwrap();
     let (other, _) = self_signed("blog.example").unwrap();
     check_pair(&certificate, &key).unwrap();
@@ -181,7 +181,7 @@ fn every_key_type_and_form_fits_only_its_own_certificate() {
 }
 
 #[test]
-fn a_wrong_file_is_refused_as_what_it_is() {
+fn the_error_for_a_wrong_file_names_its_type() {
     let pki = Pki::new();
     let file = |names: &str| pki.cat(names).into_bytes();
     let (certificate, key) = (file("site.crt"), file("site.key"));
@@ -218,7 +218,7 @@ fn a_wrong_file_is_refused_as_what_it_is() {
 }
 
 #[test]
-fn what_the_engines_cannot_serve_is_refused() {
+fn unsupported_keys_and_signatures_are_rejected() {
     let pki = Pki::new();
     pki.issue("weak", "", "-newkey rsa:1024");
     for (issuer, flags, says) in [
@@ -272,7 +272,7 @@ proptest::proptest! {
     fn a_changed_byte_never_panics(at in 0_usize..600, byte: u8) {
         let (certificate, key) = self_signed("a.example").unwrap();
         let key = rustls_pki_types::PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
-        let mut bytes = [key.secret_der(), &first(&certificate).unwrap()].concat();
+        let mut bytes = [key.secret_der(), &first_certificate(&certificate).unwrap()].concat();
         let at = at % bytes.len();
         bytes[at] = byte;
         if let Ok((chain, _)) = import(&bytes, None) {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    authority::{Authority, Period, Subject},
+    authority::{Authority, Subject, ValidityPeriod},
     client::Client,
     server,
 };
@@ -11,10 +11,10 @@ use axum::{Router, routing::get};
 use base::supervise::Scope;
 
 /// 2001-09-09 01:46:40 UTC.
-const ENDED: u64 = 1_000_000_000_000;
+const EXPIRED_AT: u64 = 1_000_000_000_000;
 
 fn server_identity(authority: &Authority, name: &str, until: u64) -> Identity {
-    authority.issue_for(&Subject::Server(name.parse().unwrap()), &Period { from: 0, until }, &[]).unwrap()
+    authority.issue_for(&Subject::Server(name.parse().unwrap()), &ValidityPeriod { from: 0, until }, &[]).unwrap()
 }
 
 fn tomorrow() -> u64 {
@@ -24,7 +24,7 @@ fn tomorrow() -> u64 {
 async fn serve(identity: Identity) -> (SocketAddr, Scope) {
     let (scope, listener) = (Scope::new(), server::bind(([127, 0, 0, 1], 0).into()).await.unwrap());
     let (address, stop) = (listener.local_addr().unwrap(), scope.clone());
-    let router = Router::new().route("/who", get(async |who: Who| axum::Json(who.to_string())));
+    let router = Router::new().route("/who", get(async |principal: Principal| axum::Json(principal.to_string())));
     scope.component(
         "server",
         async move { server::serve_tls_on(router, listener, identity, stop).await.map_err(|e| e.to_string()) },
@@ -33,13 +33,13 @@ async fn serve(identity: Identity) -> (SocketAddr, Scope) {
 }
 
 #[tokio::test]
-async fn the_server_refuses_an_expired_certificate_and_the_client_says_whose() {
+async fn the_client_reports_its_own_certificate_when_the_server_rejects_it() {
     let authority = Authority::create("test").unwrap();
     let (address, scope) = serve(server_identity(&authority, "s1", tomorrow())).await;
     // Many times: the refusal arrives after the request has been sent and must not get lost in a reset connection.
     for _ in 0..20 {
-        let mut remote = Remote::new(address, &server_identity(&authority, "s2", ENDED), None).unwrap();
-        assert!(remote.check_own().is_err());
+        let mut remote = Remote::new(address, &server_identity(&authority, "s2", EXPIRED_AT), None).unwrap();
+        assert!(remote.check_not_expired().is_err());
         // As if our clock were behind.
         remote.clock_is_behind();
         let client = Client::new(crate::client::Endpoint::Tls(remote));
@@ -53,7 +53,7 @@ async fn the_server_refuses_an_expired_certificate_and_the_client_says_whose() {
 #[tokio::test]
 async fn an_expired_server_is_named_with_its_day() {
     let authority = Authority::create("test").unwrap();
-    let (address, scope) = serve(server_identity(&authority, "s1", ENDED)).await;
+    let (address, scope) = serve(server_identity(&authority, "s1", EXPIRED_AT)).await;
     let client = Client::tls(address, &server_identity(&authority, "s2", tomorrow())).unwrap();
     let error = client.get::<String>("/who").await.unwrap_err();
     assert_eq!(error.kind, Kind::NotAllowed);
@@ -62,9 +62,9 @@ async fn an_expired_server_is_named_with_its_day() {
 }
 
 #[tokio::test]
-async fn our_own_expiry_is_said_with_its_day() {
+async fn an_expired_client_certificate_is_reported_with_its_date() {
     let authority = Authority::create("test").unwrap();
-    let client = Client::tls(([127, 0, 0, 1], 1).into(), &server_identity(&authority, "s2", ENDED)).unwrap();
+    let client = Client::tls(([127, 0, 0, 1], 1).into(), &server_identity(&authority, "s2", EXPIRED_AT)).unwrap();
     let error = client.get::<String>("/who").await.unwrap_err();
     assert_eq!(error.message, "the certificate of this server expired on 2001-09-09 01:46 UTC: run `roost join` again");
 }
@@ -78,15 +78,15 @@ impl Remote {
 }
 
 #[tokio::test]
-async fn a_web_request_says_in_words_why_tls_failed() {
+async fn a_web_request_explains_why_tls_failed() {
     let authority = Authority::create("c").unwrap();
     let (untrusted, _scope) = serve(server_identity(&authority, "s1", tomorrow())).await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (plain, scope) = (listener.local_addr().unwrap(), Scope::new());
     scope.job(async move { drop(axum::serve(listener, Router::new()).await) });
-    for (at, words) in [(untrusted, "a CA that this machine does not trust"), (plain, "does not speak TLS")] {
-        let url = format!("https://a.example:{}/", at.port());
-        let get = crate::web::Get { url: &url, at, verify: true };
+    for (address, words) in [(untrusted, "a CA that this machine does not trust"), (plain, "does not speak TLS")] {
+        let url = format!("https://a.example:{}/", address.port());
+        let get = crate::web::Get { url: &url, address, verify: true };
         let why = get.send().await.map(drop).unwrap_err();
         assert!(why.contains(words), "{why}");
     }

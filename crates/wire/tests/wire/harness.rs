@@ -15,7 +15,7 @@ use std::{net::SocketAddr, path::Path, time::Duration};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use wire::{
     client::Client,
-    identity::{Authority, Identity, Subject, Who},
+    identity::{Authority, Identity, Principal, Subject},
     server::{self, ApiError, Body},
     token::JoinToken,
 };
@@ -86,11 +86,11 @@ pub async fn serve_unix(path: &Path) -> Scope {
 /// A router that shows what arrives.
 pub fn router(scope: Scope) -> Router {
     Router::new()
-        .route("/who", get(async |who: Who| Json(who.to_string())))
+        .route("/who", get(async |principal: Principal| Json(principal.to_string())))
         .route(
             "/fingerprint",
-            get(async |who: Who| match who {
-                Who::Server { fingerprint, .. } => Json(fingerprint),
+            get(async |principal: Principal| match principal {
+                Principal::Server { fingerprint, .. } => Json(fingerprint),
                 _ => Json(String::new()),
             }),
         )

@@ -13,7 +13,7 @@ use wire::client::Client;
 
 const TOO_LARGE: &str = "the request's body is too large: at most 4 MiB are accepted";
 
-fn resident() -> u64 {
+fn resident_mib() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() / 1024
@@ -37,7 +37,7 @@ async fn a_hundred_megabytes_are_refused_over_tls() {
 }
 
 /// Over a bare socket, in small pieces, so that this process holds no large body itself.
-async fn pour(path: &std::path::Path, head: &str, piece: &[u8], pieces: usize) -> String {
+async fn send_raw(path: &std::path::Path, head: &str, piece: &[u8], pieces: usize) -> String {
     let (mut reader, mut writer) = UnixStream::connect(path).await.unwrap().into_split();
     writer.write_all(head.as_bytes()).await.unwrap();
     let pour = async {
@@ -55,7 +55,7 @@ async fn pour(path: &std::path::Path, head: &str, piece: &[u8], pieces: usize) -
 }
 
 #[tokio::test]
-async fn a_large_body_is_refused_with_413_and_not_kept() {
+async fn a_large_body_is_refused_with_413_and_not_buffered() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
     let scope = serve_unix(&path).await;
@@ -63,18 +63,18 @@ async fn a_large_body_is_refused_with_413_and_not_kept() {
     let mut chunk = b"100000\r\n".to_vec();
     chunk.extend(&mib);
     chunk.extend(b"\r\n");
-    let before = resident();
+    let before = resident_mib();
     let announced = "POST /echo HTTP/1.1\r\nhost: x\r\ncontent-length: 104857600\r\n\r\n";
     let chunked = "POST /echo HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n";
     for (head, piece) in [(announced, &mib), (chunked, &chunk)] {
         let began = now();
-        let answer = pour(&path, head, piece, 100).await;
+        let answer = send_raw(&path, head, piece, 100).await;
         assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
         let error: Error = serde_json::from_str(answer.split("\r\n\r\n").nth(1).unwrap()).unwrap();
         assert_eq!((error.kind, error.message.as_str()), (Kind::Usage, TOO_LARGE));
         assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
     }
-    assert!(resident() < before + 40, "{} MiB before, {} MiB after", before, resident());
+    assert!(resident_mib() < before + 40, "{} MiB before, {} MiB after", before, resident_mib());
     scope.stop();
 }
 
@@ -90,7 +90,7 @@ async fn a_body_just_within_the_limit_is_taken() {
 }
 
 #[tokio::test]
-async fn a_wrong_body_is_refused_with_where() {
+async fn a_malformed_body_is_rejected_with_the_position() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
     let scope = serve_unix(&path).await;
@@ -101,7 +101,7 @@ async fn a_wrong_body_is_refused_with_where() {
     assert_eq!(error.message, "the request's body does not fit: invalid type: string, expected u32 at line 1 column 15");
     let error = client.send::<_, u32>(Method::POST, "/count", &()).await.unwrap_err();
     assert_eq!(error.message, "the request has no body: it needs one in JSON");
-    let answer = pour(&path, "POST /count HTTP/1.1\r\nhost: x\r\ncontent-length: 8\r\n\r\n", b"{count:1", 1).await;
+    let answer = send_raw(&path, "POST /count HTTP/1.1\r\nhost: x\r\ncontent-length: 8\r\n\r\n", b"{count:1", 1).await;
     assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
     assert!(answer.contains("the request's body is not JSON: key must be a string at line 1 column 2"), "{answer}");
     scope.stop();
@@ -120,7 +120,7 @@ async fn junk_does_not_disturb_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_caller_that_says_nothing_is_dropped() {
+async fn a_client_with_unfinished_headers_is_disconnected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
     let scope = serve_unix(&path).await;
@@ -133,9 +133,9 @@ async fn a_caller_that_says_nothing_is_dropped() {
 }
 
 #[tokio::test]
-async fn an_answer_that_does_not_come_is_given_up() {
+async fn a_request_without_a_response_times_out() {
     let cluster = Cluster::new().await;
-    let client = cluster.client().within(Duration::from_millis(200));
+    let client = cluster.client().with_timeout(Duration::from_millis(200));
     let error = client.get::<()>("/hang").await.unwrap_err();
     let expected = format!("server at {} did not answer GET /hang within 0.2 s", cluster.address);
     assert_eq!((error.kind, error.message), (Kind::Unreachable, expected));

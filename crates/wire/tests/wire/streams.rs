@@ -42,7 +42,7 @@ async fn ten_thousand_lines() {
 }
 
 #[tokio::test]
-async fn an_error_ends_the_lines_in_its_own_words() {
+async fn an_error_line_ends_the_stream_with_that_error() {
     let cluster = Cluster::new().await;
     let mut lines = cluster.client().lines::<u32>(Method::GET, "/failing", None, &[]).await.unwrap();
     assert_eq!(lines.next().await.unwrap().unwrap(), 1);
@@ -53,7 +53,7 @@ async fn an_error_ends_the_lines_in_its_own_words() {
 }
 
 #[tokio::test]
-async fn uploads_and_downloads_flow() {
+async fn uploads_and_downloads_are_streamed() {
     let cluster = Cluster::new().await;
     let client = cluster.client();
     let mut lines = client.upload::<u64>(Method::POST, "/measure", tokio::io::repeat(7).take(30 << 20)).await.unwrap();
@@ -75,7 +75,7 @@ impl AsyncRead for BadDisk {
 }
 
 #[tokio::test]
-async fn an_upload_that_cannot_be_read_says_so() {
+async fn an_unreadable_upload_reports_the_read_error() {
     let cluster = Cluster::new().await;
     let error = cluster.client().put_stream("/measure", BadDisk).await.unwrap_err();
     assert_eq!((error.kind, error.message.as_str()), (Kind::Failed, "what PUT /measure should send cannot be read: bad sector"));
@@ -99,7 +99,7 @@ async fn a_stream_must_be_asked_for() {
 }
 
 /// A manager before the cluster's server: passes everything on, as another server.
-async fn front(behind: &Cluster, agent: Client) -> Cluster {
+async fn start_proxy(behind: &Cluster, agent: Client) -> Cluster {
     let pass = move |request: Request| {
         let agent = agent.clone();
         async move { agent.forward(request).await.map_err(ApiError) }
@@ -109,9 +109,9 @@ async fn front(behind: &Cluster, agent: Client) -> Cluster {
 }
 
 #[tokio::test]
-async fn everything_can_be_passed_on() {
+async fn every_kind_of_request_can_be_proxied() {
     let behind = Cluster::new().await;
-    let front = front(&behind, Client::tls_to(behind.address, &behind.server("manager"), &name("s1")).unwrap()).await;
+    let front = start_proxy(&behind, Client::tls_to(behind.address, &behind.server("manager"), &name("s1")).unwrap()).await;
     let client = Client::tls(front.address, &behind.server("s7")).unwrap();
     assert_eq!(client.get::<String>("/who?a=b").await.unwrap(), "server manager");
     let body = json!("x".repeat(1 << 20));
@@ -126,21 +126,21 @@ async fn everything_can_be_passed_on() {
 }
 
 #[tokio::test]
-async fn passing_on_to_nobody_is_unreachable() {
+async fn proxying_to_a_closed_port_is_unreachable() {
     let behind = Cluster::new().await;
     let free = wire::server::bind(crate::harness::loopback()).await.unwrap().local_addr().unwrap();
-    let front = front(&behind, Client::tls(free, &behind.server("manager")).unwrap()).await;
+    let front = start_proxy(&behind, Client::tls(free, &behind.server("manager")).unwrap()).await;
     let error = Client::tls(front.address, &behind.server("s7")).unwrap().upgrade("/stream", &()).await.err().unwrap();
     assert_eq!((error.kind, error.message), (Kind::Unreachable, format!("server at {free} refuses connections")));
 }
 
 #[tokio::test]
-async fn an_end_behind_reaches_the_caller_in_front() {
+async fn the_end_of_a_proxied_stream_reaches_the_client() {
     let authority = wire::identity::Authority::create("test").unwrap();
     let identity = authority.issue(&Subject::Server(name("s1")), Duration::from_secs(3600), &[]).unwrap();
     let handlers = Scope::new();
     let behind = Cluster::serving(authority, identity, router(handlers.clone())).await;
-    let front = front(&behind, Client::tls(behind.address, &behind.server("manager")).unwrap()).await;
+    let front = start_proxy(&behind, Client::tls(behind.address, &behind.server("manager")).unwrap()).await;
     let client = Client::tls(front.address, &behind.server("s7")).unwrap();
     let mut stream = client.upgrade("/stream", &()).await.unwrap();
     stream.write_all(b"x").await.unwrap();

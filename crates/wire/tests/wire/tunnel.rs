@@ -9,7 +9,7 @@ use std::{net::SocketAddr, path::Path, time::Duration};
 use tokio::sync::watch;
 use wire::{client::Client, server};
 
-async fn dig(path: &Path, cluster: &Cluster, manager: SocketAddr) -> (Scope, watch::Sender<SocketAddr>) {
+async fn start_tunnel(path: &Path, cluster: &Cluster, manager: SocketAddr) -> (Scope, watch::Sender<SocketAddr>) {
     let (scope, (sender, receiver)) = (Scope::new(), watch::channel(manager));
     let (socket, identity, stop) = (path.to_owned(), cluster.server("s5"), scope.clone());
     scope.component("tunnel", async move { server::tunnel(&socket, receiver, identity, stop).await.map_err(|e| e.to_string()) });
@@ -27,7 +27,7 @@ async fn carries_requests_and_upgrades_as_this_server() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
     let cluster = Cluster::new().await;
-    let (scope, _manager) = dig(&path, &cluster, cluster.address).await;
+    let (scope, _manager) = start_tunnel(&path, &cluster, cluster.address).await;
     let client = Client::unix(&path);
     assert_eq!(client.get::<String>("/who").await.unwrap(), "server s5");
     let body = json!("x".repeat(1 << 20));
@@ -43,17 +43,17 @@ async fn carries_requests_and_upgrades_as_this_server() {
     }
     assert_eq!(count, 10_000);
     scope.stop();
-    tokio::time::timeout(Duration::from_secs(4), scope.ended()).await.unwrap().unwrap();
+    tokio::time::timeout(Duration::from_secs(4), scope.join()).await.unwrap().unwrap();
     assert!(!path.exists());
 }
 
 #[tokio::test]
-async fn follows_the_manager_and_says_when_it_is_gone() {
+async fn follows_the_manager_and_reports_an_outage() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
     let cluster = Cluster::new().await;
     let free = server::bind(loopback()).await.unwrap().local_addr().unwrap();
-    let (scope, manager) = dig(&path, &cluster, free).await;
+    let (scope, manager) = start_tunnel(&path, &cluster, free).await;
     let client = Client::unix(&path);
     for _ in 0..3 {
         let error = client.send::<_, Value>(Method::POST, "/echo", &json!("x".repeat(3 << 20))).await.unwrap_err();

@@ -18,7 +18,7 @@ use std::{
 };
 use wire::{client::Client, server};
 
-async fn who(path: &Path) -> Result<String> {
+async fn get_principal(path: &Path) -> Result<String> {
     Client::unix(path).get("/who").await
 }
 
@@ -28,11 +28,11 @@ fn now() -> Instant {
 }
 
 #[tokio::test]
-async fn root_is_known_and_errors_arrive_as_they_were_said() {
+async fn root_is_authenticated_and_errors_arrive_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("run/api.sock");
     let scope = serve_unix(&path).await;
-    assert_eq!(who(&path).await.unwrap(), "root");
+    assert_eq!(get_principal(&path).await.unwrap(), "root");
     let client = Client::unix(&path);
     let error = client.send::<_, Value>(Method::POST, "/taken", &json!({})).await.unwrap_err();
     assert_eq!(error, api::Error::conflict("the name web is taken").hint("use another"));
@@ -45,7 +45,7 @@ async fn root_is_known_and_errors_arrive_as_they_were_said() {
 }
 
 #[tokio::test]
-async fn the_file_is_roots_alone_and_goes_with_the_server() {
+async fn the_socket_file_is_private_and_removed_at_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
     // What a process leaves that is killed while it starts.
@@ -54,7 +54,7 @@ async fn the_file_is_roots_alone_and_goes_with_the_server() {
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o7777, 0o600);
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     scope.stop();
-    scope.ended().await.unwrap();
+    scope.join().await.unwrap();
     assert!(!path.exists());
 }
 
@@ -63,21 +63,21 @@ async fn a_stale_socket_is_replaced_a_live_one_is_not() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
     drop(UnixListener::bind(&path).unwrap());
-    let error = who(&path).await.unwrap_err();
+    let error = get_principal(&path).await.unwrap_err();
     assert_eq!(error.kind, Kind::Unreachable);
     assert_eq!(error.message, format!("roost is not running here: nobody listens on {}", path.display()));
 
     let scope = serve_unix(&path).await;
-    assert_eq!(who(&path).await.unwrap(), "root");
+    assert_eq!(get_principal(&path).await.unwrap(), "root");
     let error = server::bind_unix(&path).await.err().unwrap();
     assert_eq!(error.kind, Kind::Conflict);
     assert_eq!(error.message, format!("another roost is running here: it listens at {}", path.display()));
-    assert_eq!(who(&path).await.unwrap(), "root");
+    assert_eq!(get_principal(&path).await.unwrap(), "root");
     scope.stop();
 }
 
 #[tokio::test]
-async fn what_is_no_socket_is_left_alone() {
+async fn a_file_that_is_not_a_socket_is_not_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
     fs::write(&path, "precious").unwrap();
@@ -87,7 +87,7 @@ async fn what_is_no_socket_is_left_alone() {
 }
 
 #[tokio::test]
-async fn a_caller_that_is_not_root_is_turned_away() {
+async fn a_client_that_is_not_root_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
     let scope = serve_unix(&path).await;
@@ -103,7 +103,7 @@ async fn a_caller_that_is_not_root_is_turned_away() {
         stream.read_to_end(&mut answer).map(|_| answer)
     });
     assert_eq!(read.await.unwrap().unwrap(), b"");
-    assert_eq!(who(&path).await.unwrap(), "root");
+    assert_eq!(get_principal(&path).await.unwrap(), "root");
     scope.stop();
 }
 
@@ -124,7 +124,7 @@ async fn a_small_request_takes_well_under_a_millisecond() {
     let mut fresh: Vec<_> = Vec::new();
     for _ in 0..100 {
         let began = now();
-        who(&path).await.unwrap();
+        get_principal(&path).await.unwrap();
         fresh.push(began.elapsed());
     }
     fresh.sort();
@@ -135,7 +135,7 @@ async fn a_small_request_takes_well_under_a_millisecond() {
 }
 
 #[tokio::test]
-async fn a_kept_connection_that_went_stale_costs_nothing() {
+async fn a_stale_pooled_connection_causes_no_error() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
     let client = Client::unix(&path);
@@ -144,13 +144,13 @@ async fn a_kept_connection_that_went_stale_costs_nothing() {
         assert_eq!(client.get::<String>("/who").await.unwrap(), "root");
         assert_eq!(client.send::<_, Value>(Method::POST, "/echo", &json!(1)).await.unwrap(), json!(1));
         scope.stop();
-        scope.ended().await.unwrap();
+        scope.join().await.unwrap();
     }
     assert_eq!(client.get::<String>("/who").await.unwrap_err().kind, Kind::Unreachable);
 }
 
 #[tokio::test]
-async fn what_is_under_way_ends_well_when_the_server_stops() {
+async fn requests_in_progress_get_a_grace_period_at_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("api.sock");
     let scope = serve_unix(&path).await;
@@ -163,6 +163,6 @@ async fn what_is_under_way_ends_well_when_the_server_stops() {
     let (slow, hung, ()) = tokio::join!(finishing.get::<()>("/slow"), hanging.get::<()>("/hang"), stop);
     slow.unwrap();
     assert_eq!(hung.unwrap_err().kind, Kind::Unreachable);
-    scope.ended().await.unwrap();
+    scope.join().await.unwrap();
     assert!(began.elapsed() > Duration::from_millis(1900) && began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 }

@@ -2,7 +2,7 @@
 //!
 //! An assignment has no creation times and no revisions, so those fields are empty.
 
-use crate::{report, state::State, told::Told};
+use crate::{report, state::State, told::Desired};
 use api::{
     assignment::Assignment,
     name::{InstanceId, Name, Target},
@@ -16,9 +16,9 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 /// Every assigned instance: containers first, then the instances of jobs by slot.
 pub fn containers(server: &Name, state: &State) -> Vec<ContainerDetail> {
-    let Some(assignment) = &state.told else { return Vec::new() };
+    let Some(assignment) = &state.assignment else { return Vec::new() };
     let detail = |(id, report): (InstanceId, InstanceReport)| {
-        let told = state.told(id)?;
+        let told = state.desired(id)?;
         let template = Arc::clone(assignment.templates.get(&told.pod.template)?);
         Some(ContainerDetail { view: view(assignment, id, &told, report)?, template, image_config: None, remove_on_exit: false })
     };
@@ -27,7 +27,7 @@ pub fn containers(server: &Name, state: &State) -> Vec<ContainerDetail> {
     all
 }
 
-fn view(assignment: &Assignment, id: InstanceId, told: &Told<'_>, report: InstanceReport) -> Option<ContainerView> {
+fn view(assignment: &Assignment, id: InstanceId, told: &Desired<'_>, report: InstanceReport) -> Option<ContainerView> {
     let (target, first) = (told.pod.display.parse::<Target>().ok()?, told.template.containers.first()?);
     let is_stopped = told.pod.power == Power::Off && report.phase == Phase::Exited;
     Some(ContainerView {
@@ -44,7 +44,7 @@ fn view(assignment: &Assignment, id: InstanceId, told: &Told<'_>, report: Instan
             (NetworkMode::Host, IpAddr::V4(address)) => Some(address),
             (NetworkMode::Host | NetworkMode::None, _) => None,
         },
-        state: if is_stopped { InstanceState::Stopped } else { InstanceState::reported(told.pod.wanted, &report) },
+        state: if is_stopped { InstanceState::Stopped } else { InstanceState::from_report(told.pod.wanted, &report) },
         phase: Some(report.phase),
         wanted: Some(told.pod.wanted),
         health: Some(report.health),
@@ -67,7 +67,7 @@ fn view(assignment: &Assignment, id: InstanceId, told: &Told<'_>, report: Instan
     })
 }
 
-fn ipv6_addresses(assignment: &Assignment, told: &Told<'_>) -> BTreeMap<Name, Ipv6Net> {
+fn ipv6_addresses(assignment: &Assignment, told: &Desired<'_>) -> BTreeMap<Name, Ipv6Net> {
     let first = || {
         let prefix = assignment.network.ipv6.filter(|_| told.template.network == NetworkMode::Cluster)?;
         let own = Ipv4Net::new(told.pod.address, assignment.network.subnet.prefix_len()).ok()?;

@@ -16,7 +16,7 @@ use std::{
 
 #[tokio::test]
 async fn blobs_for_other_servers_and_a_pull_from_a_server_that_has_it() {
-    let api = Api::new().await;
+    let api = ApiFixture::new().await;
     let mut content = Vec::new();
     let mut stream = api.client.download(&format!("{BLOBS}/{}", testing::DIGEST)).await.unwrap();
     stream.read_to_end(&mut content).await.unwrap();
@@ -25,7 +25,7 @@ async fn blobs_for_other_servers_and_a_pull_from_a_server_that_has_it() {
     assert_eq!(error.kind, Kind::NotFound);
 
     // The other side of it: this server as the peer of one that lacks the image.
-    let options = lacking(&api, api.address, api.address);
+    let options = empty_server_options(&api, api.address, api.address);
     let source = crate::blobs::sources(&options, tokio::runtime::Handle::current())(&testing::assignment(1));
     let fetched = base::supervise::Scope::blocking(move || {
         let mut fetched = Vec::new();
@@ -38,7 +38,7 @@ async fn blobs_for_other_servers_and_a_pull_from_a_server_that_has_it() {
 }
 
 /// A server that has nothing, `s9`.
-fn lacking(api: &Api, manager: SocketAddr, listen: SocketAddr) -> crate::Options {
+fn empty_server_options(api: &ApiFixture, manager: SocketAddr, listen: SocketAddr) -> crate::Options {
     crate::Options {
         server: testing::name("s9"),
         manager,
@@ -58,8 +58,8 @@ fn lacking(api: &Api, manager: SocketAddr, listen: SocketAddr) -> crate::Options
 }
 
 /// Somebody on loopback who gives everybody the same answer, and counts how often.
-async fn answering(
-    api: &Api,
+async fn spawn_stub_server(
+    api: &ApiFixture,
     name: &str,
     address: SocketAddr,
     answer: (StatusCode, &'static str),
@@ -79,17 +79,19 @@ async fn answering(
 }
 
 #[tokio::test]
-async fn the_manager_says_whom_to_ask_and_nobody_else_is() {
-    let api = Api::new().await;
+async fn blobs_are_requested_only_from_the_holders_that_the_manager_lists() {
+    let api = ApiFixture::new().await;
     let at = |number: u8| SocketAddr::from(([127, 0, 0, number], api.address.port()));
-    let (manager, managers) = answering(&api, "m", ([127, 0, 0, 1], 0).into(), (StatusCode::OK, r#"["s3", "s1"]"#)).await;
-    let (_, strangers) = answering(&api, "s2", at(2), (StatusCode::NOT_FOUND, "")).await;
+    let (manager, managers) = spawn_stub_server(&api, "m", ([127, 0, 0, 1], 0).into(), (StatusCode::OK, r#"["s3", "s1"]"#)).await;
+    let (_, strangers) = spawn_stub_server(&api, "s2", at(2), (StatusCode::NOT_FOUND, "")).await;
     // It had the image a moment ago.
-    let (_, formers) = answering(&api, "s3", at(3), (StatusCode::NOT_FOUND, "")).await;
-    let mut told = testing::assignment(1);
-    (told.network.number, told.network.underlay) = (9, at(9).ip());
-    told.network.peers = (1..=3).map(|n| api::assignment::Peer { underlay: at(n).ip(), ..testing::peer(n.into()) }).collect();
-    let source = crate::blobs::sources(&lacking(&api, manager, at(9)), tokio::runtime::Handle::current())(&told);
+    let (_, formers) = spawn_stub_server(&api, "s3", at(3), (StatusCode::NOT_FOUND, "")).await;
+    let mut assignment = testing::assignment(1);
+    (assignment.network.number, assignment.network.underlay) = (9, at(9).ip());
+    assignment.network.peers =
+        (1..=3).map(|n| api::assignment::Peer { underlay: at(n).ip(), ..testing::peer(n.into()) }).collect();
+    let source =
+        crate::blobs::sources(&empty_server_options(&api, manager, at(9)), tokio::runtime::Handle::current())(&assignment);
     let counts = move || [&managers, &strangers, &formers].map(|count| count.load(Ordering::Relaxed));
     let tried = base::supervise::Scope::blocking(move || {
         let mut fetched = Vec::new();
@@ -108,28 +110,28 @@ async fn the_manager_says_whom_to_ask_and_nobody_else_is() {
 }
 
 #[tokio::test]
-async fn a_copy_comes_from_elsewhere_and_is_reported() {
-    let api = Api::new().await;
+async fn a_fetched_copy_is_reported() {
+    let api = ApiFixture::new().await;
     api.bed.images.add("sha256:bb", api::image::ImageConfig::default());
     assert!(!api.agent.engine.report().images.contains(&"sha256:bb".to_owned()));
     let lines = api.client.lines(Method::POST, "/v1/images/sha256:bb/fetch", None, &[]).await.unwrap();
-    assert_eq!(record(&all(lines).await).digest, "sha256:bb");
+    assert_eq!(final_record(&collect_lines(lines).await).digest, "sha256:bb");
     assert!(api.agent.engine.report().images.contains(&"sha256:bb".to_owned()));
 }
 
 #[tokio::test]
-async fn image_work_waits_its_turn_and_copies_take_no_place_of_it() {
-    let api = Api::new().await;
+async fn image_tasks_queue_for_a_permit_and_copies_do_not_use_one() {
+    let api = ApiFixture::new().await;
     api.bed.images.add("sha256:bb", api::image::ImageConfig::default());
     // Until it is said otherwise, however slow the machine is.
     api.bed.images.faults.delay("pull", Duration::from_secs(3600));
     let pull = async || {
-        let request = PullRequest::of("127.0.0.1:5000/db:1");
+        let request = PullRequest::new("127.0.0.1:5000/db:1");
         let body = serde_json::to_vec(&request).unwrap();
         api.client.lines::<ImageProgress>(Method::POST, "/v1/images:pull", Some(body.into()), &[]).await.unwrap()
     };
     let mut at_it = Vec::new();
-    for count in 1..=crate::inner::IMAGE_WORKS {
+    for count in 1..=crate::inner::MAX_IMAGE_TASKS {
         at_it.push(pull().await);
         while api.bed.images.faults.count("pull") < count {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -140,15 +142,15 @@ async fn image_work_waits_its_turn_and_copies_take_no_place_of_it() {
     // Nobody waits for this one any more, and it takes nobody's turn.
     drop(pull().await);
     let copied = api.client.lines(Method::POST, "/v1/images/sha256:bb/fetch", None, &[]).await.unwrap();
-    assert_eq!(record(&all(copied).await).digest, "sha256:bb");
-    assert_eq!(api.bed.images.faults.count("pull"), crate::inner::IMAGE_WORKS, "all places are taken still");
+    assert_eq!(final_record(&collect_lines(copied).await).digest, "sha256:bb");
+    assert_eq!(api.bed.images.faults.count("pull"), crate::inner::MAX_IMAGE_TASKS, "all places are taken still");
     api.bed.images.faults.heal();
     for lines in at_it.into_iter().chain([waits]) {
-        record(&all(lines).await);
+        final_record(&collect_lines(lines).await);
     }
 }
 
-fn record(lines: &[ImageProgress]) -> &ImageRecord {
+fn final_record(lines: &[ImageProgress]) -> &ImageRecord {
     match lines.last() {
         Some(ImageProgress::Done { image }) => image,
         other => panic!("{other:?}"),
@@ -156,18 +158,18 @@ fn record(lines: &[ImageProgress]) -> &ImageRecord {
 }
 
 #[tokio::test]
-async fn images_come_are_reported_and_go_unless_they_are_needed() {
-    let api = Api::new().await;
+async fn new_images_are_reported_and_can_be_deleted_unless_in_use() {
+    let api = ApiFixture::new().await;
     let archive = std::io::Cursor::new(b"layers".to_vec());
     let import = api.client.upload::<ImageProgress>(Method::POST, "/v1/images:import?name=web", archive).await.unwrap();
-    let lines = all(import).await;
-    let image = record(&lines);
+    let lines = collect_lines(import).await;
+    let image = final_record(&lines);
     assert_eq!(image.name, "web:latest");
     assert!(api.agent.engine.report().images.contains(&image.digest));
-    let pull = PullRequest::of("127.0.0.1:5000/db:1");
+    let pull = PullRequest::new("127.0.0.1:5000/db:1");
     let body = serde_json::to_vec(&pull).unwrap();
     let pulled = api.client.lines::<ImageProgress>(Method::POST, "/v1/images:pull", Some(body.into()), &[]).await.unwrap();
-    assert_eq!(record(&all(pulled).await).name, "127.0.0.1:5000/db:1");
+    assert_eq!(final_record(&collect_lines(pulled).await).name, "127.0.0.1:5000/db:1");
     let path = format!("/v1/images/{}", image.digest);
     let () = api.client.send(Method::DELETE, &path, &()).await.unwrap();
     assert!(!api.agent.engine.report().images.contains(&image.digest));
@@ -177,13 +179,13 @@ async fn images_come_are_reported_and_go_unless_they_are_needed() {
 }
 
 #[tokio::test]
-async fn images_come_while_others_leave_the_disk() {
-    let api = Api::new().await;
+async fn images_can_be_pulled_while_a_prune_deletes_files() {
+    let api = ApiFixture::new().await;
     let pull = async |name: &str| {
-        let pull = PullRequest::of(&format!("127.0.0.1:5000/{name}"));
+        let pull = PullRequest::new(&format!("127.0.0.1:5000/{name}"));
         let body = serde_json::to_vec(&pull).unwrap();
         let lines = api.client.lines::<ImageProgress>(Method::POST, "/v1/images:pull", Some(body.into()), &[]).await.unwrap();
-        record(&all(lines).await).digest.clone()
+        final_record(&collect_lines(lines).await).digest.clone()
     };
     let old = pull("old:1").await;
     api.bed.builder.faults.delay("prune builds", Duration::from_secs(2));
@@ -196,20 +198,21 @@ async fn images_come_while_others_leave_the_disk() {
 }
 
 /// An archive that asks for a build of this file.
-fn asked(text: String) -> std::io::Cursor<Vec<u8>> {
+fn build_archive(text: String) -> std::io::Cursor<Vec<u8>> {
     let request = api::build::BuildRequest { name: "web".to_owned(), text, ..Default::default() };
-    std::io::Cursor::new(api::build::member(&serde_json::to_vec(&request).unwrap()).unwrap())
+    std::io::Cursor::new(api::build::encode_request_member(&serde_json::to_vec(&request).unwrap()).unwrap())
 }
 
 #[tokio::test]
-async fn a_build_tells_every_step_and_one_nobody_waits_for_is_given_up() {
-    let api = Api::new().await;
-    let build =
-        |lines: usize| api.client.upload::<ImageProgress>(Method::POST, "/v1/images:build", asked("RUN x\n".repeat(lines)));
-    let lines = all(build(200).await.unwrap()).await;
+async fn a_build_reports_every_step_and_is_cancelled_when_the_client_disconnects() {
+    let api = ApiFixture::new().await;
+    let build = |lines: usize| {
+        api.client.upload::<ImageProgress>(Method::POST, "/v1/images:build", build_archive("RUN x\n".repeat(lines)))
+    };
+    let lines = collect_lines(build(200).await.unwrap()).await;
     let steps = lines.iter().filter(|line| matches!(line, ImageProgress::Step { of: 200, .. })).count();
     assert_eq!(steps, 200, "none is left out, however slowly they are read");
-    assert!(api.agent.engine.report().images.contains(&record(&lines).digest));
+    assert!(api.agent.engine.report().images.contains(&final_record(&lines).digest));
     let mut lines = build(1_000_000).await.unwrap();
     assert!(matches!(lines.next().await, Some(Ok(ImageProgress::Step { number: 1, .. }))));
     drop(lines);
@@ -224,11 +227,11 @@ async fn a_build_tells_every_step_and_one_nobody_waits_for_is_given_up() {
 }
 
 #[tokio::test]
-async fn an_import_that_fails_says_so_in_its_last_line_and_a_bad_name_at_once() {
-    let api = Api::new().await;
+async fn a_failed_import_ends_with_its_error_and_a_bad_name_is_rejected_immediately() {
+    let api = ApiFixture::new().await;
     let nothing = std::io::Cursor::new(Vec::new());
     let import = api.client.upload::<ImageProgress>(Method::POST, "/v1/images:import?name=web", nothing.clone()).await.unwrap();
-    let lines = all(import).await;
+    let lines = collect_lines(import).await;
     assert!(
         matches!(lines.last(), Some(ImageProgress::Failed { error }) if error.message == "archive web is empty"),
         "{lines:?}"
@@ -237,16 +240,17 @@ async fn an_import_that_fails_says_so_in_its_last_line_and_a_bad_name_at_once() 
     assert_eq!(error.kind, Kind::Usage);
 }
 
-impl Api {
+impl ApiFixture {
     async fn commit(&self, pause: bool) -> Vec<ImageProgress> {
         let labels = [("made".to_owned(), "here".to_owned())].into();
         let order = CommitOrder { container: None, pause, change: ConfigChange { labels, ..ConfigChange::default() } };
         let body = serde_json::to_vec(&order).unwrap();
         let headers = [("content-type", "application/json".to_owned())];
-        all(self.client.lines(Method::POST, &self.one("commit"), Some(body.into()), &headers).await.unwrap()).await
+        collect_lines(self.client.lines(Method::POST, &self.instance_path("commit"), Some(body.into()), &headers).await.unwrap())
+            .await
     }
 
-    fn froze(&self) -> Vec<String> {
+    fn freeze_and_stop_calls(&self) -> Vec<String> {
         self.bed
             .runtime
             .faults
@@ -256,28 +260,28 @@ impl Api {
             .collect()
     }
 
-    fn changed(&self) {
-        std::fs::create_dir_all(self.bed.directory.path().join(format!("pods/{ONE}/upper/etc"))).unwrap();
+    fn create_writable_layer(&self) {
+        std::fs::create_dir_all(self.bed.directory.path().join(format!("pods/{POD_ID}/upper/etc"))).unwrap();
     }
 }
 
 #[tokio::test]
-async fn a_commit_holds_the_pod_still_while_it_is_read_and_no_longer() {
-    let api = Api::new().await;
-    api.changed();
+async fn a_commit_freezes_the_pod_only_while_it_is_read() {
+    let api = ApiFixture::new().await;
+    api.create_writable_layer();
     let lines = api.commit(true).await;
-    let image = record(&lines);
+    let image = final_record(&lines);
     assert_eq!(image.config.labels["made"], "here");
     assert!(image.digest != testing::DIGEST && api.agent.engine.report().images.contains(&image.digest));
-    assert_eq!(api.froze(), [format!("freeze {ONE} true"), format!("freeze {ONE} false")]);
-    assert_eq!(api.agent.instance(ONE).unwrap().phase, Phase::Running);
+    assert_eq!(api.freeze_and_stop_calls(), [format!("freeze {POD_ID} true"), format!("freeze {POD_ID} false")]);
+    assert_eq!(api.agent.instance(POD_ID).unwrap().phase, Phase::Running);
     api.commit(false).await;
-    assert_eq!(api.froze().len(), 2, "not held still when that is not wanted");
+    assert_eq!(api.freeze_and_stop_calls().len(), 2, "not held still when that is not wanted");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pod_that_is_read_counts_as_running_and_is_not_stopped_before_the_end() {
-    let api = Api::new().await;
+    let api = ApiFixture::new().await;
     api.bed.images.faults.delay("commit", Duration::from_millis(400));
     let reading = async {
         api.commit(true).await;
@@ -287,24 +291,24 @@ async fn a_pod_that_is_read_counts_as_running_and_is_not_stopped_before_the_end(
         while api.bed.images.faults.count("commit") == 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        assert_eq!(api.agent.instance(ONE).unwrap().phase, Phase::Running);
-        api.agent.tell(2, |told| told.pods.values_mut().for_each(|pod| pod.power = api::spec::Power::Off)).await;
+        assert_eq!(api.agent.instance(POD_ID).unwrap().phase, Phase::Running);
+        api.agent.assign(2, |assignment| assignment.pods.values_mut().for_each(|pod| pod.power = api::spec::Power::Off)).await;
         tokio::time::sleep(Duration::from_millis(50)).await;
-        assert_eq!(api.froze(), [format!("freeze {ONE} true")]);
+        assert_eq!(api.freeze_and_stop_calls(), [format!("freeze {POD_ID} true")]);
     };
     tokio::join!(reading, meanwhile);
-    api.agent.phase(ONE, Phase::Exited).await;
-    assert!(api.froze().last().unwrap().starts_with("stop"), "{:?}", api.froze());
+    api.agent.wait_for_phase(POD_ID, Phase::Exited).await;
+    assert!(api.freeze_and_stop_calls().last().unwrap().starts_with("stop"), "{:?}", api.freeze_and_stop_calls());
 }
 
 #[tokio::test]
-async fn after_a_commit_that_fails_the_pod_goes_on() {
-    let api = Api::new().await;
+async fn the_pod_is_thawed_after_a_failed_commit() {
+    let api = ApiFixture::new().await;
     api.bed.images.faults.fail("commit", 1, driver::DriverError::fatal("no space left"));
     let lines = api.commit(true).await;
     assert!(matches!(lines.last(), Some(ImageProgress::Failed { error }) if error.message == "no space left"), "{lines:?}");
-    api.agent.phase(ONE, Phase::Running).await;
-    assert_eq!(api.froze().last().unwrap(), &format!("freeze {ONE} false"));
+    api.agent.wait_for_phase(POD_ID, Phase::Running).await;
+    assert_eq!(api.freeze_and_stop_calls().last().unwrap(), &format!("freeze {POD_ID} false"));
     // One that cannot be held still is not read.
     api.bed.runtime.faults.fail("freeze", 1, driver::DriverError::retryable("the freezer is stuck"));
     let lines = api.commit(true).await;

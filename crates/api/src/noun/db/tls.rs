@@ -29,7 +29,7 @@ pub enum TlsMode {
 
 impl TlsMode {
     /// The word on the command line and in JSON.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Off => "off",
             Self::On => "on",
@@ -64,7 +64,7 @@ pub struct DbTls {
 
 impl DbTls {
     /// The certificate that the engine serves.
-    pub fn served(&self) -> Option<&Tls> {
+    pub fn active_certificate(&self) -> Option<&Tls> {
         self.custom.as_ref().or(self.issued.as_ref()).filter(|_| self.mode != TlsMode::Off)
     }
 

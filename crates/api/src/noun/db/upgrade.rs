@@ -73,7 +73,7 @@ pub enum UpgradePhase {
 
 impl UpgradePhase {
     /// The word in JSON and in the container's files.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Checking => "checking",
             Self::Converting => "converting",

@@ -26,7 +26,7 @@ impl Lan {
     }
 
     /// Everything that is wrong with it, a sentence each.
-    pub fn complaints(&self, subnet: Option<Ipv4Net>) -> Vec<String> {
+    pub fn validate(&self, subnet: Option<Ipv4Net>) -> Vec<String> {
         let (name, mut out) = (&self.interface, Vec::new());
         let is_name =
             (1..=15).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));

@@ -39,23 +39,23 @@ struct Node {
     rate: u64,
     paused_until: u64,
     next: u64,
-    told: AssignedVolume,
-    tenure: Tenure,
-    wait: Wait,
+    assigned: AssignedVolume,
+    tenure: HolderLease,
+    wait: TakeoverTimer,
     promises: (u64, BTreeSet<Name>),
     /// The timer that kills its writer. It outlives the agent, and fires during a pause too.
     timer: u64,
 }
 
 struct Simulation {
-    dice: u64,
+    rng: u64,
     flaw: Option<Flaw>,
     now: u64,
     nodes: Vec<Node>,
     packets: Vec<Packet>,
     /// A bit for each direction of each link.
     cut: u64,
-    is_rough: bool,
+    injects_faults: bool,
     leader: usize,
     holder: usize,
     epoch: u64,
@@ -66,24 +66,38 @@ fn name(node: usize) -> Name {
 }
 
 impl Simulation {
-    fn new(dice: u64, flaw: Option<Flaw>) -> Self {
+    fn new(rng: u64, flaw: Option<Flaw>) -> Self {
         let node = |at: usize| Node {
-            rate: if dice >> at & 1 == 1 { 95 } else { 105 },
+            rate: if rng >> at & 1 == 1 { 95 } else { 105 },
             paused_until: 0,
             next: 0,
-            told: AssignedVolume { copies: (0..SERVERS).filter(|other| *other != at).map(name).collect(), ..Default::default() },
-            tenure: Tenure::default(),
-            wait: Wait::new(0, LEASE),
+            assigned: AssignedVolume {
+                copies: (0..SERVERS).filter(|other| *other != at).map(name).collect(),
+                ..Default::default()
+            },
+            tenure: HolderLease::default(),
+            wait: TakeoverTimer::new(0, LEASE),
             promises: Default::default(),
             timer: 0,
         };
         let nodes = (0..NODES).map(node).collect();
-        Self { dice, flaw, now: 0, nodes, packets: Vec::new(), cut: 0, is_rough: false, leader: SERVERS, holder: 0, epoch: 1 }
+        Self {
+            rng,
+            flaw,
+            now: 0,
+            nodes,
+            packets: Vec::new(),
+            cut: 0,
+            injects_faults: false,
+            leader: SERVERS,
+            holder: 0,
+            epoch: 1,
+        }
     }
 
-    fn below(&mut self, most: u64) -> u64 {
-        self.dice = self.dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.dice >> 33) % most
+    fn random_below(&mut self, most: u64) -> u64 {
+        self.rng = self.rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (self.rng >> 33) % most
     }
 
     fn clock(&self, node: usize) -> u64 {
@@ -91,8 +105,8 @@ impl Simulation {
     }
 
     fn send(&mut self, from: usize, to: usize, epoch: u64, message: Message) {
-        let fate = if self.is_rough { self.below(10) } else { 9 };
-        let due = self.now + if fate == 1 { self.below(20_000) } else { 0 };
+        let fate = if self.injects_faults { self.random_below(10) } else { 9 };
+        let due = self.now + if fate == 1 { self.random_below(20_000) } else { 0 };
         if fate != 0 && self.cut >> (from * NODES + to) & 1 == 0 {
             self.packets.push(Packet { due, from, to, epoch, message });
         }
@@ -103,20 +117,20 @@ impl Simulation {
         let leads = to == self.leader || to >= SERVERS && flaw == Some(Flaw::DeposedLeaderGrants);
         let node = &mut self.nodes[to];
         match message {
-            Message::Assign { holder } if epoch > node.told.epoch => {
-                (node.told.epoch, node.told.role) = (epoch, if holder == to { Role::Holder } else { Role::Copy });
-                (node.tenure, node.next) = (Tenure::default(), 0);
+            Message::Assign { holder } if epoch > node.assigned.epoch => {
+                (node.assigned.epoch, node.assigned.role) = (epoch, if holder == to { Role::Holder } else { Role::Copy });
+                (node.tenure, node.next) = (HolderLease::default(), 0);
             }
-            Message::Renew { sent } if leads && epoch == self.epoch || node.told.may_promise(epoch) => {
+            Message::Renew { sent } if leads && epoch == self.epoch || node.assigned.may_promise(epoch) => {
                 let margin = if flaw == Some(Flaw::NoMargin) { with_margin(LEASE).0 - LEASE.0 } else { 0 };
                 node.wait.extend(now.saturating_sub(margin), LEASE);
                 self.send(to, from, epoch, Message::Granted { sent });
             }
-            Message::Granted { sent } if epoch == node.told.epoch => {
+            Message::Granted { sent } if epoch == node.assigned.epoch => {
                 let is_latest = sent == node.promises.0;
                 node.promises.1.extend(is_latest.then(|| name(from)));
                 if from >= SERVERS
-                    || is_latest && node.told.is_promised(&node.promises.1)
+                    || is_latest && node.assigned.is_promised(&node.promises.1)
                     || flaw == Some(Flaw::OnePromiseIsEnough)
                 {
                     node.tenure.renew(if flaw == Some(Flaw::CountsFromAnswer) { now } else { sent }, LEASE);
@@ -128,19 +142,19 @@ impl Simulation {
 
     fn act(&mut self, at: usize) {
         let now = self.clock(at);
-        if at == self.leader && self.nodes[at].wait.left(now).is_none() {
-            (self.holder, self.epoch) = ((self.holder + 1 + self.below(2) as usize) % SERVERS, self.epoch + 1);
-            (self.nodes[at].wait, self.nodes[at].next) = (Wait::new(now, LEASE), 0);
+        if at == self.leader && self.nodes[at].wait.remaining(now).is_none() {
+            (self.holder, self.epoch) = ((self.holder + 1 + self.random_below(2) as usize) % SERVERS, self.epoch + 1);
+            (self.nodes[at].wait, self.nodes[at].next) = (TakeoverTimer::new(now, LEASE), 0);
         }
         let node = &mut self.nodes[at];
-        let (holds, epoch) = (node.told.role == Role::Holder, node.told.epoch);
-        if holds && (node.wait.left(now).is_none() || self.flaw == Some(Flaw::BreaksPromise)) {
+        let (holds, epoch) = (node.assigned.role == Role::Holder, node.assigned.epoch);
+        if holds && (node.wait.remaining(now).is_none() || self.flaw == Some(Flaw::BreaksPromise)) {
             node.timer = node.timer.max(node.tenure.deadline);
         }
         if now < node.next {
             return;
         }
-        (node.next, node.promises) = (now + period(LEASE).0, (now, BTreeSet::new()));
+        (node.next, node.promises) = (now + renewal_interval(LEASE).0, (now, BTreeSet::new()));
         if holds {
             (0..NODES).for_each(|to| self.send(at, to, epoch, Message::Renew { sent: now }));
         } else if at == self.leader {
@@ -149,14 +163,15 @@ impl Simulation {
     }
 
     /// A manager that restarts takes the lead.
-    fn disturb(&mut self) {
-        let at = self.below(NODES as u64) as usize;
-        match self.below(200) {
-            0 => self.nodes[at].paused_until = self.now + self.below(30_000),
+    fn inject_fault(&mut self) {
+        let at = self.random_below(NODES as u64) as usize;
+        match self.random_below(200) {
+            0 => self.nodes[at].paused_until = self.now + self.random_below(30_000),
             1 => {
                 let forgets = self.flaw == Some(Flaw::ForgetsAtRestart);
-                self.nodes[at].wait = if forgets { Wait { until: 0 } } else { Wait::new(self.clock(at), LEASE) };
-                self.nodes[at].tenure = Tenure::default();
+                self.nodes[at].wait =
+                    if forgets { TakeoverTimer { until: 0 } } else { TakeoverTimer::new(self.clock(at), LEASE) };
+                self.nodes[at].tenure = HolderLease::default();
                 self.leader = if at >= SERVERS { at } else { self.leader };
             }
             _ => {}
@@ -170,8 +185,8 @@ impl Simulation {
     /// Returns the number of writers after it.
     fn tick(&mut self) -> usize {
         self.now += TICK;
-        if self.is_rough {
-            self.disturb();
+        if self.injects_faults {
+            self.inject_fault();
         }
         while let Some(at) = self.packets.iter().position(|one| one.due.max(self.nodes[one.to].paused_until) <= self.now) {
             let packet = self.packets.swap_remove(at);
@@ -191,12 +206,12 @@ impl Simulation {
 
     fn survives_partitions(&mut self) -> bool {
         (0..PARTITIONS).all(|_| {
-            let random = self.below(1 << 25) & self.below(1 << 25);
-            self.cut = [random, isolated(self.holder), isolated(self.leader), 0][self.below(4) as usize];
+            let random = self.random_below(1 << 25) & self.random_below(1 << 25);
+            self.cut = [random, isolated(self.holder), isolated(self.leader), 0][self.random_below(4) as usize];
             // Every partition cuts the holder from the leader.
             self.cut |= 1 << (self.holder * NODES + self.leader);
-            self.is_rough = true;
-            let (apart, healed) = (self.below(60_000), self.below(30_000));
+            self.injects_faults = true;
+            let (apart, healed) = (self.random_below(60_000), self.random_below(30_000));
             let is_safe = self.is_safe_for(apart);
             self.cut = 0;
             is_safe && self.is_safe_for(healed)
@@ -214,7 +229,7 @@ fn two_thousand_partitions_never_have_two_writers_and_end_with_one() {
     for seed in 0..200 {
         let mut simulation = Simulation::new(seed, None);
         assert!(simulation.survives_partitions(), "seed {seed}");
-        simulation.is_rough = false;
+        simulation.injects_faults = false;
         assert!(simulation.is_safe_for(90_000) && simulation.writers() == 1, "seed {seed}");
         failovers += simulation.epoch - 1;
     }

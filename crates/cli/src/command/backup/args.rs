@@ -2,10 +2,10 @@
 
 use crate::{
     command::{
-        login::typed,
+        login::prompt,
         noun::{DeleteArgs, ShowArgs},
     },
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Format, ListArgs},
     terminal,
 };
@@ -45,17 +45,17 @@ pub enum Command {
         /// The backup
         name: Name,
         /// How to show them
-        #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+        #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
         output: Format,
     },
     /// Make a restore point now, prove it, and remove expired ones
     ///
     /// Example: roost backup run blog
-    Run(WorkArgs),
+    Run(OperationArgs),
     /// Check the repository, restore the newest point into a throw-away container, and run its check
     ///
     /// Example: roost backup prove blog
-    Prove(WorkArgs),
+    Prove(OperationArgs),
     /// Restore a volume, container, job, database, config, secret or file
     ///
     /// Example: roost backup restore blog --as blog-old
@@ -67,7 +67,7 @@ pub enum Command {
         /// The backup
         name: Name,
         #[command(flatten)]
-        change: TryArgs,
+        change: DryRunArgs,
     },
     /// Let the restore points expire that are held because a volume lost its data
     ///
@@ -76,7 +76,7 @@ pub enum Command {
         /// The backup
         name: Name,
         #[command(flatten)]
-        change: TryArgs,
+        change: DryRunArgs,
     },
     /// Delete backups. Their repositories and restore points stay
     ///
@@ -106,7 +106,7 @@ pub struct AddArgs {
     #[arg(long)]
     pub detach: bool,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 #[derive(Args)]
@@ -124,7 +124,7 @@ pub struct SetArgs {
     #[arg(long)]
     pub resume: bool,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 #[derive(Args)]
@@ -181,20 +181,20 @@ impl Settings {
 }
 
 #[derive(Args)]
-pub struct WorkArgs {
+pub struct OperationArgs {
     /// The backup
     pub name: Name,
     /// Return once it has begun
     #[arg(long)]
     pub detach: bool,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 #[derive(Args)]
 pub struct RestoreArgs {
     #[command(flatten)]
-    pub work: WorkArgs,
+    pub work: OperationArgs,
     /// The restore point; the newest when absent
     #[arg(long, value_name = "ID")]
     pub point: Option<String>,
@@ -256,15 +256,16 @@ impl KeyArgs {
         if self.s3_credentials.is_some() && location != Location::S3 {
             return Err(Error::usage("--s3-credentials needs an S3 repository"));
         }
-        let read = |file: &Option<String>| file.as_deref().map(|file| trimmed(file, &crate::input::text(file)?)).transpose();
-        let passphrase = self.passphrase_file.as_deref().map(|file| trimmed(file, &crate::input::passphrase(file)?));
+        let read =
+            |file: &Option<String>| file.as_deref().map(|file| trim_non_empty(file, &crate::input::text(file)?)).transpose();
+        let passphrase = self.passphrase_file.as_deref().map(|file| trim_non_empty(file, &crate::input::passphrase(file)?));
         let credentials = read(&self.ssh_key)?.or(read(&self.s3_credentials)?);
         Ok(Keys { passphrase: passphrase.transpose()?, credentials, known_hosts: read(&self.known_hosts)? })
     }
 }
 
 /// Trims the content of a file, and refuses it if nothing is left.
-fn trimmed(file: &str, text: &str) -> Result<String> {
+fn trim_non_empty(file: &str, text: &str) -> Result<String> {
     match text.trim() {
         "" => Err(Error::usage(format!("{} is empty", crate::input::name(file)))),
         text => Ok(text.to_owned()),
@@ -273,15 +274,15 @@ fn trimmed(file: &str, text: &str) -> Result<String> {
 
 impl Keys {
     /// Asks for the passphrase if no file had it.
-    pub async fn or_ask(self, twice: bool) -> Result<Self> {
+    pub async fn or_prompt(self, twice: bool) -> Result<Self> {
         if self.passphrase.is_some() {
             return Ok(self);
         }
-        if !terminal::is_there() {
+        if !terminal::is_interactive() {
             return Err(Error::usage("there is no terminal to ask for the passphrase: give --passphrase-file"));
         }
-        let passphrase = typed("Passphrase of the repository: ", true).await?;
-        if twice && typed("Once more: ", true).await? != passphrase {
+        let passphrase = prompt("Passphrase of the repository: ", true).await?;
+        if twice && prompt("Once more: ", true).await? != passphrase {
             return Err(Error::usage("the two passphrases differ: nothing was changed"));
         }
         Ok(Self { passphrase: Some(passphrase), ..self })
@@ -332,7 +333,7 @@ impl RecoveryArgs {
         let Self { repository, point, server, all, advertise, manager, keys, dry_run } = self;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Error::failed(format!("no runtime: {error}")))?;
-        let keys = runtime.block_on(keys.read(&repository)?.or_ask(false));
+        let keys = runtime.block_on(keys.read(&repository)?.or_prompt(false));
         runtime.shutdown_background();
         let Keys { passphrase, credentials, known_hosts } = keys?;
         let access = Access { repository, passphrase: passphrase.unwrap_or_default(), credentials, known_hosts };

@@ -12,23 +12,23 @@ use std::time::Duration;
 use wire::client::Client;
 
 /// Time between two looks of `--watch`.
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const COLUMNS: &[Column<BackupView>] = &[
     column("NAME", |view| view.name.to_string()),
     column("SUBJECT", |view| view.subject.to_string()),
     column("STATE", |view| state(view).to_owned()),
-    column("SAVED", |view| ago(view.status.saved)),
-    column("PROVEN", |view| ago(view.status.proven)),
+    column("SAVED", |view| format_age(view.status.saved)),
+    column("PROVEN", |view| format_age(view.status.proven)),
     column("SIZE", |view| or_dash(view.status.size)),
     column("EVERY", |view| view.every.to_string()),
-    column("KEEP", keep),
+    column("KEEP", format_retention),
     column("REPOSITORY", |view| view.to.clone()),
     wide("NEXT", |view| or_dash(view.next)),
     wide("ACTIVITY", |view| or_dash(view.activity.as_ref())),
 ];
 
-pub const POINTS: &[Column<Point>] = &[
+pub const POINT_COLUMNS: &[Column<Point>] = &[
     column("ID", |point| point.id.clone()),
     column("TIME", |point| point.time.to_string()),
     column("SIZE", |point| point.size.to_string()),
@@ -40,7 +40,7 @@ pub const POINTS: &[Column<Point>] = &[
 ];
 
 /// The count, followed by those by period: `7+14d+6m`.
-fn keep(view: &BackupView) -> String {
+fn format_retention(view: &BackupView) -> String {
     let periods = [(view.keep_daily, 'd'), (view.keep_weekly, 'w'), (view.keep_monthly, 'm')];
     periods
         .into_iter()
@@ -48,7 +48,7 @@ fn keep(view: &BackupView) -> String {
         .fold(view.keep.to_string(), |text, (count, unit)| format!("{text}+{count}{unit}"))
 }
 
-fn ago(time: Option<Timestamp>) -> String {
+fn format_age(time: Option<Timestamp>) -> String {
     let age = |time| Span::seconds((Timestamp(base::env::now_millis()).since(time).0 / 1000).max(1));
     time.map_or("never".to_owned(), |time| format!("{} ago", age(time)))
 }
@@ -66,25 +66,25 @@ fn state(BackupView { status, activity, next, .. }: &BackupView) -> &'static str
 }
 
 /// Prints the list, the warnings, and the reason of each failure.
-pub async fn backups(client: &Client, args: &ListArgs) -> Result<u8> {
+pub async fn list_backups(client: &Client, args: &ListArgs) -> Result<u8> {
     let mut shown = None;
     loop {
         let mut all: Vec<BackupView> = client.get(STATUS).await?;
-        output::select(&mut all, COLUMNS, args)?;
+        output::filter_and_sort(&mut all, COLUMNS, args)?;
         if shown.replace(all.clone()).as_ref() != Some(&all) {
             output::list(all.clone(), COLUMNS, args)?;
         }
         if !args.watch {
-            all.iter().for_each(warn);
+            all.iter().for_each(print_warnings);
             let failures: Vec<_> = all.iter().filter_map(failure).collect();
             failures.iter().for_each(say::error);
             return Ok(u8::from(!failures.is_empty()));
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn warn(BackupView { name, status, .. }: &BackupView) {
+fn print_warnings(BackupView { name, status, .. }: &BackupView) {
     let omitted = status.run.iter().flat_map(|run| run.warnings.iter().cloned());
     for warning in omitted.chain(status.held.iter().map(|hold| hold.warning(name))) {
         say::note(&format!("warning: backup {name}: {warning}"));

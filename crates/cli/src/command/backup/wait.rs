@@ -9,20 +9,20 @@ use std::{collections::BTreeSet, time::Duration};
 use wire::client::Client;
 
 /// Time between two looks.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Least time between two lines of progress.
-const QUIET: Duration = Duration::from_secs(3);
+const MIN_PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 
-pub async fn view(client: &Client, name: &Name) -> Result<BackupView> {
+pub async fn fetch_view(client: &Client, name: &Name) -> Result<BackupView> {
     let found = client.get::<Vec<BackupView>>(STATUS).await?.into_iter().find(|view| view.name == *name);
     found.ok_or_else(|| Error::not_found(format!("no backup {name}")).hint("see: roost backup list"))
 }
 
 /// Waits until the work has ended, and says what is new since `before`. `is_scheduled`: the work may not have begun yet.
-pub async fn outcomes(client: &Client, name: &Name, before: &Status, is_scheduled: bool) -> Result<u8> {
+pub async fn wait_and_report(client: &Client, name: &Name, before: &Status, is_scheduled: bool) -> Result<u8> {
     let (mut interrupt, goes_on) = (Interrupt::listen()?, Error::new(Kind::Interrupted, format!("backup {name} goes on")));
     let news = tokio::select! {
-        news = follow(client, name, before, is_scheduled) => news?,
+        news = poll_until_finished(client, name, before, is_scheduled) => news?,
         () = interrupt.wait() => return Err(goes_on.hint(format!("to stop it: roost backup cancel {name}"))),
     };
     if news.is_empty() {
@@ -40,29 +40,29 @@ pub async fn outcomes(client: &Client, name: &Name, before: &Status, is_schedule
     Ok(0)
 }
 
-async fn follow(client: &Client, name: &Name, before: &Status, is_scheduled: bool) -> Result<Vec<Outcome>> {
+async fn poll_until_finished(client: &Client, name: &Name, before: &Status, is_scheduled: bool) -> Result<Vec<Outcome>> {
     let (mut said, mut when) = (String::new(), base::env::instant());
     loop {
-        let BackupView { activity, status, every, .. } = view(client, name).await?;
+        let BackupView { activity, status, every, .. } = fetch_view(client, name).await?;
         // With a short schedule the next run may begin before this one is seen to have ended.
         let is_due = status.run.as_ref().is_some_and(|run| run.at.after(every).0 <= base::env::now_millis());
         let is_over = status.expiry != before.expiry || status.restore != before.restore;
-        let news = news(status, before);
+        let news = new_outcomes(status, before);
         let has_failed = news.iter().any(|outcome| outcome.error.is_some());
         match activity {
             None if !is_scheduled || !news.is_empty() => return Ok(news),
             Some(_) if is_due && (is_over || has_failed) => return Ok(news),
-            Some(activity) if activity != said && when.elapsed() > QUIET => {
+            Some(activity) if activity != said && when.elapsed() > MIN_PROGRESS_INTERVAL => {
                 say::note(&activity);
                 (said, when) = (activity, base::env::instant());
             }
             _ => {}
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn news(now: Status, before: &Status) -> Vec<Outcome> {
+fn new_outcomes(now: Status, before: &Status) -> Vec<Outcome> {
     let pairs =
         [(now.run, &before.run), (now.proof, &before.proof), (now.expiry, &before.expiry), (now.restore, &before.restore)];
     pairs.into_iter().filter(|(now, before)| now != *before).filter_map(|(now, _)| now).collect()

@@ -13,7 +13,7 @@ use std::{collections::VecDeque, time::Duration};
 const TAIL_LINES: usize = 15;
 
 /// Follows a build or pull until the image exists, and returns it with the time that it took.
-pub async fn watch_briefly<S>(lines: S, name: &str) -> Result<(ImageRecord, Duration)>
+pub async fn follow_on_one_line<S>(lines: S, name: &str) -> Result<(ImageRecord, Duration)>
 where
     S: Stream<Item = Result<ImageProgress>> + Unpin,
 {

@@ -1,9 +1,9 @@
 //! Flags about the commands of a build: how much they may use, and what is around them.
 
-use crate::command::template::{LimitArgs, SecurityArg, isolation, rights};
+use crate::command::template::{LimitArgs, SecurityArg, parse_isolation, rights};
 use api::{
     Bytes, Error, Result,
-    build::Commands,
+    build::BuildRunOptions,
     spec::{HostEntry, NetworkMode, Swap, Tuning, UlimitArg},
 };
 use clap::{Args, ValueEnum};
@@ -48,13 +48,13 @@ pub struct CommandsArgs {
     #[arg(long, value_name = "OPTION")]
     pub security_opt: Vec<SecurityArg>,
     /// How commands are kept apart: default, the one way there is on Linux
-    #[arg(long, value_name = "KIND", value_parser = isolation)]
+    #[arg(long, value_name = "KIND", value_parser = parse_isolation)]
     pub isolation: Option<()>,
 }
 
 impl CommandsArgs {
     /// As the API wants them.
-    pub fn commands(&self) -> Result<Commands> {
+    pub fn commands(&self) -> Result<BuildRunOptions> {
         let limits = LimitArgs {
             memory: self.memory,
             memory_swap: self.memory_swap,
@@ -75,7 +75,7 @@ impl CommandsArgs {
                     .hint("leave --network out: commands have a way out into the world"));
             }
         };
-        Ok(Commands {
+        Ok(BuildRunOptions {
             limits: limits.limits(),
             rights: rights(&self.security_opt),
             tuning: Tuning { shm: self.shm_size, ulimits, ..Tuning::default() },

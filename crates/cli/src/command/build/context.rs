@@ -8,34 +8,34 @@ use std::{
     os::fd::AsFd as _,
     path::Path,
 };
-use tarball::pack::{Options, Packer, Take};
+use tarball::pack::{Inclusion, Options, Packer};
 
 /// Bytes handed on at once.
-const PIECE: usize = 1 << 16;
+const BUFFER_BYTES: usize = 1 << 16;
 
 /// Writes a folder.
 pub fn pack(folder: &Path, ignore: &Ignore, to: File) -> io::Result<()> {
-    let choose = |path: &Path| take(ignore, &path.strip_prefix(CONTEXT).unwrap_or(path).to_string_lossy());
-    let options = Options { whole_seconds: true, choose: Some(&choose), ..Options::default() };
-    let mut out = Packer::new(BufWriter::with_capacity(PIECE, to), options);
-    out.contents(File::open(folder)?.as_fd(), Path::new(CONTEXT))?;
+    let choose = |path: &Path| select_path(ignore, &path.strip_prefix(CONTEXT).unwrap_or(path).to_string_lossy());
+    let options = Options { whole_seconds: true, filter: Some(&choose), ..Options::default() };
+    let mut out = Packer::new(BufWriter::with_capacity(BUFFER_BYTES, to), options);
+    out.add_contents(File::open(folder)?.as_fd(), Path::new(CONTEXT))?;
     out.finish()
 }
 
 /// In a directory that is ignored there may be something that is not.
-fn take(ignore: &Ignore, path: &str) -> Take {
+fn select_path(ignore: &Ignore, path: &str) -> Inclusion {
     match (ignore.ignores(path), ignore.prunes(path)) {
-        (false, _) => Take::Whole,
-        (true, false) => Take::Below,
-        (true, true) => Take::Nothing,
+        (false, _) => Inclusion::Include,
+        (true, false) => Inclusion::Descend,
+        (true, true) => Inclusion::Skip,
     }
 }
 
 /// Writes files that are at hand, by their paths.
 pub fn pack_files(files: &[(String, Vec<u8>)], to: File) -> io::Result<()> {
-    let mut out = Packer::new(BufWriter::with_capacity(PIECE, to), Options::default());
+    let mut out = Packer::new(BufWriter::with_capacity(BUFFER_BYTES, to), Options::default());
     for (path, content) in files {
-        out.bytes(Path::new(&format!("{CONTEXT}{path}")), content)?;
+        out.add_bytes(Path::new(&format!("{CONTEXT}{path}")), content)?;
     }
     out.finish()
 }
@@ -46,7 +46,7 @@ mod tests {
     use std::{fs, io::Seek as _, os::unix::fs::symlink};
 
     #[test]
-    fn a_folder_is_sent_without_what_is_ignored() {
+    fn ignored_files_are_not_packed() {
         let top = tempfile::tempdir().unwrap();
         let at = |path: &str| top.path().join(path);
         fs::create_dir_all(at("src/deep")).unwrap();

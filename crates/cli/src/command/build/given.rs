@@ -10,21 +10,21 @@ use std::{
 use tempfile::TempDir;
 
 /// Bytes from which a tar archive is known: its first header (tar(5)).
-const HEADER: usize = 512;
+const TAR_HEADER_BYTES: usize = 512;
 
 /// A folder that goes when the build is over.
-pub struct Given(TempDir);
+pub struct StdinContext(TempDir);
 
 type Input = Chain<Cursor<Vec<u8>>, StdinLock<'static>>;
 
-impl Given {
+impl StdinContext {
     /// Reads standard input to its end.
     pub fn read() -> Result<Self> {
         let failed =
             |error: io::Error| Error::usage(format!("standard input is neither a Dockerfile nor a tar archive: {error}"));
         let folder = tempfile::Builder::new().prefix("roost-build-").tempdir().map_err(failed)?;
         let (mut first, mut input) = (Vec::new(), io::stdin().lock());
-        input.by_ref().take(HEADER as u64).read_to_end(&mut first).map_err(failed)?;
+        input.by_ref().take(TAR_HEADER_BYTES as u64).read_to_end(&mut first).map_err(failed)?;
         let (is_zipped, is_tar) = (first.starts_with(&[0x1f, 0x8b]), first.get(257..262) == Some(b"ustar"));
         let input: Input = Cursor::new(first).chain(input);
         match (is_zipped, is_tar) {
@@ -39,7 +39,7 @@ impl Given {
     }
 
     /// Where it is.
-    pub fn folder(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.0.path()
     }
 }

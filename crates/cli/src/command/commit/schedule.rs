@@ -1,8 +1,8 @@
 //! Scheduled snapshots of a container.
 
-use super::super::{To, change};
+use super::super::{Route, apply_change};
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Format},
 };
 use api::{
@@ -13,7 +13,7 @@ use clap::Args;
 use wire::client::Client;
 
 #[derive(Args)]
-pub struct Keeping {
+pub struct SnapshotOptions {
     /// Include its volumes; a restore then puts them back too
     #[arg(long)]
     pub volumes: bool,
@@ -36,19 +36,19 @@ pub struct ScheduleArgs {
     #[arg(long, value_name = "DURATION")]
     every: Option<Span>,
     #[command(flatten)]
-    keeping: Keeping,
+    keeping: SnapshotOptions,
     /// Output format; table is text for people
-    #[arg(short, long, value_parser = output::only(output::SAID), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::TEXT_FORMATS), default_value = "table")]
     output: Format,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 pub async fn run(client: &Client, args: ScheduleArgs) -> Result<u8> {
-    let path = format!("{}/schedule", super::one(&args.target));
+    let path = format!("{}/schedule", super::container_path(&args.target));
     let Some(every) = args.every else {
-        return output::one(client.get::<ContainerSchedule>(&path).await?, &[], args.output).map(|()| 0);
+        return output::print_object(client.get::<ContainerSchedule>(&path).await?, &[], args.output).map(|()| 0);
     };
     let plan = ContainerSchedule { schedule: Some(Schedule::new(every, args.keeping.expire)), volumes: args.keeping.volumes };
-    change(client, To::put(&path), &plan, args.change.dry_run).await
+    apply_change(client, Route::put(&path), &plan, args.change.dry_run).await
 }

@@ -1,9 +1,9 @@
 //! The ranges and named clients that may connect to a database instance.
 
-use super::which;
+use super::db_ref;
 use crate::{
     command::{chain, managed, noun},
-    flags::TryArgs,
+    flags::DryRunArgs,
     say,
 };
 use api::{
@@ -47,7 +47,7 @@ fn ranges(all: &[ClientArg]) -> Vec<Ipv4Net> {
 }
 
 /// The named clients among these arguments.
-fn named(all: &[ClientArg]) -> Vec<DbClient> {
+fn named_clients(all: &[ClientArg]) -> Vec<DbClient> {
     all.iter().filter_map(|one| if let ClientArg::Named(client) = one { Some(client.clone()) } else { None }).collect()
 }
 
@@ -69,8 +69,8 @@ impl AllowFlag {
     }
 
     /// Its named clients.
-    pub fn named(&self) -> Vec<DbClient> {
-        named(&self.allow)
+    pub fn named_clients(&self) -> Vec<DbClient> {
+        named_clients(&self.allow)
     }
 }
 
@@ -93,24 +93,24 @@ pub struct AllowArgs {
     #[arg(long, conflicts_with = "add")]
     remove: bool,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 impl AllowArgs {
     fn apply(&self, spec: &mut Db) -> Result<()> {
         if self.remove {
-            return self.take_out(spec);
+            return self.remove_clients(spec);
         }
         if !self.add {
             spec.allow.clear();
             spec.clients.clear();
         }
         spec.allow.extend(ranges(&self.clients));
-        spec.clients.extend(named(&self.clients));
+        spec.clients.extend(named_clients(&self.clients));
         Ok(())
     }
 
-    fn take_out(&self, spec: &mut Db) -> Result<()> {
+    fn remove_clients(&self, spec: &mut Db) -> Result<()> {
         let (name, before) = (&self.name, spec.allowed().join(", "));
         for one in &self.clients {
             let count = spec.allowed().len();
@@ -133,7 +133,7 @@ impl AllowArgs {
 /// `roost db allow`.
 pub async fn allow(client: &Client, args: &AllowArgs) -> Result<u8> {
     let (_, before): (_, Db) = noun::get(client, Kind::Db, &args.name).await?;
-    let code = managed::edit(client, which(&args.name), |spec| args.apply(spec), &args.change).await?;
+    let code = managed::edit(client, db_ref(&args.name), |spec| args.apply(spec), &args.change).await?;
     if args.change.dry_run {
         return Ok(code);
     }
@@ -148,7 +148,7 @@ pub async fn allow(client: &Client, args: &AllowArgs) -> Result<u8> {
 
 async fn list_allowed(client: &Client, name: &Name) -> Result<()> {
     let chain = chain::find(client, name.as_str()).await?.unwrap_or_default();
-    for link in chain.of(Part::Firewall) {
+    for link in chain.links_of_kind(Part::Firewall) {
         let separator = if link.name == "others" { "" } else { ":" };
         say::note(&format!("  {}{separator} {}", link.name, link.detail));
     }
@@ -156,7 +156,7 @@ async fn list_allowed(client: &Client, name: &Name) -> Result<()> {
 }
 
 /// Says which containers can connect to a new instance, and how to allow more.
-pub async fn announce(client: &Client, name: &Name) -> Result<()> {
+pub async fn print_allowed_clients(client: &Client, name: &Name) -> Result<()> {
     list_allowed(client, name).await?;
     say::note(&format!("  to allow a job, a network or the cluster: roost db allow {name} --add job:<name>"));
     Ok(())

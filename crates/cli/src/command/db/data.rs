@@ -2,16 +2,16 @@
 
 mod load;
 
-use super::which;
+use super::db_ref;
 use crate::{
     command::{self, login, managed, noun, stream},
-    flags::TryArgs,
+    flags::DryRunArgs,
     interrupt::Interrupt,
     say, terminal,
 };
 use api::{
     Bytes, Error, Name, Result,
-    chain::control,
+    chain::control_command,
     noun::{Db, Kind, db::Engine},
 };
 use clap::{Args, Subcommand};
@@ -58,7 +58,7 @@ pub enum Command {
         #[command(flatten)]
         options: RestoreArgs,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmArgs,
     },
     /// Delete one database of an instance, with its data
     ///
@@ -69,7 +69,7 @@ pub enum Command {
         /// The database
         database: String,
         #[command(flatten)]
-        consent: Consent,
+        consent: ConfirmArgs,
     },
 }
 
@@ -90,24 +90,24 @@ pub struct RestoreArgs {
 }
 
 #[derive(Args)]
-pub struct Consent {
+pub struct ConfirmArgs {
     /// Answer yes to the question
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
-impl Consent {
+impl ConfirmArgs {
     /// Does something that destroys data, if the person agrees.
-    async fn to(&self, what: &str, work: impl Future<Output = Result<()>>) -> Result<u8> {
+    async fn confirm_and_run(&self, what: &str, work: impl Future<Output = Result<()>>) -> Result<u8> {
         if self.change.dry_run {
-            return command::would(what);
+            return command::print_planned_action(what);
         }
-        if !self.yes && !terminal::is_there() {
+        if !self.yes && !terminal::is_interactive() {
             return Err(Error::usage(format!("this would {what}: add -y to agree")));
         }
-        if !self.yes && !matches!(login::typed(&format!("{what}? [y/N] "), false).await?.trim(), "y" | "yes") {
+        if !self.yes && !matches!(login::prompt(&format!("{what}? [y/N] "), false).await?.trim(), "y" | "yes") {
             return Err(Error::failed("nothing was changed"));
         }
         interruptible(work).await.map(|()| 0)
@@ -150,17 +150,19 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
             let input = load::Input::open(&file)?;
             let RestoreArgs { from: source, keep_locale, allow_incomplete, trusted } = options;
             let options = sqldump::Options { source, trusted, allow_incomplete, keep_locale };
-            consent.to(&format!("replace all data in {} of {name}", database.name), database.restore(input, options)).await
+            consent
+                .confirm_and_run(&format!("replace all data in {} of {name}", database.name), database.restore(input, options))
+                .await
         }
         Command::Drop { name, database, consent } => {
             let database = Database::find(client, &name, Some(database)).await?;
-            consent.to(&format!("delete all data in {} of {name}", database.name), database.delete()).await
+            consent.confirm_and_run(&format!("delete all data in {} of {name}", database.name), database.delete()).await
         }
     }
 }
 
 /// Refuses an instance that is stopped.
-pub fn must_run(instance: &Name, spec: &Db) -> Result<()> {
+pub fn require_running(instance: &Name, spec: &Db) -> Result<()> {
     if spec.stopped {
         return Err(Error::conflict(format!("{instance} is stopped")).hint(format!("start it: roost db start {instance}")));
     }
@@ -168,28 +170,33 @@ pub fn must_run(instance: &Name, spec: &Db) -> Result<()> {
 }
 
 impl<'a> Database<'a> {
-    async fn find(client: &'a Client, instance: &'a Name, asked: Option<String>) -> Result<Self> {
+    async fn find(client: &'a Client, instance: &'a Name, requested: Option<String>) -> Result<Self> {
         let (_, spec): (_, Db) = noun::get(client, Kind::Db, instance).await?;
-        must_run(instance, &spec)?;
-        let known = managed::cell(&spec.databases);
-        match asked.or(spec.databases.first().filter(|_| spec.databases.len() == 1).cloned()) {
+        require_running(instance, &spec)?;
+        let known = managed::join_cell(&spec.databases);
+        match requested.or(spec.databases.first().filter(|_| spec.databases.len() == 1).cloned()) {
             Some(name) if spec.databases.contains(&name) => Ok(Self { client, instance, engine: spec.engine, name }),
             Some(name) => Err(Error::not_found(format!("{instance} has no database {name}: it has {known}"))),
             None => Err(Error::usage(format!("say which database of {instance}: {known}"))),
         }
     }
 
-    async fn run(&self, verb: &str, input: impl AsyncRead + Unpin, output: impl AsyncWrite + Unpin) -> Result<exec::Ended> {
-        exec::run(stream::open(self.client, self.instance, control(&[verb, &self.name])).await?, input, output).await
+    async fn run(&self, verb: &str, input: impl AsyncRead + Unpin, output: impl AsyncWrite + Unpin) -> Result<exec::CommandExit> {
+        exec::run(
+            stream::open_exec_stream(self.client, self.instance, control_command(&[verb, &self.name])).await?,
+            input,
+            output,
+        )
+        .await
     }
 
     async fn dump(&self, to: impl AsyncWrite + Unpin) -> Result<()> {
-        self.run("dump", io::empty(), to).await?.or(Error::failed(format!("the backup of {} failed", self.name)))
+        self.run("dump", io::empty(), to).await?.success_or(Error::failed(format!("the backup of {} failed", self.name)))
     }
 
     /// Writes a backup. The file gets its name when it is whole, on the disk, and checked.
     pub async fn back_up(&self, file: Option<PathBuf>, check: bool) -> Result<()> {
-        let file = file.unwrap_or_else(|| self.usual_file());
+        let file = file.unwrap_or_else(|| self.default_file_name());
         if file.metadata().is_ok_and(|there| !there.is_file()) {
             return Err(Error::usage(format!("{} is not a regular file: name one, or - for standard output", file.display())));
         }
@@ -208,7 +215,7 @@ impl<'a> Database<'a> {
         Ok(())
     }
 
-    fn usual_file(&self) -> PathBuf {
+    fn default_file_name(&self) -> PathBuf {
         let time: String =
             api::Timestamp(base::env::now_millis()).to_string().chars().filter(char::is_ascii_digit).take(14).collect();
         format!("{}-{}-{time}.{}", self.instance, self.name, if self.engine == Engine::Mysql { "sql" } else { "dump" }).into()
@@ -216,13 +223,13 @@ impl<'a> Database<'a> {
 
     /// The data goes first: should this be cut off, the database is still listed, and the command can be repeated.
     async fn delete(&self) -> Result<()> {
-        self.run("drop", io::empty(), io::sink()).await?.or(Error::failed(format!("{} cannot be dropped", self.name)))?;
+        self.run("drop", io::empty(), io::sink()).await?.success_or(Error::failed(format!("{} cannot be dropped", self.name)))?;
         let forget = |spec: &mut Db| {
             for databases in spec.users.values_mut().map(|own| &mut own.databases).chain([&mut spec.databases]) {
                 databases.remove(&self.name);
             }
             Ok(())
         };
-        managed::edit(self.client, which(self.instance), forget, &TryArgs { dry_run: false }).await.map(drop)
+        managed::edit(self.client, db_ref(self.instance), forget, &DryRunArgs { dry_run: false }).await.map(drop)
     }
 }

@@ -1,22 +1,22 @@
 //! The life of a database instance: stop and start, its replica, and promotion.
 
-use super::which;
+use super::db_ref;
 use crate::{
     command::{
         self, chain,
-        managed::{self, cell},
+        managed::{self, join_cell},
         noun, stream,
     },
-    flags::TryArgs,
-    progress::{self, Awaited},
+    flags::DryRunArgs,
+    progress::{self, WaitOptions},
     say,
 };
 use api::{
     Error, Name, Result,
-    chain::{Part, control},
+    chain::{Part, control_command},
     noun::{Db, Kind},
     path,
-    view::{Changed, ServerView},
+    view::{ChangeSummary, ServerView},
 };
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -24,24 +24,24 @@ use tokio::io;
 use wire::{client::Client, exec};
 
 /// Longer than the two minutes after which a database that does not stop is killed.
-const STOPPED: Duration = Duration::from_secs(150);
+const STOP_TIMEOUT: Duration = Duration::from_secs(150);
 
 #[derive(Subcommand)]
 pub enum Command {
     /// Shut the primary down cleanly
     ///
     /// Example: roost db stop mysql1
-    Stop(One),
+    Stop(InstanceArgs),
     /// Start a primary that was stopped
     ///
     /// Example: roost db start mysql1
-    Start(One),
+    Start(InstanceArgs),
     /// Keep a read-only replica on another server, or none. It begins with a fresh copy
     ///
     /// Example: roost db replica mysql1 s2
     Replica {
         #[command(flatten)]
-        one: One,
+        one: InstanceArgs,
         /// The server, or none
         server: Name,
     },
@@ -53,7 +53,7 @@ pub enum Command {
     /// Example: roost db promote mysql1
     Promote {
         #[command(flatten)]
-        one: One,
+        one: InstanceArgs,
         /// Promote even if the stopped primary has transactions that the replica lacks. They are lost
         #[arg(long)]
         force: bool,
@@ -61,11 +61,11 @@ pub enum Command {
 }
 
 #[derive(Args)]
-pub struct One {
+pub struct InstanceArgs {
     /// The instance
     name: Name,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 /// Runs a command about the life of an instance.
@@ -87,19 +87,19 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 }
 
 /// Waits until an instance serves, and says where.
-pub async fn serving(client: &Client, name: &Name) -> Result<()> {
+pub async fn wait_until_ready(client: &Client, name: &Name) -> Result<()> {
     let (_, spec): (_, Db) = noun::get(client, Kind::Db, name).await?;
-    has_servers(name, &spec, &client.get::<Vec<ServerView>>(path::SERVERS).await?)?;
-    managed::up(client, which(name)).await?;
+    check_servers_exist(name, &spec, &client.get::<Vec<ServerView>>(path::SERVERS).await?)?;
+    managed::wait_until_ready(client, db_ref(name)).await?;
     let chain = chain::find(client, name.as_str()).await?.unwrap_or_default();
     let replica = spec.replica.as_ref().map(|server| format!(", replica on {server}")).unwrap_or_default();
-    let at = cell(chain.of(Part::Name).map(|link| &link.name));
-    say::done(&format!("{name} running on {}{replica} · {at} · for clients in {}", spec.server, cell(spec.allowed())));
+    let at = join_cell(chain.links_of_kind(Part::Name).map(|link| &link.name));
+    say::done(&format!("{name} running on {}{replica} · {at} · for clients in {}", spec.server, join_cell(spec.allowed())));
     Ok(())
 }
 
 /// Refuses to wait for a primary or a replica whose server has left the cluster.
-fn has_servers(name: &Name, spec: &Db, servers: &[ServerView]) -> Result<()> {
+fn check_servers_exist(name: &Name, spec: &Db, servers: &[ServerView]) -> Result<()> {
     let has_left = |server: &Name| servers.iter().all(|view| view.spec.name != *server);
     let (role, server, next) = match (has_left(&spec.server), &spec.replica) {
         (true, Some(replica)) if !has_left(replica) => {
@@ -114,7 +114,7 @@ fn has_servers(name: &Name, spec: &Db, servers: &[ServerView]) -> Result<()> {
     Err(Error::not_placed(format!("the {role} of {name} was on {server}, which has left the cluster")).hint(next))
 }
 
-impl One {
+impl InstanceArgs {
     /// Changes the instance, and waits until it serves or has stopped.
     async fn set(&self, client: &Client, change: impl Fn(&mut Db)) -> Result<u8> {
         let name = &self.name;
@@ -122,17 +122,21 @@ impl One {
             change(spec);
             Ok(())
         };
-        let code = noun::edit(client, which(name), edit, &self.change).await?;
+        let code = noun::edit(client, db_ref(name), edit, &self.change).await?;
         if self.change.dry_run {
             return Ok(code);
         }
         if !noun::get::<Db>(client, Kind::Db, name).await?.1.stopped {
-            return serving(client, name).await.map(|()| 0);
+            return wait_until_ready(client, name).await.map(|()| 0);
         }
         let watch = format!("{}/{name}?watch=true", path::CONTAINERS);
-        progress::follow(client, Awaited { name: name.as_str(), path: &watch, timeout: STOPPED }, progress::stopped)
-            .await
-            .map(|_| 0)
+        progress::wait_until(
+            client,
+            WaitOptions { name: name.as_str(), path: &watch, timeout: STOP_TIMEOUT },
+            progress::stopped_state,
+        )
+        .await
+        .map(|_| 0)
     }
 
     async fn promote(&self, client: &Client, force: bool) -> Result<u8> {
@@ -141,10 +145,10 @@ impl One {
         let to = spec.replica.take().ok_or_else(|| Error::conflict(format!("{name} has no replica to promote")))?;
         let from = std::mem::replace(&mut spec.server, to.clone());
         spec.stopped = false;
-        let url = |force: bool| format!("{}?generation={version}&force={force}", noun::one(Kind::Db, name));
+        let url = |force: bool| format!("{}?generation={version}&force={force}", noun::resource_path(Kind::Db, name));
         // The manager compares the replica with the primary. Before a real promotion, it does so only after the wait below.
         let trial = format!("{}&dry_run=true", url(force || !self.change.dry_run));
-        let tried: Changed = client.send(http::Method::PUT, &trial, &spec).await?;
+        let tried: ChangeSummary = client.send(http::Method::PUT, &trial, &spec).await?;
         let lag = chain::find(client, name.as_str())
             .await?
             .and_then(|chain| chain.lag)
@@ -152,13 +156,16 @@ impl One {
         say::note(&format!("  replica on {to}: lag {lag} behind what it has received. What {from} never sent is not there"));
         tried.summary.iter().skip(1).for_each(|warning| say::note(warning));
         if self.change.dry_run {
-            return command::would(&format!("promote the replica of {name} on {to}"));
+            return command::print_planned_action(&format!("promote the replica of {name} on {to}"));
         }
         // A replica that is far behind may need longer than the manager waits.
-        let stream = stream::open(client, &format!("{name}-replica").parse()?, control(&["catch_up"])).await?;
-        exec::run(stream, io::empty(), io::sink()).await?.or(Error::failed("the replica cannot apply what it has received"))?;
-        command::change(client, command::To::put(&url(force)), &spec, false).await?;
-        serving(client, name).await?;
+        let stream =
+            stream::open_exec_stream(client, &format!("{name}-replica").parse()?, control_command(&["catch_up"])).await?;
+        exec::run(stream, io::empty(), io::sink())
+            .await?
+            .success_or(Error::failed("the replica cannot apply what it has received"))?;
+        command::apply_change(client, command::Route::put(&url(force)), &spec, false).await?;
+        wait_until_ready(client, name).await?;
         say::note(&format!("  {name} has no replica now; for a new one: roost db replica {name} <server>"));
         Ok(0)
     }

@@ -1,15 +1,15 @@
 //! Engine settings, resource limits and TLS of a database instance.
 
-use super::which;
+use super::db_ref;
 use crate::{
     command::{https::HttpsArgs, managed, noun, stream},
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Column, ListArgs, column},
     say,
 };
 use api::{
     Bytes, Cpu, Error, Name, Result,
-    chain::control,
+    chain::control_command,
     noun::{
         Db, Kind, Tls,
         db::{
@@ -68,7 +68,7 @@ pub struct SetArgs {
     #[arg(long, conflicts_with = "certificate")]
     renew_certificate: bool,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -92,7 +92,7 @@ pub struct SettingsArgs {
     #[arg(short, long, value_name = "SIZE")]
     memory: Option<Bytes>,
     /// The CPU limit of the primary and of the replica; 0 is no limit
-    #[arg(long, alias = "cpus", value_name = "CORES", value_parser = cores)]
+    #[arg(long, alias = "cpus", value_name = "CORES", value_parser = parse_cores)]
     cpu: Option<Cpu>,
     /// Whether clients use TLS; a new instance has it on
     #[arg(long, value_name = "MODE")]
@@ -108,7 +108,7 @@ pub struct SettingsArgs {
     key: Option<String>,
 }
 
-fn cores(text: &str) -> Result<Cpu> {
+fn parse_cores(text: &str) -> Result<Cpu> {
     if text == "0" { Ok(Cpu(0)) } else { text.parse() }
 }
 
@@ -187,14 +187,14 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
     match command {
         Command::Set(args) => set(client, &args).await,
         Command::Settings { name, list } => {
-            let rows = get(client, &name).await?.settings.into_iter().map(|(name, value)| Row { name, value });
+            let rows = fetch_spec(client, &name).await?.settings.into_iter().map(|(name, value)| Row { name, value });
             output::list(rows.collect(), COLUMNS, &list).map(|()| 0)
         }
-        Command::Ca { name } => print_authority(&name, &get(client, &name).await?).map(|()| 0),
+        Command::Ca { name } => print_authority(&name, &fetch_spec(client, &name).await?).map(|()| 0),
     }
 }
 
-async fn get(client: &Client, name: &Name) -> Result<Db> {
+async fn fetch_spec(client: &Client, name: &Name) -> Result<Db> {
     Ok(noun::get(client, Kind::Db, name).await?.1)
 }
 
@@ -216,7 +216,7 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     }
     let mut changes = args.settings.read()?;
     changes.settings.extend(parse_pairs(&args.pairs)?);
-    let before = get(client, name).await?;
+    let before = fetch_spec(client, name).await?;
     let edit = |spec: &mut Db| {
         for setting in args.unset.iter().map(|setting| canonical_name(setting)) {
             let missing = Error::not_found(format!("{name} has no setting {setting}"));
@@ -231,7 +231,7 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
         }
         Ok(())
     };
-    let code = noun::edit(client, which(name), edit, &args.change).await?;
+    let code = noun::edit(client, db_ref(name), edit, &args.change).await?;
     if !args.change.dry_run {
         wait_until_applied(client, name, &before).await?;
     }
@@ -240,7 +240,7 @@ async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
 
 /// Waits until the engine runs with the stored settings. If it cannot, stores the earlier ones again.
 async fn wait_until_applied(client: &Client, name: &Name, before: &Db) -> Result<()> {
-    let after = get(client, name).await?;
+    let after = fetch_spec(client, name).await?;
     if after.stopped {
         say::done(&format!("{name} is stopped: it checks and uses the change when it starts"));
         return Ok(());
@@ -249,8 +249,8 @@ async fn wait_until_applied(client: &Client, name: &Name, before: &Db) -> Result
     if restarts {
         say::note(&format!("  restarting {name}, because the engine cannot take this change while it runs"));
     }
-    let reason = match managed::up(client, which(name)).await {
-        Ok(_) => refusal(client, name).await?,
+    let reason = match managed::wait_until_ready(client, db_ref(name)).await {
+        Ok(_) => rejection_reason(client, name).await?,
         Err(error) if error.kind == api::Kind::NotPlaced && restarts => Some(error.message),
         Err(error) => return Err(error),
     };
@@ -264,23 +264,23 @@ async fn wait_until_applied(client: &Client, name: &Name, before: &Db) -> Result
         spec.tls.custom.take_if(|custom| before.tls.custom.as_ref() != Some(custom));
         Ok(())
     };
-    let error = taken_back(format!("{name} cannot run with this change, so it was taken back"), &reason);
-    noun::edit(client, which(name), restore, &TryArgs { dry_run: false }).await?;
-    managed::up(client, which(name)).await?;
+    let error = rolled_back_error(format!("{name} cannot run with this change, so it was taken back"), &reason);
+    noun::edit(client, db_ref(name), restore, &DryRunArgs { dry_run: false }).await?;
+    managed::wait_until_ready(client, db_ref(name)).await?;
     Err(error)
 }
 
 /// The error of a change that was undone, with the lines of the reason as details.
-pub fn taken_back(message: String, reason: &str) -> Error {
+pub fn rolled_back_error(message: String, reason: &str) -> Error {
     let lines = reason.lines().filter(|line| !line.trim().is_empty());
     lines.fold(Error::new(api::Kind::RolledBack, message), |error, line| error.detail(line))
 }
 
 /// Why the primary runs with its last good settings instead of the stored ones, if it does.
-async fn refusal(client: &Client, name: &Name) -> Result<Option<String>> {
-    let (stream, mut reason) = (stream::open(client, name, control(&["refusal"])).await?, Vec::new());
+async fn rejection_reason(client: &Client, name: &Name) -> Result<Option<String>> {
+    let (stream, mut reason) = (stream::open_exec_stream(client, name, control_command(&["refusal"])).await?, Vec::new());
     let unknown = Error::failed(format!("{name} does not say which settings it runs with"));
-    exec::run(stream, io::empty(), &mut reason).await?.or(unknown)?;
+    exec::run(stream, io::empty(), &mut reason).await?.success_or(unknown)?;
     Ok((!reason.is_empty()).then(|| String::from_utf8_lossy(&reason).into_owned()))
 }
 
@@ -289,21 +289,21 @@ pub async fn confirm_added(client: &Client, name: &Name, spec: &Db) -> Result<()
     if spec.settings.is_empty() {
         return Ok(());
     }
-    let Some(reason) = refusal(client, name).await? else { return Ok(()) };
+    let Some(reason) = rejection_reason(client, name).await? else { return Ok(()) };
     let clear = |spec: &mut Db| {
         spec.settings.retain(|setting, _| setting == TABLE_NAME_CASE);
         Ok(())
     };
-    noun::edit(client, which(name), clear, &TryArgs { dry_run: false }).await?;
-    managed::up(client, which(name)).await?;
-    let error = taken_back(format!("{name} refuses these settings, and runs without them"), &reason);
+    noun::edit(client, db_ref(name), clear, &DryRunArgs { dry_run: false }).await?;
+    managed::wait_until_ready(client, db_ref(name)).await?;
+    let error = rolled_back_error(format!("{name} refuses these settings, and runs without them"), &reason);
     Err(error.hint(format!("set corrected ones: roost db set {name} SETTING=VALUE")))
 }
 
 /// Fails if an instance refused the settings that were stored while it was stopped.
 pub async fn confirm_started(client: &Client, name: &Name) -> Result<()> {
-    let Some(reason) = refusal(client, name).await? else { return Ok(()) };
-    let error = taken_back(format!("{name} refuses its settings, and runs with the last good ones"), &reason);
+    let Some(reason) = rejection_reason(client, name).await? else { return Ok(()) };
+    let error = rolled_back_error(format!("{name} refuses its settings, and runs with the last good ones"), &reason);
     Err(error.hint(format!("correct them, or remove them with --unset; see: roost db settings {name}")))
 }
 
@@ -312,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_are_read_as_the_manuals_write_them() {
+    fn settings_are_parsed_in_the_syntax_of_the_engine_manuals() {
         let parsed = |words: &[&str]| parse_pairs(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>());
         for words in [&["work_mem=8MB"][..], &["Work-Mem='8MB'"], &["work_mem = '8MB'"], &["work_mem", "8MB"]] {
             assert_eq!(parsed(words).unwrap(), [("work_mem".to_owned(), "8MB".to_owned())].into(), "{words:?}");

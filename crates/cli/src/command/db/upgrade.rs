@@ -1,11 +1,11 @@
 //! Upgrades of a database instance. The manager carries them out; this command makes the backups and shows the progress.
 
-use super::{data::Database, life, settings::taken_back, which};
+use super::{data::Database, db_ref, life, settings::rolled_back_error};
 use crate::{
     command::{self, login, managed, noun},
-    flags::TryArgs,
+    flags::DryRunArgs,
     interrupt::Interrupt,
-    progress::{self, AWAY},
+    progress::{self, RECONNECT_TIMEOUT},
     say, terminal,
 };
 use api::name::database_volume;
@@ -62,46 +62,46 @@ pub struct UpgradeArgs {
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 /// The app of the store that has this major version of an engine, or its default version.
-pub fn app(engine: Engine, version: Option<&str>) -> Result<&'static str> {
+pub fn catalogue_app(engine: Engine, version: Option<&str>) -> Result<&'static str> {
     let known = || VERSIONS.into_iter().filter(move |(own, ..)| *own == engine);
     let is_meant = |known: &str| version.is_none_or(|asked| known == asked || known.split('.').next() == Some(asked));
     let Some((.., app)) = known().find(|(_, known, _)| is_meant(known)) else {
         let versions: Vec<&str> = known().map(|(_, version, _)| version).collect();
-        let error = Error::usage(format!("Roost makes images of {} {} only", engine.word(), versions.join(" and ")));
+        let error = Error::usage(format!("Roost makes images of {} {} only", engine.as_str(), versions.join(" and ")));
         return Err(error.hint("name an image of another version with --image"));
     };
     Ok(app)
 }
 
-async fn get(client: &Client, name: &Name) -> Result<Db> {
+async fn fetch_spec(client: &Client, name: &Name) -> Result<Db> {
     Ok(noun::get(client, Kind::Db, name).await?.1)
 }
 
 /// Runs `db upgrade`.
 pub async fn run(client: &Client, args: UpgradeArgs) -> Result<u8> {
-    let (name, before) = (&args.name, get(client, &args.name).await?);
+    let (name, before) = (&args.name, fetch_spec(client, &args.name).await?);
     let actions = [
         (args.cancel, UpgradeAction::Cancel),
         (args.rollback, UpgradeAction::Rollback),
         (args.finalize, UpgradeAction::Finalize),
     ];
     if let Some((_, action)) = actions.into_iter().find(|(is_asked, _)| *is_asked) {
-        return act(client, &args, action, &before).await;
+        return run_action(client, &args, action, &before).await;
     }
-    let mut image = managed::image(args.image.clone(), app(before.engine, args.engine_version.as_deref())?);
+    let mut image = managed::image_or_default(args.image.clone(), catalogue_app(before.engine, args.engine_version.as_deref())?);
     if before.stopped {
         return Err(Error::conflict(format!("{name} is stopped")).hint(format!("start it: roost db start {name}")));
     }
     if args.change.dry_run {
         let target = args.engine_version.as_ref().map_or(image.name, |version| format!("version {version}"));
-        return command::would(&format!("back up {name}, and upgrade it to {target}"));
+        return command::print_planned_action(&format!("back up {name}, and upgrade it to {target}"));
     }
-    managed::obtain(client, &mut image).await?;
-    let view: RecordView = client.get(&noun::one(Kind::Db, name)).await?;
+    managed::ensure_image(client, &mut image).await?;
+    let view: RecordView = client.get(&noun::resource_path(Kind::Db, name)).await?;
     // An instance that does not run cannot be dumped. The manager accepts another image for it only as a repair.
     if !args.no_backup && before.upgrades.active().is_none() && view.runs.first().is_some_and(|primary| primary.serves) {
         for database in before.databases.clone() {
@@ -113,7 +113,7 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> Result<u8> {
         spec.image = image.clone();
         Ok(())
     };
-    noun::edit(client, which(name), edit, &args.change).await?;
+    noun::edit(client, db_ref(name), edit, &args.change).await?;
     let ended = tokio::select! {
         ended = follow(client, name) => ended?,
         () = interrupt.wait() => return cancel_after_interrupt(client, name).await,
@@ -127,7 +127,7 @@ pub async fn run(client: &Client, args: UpgradeArgs) -> Result<u8> {
 async fn follow(client: &Client, name: &Name) -> Result<Option<Upgrade>> {
     let (mut shown, mut heard) = (String::new(), base::env::timer());
     loop {
-        match get(client, name).await {
+        match fetch_spec(client, name).await {
             Ok(spec) => {
                 let Some(Upgrade { message, .. }) = spec.upgrades.active() else { return Ok(spec.upgrades.latest) };
                 if *message != shown && !message.is_empty() {
@@ -137,10 +137,10 @@ async fn follow(client: &Client, name: &Name) -> Result<Option<Upgrade>> {
                 heard = base::env::timer();
             }
             // A manager that restarts continues the upgrade.
-            Err(error) if error.kind == api::Kind::Unreachable && heard.elapsed() < AWAY => {}
+            Err(error) if error.kind == api::Kind::Unreachable && heard.elapsed() < RECONNECT_TIMEOUT => {}
             Err(error) => return Err(error.detail("the manager continues the upgrade, or returns to the old version")),
         }
-        tokio::time::sleep(managed::LOOK).await;
+        tokio::time::sleep(managed::POLL_INTERVAL).await;
     }
 }
 
@@ -149,17 +149,17 @@ async fn report(client: &Client, name: &Name, ended: Option<Upgrade>) -> Result<
         say::done(&format!("{name} has this image already"));
         return Ok(0);
     };
-    progress::settled(client).await;
+    progress::wait_for_routes(client).await;
     if upgrade.phase == UpgradePhase::Failed {
-        let error = taken_back(format!("{name} was not upgraded, and keeps its old version and data"), &upgrade.message);
-        return Err(match life::serving(client, name).await {
+        let error = rolled_back_error(format!("{name} was not upgraded, and keeps its old version and data"), &upgrade.message);
+        return Err(match life::wait_until_ready(client, name).await {
             Ok(()) => error,
             Err(down) => error.detail(down.message).hint(format!("see: roost why {name}")),
         });
     }
     if upgrade.major {
-        let spec = get(client, name).await?;
-        let kept = format!("{}.before-upgrade-{}", spec.engine.word(), upgrade.started.0);
+        let spec = fetch_spec(client, name).await?;
+        let kept = format!("{}.before-upgrade-{}", spec.engine.as_str(), upgrade.started.0);
         say::done(&format!("{name} is upgraded to {}", upgrade.image.name));
         for (setting, value) in &upgrade.settings {
             say::note(&format!("  set {setting}={value} to keep the old version's default"));
@@ -169,31 +169,31 @@ async fn report(client: &Client, name: &Name, ended: Option<Upgrade>) -> Result<
         say::note(&format!("  to free its space: roost db upgrade {name} --finalize"));
         spec.replica.iter().for_each(|server| say::note(&format!("  copying the data to the replica on {server}")));
     }
-    life::serving(client, name).await.map(|()| 0)
+    life::wait_until_ready(client, name).await.map(|()| 0)
 }
 
-async fn request(client: &Client, name: &Name, action: UpgradeAction, change: &TryArgs) -> Result<u8> {
+async fn request(client: &Client, name: &Name, action: UpgradeAction, change: &DryRunArgs) -> Result<u8> {
     let edit = |spec: &mut Db| {
         spec.upgrades.action = Some(action);
         Ok(())
     };
-    noun::edit(client, which(name), edit, change).await
+    noun::edit(client, db_ref(name), edit, change).await
 }
 
 async fn cancel_after_interrupt(client: &Client, name: &Name) -> Result<u8> {
     say::note("  cancelling the upgrade");
-    let cancelled = request(client, name, UpgradeAction::Cancel, &TryArgs { dry_run: false }).await;
+    let cancelled = request(client, name, UpgradeAction::Cancel, &DryRunArgs { dry_run: false }).await;
     if let Err(error) = cancelled {
         // The upgrade may have ended just now.
-        let spec = get(client, name).await?;
+        let spec = fetch_spec(client, name).await?;
         return if spec.upgrades.active().is_some() { Err(error) } else { report(client, name, spec.upgrades.latest).await };
     }
-    life::serving(client, name).await?;
+    life::wait_until_ready(client, name).await?;
     Err(Error::new(api::Kind::Interrupted, format!("the upgrade was cancelled: {name} keeps its old version and data")))
 }
 
 /// Cancels, rolls back or finalizes an upgrade.
-async fn act(client: &Client, args: &UpgradeArgs, action: UpgradeAction, before: &Db) -> Result<u8> {
+async fn run_action(client: &Client, args: &UpgradeArgs, action: UpgradeAction, before: &Db) -> Result<u8> {
     let name = &args.name;
     let loss = match (action, &before.upgrades.previous) {
         (UpgradeAction::Rollback, Some(previous)) => {
@@ -203,10 +203,10 @@ async fn act(client: &Client, args: &UpgradeArgs, action: UpgradeAction, before:
         _ => None,
     };
     if let Some(what) = loss.filter(|_| !args.yes && !args.change.dry_run) {
-        if !terminal::is_there() {
+        if !terminal::is_interactive() {
             return Err(Error::usage(format!("this would {what}: add -y to agree")));
         }
-        if !matches!(login::typed(&format!("{what}? [y/N] "), false).await?.trim(), "y" | "yes") {
+        if !matches!(login::prompt(&format!("{what}? [y/N] "), false).await?.trim(), "y" | "yes") {
             return Err(Error::failed("nothing was changed"));
         }
     }
@@ -215,11 +215,11 @@ async fn act(client: &Client, args: &UpgradeArgs, action: UpgradeAction, before:
         return Ok(code);
     }
     if let (UpgradeAction::Rollback, Some(previous)) = (action, &before.upgrades.previous) {
-        let kept = format!("{}.after-upgrade-{}", before.engine.word(), previous.upgraded.0);
+        let kept = format!("{}.after-upgrade-{}", before.engine.as_str(), previous.upgraded.0);
         say::note(&format!("  the newer version's data is kept as {kept} in volume {}", database_volume(name)));
     }
     if !before.stopped {
-        life::serving(client, name).await?;
+        life::wait_until_ready(client, name).await?;
     }
     Ok(code)
 }

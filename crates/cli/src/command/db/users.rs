@@ -2,17 +2,17 @@
 
 use super::{
     data::{self, Database},
-    which,
+    db_ref,
 };
 use crate::{
     command::{image, managed, noun},
-    flags::TryArgs,
+    flags::DryRunArgs,
     say,
 };
 use api::{
     Error, Name, Result,
     app::AppRecord,
-    noun::{Db, Kind, Noun as _, db::Account},
+    noun::{Db, Kind, Resource as _, db::Account},
 };
 use clap::{Args, Subcommand};
 use wire::client::Client;
@@ -66,7 +66,7 @@ pub struct UserArgs {
     /// The user
     user: String,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 #[derive(Args)]
@@ -80,9 +80,9 @@ impl PasswordArgs {
     /// An account with this password, and no rights.
     pub async fn account(&self, user: &str) -> Result<Account> {
         let password = match self.password.as_deref() {
-            Some("-") => managed::secret(image::password(user).await?),
+            Some("-") => managed::secret(image::read_password(user).await?),
             Some(password) => managed::secret(password),
-            None => managed::generated(),
+            None => managed::generate_password(),
         };
         Ok(Account { password, unseen: self.password.is_none(), ..Account::default() })
     }
@@ -105,7 +105,7 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
             let set =
                 |spec: &mut Db| who.account(spec).map(|own| (own.password, own.unseen) = (new.password.clone(), new.unseen));
             let code = who.edit(client, set).await?;
-            who.mention_app(client).await.map(|()| code)
+            who.warn_about_apps(client).await.map(|()| code)
         }
         Command::Allow(args) => super::clients::allow(client, &args).await,
     }
@@ -113,16 +113,16 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
 
 impl UserArgs {
     async fn edit(&self, client: &Client, edit: impl Fn(&mut Db) -> Result<()>) -> Result<u8> {
-        let code = managed::edit(client, which(&self.name), edit, &self.change).await?;
-        mention_passwords(client, &self.name).await.map(|()| code)
+        let code = managed::edit(client, db_ref(&self.name), edit, &self.change).await?;
+        print_password_hint(client, &self.name).await.map(|()| code)
     }
 
     /// Creates a database with a locale of its own, before the grant that takes it over.
     async fn create_database(&self, client: &Client, name: &str, new: &Account, locale: &sqldump::Locale<'_>) -> Result<()> {
         let (_, mut spec): (_, Db) = noun::get(client, Kind::Db, &self.name).await?;
-        data::must_run(&self.name, &spec)?;
+        data::require_running(&self.name, &spec)?;
         self.grant(&mut spec, name, new)?;
-        api::validate::check(spec.complaints())?;
+        api::validate::check(spec.validate())?;
         let database = Database { client, instance: &self.name, engine: spec.engine, name: name.to_owned() };
         match locale.create_database(spec.engine, name, &database.facts().await?)? {
             Some(statement) if !self.change.dry_run => {
@@ -133,7 +133,7 @@ impl UserArgs {
     }
 
     /// An app has its database's password in its environment, which does not change while its container exists.
-    async fn mention_app(&self, client: &Client) -> Result<()> {
+    async fn warn_about_apps(&self, client: &Client) -> Result<()> {
         let apps: Vec<AppRecord> = client.get(api::path::APPS).await?;
         for AppRecord { name, app, .. } in apps.iter().filter(|app| app.parts.iter().any(|part| part.container == self.name)) {
             say::note(&format!(
@@ -174,7 +174,7 @@ impl UserArgs {
 }
 
 /// Says how generated passwords are shown, if any waits for that.
-pub async fn mention_passwords(client: &Client, name: &Name) -> Result<()> {
+pub async fn print_password_hint(client: &Client, name: &Name) -> Result<()> {
     let (_, spec): (_, Db) = noun::get(client, Kind::Db, name).await?;
     let unseen: Vec<&str> = spec.users.iter().filter(|(_, own)| own.unseen).map(|(user, _)| user.as_str()).collect();
     if !unseen.is_empty() {

@@ -1,7 +1,7 @@
 //! Images as archives: taken in, and written out.
 
-use super::{end, follow};
-use crate::{flags::TryArgs, output, say, sink};
+use super::{follow, wait_for_outcome};
+use crate::{flags::DryRunArgs, output, say, sink};
 use api::{Error, Name, Result, path};
 use clap::{Args, ValueEnum};
 use http::Method;
@@ -26,13 +26,13 @@ pub struct ExportArgs {
     /// The file, which must not be there; - for standard output
     pub file: PathBuf,
     /// oci (an image layout) or docker-archive
-    #[arg(long, value_enum, default_value_t = Archive::Oci)]
-    pub format: Archive,
+    #[arg(long, value_enum, default_value_t = ArchiveFormat::Oci)]
+    pub format: ArchiveFormat,
 }
 
 /// Forms of archives.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Archive {
+pub enum ArchiveFormat {
     /// An OCI image layout
     Oci,
     /// As docker save writes it
@@ -56,7 +56,7 @@ pub struct ImportArgs {
     #[arg(long)]
     pub server: Option<Name>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Write images with their names as one archive, as docker save does
@@ -99,7 +99,7 @@ pub async fn export(client: &Client, args: ExportArgs) -> Result<u8> {
     if args.file.as_os_str() != "-" && args.file.is_file() {
         return Err(Error::conflict(format!("{} is there already", args.file.display())));
     }
-    let format = if args.format == Archive::Oci { "oci" } else { "docker-archive" };
+    let format = if args.format == ArchiveFormat::Oci { "oci" } else { "docker-archive" };
     let target = format!("{}/{}/export?format={format}", path::IMAGES, path::segment(&args.image));
     let mut archive = SyncIoBridge::new(client.download(&target).await?);
     let what = format!("image {}", args.image);
@@ -111,9 +111,9 @@ pub async fn import(client: &Client, args: ImportArgs) -> Result<u8> {
     let name = args.name.or(args.image).unwrap_or_else(|| stem(&args.file));
     let full = api::image::normalise(&name)?;
     if args.change.dry_run {
-        return crate::command::would(&format!("import {} as image {full}", args.file.display()));
+        return crate::command::print_planned_action(&format!("import {} as image {full}", args.file.display()));
     }
-    let lines = bring(client, &target("import", &name, args.server.as_ref()), &args.file).await?;
+    let lines = upload_archive(client, &upload_path("import", &name, args.server.as_ref()), &args.file).await?;
     follow(lines, &name).await.map(|()| 0)
 }
 
@@ -124,17 +124,17 @@ fn stem(file: &Path) -> String {
 }
 
 /// Where an archive goes that becomes images.
-fn target(verb: &str, name: &str, server: Option<&Name>) -> String {
+fn upload_path(verb: &str, name: &str, server: Option<&Name>) -> String {
     let server = server.map(|server| format!("&server={server}")).unwrap_or_default();
     format!("{}:{verb}?name={}{server}", path::IMAGES, path::segment(name))
 }
 
-async fn bring(client: &Client, target: &str, file: &Path) -> Result<Lines<api::image::ImageProgress>> {
+async fn upload_archive(client: &Client, target: &str, file: &Path) -> Result<Lines<api::image::ImageProgress>> {
     if file.as_os_str() == "-" {
         return client.upload(Method::POST, target, tokio::io::stdin()).await;
     }
     let open = tokio::fs::File::open(file).await;
-    let file = open.map_err(|error| crate::command::unreadable(&file.display().to_string(), &error))?;
+    let file = open.map_err(|error| crate::command::read_error(&file.display().to_string(), &error))?;
     client.upload(Method::POST, target, file).await
 }
 
@@ -145,16 +145,16 @@ pub async fn load(client: &Client, args: LoadArgs) -> Result<u8> {
         return Err(Error::usage("there is no archive to load").hint("name a file: roost load -i images.tar"));
     }
     let name = Some(stem(&file)).filter(|name| api::image::normalise(name).is_ok()).unwrap_or_else(|| "loaded".to_owned());
-    let lines = bring(client, &target("load", &name, args.server.as_ref()), &file).await?;
-    let (loaded, took) = end(lines, &file.display().to_string()).await?;
-    let images = loaded.all();
+    let lines = upload_archive(client, &upload_path("load", &name, args.server.as_ref()), &file).await?;
+    let (loaded, took) = wait_for_outcome(lines, &file.display().to_string()).await?;
+    let images = loaded.into_images();
     for image in &images {
         output::print(&format!("Loaded image: {}\n", image.name))?;
     }
     if !args.quiet {
         say::done(&format!("{} images in {:.1} s", images.len(), took.as_secs_f32()));
     }
-    let fits = |platform: &str| images.iter().try_for_each(|image| super::fits(image, platform));
+    let fits = |platform: &str| images.iter().try_for_each(|image| super::check_platform(image, platform));
     args.platform.as_deref().map_or(Ok(()), fits).map(|()| 0)
 }
 
@@ -164,12 +164,12 @@ pub async fn save(client: &Client, args: SaveArgs) -> Result<u8> {
     for name in &args.images {
         // One that is not there is told before anything is written.
         let image: api::image::ImageRecord = client.get(&format!("{}/{}", path::IMAGES, path::segment(name))).await?;
-        args.platform.as_deref().map_or(Ok(()), |platform| super::fits(&image, platform))?;
+        args.platform.as_deref().map_or(Ok(()), |platform| super::check_platform(&image, platform))?;
         images.push(image.name);
     }
     let (client, here) = (client.clone(), Handle::current());
     let write = move |out: &mut dyn Write| {
-        let mut merged = Merged::new(out);
+        let mut merged = ArchiveMerger::new(out);
         for name in images {
             let target = format!("{}/{}/export?format=docker-archive", path::IMAGES, path::segment(&name));
             let archive = here.block_on(client.download(&target)).map_err(|error| io::Error::other(error.message))?;
@@ -181,29 +181,29 @@ pub async fn save(client: &Client, args: SaveArgs) -> Result<u8> {
 }
 
 /// Docker archives as one: what several of them hold is written once.
-struct Merged<W: Write> {
+struct ArchiveMerger<W: Write> {
     out: tar::Builder<W>,
-    there: HashSet<PathBuf>,
+    written: HashSet<PathBuf>,
     /// The images, as `manifest.json` lists them.
     images: Vec<Value>,
 }
 
 /// Which images an archive holds.
-const LIST: &str = "manifest.json";
+const MANIFEST_FILE: &str = "manifest.json";
 
-impl<W: Write> Merged<W> {
+impl<W: Write> ArchiveMerger<W> {
     fn new(out: W) -> Self {
-        Self { out: tar::Builder::new(out), there: HashSet::new(), images: Vec::new() }
+        Self { out: tar::Builder::new(out), written: HashSet::new(), images: Vec::new() }
     }
 
     fn add(&mut self, archive: impl Read) -> io::Result<()> {
         for entry in tar::Archive::new(archive).entries()? {
             let mut entry = entry?;
             let path = entry.path()?.into_owned();
-            if path == Path::new(LIST) {
+            if path == Path::new(MANIFEST_FILE) {
                 let listed: Vec<Value> = serde_json::from_reader(&mut entry)?;
-                listed.into_iter().for_each(|image| self.list(image));
-            } else if self.there.insert(path.clone()) {
+                listed.into_iter().for_each(|image| self.add_manifest_entry(image));
+            } else if self.written.insert(path.clone()) {
                 let mut header = entry.header().clone();
                 self.out.append_data(&mut header, &path, &mut entry)?;
             }
@@ -212,7 +212,7 @@ impl<W: Write> Merged<W> {
     }
 
     /// One image with several names is one.
-    fn list(&mut self, image: Value) {
+    fn add_manifest_entry(&mut self, image: Value) {
         let known = self.images.iter_mut().find(|known| known["Config"] == image["Config"]);
         match (known, image["RepoTags"].as_array()) {
             (Some(known), Some(more)) => {
@@ -229,7 +229,7 @@ impl<W: Write> Merged<W> {
         let mut header = tar::Header::new_gnu();
         header.set_size(list.len() as u64);
         header.set_mode(0o644);
-        self.out.append_data(&mut header, LIST, list.as_slice())?;
+        self.out.append_data(&mut header, MANIFEST_FILE, list.as_slice())?;
         self.out.into_inner()?.flush()
     }
 }
@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     fn archive(config: &str, tag: &str, files: &[&str]) -> Vec<u8> {
-        let mut one = Merged::new(Vec::new());
+        let mut one = ArchiveMerger::new(Vec::new());
         one.images.push(json!({ "Config": config, "RepoTags": [tag], "Layers": files }));
         for name in files.iter().chain([&config]) {
             let mut header = tar::Header::new_gnu();
@@ -250,7 +250,7 @@ mod tests {
         let list = serde_json::to_vec(&json!(one.images)).unwrap();
         let mut header = tar::Header::new_gnu();
         header.set_size(list.len() as u64);
-        one.out.append_data(&mut header, LIST, list.as_slice()).unwrap();
+        one.out.append_data(&mut header, MANIFEST_FILE, list.as_slice()).unwrap();
         whole.extend(one.out.into_inner().unwrap());
         whole
     }
@@ -258,7 +258,7 @@ mod tests {
     #[test]
     fn what_archives_have_in_common_is_written_once() {
         let mut out = Vec::new();
-        let mut merged = Merged::new(&mut out);
+        let mut merged = ArchiveMerger::new(&mut out);
         for one in [archive("a", "web:1", &["x", "y"]), archive("b", "db:1", &["x"]), archive("a", "web:2", &["x", "y"])] {
             merged.add(one.as_slice()).unwrap();
         }
@@ -266,9 +266,10 @@ mod tests {
         let mut whole = tar::Archive::new(out.as_slice());
         let names: Vec<String> =
             whole.entries().unwrap().map(|entry| entry.unwrap().path().unwrap().display().to_string()).collect();
-        assert_eq!(names, ["x", "y", "a", "b", LIST]);
+        assert_eq!(names, ["x", "y", "a", "b", MANIFEST_FILE]);
         let mut whole = tar::Archive::new(out.as_slice());
-        let list = whole.entries().unwrap().map(Result::unwrap).find(|entry| entry.path().unwrap() == Path::new(LIST)).unwrap();
+        let list =
+            whole.entries().unwrap().map(Result::unwrap).find(|entry| entry.path().unwrap() == Path::new(MANIFEST_FILE)).unwrap();
         let list: Value = serde_json::from_reader(list).unwrap();
         assert_eq!(list[0]["RepoTags"], json!(["web:1", "web:2"]));
         assert_eq!(list[1]["RepoTags"], json!(["db:1"]));

@@ -16,7 +16,7 @@ use serde::Serialize;
 use wire::client::Client;
 
 /// Characters of a step that are shown.
-const SHOWN: usize = 45;
+const MAX_STEP_CHARS: usize = 45;
 
 /// Show by which steps an image was made, the last one first
 ///
@@ -69,39 +69,40 @@ const HEADINGS: &[(&str, &str)] =
 
 /// `roost history`.
 pub async fn history(client: &Client, args: HistoryArgs) -> Result<()> {
-    let template = Template::asked(args.format.as_deref())?;
+    let template = Template::from_flag(args.format.as_deref())?;
     let one = format!("{}/{}", path::IMAGES, path::segment(&args.image));
     let image: ImageRecord = client.get(&one).await?;
-    args.platform.as_deref().map_or(Ok(()), |platform| super::fits(&image, platform))?;
+    args.platform.as_deref().map_or(Ok(()), |platform| super::check_platform(&image, platform))?;
     let entries: Vec<HistoryEntry> = client.get(&format!("{one}/history")).await?;
     let steps: Vec<Step> =
         entries.iter().enumerate().map(|(at, entry)| step(entry, (at == 0).then_some(&image), &args)).collect();
     match template.filter(|_| !args.list.quiet) {
-        Some(template) => output::print(&template.list(&steps, HEADINGS)?),
+        Some(template) => output::print(&template.render_list(&steps, HEADINGS)?),
         None => output::list(steps, COLUMNS, &args.list),
     }
 }
 
 /// Only the last step is an image that is known by itself.
 fn step(entry: &HistoryEntry, image: Option<&ImageRecord>, args: &HistoryArgs) -> Step {
-    let id = image.map(|image| if args.no_trunc { image.digest.clone() } else { super::list::short(image) });
+    let id = image.map(|image| if args.no_trunc { image.digest.clone() } else { super::list::short_digest(image) });
     let created_at = output::or_dash(entry.line.created);
-    let since = entry.line.created.map(|at| format!("{} ago", state::words(Timestamp(base::env::now_millis()).since(at))));
+    let since =
+        entry.line.created.map(|at| format!("{} ago", state::human_duration(Timestamp(base::env::now_millis()).since(at))));
     // A table has one line for each.
     let by = printable(entry.line.created_by.split_whitespace().collect::<Vec<_>>().join(" "));
     Step {
         id: id.unwrap_or_else(|| "<missing>".to_owned()),
         created_since: if args.human { output::or_dash(since) } else { created_at.clone() },
         created_at,
-        created_by: if args.no_trunc { by } else { shortened(&by) },
+        created_by: if args.no_trunc { by } else { truncate(&by) },
         size: if args.human { entry.size.to_string() } else { entry.size.0.to_string() },
         comment: printable(&entry.line.comment),
     }
 }
 
-fn shortened(text: &str) -> String {
-    if text.chars().count() <= SHOWN {
+fn truncate(text: &str) -> String {
+    if text.chars().count() <= MAX_STEP_CHARS {
         return text.to_owned();
     }
-    text.chars().take(SHOWN - 1).chain(['…']).collect()
+    text.chars().take(MAX_STEP_CHARS - 1).chain(['…']).collect()
 }

@@ -1,6 +1,6 @@
 //! Names of images: another one, and one less.
 
-use crate::{flags::TryArgs, several::Several};
+use crate::{flags::DryRunArgs, several::Batch};
 use api::{Result, path};
 use clap::Args;
 use serde_json::json;
@@ -18,13 +18,13 @@ pub struct TagArgs {
     /// The other name
     pub to: String,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// `roost image tag`.
 pub async fn tag(client: &Client, args: TagArgs) -> Result<u8> {
     let path = format!("{}/{}/tag", path::IMAGES, path::segment(&args.image));
-    crate::command::change(client, crate::command::To::post(&path), &json!({ "to": args.to }), args.change.dry_run).await
+    crate::command::apply_change(client, crate::command::Route::post(&path), &json!({ "to": args.to }), args.change.dry_run).await
 }
 
 /// Delete an image
@@ -36,15 +36,17 @@ pub struct DeleteArgs {
     #[arg(required = true)]
     pub names: Vec<String>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// `roost image delete`.
 pub async fn delete(client: &Client, args: DeleteArgs) -> Result<u8> {
-    let mut all = Several::default();
+    let mut all = Batch::default();
     for name in &args.names {
         let path = format!("{}/{}", path::IMAGES, path::segment(name));
-        all.done(crate::command::change(client, crate::command::To::delete(&path), &(), args.change.dry_run).await)?;
+        all.record_code(
+            crate::command::apply_change(client, crate::command::Route::delete(&path), &(), args.change.dry_run).await,
+        )?;
     }
-    Ok(all.code())
+    Ok(all.exit_code())
 }

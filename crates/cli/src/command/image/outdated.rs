@@ -36,13 +36,13 @@ const COLUMNS: &[Column<ImageUse>] = &[
     column("NAME", |row| row.name.to_string()),
     column("KIND", |row| if row.job { "job" } else { "container" }.to_owned()),
     column("IMAGE", |row| row.image.clone()),
-    column("RUNNING", |row| short(&row.running)),
-    column("LATEST", |row| or_dash(row.latest.as_deref().map(short))),
+    column("RUNNING", |row| abbreviate_digest(&row.running)),
+    column("LATEST", |row| or_dash(row.latest.as_deref().map(abbreviate_digest))),
     column("STATE", |row| format!("{:?}", row.state).to_lowercase()),
     column("FOLLOWS", |row| if row.follows { "yes" } else { "no" }.to_owned()),
 ];
 
-fn short(digest: &str) -> String {
+fn abbreviate_digest(digest: &str) -> String {
     digest.trim_start_matches("sha256:").chars().take(12).collect()
 }
 
@@ -52,9 +52,9 @@ pub async fn outdated(client: &Client, args: OutdatedArgs) -> Result<u8> {
     }
     let images: Vec<ImageRecord> = client.get(path::IMAGES).await?;
     let pulled = images.iter().filter(|image| image.upstream().is_some());
-    let registries: BTreeMap<_, _> = pulled.map(|image| (outside::of_image(&image.name), &image.name)).collect();
+    let registries: BTreeMap<_, _> = pulled.map(|image| (outside::registry_of_image(&image.name), &image.name)).collect();
     let logins =
-        registries.into_iter().filter_map(|(registry, image)| Some((registry.to_owned(), credentials::of_image(image)?)));
+        registries.into_iter().filter_map(|(registry, image)| Some((registry.to_owned(), credentials::login_for_image(image)?)));
     let request = OutdatedRequest { logins: logins.collect() };
     let mut rows: Vec<ImageUse> = client.send(Method::POST, &format!("{}:outdated", path::IMAGES), &request).await?;
     let problems: BTreeSet<String> = rows.iter().filter_map(|row| row.message.clone()).collect();

@@ -13,13 +13,13 @@ use serde_json::{Map, Value, json};
 /// Name of the cluster's network in docker's shape.
 pub const NETWORK: &str = "roost";
 /// A time that never was, as Go writes it.
-const NEVER: &str = "0001-01-01T00:00:00Z";
+const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
 /// The whole.
-pub fn shape(detail: &ContainerDetail, server: Option<&ServerSpec>) -> Value {
+pub fn to_docker_json(detail: &ContainerDetail, server: Option<&ServerSpec>) -> Value {
     let (view, template) = (&detail.view, &detail.template);
     let Some(main) = template.containers.first() else { return Value::Null };
-    let program = program(detail);
+    let program = command_line(detail);
     json!({
         "Id": view.name,
         "Name": format!("/{}", view.name),
@@ -39,7 +39,7 @@ pub fn shape(detail: &ContainerDetail, server: Option<&ServerSpec>) -> Value {
 }
 
 /// Program and arguments, as the container runs them.
-pub fn program(detail: &ContainerDetail) -> Vec<String> {
+pub fn command_line(detail: &ContainerDetail) -> Vec<String> {
     let Some(main) = detail.template.containers.first() else { return Vec::new() };
     [entrypoint(detail, main), command(detail, main)].concat()
 }
@@ -56,7 +56,7 @@ fn command(detail: &ContainerDetail, main: &ContainerTemplate) -> Vec<String> {
 }
 
 fn time(at: Option<Timestamp>) -> String {
-    at.map_or_else(|| NEVER.to_owned(), |at| at.to_string())
+    at.map_or_else(|| ZERO_TIME.to_owned(), |at| at.to_string())
 }
 
 fn state_of(view: &ContainerView) -> Value {
@@ -73,7 +73,7 @@ fn state_of(view: &ContainerView) -> Value {
         "ExitCode": view.exit_code.filter(|_| status != "running").unwrap_or_default(),
         "Error": view.message.clone().unwrap_or_default(),
         "StartedAt": time(view.started),
-        "FinishedAt": NEVER,
+        "FinishedAt": ZERO_TIME,
         "Health": health,
     })
 }
@@ -214,22 +214,22 @@ fn network_mode(template: &PodTemplate) -> &str {
 fn bindings(ports: &[PublishedPort]) -> Value {
     let mut all = Map::new();
     for port in ports.iter().flat_map(|port| port.singles()) {
-        let own = all.entry(inside(&port)).or_insert_with(|| json!([]));
+        let own = all.entry(container_port(&port)).or_insert_with(|| json!([]));
         if let Value::Array(own) = own {
-            own.push(json!({ "HostIp": port.listens(), "HostPort": port.host.to_string() }));
+            own.push(json!({ "HostIp": port.listen_address(), "HostPort": port.host.to_string() }));
         }
     }
     Value::Object(all)
 }
 
 /// `80/tcp`.
-fn inside(port: &PublishedPort) -> String {
-    format!("{}/{}", port.container_ports().span(), port.protocol.word())
+fn container_port(port: &PublishedPort) -> String {
+    format!("{}/{}", port.container_ports().span(), port.protocol.as_str())
 }
 
 /// `0.0.0.0:8080->80/tcp`, as `docker ps` has it.
-pub fn published(port: &PublishedPort) -> String {
-    format!("{}:{}->{}", port.listens(), port.host_ports().span(), inside(port))
+pub fn format_published_port(port: &PublishedPort) -> String {
+    format!("{}:{}->{}", port.listen_address(), port.host_ports().span(), container_port(port))
 }
 
 fn network(detail: &ContainerDetail, server: Option<&ServerSpec>) -> Value {
@@ -296,7 +296,7 @@ mod tests {
 
     #[test]
     fn fields_that_scripts_read() {
-        let shape = shape(&detail(), None);
+        let shape = to_docker_json(&detail(), None);
         for (template, said) in [
             ("{{.Id}} {{.Name}} {{.RestartCount}} {{.Image}}", "c1 /c1 2 sha256:0a"),
             ("{{.State.Status}} {{.State.Running}} {{.State.ExitCode}} {{.State.Pid}}", "running true 0 7"),
@@ -310,17 +310,18 @@ mod tests {
             (r#"{{index .Config.Labels "a"}}{{index .Config.Labels "b"}}"#, "bc"),
             ("{{.HostConfig.RestartPolicy.Name}} {{.HostConfig.Memory}}", "on-failure 1024"),
         ] {
-            let text = Template::parse(template).and_then(|template| template.one(&shape)).unwrap_or_else(|error| error.message);
+            let text =
+                Template::parse(template).and_then(|template| template.render(&shape)).unwrap_or_else(|error| error.message);
             assert_eq!(text.trim_end_matches('\n'), said, "{template}");
         }
     }
 
     #[test]
-    fn an_entrypoint_of_ones_own_takes_the_images_command_away() {
+    fn a_custom_entrypoint_discards_the_image_command() {
         let mut detail = detail();
-        assert_eq!(program(&detail), ["/nginx", "-x"]);
+        assert_eq!(command_line(&detail), ["/nginx", "-x"]);
         let template = std::sync::Arc::make_mut(&mut detail.template);
         (template.containers[0].entrypoint, template.containers[0].command) = (Some(vec!["/bin/sh".to_owned()]), None);
-        assert_eq!(program(&detail), ["/bin/sh"]);
+        assert_eq!(command_line(&detail), ["/bin/sh"]);
     }
 }

@@ -4,7 +4,7 @@ use api::image::ImageRecord;
 use serde_json::{Map, Value, json};
 
 /// The whole.
-pub fn shape(image: &ImageRecord) -> Value {
+pub fn to_docker_json(image: &ImageRecord) -> Value {
     let config = &image.config;
     let set = |names: &[String]| names.iter().map(|name| (name.clone(), json!({}))).collect::<Map<_, _>>();
     let repository = image.name.rsplit_once(':').map_or(image.name.as_str(), |(repository, _)| repository);

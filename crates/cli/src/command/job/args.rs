@@ -1,7 +1,7 @@
 //! What commands about jobs take.
 
 use crate::{
-    command::template::{GivenChanges, NetworkArg, TemplateArgs},
+    command::template::{NetworkArg, ProjectedFileChanges, TemplateArgs},
     flags::ChangeArgs,
     output::{self, Format, ListArgs},
     ports::{PairArg, PortsArg},
@@ -81,7 +81,7 @@ pub struct AddArgs {
     #[command(flatten)]
     pub template: TemplateArgs,
     #[command(flatten)]
-    pub places: PlacesArgs,
+    pub places: InstanceListArgs,
     #[command(flatten)]
     pub change: ChangeArgs,
 }
@@ -99,11 +99,11 @@ pub struct VipArgs {
     #[arg(long, requires = "vip")]
     pub vip_by_source: bool,
     /// Give each instance on this server so many shares of the connections, 1 to 100; others get one
-    #[arg(long, value_name = "SERVER=WEIGHT", requires = "vip", value_delimiter = ',', value_parser = weight)]
+    #[arg(long, value_name = "SERVER=WEIGHT", requires = "vip", value_delimiter = ',', value_parser = parse_weight)]
     pub vip_weight: Vec<(Name, u16)>,
 }
 
-fn weight(text: &str) -> Result<(Name, u16)> {
+fn parse_weight(text: &str) -> Result<(Name, u16)> {
     let wrong = || Error::usage(format!("{text:?} is no weight: write a server and a number from 1 to 100, as s1=3"));
     let (server, weight) = text.split_once('=').ok_or_else(wrong)?;
     Ok((Name::parse("server", server)?, weight.parse().map_err(|_| wrong())?))
@@ -128,7 +128,7 @@ impl FromStr for VipArg {
 
 impl VipArgs {
     /// What is asked for.
-    pub fn wish(&self) -> Option<Vip> {
+    pub fn to_vip(&self) -> Option<Vip> {
         let VipArg(address) = self.vip?;
         let port = |PortsArg(port): &PortsArg| VipPort {
             port: if port.host == 0 { port.container } else { port.host },
@@ -144,9 +144,9 @@ impl VipArgs {
 
 /// How to say where the instances are, once they run.
 #[derive(Args)]
-pub struct PlacesArgs {
+pub struct InstanceListArgs {
     /// wide names every instance; when absent more than 20 are counted
-    #[arg(short, long, value_parser = output::only(&["table", "wide"]), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(&["table", "wide"]), default_value = "table")]
     pub output: Format,
 }
 
@@ -187,7 +187,7 @@ pub struct ScaleArgs {
     #[arg(short = 'r', long = "per-server", value_name = "COUNT")]
     pub per_server: Option<u32>,
     #[command(flatten)]
-    pub places: PlacesArgs,
+    pub places: InstanceListArgs,
     #[command(flatten)]
     pub change: ChangeArgs,
 }
@@ -222,12 +222,12 @@ pub struct UpgradeArgs {
     #[arg(long, value_name = "CORES")]
     pub cpu: Option<api::Cpu>,
     #[command(flatten)]
-    pub given: GivenChanges,
+    pub given: ProjectedFileChanges,
     /// Program and arguments instead of the image's
     #[arg(last = true)]
     pub command: Vec<String>,
     #[command(flatten)]
-    pub places: PlacesArgs,
+    pub places: InstanceListArgs,
     #[command(flatten)]
     pub change: ChangeArgs,
 }
@@ -242,7 +242,7 @@ pub struct RollbackArgs {
     /// Which revision; the one before when absent
     pub revision: Option<u32>,
     #[command(flatten)]
-    pub places: PlacesArgs,
+    pub places: InstanceListArgs,
     #[command(flatten)]
     pub change: ChangeArgs,
 }

@@ -7,19 +7,19 @@ use api::{
 use std::mem::{replace, take};
 
 /// The base's template with the flags applied. `given` is what the flags come to, and `plain` what no flags come to.
-pub fn changed(mut base: PodTemplate, mut given: PodTemplate, plain: &PodTemplate) -> Result<PodTemplate> {
-    if (&given.network, &given.attachments) != (&plain.network, &plain.attachments) {
-        (base.network, base.attachments) = (take(&mut given.network), take(&mut given.attachments));
+pub fn apply_flags(mut base: PodTemplate, mut from_flags: PodTemplate, plain: &PodTemplate) -> Result<PodTemplate> {
+    if (&from_flags.network, &from_flags.attachments) != (&plain.network, &plain.attachments) {
+        (base.network, base.attachments) = (take(&mut from_flags.network), take(&mut from_flags.attachments));
     }
-    base.labels.append(&mut given.labels);
-    adopt(&mut base.publish, &mut given.publish, &plain.publish);
-    adopt(&mut base.stop_grace, &mut given.stop_grace, &plain.stop_grace);
-    adopt(&mut base.drain_timeout, &mut given.drain_timeout, &plain.drain_timeout);
-    adopt(&mut base.healthy_deadline, &mut given.healthy_deadline, &plain.healthy_deadline);
-    if let ([base, ..], [given], [plain]) = (&mut base.containers[..], &mut given.containers[..], &plain.containers[..]) {
-        container(base, given, plain);
+    base.labels.append(&mut from_flags.labels);
+    adopt(&mut base.publish, &mut from_flags.publish, &plain.publish);
+    adopt(&mut base.stop_grace, &mut from_flags.stop_grace, &plain.stop_grace);
+    adopt(&mut base.drain_timeout, &mut from_flags.drain_timeout, &plain.drain_timeout);
+    adopt(&mut base.healthy_deadline, &mut from_flags.healthy_deadline, &plain.healthy_deadline);
+    if let ([base, ..], [given], [plain]) = (&mut base.containers[..], &mut from_flags.containers[..], &plain.containers[..]) {
+        apply_container_flags(base, given, plain);
     }
-    if given != *plain {
+    if from_flags != *plain {
         let text = "a job of a container can change only its networks, ports, variables, labels, mounts, memory, CPUs, health check, \
                     restart policy, timeouts and command";
         return Err(Error::usage(text).hint("for other flags, make an image of the container first: roost commit"));
@@ -27,21 +27,21 @@ pub fn changed(mut base: PodTemplate, mut given: PodTemplate, plain: &PodTemplat
     Ok(base)
 }
 
-fn container(base: &mut ContainerTemplate, given: &mut ContainerTemplate, plain: &ContainerTemplate) {
-    base.env.append(&mut given.env);
-    base.mounts.retain(|own| given.mounts.iter().all(|mount| mount.target != own.target));
-    base.mounts.append(&mut given.mounts);
-    adopt(&mut base.limits.memory, &mut given.limits.memory, &plain.limits.memory);
-    adopt(&mut base.limits.cpu, &mut given.limits.cpu, &plain.limits.cpu);
-    adopt(&mut base.health, &mut given.health, &plain.health);
-    adopt(&mut base.image_pace, &mut given.image_pace, &plain.image_pace);
-    adopt(&mut base.restart, &mut given.restart, &plain.restart);
-    adopt(&mut base.command, &mut given.command, &plain.command);
+fn apply_container_flags(base: &mut ContainerTemplate, from_flags: &mut ContainerTemplate, plain: &ContainerTemplate) {
+    base.env.append(&mut from_flags.env);
+    base.mounts.retain(|own| from_flags.mounts.iter().all(|mount| mount.target != own.target));
+    base.mounts.append(&mut from_flags.mounts);
+    adopt(&mut base.limits.memory, &mut from_flags.limits.memory, &plain.limits.memory);
+    adopt(&mut base.limits.cpu, &mut from_flags.limits.cpu, &plain.limits.cpu);
+    adopt(&mut base.health, &mut from_flags.health, &plain.health);
+    adopt(&mut base.image_pace, &mut from_flags.image_pace, &plain.image_pace);
+    adopt(&mut base.restart, &mut from_flags.restart, &plain.restart);
+    adopt(&mut base.command, &mut from_flags.command, &plain.command);
 }
 
 /// Moves a value that a flag has set into the base. What stays behind in `given` was not applied.
-fn adopt<T: Clone + PartialEq>(base: &mut T, given: &mut T, plain: &T) {
-    if given != plain {
-        *base = replace(given, plain.clone());
+fn adopt<T: Clone + PartialEq>(base: &mut T, from_flags: &mut T, plain: &T) {
+    if from_flags != plain {
+        *base = replace(from_flags, plain.clone());
     }
 }

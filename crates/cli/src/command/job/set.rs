@@ -1,11 +1,11 @@
 //! `job set`: settings that make no new revision.
 
 use crate::{
-    command::{To, try_out},
-    flags::TryArgs,
+    command::{Route, send_dry_run},
+    flags::DryRunArgs,
     say,
 };
-use api::{Name, Result, Span, follow::FollowRequest, view::Changed};
+use api::{Name, Result, Span, follow::FollowRequest, view::ChangeSummary};
 use clap::{ArgGroup, Args};
 use http::Method;
 use wire::client::Client;
@@ -34,16 +34,16 @@ pub struct SetArgs {
     #[arg(long, value_name = "DURATION")]
     monitor: Option<Span>,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 pub async fn set(client: &Client, args: SetArgs) -> Result<u8> {
-    let path = format!("{}/follow", super::one(&args.name));
+    let path = format!("{}/follow", super::job_path(&args.name));
     let request = FollowRequest { follow: args.follow, every: args.every, monitor: args.monitor };
     if args.change.dry_run {
-        return try_out(client, To::post(&path), &request).await;
+        return send_dry_run(client, Route::post(&path), &request).await;
     }
-    let changed: Changed = client.send(Method::POST, &path, &request).await?;
+    let changed: ChangeSummary = client.send(Method::POST, &path, &request).await?;
     changed.summary.iter().take(1).for_each(|line| say::done(line));
     changed.summary.iter().skip(1).for_each(|line| say::note(&format!("  {line}")));
     Ok(0)

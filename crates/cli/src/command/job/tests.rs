@@ -1,7 +1,7 @@
 //! Where instances are, and when a job is as it was asked for.
 
-use super::{image_of, places};
-use crate::progress::{Asked, Standing, in_force, job};
+use super::{active_image, placement_lines};
+use crate::progress::{JobChange, WaitState, active_revision, job_state};
 use api::view::{ContainerView, JobView};
 use serde_json::json;
 
@@ -16,7 +16,7 @@ fn instance(slot: usize, server: usize, revision: u32) -> ContainerView {
 }
 
 /// A job of so many on so many servers, whose newest revision is the second one when there is an upgrade in this state.
-fn web(count: usize, servers: usize, rollout: Option<&str>) -> JobView {
+fn web_job(count: usize, servers: usize, rollout: Option<&str>) -> JobView {
     let revision = if rollout.is_some() { 2 } else { 1 };
     let runs = if rollout.is_some_and(|state| state != "done") { 1 } else { revision };
     let rollout = rollout.map(|state| json!({"from": 1, "to": 2, "state": state, "started": 0, "last_batch": 0}));
@@ -33,42 +33,42 @@ fn web(count: usize, servers: usize, rollout: Option<&str>) -> JobView {
 
 #[test]
 fn few_instances_are_named_and_many_are_counted() {
-    assert_eq!(places(&web(3, 2, None), false), ["s1  web/2 10.0.1.2", "s2  web/1 10.0.2.1   web/3 10.0.2.3"]);
-    assert_eq!(places(&web(100, 3, None), false), ["s1  33 instances", "s2  34 instances", "s3  33 instances"]);
-    let wide = places(&web(100, 3, None), true);
+    assert_eq!(placement_lines(&web_job(3, 2, None), false), ["s1  web/2 10.0.1.2", "s2  web/1 10.0.2.1   web/3 10.0.2.3"]);
+    assert_eq!(placement_lines(&web_job(100, 3, None), false), ["s1  33 instances", "s2  34 instances", "s3  33 instances"]);
+    let wide = placement_lines(&web_job(100, 3, None), true);
     assert!(wide.len() == 3 && wide[0].contains("web/99 10.0.1.99"), "{wide:?}");
-    let many = places(&web(60, 50, None), false);
+    let many = placement_lines(&web_job(60, 50, None), false);
     assert_eq!((many.len(), many.last().map(String::as_str)), (21, Some("and 30 more servers")));
-    assert!(places(&web(21, 21, None), false).iter().any(|line| line.ends_with("  1 instance")));
+    assert!(placement_lines(&web_job(21, 21, None), false).iter().any(|line| line.ends_with("  1 instance")));
 }
 
 #[test]
-fn an_upgrade_that_was_taken_back_is_told_to_who_asked_for_it_only() {
-    let (back, done) = (web(3, 2, Some("rolled_back")), web(3, 2, Some("done")));
-    assert_eq!((in_force(&back), in_force(&done)), (1, 2));
-    assert_eq!((image_of(&back).as_str(), image_of(&done).as_str()), ("web:1", "web:2"));
-    assert!(matches!(job(&back, Asked::Revision), Standing::Never(_)));
-    for view in [&back, &done, &web(3, 2, None)] {
-        assert!(matches!(job(view, Asked::Count), Standing::True));
+fn a_rollback_is_an_error_only_when_waiting_for_the_upgrade() {
+    let (back, done) = (web_job(3, 2, Some("rolled_back")), web_job(3, 2, Some("done")));
+    assert_eq!((active_revision(&back), active_revision(&done)), (1, 2));
+    assert_eq!((active_image(&back).as_str(), active_image(&done).as_str()), ("web:1", "web:2"));
+    assert!(matches!(job_state(&back, JobChange::Revision), WaitState::Failed(_)));
+    for view in [&back, &done, &web_job(3, 2, None)] {
+        assert!(matches!(job_state(view, JobChange::Count), WaitState::Reached));
     }
     for state in ["running", "rolling_back"] {
-        assert!(matches!(job(&web(3, 2, Some(state)), Asked::Count), Standing::Under { .. }), "{state}");
+        assert!(matches!(job_state(&web_job(3, 2, Some(state)), JobChange::Count), WaitState::Pending { .. }), "{state}");
     }
     // Asked for more than there are, which has no place.
     let mut more = back.clone();
     more.spec.count = 4;
-    assert!(matches!(job(&more, Asked::Count), Standing::Under { .. }));
+    assert!(matches!(job_state(&more, JobChange::Count), WaitState::Pending { .. }));
     more.waiting = serde_json::from_value(json!([{"slot": 4, "reasons": ["no room"]}])).unwrap();
-    assert!(matches!(job(&more, Asked::Count), Standing::Never(_)));
+    assert!(matches!(job_state(&more, JobChange::Count), WaitState::Failed(_)));
 }
 
 #[test]
-fn a_pause_after_a_failure_is_not_told_as_a_lack_of_room() {
+fn a_pause_after_a_failure_is_not_reported_as_a_placement_failure() {
     let told = |waiting, last_failure: Option<&str>| {
-        let mut view = web(0, 1, None);
+        let mut view = web_job(0, 1, None);
         (view.spec.count, view.last_failure) = (2, last_failure.map(str::to_owned));
         view.waiting = serde_json::from_value(waiting).unwrap();
-        let Standing::Never(error) = job(&view, Asked::Count) else { panic!("it is waited for") };
+        let WaitState::Failed(error) = job_state(&view, JobChange::Count) else { panic!("it is waited for") };
         [vec![error.message], error.details].concat()
     };
     let (paused, full) =

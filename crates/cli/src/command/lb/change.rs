@@ -7,15 +7,15 @@ use crate::{
         chain,
         https::{self, AcmeArgs},
         instances, managed,
-        noun::{self, Which},
+        noun::{self, ResourceRef},
         site,
     },
-    flags::TryArgs,
+    flags::DryRunArgs,
     say,
 };
 use api::{
     Error, Name, Result,
-    noun::{Backend, Kind, Lb, backend::Place, lb::Traffic},
+    noun::{Backend, Kind, Lb, backend::BackendTarget, lb::Traffic},
 };
 use clap::{Subcommand, ValueEnum};
 use wire::client::Client;
@@ -34,7 +34,7 @@ pub enum Backends {
         #[command(flatten)]
         missing: crate::command::put::MissingArgs,
         #[command(flatten)]
-        change: TryArgs,
+        change: DryRunArgs,
     },
     /// Remove backends from a load balancer. Their open connections go on
     ///
@@ -47,7 +47,7 @@ pub enum Backends {
         #[arg(required = true)]
         backends: Vec<String>,
         #[command(flatten)]
-        change: TryArgs,
+        change: DryRunArgs,
     },
 }
 
@@ -60,7 +60,7 @@ pub struct SetArgs {
     /// The new value; none for the default
     pub value: String,
     pub ca: AcmeArgs,
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -117,30 +117,30 @@ pub async fn backends(client: &Client, command: Backends) -> Result<u8> {
     let (Backends::Add { lb: name, change, .. } | Backends::Delete { lb: name, change, .. }) = &command;
     let edit = |spec: &mut Lb| match &command {
         Backends::Add { backends, .. } => {
-            backends.iter().for_each(|backend| add(spec, backend.clone()));
+            backends.iter().for_each(|backend| add_backend(spec, backend.clone()));
             Ok(())
         }
         Backends::Delete { backends, .. } => {
-            if let Some(text) = backends.iter().find(|text| !spec.backends.iter().any(|known| known.is_meant_by(text))) {
+            if let Some(text) = backends.iter().find(|text| !spec.backends.iter().any(|known| known.matches(text))) {
                 return Err(Error::not_found(format!("{name} has no backend {text}")).hint(format!("see: roost show {name}")));
             }
-            spec.backends.retain(|known| !backends.iter().any(|text| known.is_meant_by(text)));
+            spec.backends.retain(|known| !backends.iter().any(|text| known.matches(text)));
             Ok(())
         }
     };
-    let options = if let Backends::Add { missing, .. } = &command { missing.with(change) } else { change.into() };
-    let code = managed::edit(client, Which { kind: Kind::Lb, name }, edit, options).await?;
+    let options = if let Backends::Add { missing, .. } = &command { missing.to_put_options(change) } else { change.into() };
+    let code = managed::edit(client, ResourceRef { kind: Kind::Lb, name }, edit, options).await?;
     // Scripts add addresses by the hundred, and each look probes all backends. Names are what people mistype.
     if let Backends::Add { backends, .. } = &command
         && !change.dry_run
-        && backends.iter().any(|backend| !matches!(backend.place, Place::Address(_)))
+        && backends.iter().any(|backend| !matches!(backend.place, BackendTarget::Address(_)))
     {
-        chain::mention_broken(client, name, backends).await?;
+        chain::warn_about_broken_backends(client, name, backends).await?;
     }
     Ok(code)
 }
 
-fn add(spec: &mut Lb, backend: Backend) {
+fn add_backend(spec: &mut Lb, backend: Backend) {
     match spec.backends.iter_mut().find(|known| known.place == backend.place) {
         Some(known) => *known = Backend { label: backend.label.or(known.label.take()), ..backend },
         None => spec.backends.push(backend),
@@ -152,12 +152,12 @@ pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
     let name = &args.lb;
     if args.setting == Setting::Servers {
         let servers = instances::parse_servers(&args.value)?;
-        return instances::set_servers::<Lb>(client, Which { kind: Kind::Lb, name }, &servers, &args.change).await;
+        return instances::set_servers::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &servers, &args.change).await;
     }
     if args.setting == Setting::Vip {
-        return instances::set_vip::<Lb>(client, Which { kind: Kind::Lb, name }, &args.value, &args.change).await;
+        return instances::set_vip::<Lb>(client, ResourceRef { kind: Kind::Lb, name }, &args.value, &args.change).await;
     }
-    let code = managed::edit(client, Which { kind: Kind::Lb, name }, |spec| args.apply(spec), &args.change).await?;
+    let code = managed::edit(client, ResourceRef { kind: Kind::Lb, name }, |spec| args.apply(spec), &args.change).await?;
     let (_, spec): (_, Lb) = noun::get(client, Kind::Lb, name).await?;
     match (args.setting, &spec.url) {
         _ if args.change.dry_run => {}
@@ -167,7 +167,7 @@ pub async fn set(client: &Client, args: &SetArgs) -> Result<u8> {
         (Setting::Key, _) if spec.next_key.is_some() => {
             say::note(&format!("the key waits for its certificate: roost lb set {name} cert <file>"))
         }
-        (Setting::Acme | Setting::Url, Some(host)) if spec.acme.is_some() => https::issued(client, host).await?,
+        (Setting::Acme | Setting::Url, Some(host)) if spec.acme.is_some() => https::wait_until_issued(client, host).await?,
         _ => {}
     }
     Ok(code)
@@ -184,13 +184,13 @@ impl SetArgs {
         };
         match self.setting {
             Setting::Mode => spec.mode = value.map(str::to_owned),
-            Setting::Url => spec.url = value.map(host).transpose()?,
+            Setting::Url => spec.url = value.map(parse_host).transpose()?,
             Setting::Cert | Setting::Key if value.is_none() => {
                 (spec.tls, spec.next_certificate, spec.next_key) = (None, None, None)
             }
             Setting::Cert => https::stage_certificate(spec, &self.value)?,
-            Setting::Key => spec.next_key = Some(managed::secret(https::text(&self.value)?)),
-            Setting::Acme => spec.acme = self.ca.of(value)?,
+            Setting::Key => spec.next_key = Some(managed::secret(https::read_pem(&self.value)?)),
+            Setting::Acme => spec.acme = self.ca.to_acme(value)?,
             Setting::Workers => {
                 spec.workers = value.filter(|value| *value != "auto").map(str::parse).transpose().map_err(|_| wrong("1 to 64"))?
             }
@@ -248,8 +248,8 @@ pub fn publish_https(spec: &mut Lb) {
 }
 
 /// The host name of a URL that has no path.
-pub fn host(url: &str) -> Result<String> {
-    match site::split(url) {
+pub fn parse_host(url: &str) -> Result<String> {
+    match site::split_url(url) {
         (host, "") => Ok(host),
         (_, path) => Err(Error::usage(format!("a balancer serves a whole host name: leave out {path}, or use a web server"))),
     }

@@ -1,13 +1,13 @@
 //! The servers and the floating IP of a load balancer.
 
 use super::change::publish_https;
-use crate::command::{instances::OnServers, managed};
+use crate::command::{instances::MultiServerSpec, managed};
 use api::{
     Name,
     noun::{Lb, Vip},
 };
 
-impl OnServers for Lb {
+impl MultiServerSpec for Lb {
     fn servers(&self) -> &[Name] {
         &self.servers
     }

@@ -5,8 +5,8 @@ use super::{
     options::OptionArgs,
 };
 use crate::{
-    command::{https::AcmeArgs, managed, noun::Which},
-    flags::TryArgs,
+    command::{https::AcmeArgs, managed, noun::ResourceRef},
+    flags::DryRunArgs,
 };
 use api::{Error, Name, Result, noun::Kind};
 use clap::Args;
@@ -33,7 +33,7 @@ pub struct SetCommand {
     #[command(flatten)]
     ca: AcmeArgs,
     #[command(flatten)]
-    change: TryArgs,
+    change: DryRunArgs,
 }
 
 /// `roost lb set`.
@@ -44,6 +44,8 @@ pub async fn run(client: &Client, command: SetCommand) -> Result<u8> {
         (Some(_), false) => Err(Error::usage("give either a setting with its value, or flags for HTTP options")),
         (None, true) => Err(Error::usage("nothing to change: name a setting and its value").hint("see: roost lb set --help")),
         (None, false) if ca != AcmeArgs::default() => Err(Error::usage("the flags for ACME belong to the setting acme")),
-        (None, false) => managed::edit(client, Which { kind: Kind::Lb, name: &lb }, |spec| options.apply(spec), &change).await,
+        (None, false) => {
+            managed::edit(client, ResourceRef { kind: Kind::Lb, name: &lb }, |spec| options.apply(spec), &change).await
+        }
     }
 }

@@ -7,18 +7,18 @@ use std::{collections::BTreeSet, io::Write, sync::Arc};
 use wire::client::Client;
 
 /// How lines are shown.
-pub struct Screen {
+pub struct LogPrinter {
     json: bool,
     timestamps: bool,
     /// Who has spoken, or may. Of several, each line has its name in front.
     names: BTreeSet<Arc<str>>,
     labels: String,
     /// Whether the last line of standard output and of standard error goes on.
-    open: [bool; 2],
-    pub shown: Shown,
+    is_partial: [bool; 2],
+    pub buffer: OutputBuffer,
 }
 
-impl Screen {
+impl LogPrinter {
     pub async fn new(client: &Client, args: &LogsArgs, names: &[Arc<str>]) -> Result<Self> {
         let labels = match names {
             [one] if args.details => labels(client, one).await?,
@@ -29,13 +29,13 @@ impl Screen {
             timestamps: args.timestamps,
             names: names.iter().cloned().collect(),
             labels,
-            open: [false; 2],
-            shown: Shown::default(),
+            is_partial: [false; 2],
+            buffer: OutputBuffer::default(),
         })
     }
 
     /// One that breaks off among several is named, and the others go on.
-    pub fn broken(&self, name: &str, error: Error) -> Result<()> {
+    pub fn handle_stream_error(&self, name: &str, error: Error) -> Result<()> {
         if self.names.len() < 2 {
             return Err(error);
         }
@@ -50,16 +50,16 @@ impl Screen {
         }
         let name = (self.names.len() > 1).then_some(name.as_ref());
         if self.json {
-            return self.shown.add(false, &json(line, name)?);
+            return self.buffer.add(false, &json(line, name)?);
         }
         let width = self.names.iter().map(|name| name.len()).max().unwrap_or_default();
         // Parts of a long line stand together, unless somebody else may speak between them.
-        let within = std::mem::replace(&mut self.open[usize::from(line.stderr)], line.partial) && name.is_none();
+        let within = std::mem::replace(&mut self.is_partial[usize::from(line.stderr)], line.partial) && name.is_none();
         let time = if self.timestamps { format!("{} ", line.at) } else { String::new() };
         let whose = name.map(|name| format!("{name:width$} | ")).unwrap_or_default();
         let before = if within { String::new() } else { [&whose, &time, &self.labels].map(String::as_str).concat() };
         let end = if line.partial && name.is_none() { "" } else { "\n" };
-        self.shown.add(line.stderr, &format!("{before}{}{end}", line.message))
+        self.buffer.add(line.stderr, &format!("{before}{}{end}", line.message))
     }
 }
 
@@ -73,7 +73,7 @@ fn json(line: &LogLine, name: Option<&str>) -> Result<String> {
     Ok(value.to_string() + "\n")
 }
 
-fn put(out: &mut impl Write, bytes: &[u8]) -> Result<()> {
+fn write_ignoring_broken_pipe(out: &mut impl Write, bytes: &[u8]) -> Result<()> {
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
             Err(Error::failed(format!("cannot write output: {error}")))
@@ -84,17 +84,17 @@ fn put(out: &mut impl Write, bytes: &[u8]) -> Result<()> {
 
 /// Text on its way to one of the two outputs, in the order in which it came.
 #[derive(Default)]
-pub struct Shown {
+pub struct OutputBuffer {
     stderr: bool,
     text: String,
 }
 
-impl Shown {
+impl OutputBuffer {
     /// So many bytes are written at once.
-    const FULL: usize = 64 << 10;
+    const FLUSH_BYTES: usize = 64 << 10;
 
     pub fn is_full(&self) -> bool {
-        self.text.len() >= Self::FULL
+        self.text.len() >= Self::FLUSH_BYTES
     }
 
     fn add(&mut self, stderr: bool, text: &str) -> Result<()> {
@@ -110,7 +110,7 @@ impl Shown {
         let text = std::mem::take(&mut self.text);
         match (text.is_empty(), self.stderr) {
             (true, _) => Ok(()),
-            (false, true) => put(&mut std::io::stderr(), text.as_bytes()),
+            (false, true) => write_ignoring_broken_pipe(&mut std::io::stderr(), text.as_bytes()),
             (false, false) => output::print(&text),
         }
     }

@@ -1,7 +1,7 @@
 //! Whose lines are read: of containers, and of jobs with all their instances.
 
 use super::{LogsArgs, Tail};
-use crate::{moment::MomentArg, say};
+use crate::{moment::TimeArg, say};
 use api::{
     Error, InstanceId, Kind, Result, Timestamp, path,
     stream::LogLine,
@@ -17,10 +17,10 @@ use std::{collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 use wire::client::{Client, Lines};
 
 /// Time between two looks for new instances of a job that is followed.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Lines, each with whose it is.
-pub type Said = BoxStream<'static, (Arc<str>, Result<LogLine>)>;
+pub type LogStream = BoxStream<'static, (Arc<str>, Result<LogLine>)>;
 
 /// A container, and what it says.
 struct Source {
@@ -32,7 +32,7 @@ struct Source {
 
 impl Source {
     /// Opens the instance with this id, if one is given: during an upgrade, two have the same name.
-    async fn of_instance(client: &Client, name: &str, id: Option<InstanceId>, query: &str) -> Result<Self> {
+    async fn open_instance(client: &Client, name: &str, id: Option<InstanceId>, query: &str) -> Result<Self> {
         let instance = id.map(|id| format!("&instance={id}")).unwrap_or_default();
         Ok(Self { id, ..Self::open(client, name, &format!("{query}{instance}")).await? })
     }
@@ -43,7 +43,7 @@ impl Source {
         Ok(Self { name: name.into(), id: None, lines })
     }
 
-    fn said(self) -> Said {
+    fn into_stream(self) -> LogStream {
         let Self { name, lines, .. } = self;
         lines.map(move |line| (Arc::clone(&name), line)).boxed()
     }
@@ -51,14 +51,14 @@ impl Source {
 
 /// All that is read.
 pub struct Sources {
-    there: Vec<Source>,
+    initial: Vec<Source>,
     /// Who comes later. None: what is there is all that is shown.
     later: Option<BoxStream<'static, Source>>,
 }
 
 /// Something that was asked for: who there is of it, and the job that brings others.
-struct Opened {
-    there: Vec<Source>,
+struct OpenedTarget {
+    sources: Vec<Source>,
     job: Option<JobView>,
 }
 
@@ -68,56 +68,59 @@ fn query(args: &LogsArgs) -> String {
     if let Some(Tail(Some(tail))) = args.tail {
         query.push_str(&format!("&tail={tail}"));
     }
-    if let Some(MomentArg(since)) = args.since {
+    if let Some(TimeArg(since)) = args.since {
         query.push_str(&format!("&since={}", since.0));
     }
-    query + &container(args)
+    query + &container_query(args)
 }
 
-fn container(args: &LogsArgs) -> String {
+fn container_query(args: &LogsArgs) -> String {
     args.container.as_ref().map(|container| format!("&container={container}")).unwrap_or_default()
 }
 
 /// Opens what is asked for.
 pub async fn open(client: &Client, args: &LogsArgs) -> Result<Sources> {
-    let opened = join_all(args.targets.iter().map(|target| one(client, target, args))).await;
+    let opened = join_all(args.targets.iter().map(|target| open_target(client, target, args))).await;
     let (mut all, mut later) = (Vec::new(), Vec::new());
     for opened in opened {
-        let Opened { there, job } = opened?;
-        let (query, known) = (format!("follow=true{}", container(args)), there.iter().filter_map(|source| source.id).collect());
-        later.extend(job.map(|job| newcomers(Followed { client: client.clone(), job: job.spec.name.to_string(), query, known })));
-        all.extend(there);
+        let OpenedTarget { sources, job } = opened?;
+        let (query, known) =
+            (format!("follow=true{}", container_query(args)), sources.iter().filter_map(|source| source.id).collect());
+        later.extend(
+            job.map(|job| new_instances(FollowedJob { client: client.clone(), job: job.spec.name.to_string(), query, known })),
+        );
+        all.extend(sources);
     }
-    Ok(Sources { there: all, later: args.follow.then(|| stream::select_all(later).boxed()) })
+    Ok(Sources { initial: all, later: args.follow.then(|| stream::select_all(later).boxed()) })
 }
 
 /// The container of this name, or every instance of the job.
-async fn one(client: &Client, target: &str, args: &LogsArgs) -> Result<Opened> {
+async fn open_target(client: &Client, target: &str, args: &LogsArgs) -> Result<OpenedTarget> {
     let query = query(args);
     let alone = if args.previous { None } else { Some(Source::open(client, target, &query).await) };
     let error = match alone {
-        Some(Ok(source)) if !args.follow || target.contains('/') => return Ok(Opened { there: vec![source], job: None }),
-        Some(Ok(source)) => return only(client, target, source).await,
+        Some(Ok(source)) if !args.follow || target.contains('/') => return Ok(OpenedTarget { sources: vec![source], job: None }),
+        Some(Ok(source)) => return with_owning_job(client, target, source).await,
         Some(Err(error)) if !matches!(error.kind, Kind::Usage | Kind::NotFound) => return Err(error),
         Some(Err(error)) => Some(error),
         None => None,
     };
-    let Ok(job) = job(client, target).await else {
+    let Ok(job) = fetch_job(client, target).await else {
         let containers = crate::command::instance_state::containers_of(client, target).await;
         if !containers.is_empty() {
             let opened = join_all(containers.iter().map(|name| Source::open(client, name.as_str(), &query))).await;
-            return Ok(Opened { there: available(opened)?, job: None });
+            return Ok(OpenedTarget { sources: available(opened)?, job: None });
         }
         return match error {
             Some(error) => Err(error),
-            None => Ok(Opened { there: vec![Source::open(client, target, &query).await?], job: None }),
+            None => Ok(OpenedTarget { sources: vec![Source::open(client, target, &query).await?], job: None }),
         };
     };
     let by_id = args.follow && !args.previous;
     let id = |slot| job.instances.iter().filter(|one| by_id && one.slot == slot).find_map(|one| one.id);
     let names: Vec<_> = (1..=job.spec.count).map(|slot| (format!("{target}/{slot}"), id(slot))).collect();
-    let opened = join_all(names.iter().map(|(name, id)| Source::of_instance(client, name, *id, &query))).await;
-    Ok(Opened { there: available(opened)?, job: Some(job) })
+    let opened = join_all(names.iter().map(|(name, id)| Source::open_instance(client, name, *id, &query))).await;
+    Ok(OpenedTarget { sources: available(opened)?, job: Some(job) })
 }
 
 /// The sources that could be opened. Fails if none could.
@@ -133,21 +136,21 @@ fn available(opened: Vec<Result<Source>>) -> Result<Vec<Source>> {
 }
 
 /// The only instance of a job is followed as several are; a container is by itself.
-async fn only(client: &Client, target: &str, source: Source) -> Result<Opened> {
+async fn with_owning_job(client: &Client, target: &str, source: Source) -> Result<OpenedTarget> {
     let view: ContainerView = client.get(&format!("{}/{}", path::CONTAINERS, path::segment(target))).await?;
     let job = match &view.job {
-        Some(name) => job(client, name.as_str()).await.ok(),
+        Some(name) => fetch_job(client, name.as_str()).await.ok(),
         None => None,
     };
-    Ok(Opened { there: vec![Source { name: view.name.into(), id: view.id, ..source }], job })
+    Ok(OpenedTarget { sources: vec![Source { name: view.name.into(), id: view.id, ..source }], job })
 }
 
-async fn job(client: &Client, name: &str) -> Result<JobView> {
+async fn fetch_job(client: &Client, name: &str) -> Result<JobView> {
     client.get(&format!("{}/{}", path::JOBS, path::segment(name))).await
 }
 
 /// A job whose instances are followed.
-struct Followed {
+struct FollowedJob {
     client: Client,
     job: String,
     /// What is asked of each.
@@ -157,18 +160,18 @@ struct Followed {
 }
 
 /// Instances of a job that begin from now on, each from its first line, until the job is gone or its work is done.
-fn newcomers(followed: Followed) -> BoxStream<'static, Source> {
-    let look = async |mut followed: Followed| {
-        tokio::time::sleep(LOOK).await;
-        let fresh = followed.fresh().await?;
+fn new_instances(followed: FollowedJob) -> BoxStream<'static, Source> {
+    let look = async |mut followed: FollowedJob| {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let fresh = followed.open_new_instances().await?;
         Some((stream::iter(fresh), followed))
     };
     stream::unfold(followed, look).flatten().boxed()
 }
 
-impl Followed {
-    async fn fresh(&mut self) -> Option<Vec<Source>> {
-        let instances = match job(&self.client, &self.job).await {
+impl FollowedJob {
+    async fn open_new_instances(&mut self) -> Option<Vec<Source>> {
+        let instances = match fetch_job(&self.client, &self.job).await {
             Ok(job) if job.spec.count > 0 && job.completed == job.spec.count => return None,
             Ok(job) => job.instances,
             Err(error) if matches!(error.kind, Kind::NotFound | Kind::NotAllowed) => return None,
@@ -179,7 +182,7 @@ impl Followed {
         for instance in instances {
             let Some(id) = instance.id.filter(|id| !self.known.contains(id)) else { continue };
             // One that has not begun yet has its turn at the next look.
-            if let Ok(source) = Source::of_instance(&self.client, &instance.name, Some(id), &self.query).await {
+            if let Ok(source) = Source::open_instance(&self.client, &instance.name, Some(id), &self.query).await {
                 self.known.insert(id);
                 fresh.push(source);
             }
@@ -191,34 +194,34 @@ impl Followed {
 impl Sources {
     /// Who is there from the beginning.
     pub fn names(&self) -> Vec<Arc<str>> {
-        self.there.iter().map(|source| Arc::clone(&source.name)).collect()
+        self.initial.iter().map(|source| Arc::clone(&source.name)).collect()
     }
 
     /// What all say: by time, or as it comes when more is waited for.
-    pub fn together(self) -> Said {
-        let Self { there, later } = self;
+    pub fn merge(self) -> LogStream {
+        let Self { initial, later } = self;
         match later {
-            Some(later) => following(there, later),
-            None => merged(there),
+            Some(later) => merge_by_arrival(initial, later),
+            None => merge_by_time(initial),
         }
     }
 }
 
-fn following(there: Vec<Source>, later: BoxStream<'static, Source>) -> Said {
-    let all: SelectAll<Said> = stream::select_all(there.into_iter().map(Source::said));
-    let next = async |(mut all, mut later): (SelectAll<Said>, stream::Fuse<BoxStream<'static, Source>>)| loop {
+fn merge_by_arrival(sources: Vec<Source>, later: BoxStream<'static, Source>) -> LogStream {
+    let all: SelectAll<LogStream> = stream::select_all(sources.into_iter().map(Source::into_stream));
+    let next = async |(mut all, mut later): (SelectAll<LogStream>, stream::Fuse<BoxStream<'static, Source>>)| loop {
         tokio::select! {
             Some(line) = all.next() => return Some((line, (all, later))),
-            Some(source) = later.next() => all.push(source.said()),
+            Some(source) = later.next() => all.push(source.into_stream()),
             else => return None,
         }
     };
     stream::unfold((all, later.fuse()), next).boxed()
 }
 
-fn merged(there: Vec<Source>) -> Said {
-    let heads: Vec<_> = there.into_iter().map(|source| source.said().peekable()).collect();
-    let oldest = async |mut heads: Vec<stream::Peekable<Said>>| {
+fn merge_by_time(sources: Vec<Source>) -> LogStream {
+    let heads: Vec<_> = sources.into_iter().map(|source| source.into_stream().peekable()).collect();
+    let oldest = async |mut heads: Vec<stream::Peekable<LogStream>>| {
         let mut first: Option<(Timestamp, usize)> = None;
         for (at, lines) in heads.iter_mut().enumerate() {
             let Some((_, line)) = Pin::new(lines).peek().await else { continue };

@@ -36,8 +36,8 @@ impl AddressArgs {
     /// A network with these addresses, and defaults for everything else.
     pub fn network(&self, is_macvlan: bool) -> Result<Network> {
         let (six, four): (Vec<_>, Vec<_>) = self.subnet.iter().cloned().partition(|text| text.contains(':'));
-        let subnet = single(&four, "subnet", "10.9.0.0/24")?;
-        let subnet6 = single(&six, "IPv6 subnet", "fd00:9::/64")?.map(Prefix);
+        let subnet = parse_single(&four, "subnet", "10.9.0.0/24")?;
+        let subnet6 = parse_single(&six, "IPv6 subnet", "fd00:9::/64")?.map(Prefix);
         Ok(Network { subnet, ipv6: self.ipv6, subnet6, lan: self.lan(is_macvlan)?, ..Network::default() })
     }
 
@@ -54,22 +54,22 @@ impl AddressArgs {
             }
         }
         match interface {
-            Some(interface) => self.on(interface).map(Some),
+            Some(interface) => self.lan_for_interface(interface).map(Some),
             None if is_macvlan => Err(Error::usage("the driver macvlan needs an interface: add it, as in -o parent=eth1")),
             None => {
-                self.note_unused();
+                self.warn_about_unused_flags();
                 Ok(None)
             }
         }
     }
 
-    fn on(&self, interface: &str) -> Result<Lan> {
-        let gateway = single(&self.gateway, "gateway", "192.168.1.1")?;
-        let ip_range = single(&self.ip_range, "range", "192.168.1.192/27")?;
+    fn lan_for_interface(&self, interface: &str) -> Result<Lan> {
+        let gateway = parse_single(&self.gateway, "gateway", "192.168.1.1")?;
+        let ip_range = parse_single(&self.ip_range, "range", "192.168.1.192/27")?;
         Ok(Lan { interface: interface.to_owned(), gateway, ip_range })
     }
 
-    fn note_unused(&self) {
+    fn warn_about_unused_flags(&self) {
         if !self.gateway.is_empty() {
             say::note("--gateway has no effect: the gateway is the first address of the subnet");
         }
@@ -80,7 +80,7 @@ impl AddressArgs {
 }
 
 /// Parses a value that may be given once.
-fn single<T: FromStr>(texts: &[String], what: &str, example: &str) -> Result<Option<T>> {
+fn parse_single<T: FromStr>(texts: &[String], what: &str, example: &str) -> Result<Option<T>> {
     match texts {
         [] => Ok(None),
         [text] => text.parse().map(Some).map_err(|_| Error::usage(format!("{text:?} is no {what}: write it as {example}"))),

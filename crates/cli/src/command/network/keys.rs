@@ -1,7 +1,7 @@
 //! The servers' WireGuard keys: listed and rotated.
 
 use crate::{
-    command::{To, change},
+    command::{Route, apply_change},
     flags::ChangeArgs,
     output::{self, Column, ListArgs, column, or_dash},
     say,
@@ -34,7 +34,7 @@ pub struct RotateArgs {
 const COLUMNS: &[Column<ServerView>] = &[
     column("SERVER", |view| view.spec.name.to_string()),
     column("PUBLIC-KEY", |view| or_dash(view.spec.facts.wireguard)),
-    column("AGE", |view| Timestamp(base::env::now_millis()).since(view.spec.keyed()).to_string()),
+    column("AGE", |view| Timestamp(base::env::now_millis()).since(view.spec.key_created_at()).to_string()),
     column("NAT", |view| if view.spec.mesh.nat.is_some() { "yes" } else { "no" }.to_owned()),
     column("ROTATION", |view| or_dash(view.spec.mesh.rotation.map(stage))),
 ];
@@ -56,7 +56,7 @@ pub async fn list(client: &Client, args: &ListArgs) -> Result<u8> {
 pub async fn rotate(client: &Client, args: RotateArgs) -> Result<u8> {
     let ChangeArgs { detach, timeout, dry_run } = args.change;
     let request = RotateRequest { servers: args.servers, every: args.every };
-    let code = change(client, To::post(path::ROTATE), &request, dry_run).await?;
+    let code = apply_change(client, Route::post(path::ROTATE), &request, dry_run).await?;
     if dry_run || detach || request.every.is_some() {
         return Ok(code);
     }
@@ -64,13 +64,13 @@ pub async fn rotate(client: &Client, args: RotateArgs) -> Result<u8> {
         Error::new(Kind::NotPlaced, format!("the key rotation has not finished after {timeout}, and goes on"))
             .hint("every server has to answer: roost server list, roost network keys")
     };
-    tokio::time::timeout(timeout.duration(), finished(client, &request.servers)).await.map_err(late)??;
-    crate::progress::settled(client).await;
+    tokio::time::timeout(timeout.duration(), wait_for_rotation(client, &request.servers)).await.map_err(late)??;
+    crate::progress::wait_for_routes(client).await;
     say::done("the new keys are in use");
     Ok(0)
 }
 
-async fn finished(client: &Client, names: &[Name]) -> Result<()> {
+async fn wait_for_rotation(client: &Client, names: &[Name]) -> Result<()> {
     let mut lists = client.lines::<Vec<ServerView>>(Method::GET, &format!("{}?watch=true", path::SERVERS), None, &[]).await?;
     let is_rotating =
         |view: &ServerView| view.spec.mesh.rotation.is_some() && (names.is_empty() || names.contains(&view.spec.name));

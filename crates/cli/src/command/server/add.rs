@@ -2,17 +2,17 @@
 
 use super::{
     check::{self, Machine, MachineArgs},
-    consent::{self, Consent},
-    one,
+    consent::{self, ConfirmArgs},
     preflight::Step,
-    software::{STEPS, UNIT, sha256},
+    server_path,
+    software::{STEPS_SCRIPT, UNIT, sha256},
 };
-use crate::{ports::PairArg, progress::Line, say};
+use crate::{ports::PairArg, progress::ProgressLine, say};
 use api::{
     Error, Result, Span,
     install::BINARY,
     path,
-    view::{Changed, ServerView, Token},
+    view::{ChangeSummary, ServerView, Token},
 };
 use clap::Args;
 use http::Method;
@@ -23,11 +23,11 @@ use tokio_util::io::InspectReader;
 use wire::client::Client;
 
 /// Lifetime of the join token. The join may have to wait for a step of an interrupted run.
-const TOKEN_LIFE: Span = Span::seconds(15 * 60);
+const TOKEN_LIFETIME: Span = Span::seconds(15 * 60);
 /// Time that a new server has to send its first report.
-const FIRST_REPORT: Duration = Duration::from_secs(60);
+const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause between two looks for that report.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Install Roost on a machine over SSH and join it to the cluster
 ///
@@ -46,20 +46,20 @@ pub struct AddArgs {
     #[arg(long, value_name = "KEY=VALUE")]
     label: Vec<PairArg>,
     #[command(flatten)]
-    consent: Consent,
+    consent: ConfirmArgs,
 }
 
 /// `roost server add`.
 pub async fn run(client: &Client, args: AddArgs) -> Result<u8> {
     let machine = check::examine(client, &args.machine).await?;
-    machine.judge(machine.survey.findings())?;
+    machine.report_findings(machine.survey.findings())?;
     let steps = machine.survey.steps();
     let plan: Vec<_> = steps.iter().map(|step| machine.survey.describe(step)).collect();
     let installation = Installation { client, args: &args, machine };
     match steps[..] {
         [] if args.consent.change.dry_run => installation.set_labels().await,
         [] => installation.finish().await.map(|()| 0),
-        _ => args.consent.to(&plan, installation.carry_out(&steps)).await,
+        _ => args.consent.confirm_and_run(&plan, installation.run_steps(&steps)).await,
     }
 }
 
@@ -70,37 +70,39 @@ struct Installation<'a> {
 }
 
 impl Installation<'_> {
-    async fn carry_out(&self, steps: &[Step]) -> Result<()> {
+    async fn run_steps(&self, steps: &[Step]) -> Result<()> {
         for step in steps {
             let what = self.machine.survey.describe(step);
-            let line = Line::new(&what);
-            let done = self.take(step, &line).await;
-            let took = line.end();
-            done.map_err(|error| consent::failed(&what, error))?;
+            let line = ProgressLine::new(&what);
+            let done = self.run_step(step, &line).await;
+            let took = line.finish();
+            done.map_err(|error| consent::step_error(&what, error))?;
             say::done(&format!("{what}   {:.1} s", took.as_secs_f32()));
         }
         self.finish().await
     }
 
-    async fn take(&self, step: &Step, line: &Line) -> Result<()> {
+    async fn run_step(&self, step: &Step, line: &ProgressLine) -> Result<()> {
         match step {
-            Step::Mask(services) => self.script("mask", services, empty()).await,
-            Step::Packages(names) => self.script("packages", names, empty()).await,
-            Step::Unit => self.script("unit", &[&sha256(UNIT.as_bytes())], UNIT.as_bytes()).await,
-            Step::Binary => self.copy(line).await,
-            Step::Forget => self.client.send::<_, Changed>(Method::DELETE, &one(&self.args.machine.name), &()).await.map(drop),
+            Step::Mask(services) => self.run_script("mask", services, empty()).await,
+            Step::Packages(names) => self.run_script("packages", names, empty()).await,
+            Step::Unit => self.run_script("unit", &[&sha256(UNIT.as_bytes())], UNIT.as_bytes()).await,
+            Step::Binary => self.copy_binary(line).await,
+            Step::RemoveStaleRecord => {
+                self.client.send::<_, ChangeSummary>(Method::DELETE, &server_path(&self.args.machine.name), &()).await.map(drop)
+            }
             Step::Join => self.join().await,
-            Step::Start => self.script("start", &[], empty()).await,
+            Step::Start => self.run_script("start", &[], empty()).await,
         }
     }
 
-    async fn script(&self, step: &str, args: &[&str], data: impl AsyncRead + Unpin) -> Result<()> {
-        self.machine.remote.run(STEPS, &[&[step], args].concat(), data).await.map(drop)
+    async fn run_script(&self, step: &str, args: &[&str], data: impl AsyncRead + Unpin) -> Result<()> {
+        self.machine.remote.run(STEPS_SCRIPT, &[&[step], args].concat(), data).await.map(drop)
     }
 
-    async fn copy(&self, line: &Line) -> Result<()> {
+    async fn copy_binary(&self, line: &ProgressLine) -> Result<()> {
         let source: Box<dyn AsyncRead + Unpin> = match &self.args.machine.binary {
-            Some(file) => Box::new(tokio::fs::File::open(file).await.map_err(|error| crate::command::unreadable(file, &error))?),
+            Some(file) => Box::new(tokio::fs::File::open(file).await.map_err(|error| crate::command::read_error(file, &error))?),
             None => Box::new(self.client.download(BINARY).await?),
         };
         let (binary, mut sent) = (&self.machine.survey.cluster.binary, 0);
@@ -108,7 +110,7 @@ impl Installation<'_> {
             sent += bytes.len() as u64;
             line.set(sent, binary.size.0, "");
         });
-        self.script("binary", &[&binary.sha256], counted).await
+        self.run_script("binary", &[&binary.sha256], counted).await
     }
 
     fn labels(&self) -> BTreeMap<String, Option<String>> {
@@ -117,8 +119,14 @@ impl Installation<'_> {
     }
 
     async fn set_labels(&self) -> Result<u8> {
-        let (server, settings) = (one(&self.args.machine.name), json!({"labels": self.labels()}));
-        crate::command::change(self.client, crate::command::To::patch(&server), &settings, self.args.consent.change.dry_run).await
+        let (server, settings) = (server_path(&self.args.machine.name), json!({"labels": self.labels()}));
+        crate::command::apply_change(
+            self.client,
+            crate::command::Route::patch(&server),
+            &settings,
+            self.args.consent.change.dry_run,
+        )
+        .await
     }
 
     async fn join(&self) -> Result<()> {
@@ -126,11 +134,11 @@ impl Installation<'_> {
         flags.extend(self.args.advertise.map(|address| format!("--advertise={address}")));
         flags.extend(self.labels().into_iter().filter_map(|(key, value)| Some(format!("--label={key}={}", value?))));
         let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-        let token: Token = self.client.send(Method::POST, path::TOKENS, &json!({"valid": TOKEN_LIFE, "uses": 1})).await?;
-        let joined = self.script("join", &flags, token.token.unwrap_or_default().as_bytes()).await;
+        let token: Token = self.client.send(Method::POST, path::TOKENS, &json!({"valid": TOKEN_LIFETIME, "uses": 1})).await?;
+        let joined = self.run_script("join", &flags, token.token.unwrap_or_default().as_bytes()).await;
         if joined.is_err() {
             // It may be used up already, and it expires anyway.
-            let _ = self.client.send::<_, Changed>(Method::DELETE, &format!("{}/{}", path::TOKENS, token.id), &()).await;
+            let _ = self.client.send::<_, ChangeSummary>(Method::DELETE, &format!("{}/{}", path::TOKENS, token.id), &()).await;
         }
         joined
     }
@@ -140,21 +148,22 @@ impl Installation<'_> {
         let name = &self.args.machine.name;
         let late = Error::unreachable(format!("{name} has joined, but the manager has no report from it"));
         let late = late.hint(format!("see {}/log/agent.log on that machine", path::STATE_DIR));
-        let ServerView { spec, problems, .. } = tokio::time::timeout(FIRST_REPORT, self.reported()).await.map_err(|_| late)??;
+        let ServerView { spec, problems, .. } =
+            tokio::time::timeout(FIRST_REPORT_TIMEOUT, self.wait_for_report()).await.map_err(|_| late)??;
         self.set_labels().await?;
-        crate::progress::settled(self.client).await;
+        crate::progress::wait_for_routes(self.client).await;
         problems.iter().for_each(|problem| say::note(&format!("warning: {problem}")));
         say::done(&format!("{name} is up   {} · containers {}", spec.address, spec.subnet));
         Ok(())
     }
 
-    async fn reported(&self) -> Result<ServerView> {
+    async fn wait_for_report(&self) -> Result<ServerView> {
         loop {
-            let server = self.client.get(&one(&self.args.machine.name)).await?;
-            if check::reports(&server) {
+            let server = self.client.get(&server_path(&self.args.machine.name)).await?;
+            if check::has_reported(&server) {
                 return Ok(server);
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -1,7 +1,7 @@
 //! `server check`: examines a machine over SSH and changes nothing. `server add` starts the same way.
 
 use super::{
-    destination::{Destination, Login, SshArgs},
+    destination::{Destination, SshArgs, SshLogin},
     facts::Facts,
     preflight::{Findings, Membership, Survey},
     remote::Remote,
@@ -32,7 +32,7 @@ pub struct CheckArgs {
     #[command(flatten)]
     machine: MachineArgs,
     /// table or json
-    #[arg(short, long, value_parser = output::only(output::LINES), default_value = "table")]
+    #[arg(short, long, value_parser = output::format_parser(output::STREAM_FORMATS), default_value = "table")]
     output: Format,
 }
 
@@ -54,7 +54,7 @@ pub struct MachineArgs {
 
 /// A machine that has been examined, and is still connected.
 pub struct Machine {
-    pub login: Login,
+    pub login: SshLogin,
     pub remote: Remote,
     pub survey: Survey,
 }
@@ -66,7 +66,7 @@ pub async fn run(client: &Client, args: CheckArgs) -> Result<u8> {
     if args.output == Format::Json {
         return output::print(&output::json(&findings)?).map(|()| u8::from(!findings.problems.is_empty()));
     }
-    machine.judge(findings)?;
+    machine.report_findings(findings)?;
     if machine.survey.membership == Membership::Silent {
         say::note(&format!("warning: its agent does not report; start it: roost server add {}", args.machine.name));
     }
@@ -75,7 +75,7 @@ pub async fn run(client: &Client, args: CheckArgs) -> Result<u8> {
 
 impl Machine {
     /// Prints the warnings, and fails with all problems at once.
-    pub fn judge(&self, Findings { problems, warnings }: Findings) -> Result<()> {
+    pub fn report_findings(&self, Findings { problems, warnings }: Findings) -> Result<()> {
         warnings.iter().for_each(|warning| say::note(&format!("warning: {warning}")));
         let (at, facts) = (&self.login.destination, &self.survey.facts);
         if !problems.is_empty() {
@@ -89,9 +89,9 @@ impl Machine {
 /// Connects and gathers the facts.
 pub async fn examine(client: &Client, args: &MachineArgs) -> Result<Machine> {
     let name = args.name.clone();
-    let given = args.binary.as_deref().map(executable).transpose()?;
+    let given = args.binary.as_deref().map(describe_binary).transpose()?;
     let labels = lookup::<ServerView>(client, path::SERVERS, &name).await?.map(|server| server.spec.labels).unwrap_or_default();
-    let login = Login::find(args.address.clone(), args.ssh.clone(), &labels)?;
+    let login = SshLogin::find(args.address.clone(), args.ssh.clone(), &labels)?;
     let login =
         login.ok_or_else(|| Error::usage(format!("no SSH address of {name} is known: write [user@]host after the name")))?;
     let manager = client.get::<Installer>(INSTALLER).await?.manager;
@@ -104,13 +104,15 @@ pub async fn examine(client: &Client, args: &MachineArgs) -> Result<Machine> {
     Ok(Machine { login, remote, survey: Survey { name, cluster, facts, membership, minimal: args.minimal } })
 }
 
-async fn membership(client: &Client, name: &Name, login: &Login, facts: &Facts) -> Result<Membership> {
+async fn membership(client: &Client, name: &Name, login: &SshLogin, facts: &Facts) -> Result<Membership> {
     let other = async |list| lookup::<IgnoredAny>(client, list, name).await.map(|found| found.is_some());
     Ok(match lookup::<ServerView>(client, path::SERVERS, name).await? {
-        Some(server) if facts.is(&server.spec) && reports(&server) => Membership::Up,
-        Some(server) if facts.is(&server.spec) => Membership::Silent,
+        Some(server) if facts.is_server(&server.spec) && has_reported(&server) => Membership::Up,
+        Some(server) if facts.is_server(&server.spec) => Membership::Silent,
         // An agent sends its WireGuard key with its first request, so a server without one has never run anything.
-        Some(server) if login.added(&server.spec.labels) && server.spec.facts.wireguard.is_none() => Membership::HalfJoined,
+        Some(server) if login.matches_labels(&server.spec.labels) && server.spec.facts.wireguard.is_none() => {
+            Membership::HalfJoined
+        }
         Some(_) => Membership::Taken,
         None if other(path::JOBS).await? || other(path::CONTAINERS).await? => Membership::Taken,
         None => Membership::New,
@@ -118,7 +120,7 @@ async fn membership(client: &Client, name: &Name, login: &Login, facts: &Facts) 
 }
 
 /// Whether the manager has a report of this server. Usage comes from reports only.
-pub fn reports(server: &ServerView) -> bool {
+pub fn has_reported(server: &ServerView) -> bool {
     server.liveness == Liveness::Alive && server.usage.memory.0 > 0
 }
 
@@ -130,8 +132,8 @@ async fn lookup<T: DeserializeOwned>(client: &Client, list: &str, name: &Name) -
 }
 
 /// Describes a local binary. Its architecture is `e_machine` of its header (elf(5)).
-fn executable(file: &str) -> Result<Executable> {
-    let bytes = std::fs::read(file).map_err(|error| crate::command::unreadable(file, &error))?;
+fn describe_binary(file: &str) -> Result<Executable> {
+    let bytes = std::fs::read(file).map_err(|error| crate::command::read_error(file, &error))?;
     let arch = match bytes.get(18..20).filter(|_| bytes.starts_with(b"\x7fELF")) {
         Some([62, 0]) => "x86_64",
         Some([183, 0]) => "aarch64",

@@ -1,6 +1,6 @@
 //! User data that makes a new cloud machine join at its first boot, by the same steps as `server add`.
 
-use super::software::{PACKAGES, STEPS, UNIT};
+use super::software::{PACKAGES, STEPS_SCRIPT, UNIT};
 use api::{
     Error, Result,
     install::{BINARY, INSTALLER, Installer, SECRET_HEADER},
@@ -9,7 +9,7 @@ use serde_json::json;
 use wire::{client::Client, token::JoinToken};
 
 /// In memory, so that these copies of the token never reach the disk.
-const FOLDER: &str = "/run/roost-join";
+const JOIN_DIR: &str = "/run/roost-join";
 const FIRST_BOOT: &str = concat!(include_str!("prelude.sh"), include_str!("first_boot.sh"));
 
 /// The cloud-config document for a join token.
@@ -23,12 +23,12 @@ pub async fn user_data(client: &Client, token: &str) -> Result<String> {
         ("authority.pem", &cluster.authority),
         ("packages", &packages),
         ("unit", UNIT),
-        ("steps", STEPS),
+        ("steps", STEPS_SCRIPT),
         ("first-boot", FIRST_BOOT),
     ];
     let files =
-        files.map(|(name, content)| json!({"path": format!("{FOLDER}/{name}"), "permissions": "0600", "content": content}));
-    let command = json!(["sh", format!("{FOLDER}/first-boot"), FOLDER, format!("https://{}{BINARY}", cluster.manager)]);
+        files.map(|(name, content)| json!({"path": format!("{JOIN_DIR}/{name}"), "permissions": "0600", "content": content}));
+    let command = json!(["sh", format!("{JOIN_DIR}/first-boot"), JOIN_DIR, format!("https://{}{BINARY}", cluster.manager)]);
     let text = serde_saphyr::to_string(&json!({"write_files": files, "runcmd": [command]}));
     text.map(|text| format!("#cloud-config\n{text}")).map_err(|error| Error::failed(format!("cannot write user data: {error}")))
 }

@@ -1,32 +1,32 @@
 //! Shows a plan and asks once whether to carry it out.
 
-use crate::{command, flags::TryArgs, say, terminal};
+use crate::{command, flags::DryRunArgs, say, terminal};
 use api::{Error, Result};
 use clap::Args;
 
 /// The hint after a failed or interrupted step.
-pub const RESUME: &str = "run the same command again to continue";
+pub const RESUME_HINT: &str = "run the same command again to continue";
 
 #[derive(Args)]
-pub struct Consent {
+pub struct ConfirmArgs {
     /// Carry out the plan without asking
     #[arg(short, long)]
     pub yes: bool,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
-impl Consent {
+impl ConfirmArgs {
     /// Runs `work` if the person agrees to the plan. Returns the exit code.
-    pub async fn to(&self, plan: &[String], work: impl Future<Output = Result<()>>) -> Result<u8> {
+    pub async fn confirm_and_run(&self, plan: &[String], work: impl Future<Output = Result<()>>) -> Result<u8> {
         if self.change.dry_run {
-            return command::would(&plan.join("\n"));
+            return command::print_planned_action(&plan.join("\n"));
         }
         say::note(&format!("This will:\n  {}", plan.join("\n  ")));
-        if !self.yes && !terminal::is_there() {
+        if !self.yes && !terminal::is_interactive() {
             return Err(Error::usage("there is no terminal to ask at: add -y to agree"));
         }
-        if !self.yes && !matches!(command::login::typed("Continue? [y/N] ", false).await?.trim(), "y" | "Y" | "yes") {
+        if !self.yes && !matches!(command::login::prompt("Continue? [y/N] ", false).await?.trim(), "y" | "Y" | "yes") {
             return Err(Error::failed("nothing was changed"));
         }
         work.await.map(|()| 0)
@@ -34,6 +34,6 @@ impl Consent {
 }
 
 /// Says which step an error belongs to.
-pub fn failed(step: &str, error: Error) -> Error {
-    Error { message: format!("cannot {step}: {}", error.message), ..error }.hint(RESUME)
+pub fn step_error(step: &str, error: Error) -> Error {
+    Error { message: format!("cannot {step}: {}", error.message), ..error }.hint(RESUME_HINT)
 }

@@ -2,29 +2,29 @@
 
 use super::{
     check,
-    consent::{self, Consent},
-    destination::{Destination, Login, SshArgs},
+    consent::{self, ConfirmArgs},
+    destination::{Destination, SshArgs, SshLogin},
     facts::Facts,
-    one,
     remote::Remote,
-    software::STEPS,
+    server_path,
+    software::STEPS_SCRIPT,
 };
 use crate::{
-    command::{To, change},
-    progress::Line,
+    command::{Route, apply_change},
+    progress::ProgressLine,
     say,
 };
 use api::{
     Error, Name, Result,
     install::{INSTALLER, Installer},
     path,
-    view::{Changed, ServerView},
+    view::{ChangeSummary, ServerView},
 };
 use clap::Args;
 use http::Method;
 use wire::client::Client;
 
-const KEEP: &str = "to remove it from the cluster without touching the machine, add --no-uninstall";
+const NO_UNINSTALL_HINT: &str = "to remove it from the cluster without touching the machine, add --no-uninstall";
 
 /// Remove a server from the cluster
 ///
@@ -46,39 +46,40 @@ pub struct DeleteArgs {
     #[command(flatten)]
     ssh: SshArgs,
     #[command(flatten)]
-    consent: Consent,
+    consent: ConfirmArgs,
 }
 
 /// `roost server delete`.
 pub async fn run(client: &Client, args: DeleteArgs) -> Result<u8> {
-    let server: ServerView = client.get(&one(&args.name)).await?;
-    let removal = |force: bool| format!("{}?force={force}", one(&args.name));
-    let login = if args.no_uninstall { None } else { Login::find(args.address, args.ssh, &server.spec.labels)? };
+    let server: ServerView = client.get(&server_path(&args.name)).await?;
+    let removal = |force: bool| format!("{}?force={force}", server_path(&args.name));
+    let login = if args.no_uninstall { None } else { SshLogin::find(args.address, args.ssh, &server.spec.labels)? };
     let Some(login) = login else {
-        return change(client, To::delete(&removal(args.force)), &(), args.consent.change.dry_run).await;
+        return apply_change(client, Route::delete(&removal(args.force)), &(), args.consent.change.dry_run).await;
     };
-    let admitted = async || client.send::<_, Changed>(Method::DELETE, &(removal(args.force) + "&dry_run=true"), &()).await;
+    let admitted = async || client.send::<_, ChangeSummary>(Method::DELETE, &(removal(args.force) + "&dry_run=true"), &()).await;
     admitted().await?;
-    let remote = Remote::open(&login).await.map_err(|error| if error.hint.is_none() { error.hint(KEEP) } else { error })?;
+    let remote =
+        Remote::open(&login).await.map_err(|error| if error.hint.is_none() { error.hint(NO_UNINSTALL_HINT) } else { error })?;
     let facts = Facts::gather(&remote, client.get::<Installer>(INSTALLER).await?.manager).await?;
-    may_uninstall(&server, &facts, &login, args.force)?;
+    check_can_uninstall(&server, &facts, &login, args.force)?;
     let work = async {
         // Containers may have arrived while the question was open.
         admitted().await?;
         uninstall(&remote).await?;
         // The record goes last: the next run needs its address if this one is interrupted.
-        change(client, To::delete(&removal(true)), &(), false).await?;
+        apply_change(client, Route::delete(&removal(true)), &(), false).await?;
         say::done(&format!("{} is uninstalled and removed from the cluster", args.name));
         Ok(())
     };
-    args.consent.to(&plan(&args.name, &facts), work).await
+    args.consent.confirm_and_run(&plan(&args.name, &facts), work).await
 }
 
-fn may_uninstall(server: &ServerView, facts: &Facts, login: &Login, force: bool) -> Result<()> {
+fn check_can_uninstall(server: &ServerView, facts: &Facts, login: &SshLogin, force: bool) -> Result<()> {
     let name = &server.spec.name;
     // A machine of no cluster is what an interrupted run leaves, unless the server still reports from elsewhere.
-    if !facts.is(&server.spec) && (facts.has("member") || check::reports(server) && !facts.has("receipt")) {
-        return Err(Error::conflict(format!("the machine at {} is not server {name}", login.destination)).hint(KEEP));
+    if !facts.is_server(&server.spec) && (facts.has("member") || check::has_reported(server) && !facts.has("receipt")) {
+        return Err(Error::conflict(format!("the machine at {} is not server {name}", login.destination)).hint(NO_UNINSTALL_HINT));
     }
     if facts.has("volume") && !force {
         let error = Error::conflict(format!("server {name} still has volumes: {}", facts.all("volume").join(", ")));
@@ -90,8 +91,11 @@ fn may_uninstall(server: &ServerView, facts: &Facts, login: &Login, force: bool)
 fn plan(name: &Name, facts: &Facts) -> Vec<String> {
     let lists = [
         ("delete the volumes", facts.all("volume")),
-        ("remove these packages, unless others need them:", [facts.recorded("purge"), facts.recorded("remove")].concat()),
-        ("remove", facts.recorded("file").into_iter().filter(|file| !file.ends_with(".new")).collect()),
+        (
+            "remove these packages, unless others need them:",
+            [facts.receipt_entries("purge"), facts.receipt_entries("remove")].concat(),
+        ),
+        ("remove", facts.receipt_entries("file").into_iter().filter(|file| !file.ends_with(".new")).collect()),
     ];
     let mut plan = vec![format!("stop Roost and its containers, and delete {}", path::STATE_DIR)];
     plan.extend(lists.iter().filter(|(_, list)| !list.is_empty()).map(|(verb, list)| format!("{verb} {}", list.join(", "))));
@@ -100,8 +104,8 @@ fn plan(name: &Name, facts: &Facts) -> Vec<String> {
 }
 
 async fn uninstall(remote: &Remote) -> Result<()> {
-    let line = Line::new("uninstall");
-    let done = remote.run(STEPS, &["uninstall"], tokio::io::empty()).await;
-    line.end();
-    done.map(drop).map_err(|error| consent::failed("uninstall", error))
+    let line = ProgressLine::new("uninstall");
+    let done = remote.run(STEPS_SCRIPT, &["uninstall"], tokio::io::empty()).await;
+    line.finish();
+    done.map(drop).map_err(|error| consent::step_error("uninstall", error))
 }

@@ -48,14 +48,14 @@ pub struct SshArgs {
     #[arg(short = 'F', long, value_name = "FILE")]
     pub ssh_config: Option<PathBuf>,
     /// Accept only the host key with this fingerprint, whatever known_hosts says
-    #[arg(long, value_name = "SHA256:…", value_parser = fingerprint)]
+    #[arg(long, value_name = "SHA256:…", value_parser = parse_fingerprint)]
     pub host_key: Option<String>,
     /// Read the password for sudo from standard input
     #[arg(long)]
     pub sudo_password_stdin: bool,
 }
 
-fn fingerprint(text: &str) -> Result<String> {
+fn parse_fingerprint(text: &str) -> Result<String> {
     let digest = text.strip_prefix("SHA256:").unwrap_or_default();
     if digest.len() == FINGERPRINT_LENGTH && digest.chars().all(|c| c.is_ascii_alphanumeric() || "+/".contains(c)) {
         return Ok(text.to_owned());
@@ -64,21 +64,21 @@ fn fingerprint(text: &str) -> Result<String> {
 }
 
 /// A destination with its options.
-pub struct Login {
+pub struct SshLogin {
     pub destination: Destination,
     pub options: SshArgs,
 }
 
-impl Login {
+impl SshLogin {
     /// The address that was given, else the one in a server's labels. Options that were given win over labels.
-    pub fn find(given: Option<Destination>, mut options: SshArgs, labels: &BTreeMap<String, String>) -> Result<Option<Self>> {
-        if let Some(destination) = given {
+    pub fn find(explicit: Option<Destination>, mut options: SshArgs, labels: &BTreeMap<String, String>) -> Result<Option<Self>> {
+        if let Some(destination) = explicit {
             return Ok(Some(Self { destination, options }));
         }
         let Some(address) = labels.get(ADDRESS_LABEL) else { return Ok(None) };
         options.port = options.port.or_else(|| labels.get(PORT_LABEL)?.parse().ok());
         if options.host_key.is_none() {
-            options.host_key = labels.get(HOST_KEY_LABEL).map(|text| fingerprint(text)).transpose()?;
+            options.host_key = labels.get(HOST_KEY_LABEL).map(|text| parse_fingerprint(text)).transpose()?;
         }
         Ok(Some(Self { destination: address.parse()?, options }))
     }
@@ -93,7 +93,7 @@ impl Login {
     }
 
     /// Whether a server with these labels was added at this address.
-    pub fn added(&self, labels: &BTreeMap<String, String>) -> bool {
+    pub fn matches_labels(&self, labels: &BTreeMap<String, String>) -> bool {
         labels.get(ADDRESS_LABEL) == Some(&self.destination.0)
     }
 }

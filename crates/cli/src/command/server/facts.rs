@@ -2,9 +2,9 @@
 
 use super::{
     remote::Remote,
-    software::{FACTS, PACKAGES},
+    software::{FACTS_SCRIPT, PACKAGES},
 };
-use api::{Bytes, Result, error::sentence, server::ServerSpec};
+use api::{Bytes, Result, error::sanitise_message, server::ServerSpec};
 use ipnet::Ipv4Net;
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -17,13 +17,13 @@ impl Facts {
         let mut args = vec![manager.ip().to_string(), manager.port().to_string()];
         args.extend(PACKAGES.iter().map(|package| format!("{}:{}", package.name, package.file)));
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        Ok(Self::parse(&remote.run(FACTS, &args, tokio::io::empty()).await?))
+        Ok(Self::parse(&remote.run(FACTS_SCRIPT, &args, tokio::io::empty()).await?))
     }
 
     /// Skips whatever the login shell printed.
     pub fn parse(output: &str) -> Self {
         let pairs = output.lines().filter_map(|line| line.split_once("roost-fact ")?.1.split_once(' '));
-        Self(pairs.map(|(key, value)| (key.to_owned(), sentence(value))).collect())
+        Self(pairs.map(|(key, value)| (key.to_owned(), sanitise_message(value))).collect())
     }
 
     /// All values of a key.
@@ -47,12 +47,12 @@ impl Facts {
     }
 
     /// The receipt's entries of one kind: `file`, or packages to `purge` or `remove`.
-    pub fn recorded(&self, kind: &str) -> Vec<&str> {
+    pub fn receipt_entries(&self, kind: &str) -> Vec<&str> {
         self.all("receipt").into_iter().filter_map(|line| line.strip_prefix(kind)?.strip_prefix(' ')).collect()
     }
 
     /// Whether the machine is this server. Names and addresses are reused; keys are not.
-    pub fn is(&self, server: &ServerSpec) -> bool {
+    pub fn is_server(&self, server: &ServerSpec) -> bool {
         wire::identity::fingerprint(&self.all("certificate").join("\n")).is_ok_and(|key| key == server.key_fingerprint)
     }
 

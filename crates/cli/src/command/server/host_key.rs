@@ -50,7 +50,7 @@ impl HostKey {
     }
 
     /// After a failed login: the error, if the machine offered none of the expected keys.
-    pub async fn refusal(&self) -> Option<Error> {
+    pub async fn mismatch_error(&self) -> Option<Error> {
         let text = fs::read_to_string(self.script.with_extension("offered")).ok()?;
         let offered: Vec<[&str; 3]> =
             text.lines().filter_map(|line| line.split(' ').collect::<Vec<_>>().try_into().ok()).collect();
@@ -59,7 +59,7 @@ impl HostKey {
             Some(pinned) => vec![(pinned.clone(), "pinned")],
             // known_hosts holds the signer of a certificate, not its key.
             None if kind.contains("-cert-") => return None,
-            None => self.known(host).await,
+            None => self.known_fingerprints(host).await,
         };
         if expected.is_empty() || expected.iter().any(|(known, _)| offered.iter().any(|key| key[2] == known)) {
             return None;
@@ -71,7 +71,7 @@ impl HostKey {
     }
 
     /// The host's fingerprints in the known_hosts files, each with its file.
-    async fn known(&self, host: &str) -> Vec<(String, &str)> {
+    async fn known_fingerprints(&self, host: &str) -> Vec<(String, &str)> {
         let mut known = Vec::new();
         let lists = ["userknownhostsfile", "globalknownhostsfile"].map(|key| self.setting(key).unwrap_or_default());
         for file in lists.into_iter().flat_map(str::split_whitespace) {

@@ -67,7 +67,7 @@ pub enum Step {
     Packages(Vec<&'static str>),
     Unit,
     Binary,
-    Forget,
+    RemoveStaleRecord,
     Join,
     Start,
 }
@@ -126,7 +126,7 @@ impl Survey {
         let (theirs, ours) = (self.facts.text("version"), &self.cluster.version);
         let text = format!("Roost {theirs} was installed by other means and the manager runs {ours}: upgrade or remove it");
         found.problem(self.is_foreign("sha256", BINARY_PATH) && theirs != ours, text);
-        for package in self.missing().filter(|_| !self.facts.has("apt")) {
+        for package in self.missing_packages().filter(|_| !self.facts.has("apt")) {
             let list = if package.is_required(&self.cluster) { &mut found.problems } else { &mut found.warnings };
             list.push(format!("{} is missing and the machine has no apt: install it yourself", package.name));
         }
@@ -172,7 +172,7 @@ impl Survey {
 
     /// A package or a person put this file there, so it is not ours to replace.
     fn is_foreign(&self, fact: &str, file: &str) -> bool {
-        self.facts.has(fact) && !self.facts.recorded("file").contains(&file)
+        self.facts.has(fact) && !self.facts.receipt_entries("file").contains(&file)
     }
 
     fn needs_binary(&self) -> bool {
@@ -183,21 +183,21 @@ impl Survey {
         self.facts.has("systemd") && !self.is_foreign("unit", UNIT_PATH) && self.facts.text("unit") != sha256(UNIT.as_bytes())
     }
 
-    fn missing(&self) -> impl Iterator<Item = &'static Package> {
+    fn missing_packages(&self) -> impl Iterator<Item = &'static Package> {
         let wanted = PACKAGES.iter().filter(|package| !self.minimal || package.is_required(&self.cluster));
         wanted.filter(|package| !self.facts.all("package").contains(&package.name))
     }
 
     /// The steps that are still to do. They follow from the facts alone, so the next run finishes an interrupted one.
     pub fn steps(&self) -> Vec<Step> {
-        let missing: Vec<_> = self.missing().filter(|_| self.facts.has("apt")).collect();
+        let missing: Vec<_> = self.missing_packages().filter(|_| self.facts.has("apt")).collect();
         let services: Vec<_> = missing.iter().flat_map(|package| package.services).copied().collect();
         let steps = [
             (!services.is_empty(), Step::Mask(services)),
             (!missing.is_empty(), Step::Packages(missing.iter().map(|package| package.name).collect())),
             (self.needs_unit(), Step::Unit),
             (self.needs_binary(), Step::Binary),
-            (self.membership == Membership::HalfJoined, Step::Forget),
+            (self.membership == Membership::HalfJoined, Step::RemoveStaleRecord),
             (!self.facts.has("member"), Step::Join),
             (self.membership == Membership::Silent, Step::Start),
         ];
@@ -212,7 +212,7 @@ impl Survey {
             Step::Packages(names) => format!("install {} with apt", names.join(", ")),
             Step::Unit => format!("write {UNIT_PATH}"),
             Step::Binary => format!("copy the binary ({}) to {BINARY_PATH}{restart}", self.cluster.binary.size),
-            Step::Forget => format!("remove the record of {} that an interrupted join left", self.name),
+            Step::RemoveStaleRecord => format!("remove the record of {} that an interrupted join left", self.name),
             Step::Join => format!("join the cluster as {}", self.name),
             Step::Start => "start the agent".to_owned(),
         }

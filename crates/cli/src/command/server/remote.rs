@@ -3,10 +3,10 @@
 //! The login shell sees only constant text that sh, csh and fish read alike. Password, script, arguments and data go by standard input.
 
 use super::{
-    destination::Login,
-    ssh::{Connection, quoting},
+    destination::SshLogin,
+    ssh::{Connection, with_output},
 };
-use crate::{command::login::typed, terminal};
+use crate::{command::login::prompt, terminal};
 use api::{Error, Result};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
@@ -23,7 +23,7 @@ const SUDO: &str = "sudo -n";
 /// `-k`: cached credentials would hide a wrong password until they expire.
 const SUDO_WITH_PASSWORD: &str = "sudo -k -S -p ''";
 /// The exit code of ssh when the connection fails.
-const LOST: i32 = 255;
+const SSH_CONNECTION_FAILED: i32 = 255;
 
 /// Root's access to a machine.
 pub struct Remote {
@@ -35,32 +35,32 @@ pub struct Remote {
 
 impl Remote {
     /// Logs in and finds the way to become root. Asks for a password at most once.
-    pub async fn open(login: &Login) -> Result<Self> {
+    pub async fn open(login: &SshLogin) -> Result<Self> {
         let (connection, name) = (Connection::open(login).await?, login.destination.to_string());
         let mut remote = Self { sudo: if connection.is_root { "" } else { SUDO }, connection, name, password: String::new() };
-        if remote.connection.is_root || remote.refusal().await?.is_none() {
+        if remote.connection.is_root || remote.test_sudo().await?.is_none() {
             return Ok(remote);
         }
         if !remote.connection.run("/bin/sh -c 'command -v sudo'", tokio::io::empty()).await?.status.success() {
             return Err(Error::not_allowed(format!("{} is not root and has no sudo", remote.name)).hint("log in as root"));
         }
-        (remote.sudo, remote.password) = (SUDO_WITH_PASSWORD, password(login).await? + "\n");
-        match remote.refusal().await? {
-            Some(said) => Err(quoting(Error::not_allowed(format!("sudo refuses {}", remote.name)), &said)),
+        (remote.sudo, remote.password) = (SUDO_WITH_PASSWORD, read_sudo_password(login).await? + "\n");
+        match remote.test_sudo().await? {
+            Some(said) => Err(with_output(Error::not_allowed(format!("sudo refuses {}", remote.name)), &said)),
             None => Ok(remote),
         }
     }
 
     /// What sudo says against us. It gets the password alone, because it would take further lines for further attempts.
-    async fn refusal(&self) -> Result<Option<String>> {
+    async fn test_sudo(&self) -> Result<Option<String>> {
         let output = self.connection.run(&format!("{} /bin/sh -c :", self.sudo), self.password.as_bytes()).await?;
-        if output.status.code() == Some(LOST) {
-            return Err(self.lost());
+        if output.status.code() == Some(SSH_CONNECTION_FAILED) {
+            return Err(self.connection_lost_error());
         }
         Ok((!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned()))
     }
 
-    fn lost(&self) -> Error {
+    fn connection_lost_error(&self) -> Error {
         Error::unreachable(format!("the connection to {} was lost", self.name))
     }
 
@@ -76,20 +76,22 @@ impl Remote {
         let said = said.split_once(MARK).map_or(&*said, |(_, ours)| ours);
         match output.status.code() {
             Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            Some(LOST) | None => Err(self.lost()),
-            Some(code) => Err(quoting(Error::failed(format!("the script on {} ended with exit code {code}", self.name)), said)),
+            Some(SSH_CONNECTION_FAILED) | None => Err(self.connection_lost_error()),
+            Some(code) => {
+                Err(with_output(Error::failed(format!("the script on {} ended with exit code {code}", self.name)), said))
+            }
         }
     }
 }
 
-async fn password(login: &Login) -> Result<String> {
+async fn read_sudo_password(login: &SshLogin) -> Result<String> {
     if login.options.sudo_password_stdin {
         let line = BufReader::new(tokio::io::stdin()).lines().next_line().await;
         return line.ok().flatten().ok_or_else(|| Error::usage("standard input holds no password for sudo"));
     }
-    if !terminal::is_there() {
+    if !terminal::is_interactive() {
         let error = Error::not_allowed(format!("sudo does not let {} in without a password", login.destination));
         return Err(error.hint("run this at a terminal, or add --sudo-password-stdin"));
     }
-    typed(&format!("sudo password of {}: ", login.destination), true).await
+    prompt(&format!("sudo password of {}: ", login.destination), true).await
 }

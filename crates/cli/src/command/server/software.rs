@@ -4,9 +4,9 @@ use api::{install::Installer, noun::NetworkType};
 use sha2::{Digest as _, Sha256};
 
 /// The read-only script that prints facts.
-pub const FACTS: &str = concat!(include_str!("prelude.sh"), include_str!("facts.sh"));
+pub const FACTS_SCRIPT: &str = concat!(include_str!("prelude.sh"), include_str!("facts.sh"));
 /// The script that carries out one step.
-pub const STEPS: &str = concat!(include_str!("prelude.sh"), include_str!("steps.sh"));
+pub const STEPS_SCRIPT: &str = concat!(include_str!("prelude.sh"), include_str!("steps.sh"));
 /// The systemd unit.
 pub const UNIT: &str = include_str!("../../../../../dist/roost.service");
 /// Where the steps put the unit.

@@ -1,8 +1,8 @@
 //! One master connection made by the person's own `ssh`, so that their configuration, jump hosts, agent and security keys apply.
 
-use super::{destination::Login, host_key::HostKey};
+use super::{destination::SshLogin, host_key::HostKey};
 use crate::terminal;
-use api::{Error, Result, error::sentence};
+use api::{Error, Result, error::sanitise_message};
 use std::{
     fs, io,
     os::unix::fs::PermissionsExt as _,
@@ -30,13 +30,13 @@ const OPTIONS: &[&str] = &[
     "LogLevel=ERROR",
 ];
 /// The master's own command. It ends with its input, so the connection closes even when this process is killed.
-const HOLD: &str = "exec /bin/sh -c 'echo; echo roost-uid $(id -u); read line'";
+const MASTER_COMMAND: &str = "exec /bin/sh -c 'echo; echo roost-uid $(id -u); read line'";
 /// A server offers one host key in each connection, and a pinned fingerprint may be that of another type.
 const KEY_TYPES: [&str; 3] = ["ssh-ed25519", "ecdsa-sha2-nistp256,ecdsa-sha2-nistp384,ecdsa-sha2-nistp521", "rsa-sha2-512"];
 /// Most bytes that a login may print before the command runs.
-const BANNER_MAX: u64 = 1 << 20;
+const MAX_BANNER_BYTES: u64 = 1 << 20;
 /// Most lines of another program's output in an error.
-const LINES_MAX: usize = 10;
+const MAX_QUOTED_LINES: usize = 10;
 
 /// An open connection. Dropping it closes it.
 pub struct Connection {
@@ -48,28 +48,28 @@ pub struct Connection {
 
 impl Connection {
     /// Logs in.
-    pub async fn open(login: &Login) -> Result<Self> {
+    pub async fn open(login: &SshLogin) -> Result<Self> {
         // Not in TMPDIR: the path of a socket has at most 104 bytes.
         let private = fs::Permissions::from_mode(0o700);
-        let folder = tempfile::Builder::new().prefix("roost-ssh-").permissions(private).tempdir_in("/tmp").map_err(broken)?;
-        let key = HostKey::new(folder.path(), login.options.host_key.clone(), settings(login).await?).map_err(broken)?;
+        let folder = tempfile::Builder::new().prefix("roost-ssh-").permissions(private).tempdir_in("/tmp").map_err(ssh_error)?;
+        let key = HostKey::new(folder.path(), login.options.host_key.clone(), settings(login).await?).map_err(ssh_error)?;
         let types = if login.options.host_key.is_some() { KEY_TYPES.map(Some).to_vec() } else { vec![None] };
         let mut refusal = None;
         for types in types {
             let mut options = key.options();
             options.extend(types.map(|types| format!("HostKeyAlgorithms=^{types}")));
-            let mut master = master(login, folder.path(), options).map_err(broken)?;
-            let banner = match greeting(&mut master).await {
+            let mut master = spawn_master(login, folder.path(), options).map_err(ssh_error)?;
+            let banner = match read_greeting(&mut master).await {
                 Ok(is_root) => return Ok(Self { _master: master, folder, is_root }),
                 Err(banner) => banner,
             };
-            refusal = key.refusal().await;
+            refusal = key.mismatch_error().await;
             if refusal.is_none() {
                 let said = banner + &fs::read_to_string(folder.path().join("log")).unwrap_or_default();
-                return Err(quoting(no_login(login), &said));
+                return Err(with_output(login_error(login), &said));
             }
         }
-        Err(refusal.unwrap_or_else(|| no_login(login)))
+        Err(refusal.unwrap_or_else(|| login_error(login)))
     }
 
     /// Has the login shell run a command, and feeds it `input`.
@@ -78,19 +78,19 @@ impl Connection {
         // When the master is gone, ssh would connect by itself. The ProxyCommand makes it fail instead.
         ssh.args(["-F", "/dev/null", "-T", "-o", "ProxyCommand=false", "-S"]).arg(self.folder.path().join("socket"));
         ssh.args(["server", command]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = ssh.kill_on_drop(true).spawn().map_err(broken)?;
+        let mut child = ssh.kill_on_drop(true).spawn().map_err(ssh_error)?;
         let mut stdin = child.stdin.take().ok_or_else(|| Error::failed("ssh has no standard input"))?;
         let feed = async move { tokio::io::copy(&mut input, &mut stdin).await };
         match tokio::join!(feed, child.wait_with_output()) {
             (Err(error), _) if error.kind() != io::ErrorKind::BrokenPipe => {
                 Err(Error::failed(format!("the transfer failed: {error}")))
             }
-            (_, output) => output.map_err(broken),
+            (_, output) => output.map_err(ssh_error),
         }
     }
 }
 
-fn ssh(login: &Login) -> Command {
+fn ssh(login: &SshLogin) -> Command {
     let mut ssh = Command::new("ssh");
     if let Some(file) = &login.options.ssh_config {
         ssh.arg("-F").arg(file);
@@ -104,30 +104,30 @@ fn ssh(login: &Login) -> Command {
 }
 
 /// The person's settings for this host.
-async fn settings(login: &Login) -> Result<String> {
+async fn settings(login: &SshLogin) -> Result<String> {
     for file in login.options.identity.iter().chain(&login.options.ssh_config) {
-        fs::metadata(file).map_err(|error| crate::command::unreadable(&file.display().to_string(), &error))?;
+        fs::metadata(file).map_err(|error| crate::command::read_error(&file.display().to_string(), &error))?;
     }
     let output =
-        ssh(login).args(["-G", "-T", &login.destination.to_string()]).stdin(Stdio::null()).output().await.map_err(broken)?;
+        ssh(login).args(["-G", "-T", &login.destination.to_string()]).stdin(Stdio::null()).output().await.map_err(ssh_error)?;
     if !output.status.success() {
-        return Err(quoting(Error::failed("ssh rejects its configuration"), &String::from_utf8_lossy(&output.stderr)));
+        return Err(with_output(Error::failed("ssh rejects its configuration"), &String::from_utf8_lossy(&output.stderr)));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-fn master(login: &Login, folder: &Path, options: Vec<String>) -> io::Result<Child> {
-    let batch = (!terminal::is_there()).then_some("BatchMode=yes");
+fn spawn_master(login: &SshLogin, folder: &Path, options: Vec<String>) -> io::Result<Child> {
+    let batch = (!terminal::is_interactive()).then_some("BatchMode=yes");
     let options = OPTIONS.iter().copied().chain(batch).chain(options.iter().map(String::as_str));
     let mut ssh = ssh(login);
     ssh.args(options.flat_map(|option| ["-o", option])).arg("-S").arg(folder.join("socket"));
-    ssh.args([&login.destination.to_string(), HOLD]);
+    ssh.args([&login.destination.to_string(), MASTER_COMMAND]);
     ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(fs::File::create(folder.join("log"))?).spawn()
 }
 
 /// Whether the login is root's; or, if the command never ran, what the machine printed instead.
-async fn greeting(master: &mut Child) -> Result<bool, String> {
-    let mut lines = BufReader::new(master.stdout.as_mut().ok_or_else(String::new)?.take(BANNER_MAX)).split(b'\n');
+async fn read_greeting(master: &mut Child) -> Result<bool, String> {
+    let mut lines = BufReader::new(master.stdout.as_mut().ok_or_else(String::new)?.take(MAX_BANNER_BYTES)).split(b'\n');
     let mut banner = String::new();
     while let Ok(Some(line)) = lines.next_segment().await {
         if let Some(uid) = line.strip_prefix(b"roost-uid ") {
@@ -138,17 +138,17 @@ async fn greeting(master: &mut Child) -> Result<bool, String> {
     Err(banner)
 }
 
-fn no_login(login: &Login) -> Error {
+fn login_error(login: &SshLogin) -> Error {
     Error::unreachable(format!("cannot log in to {} with ssh", login.destination))
 }
 
-fn broken(error: io::Error) -> Error {
+fn ssh_error(error: io::Error) -> Error {
     Error::failed(format!("cannot run ssh: {error}")).hint("this needs the client of OpenSSH 8.5 or later")
 }
 
 /// Adds the last lines of another program's output to an error.
-pub fn quoting(mut error: Error, output: &str) -> Error {
+pub fn with_output(mut error: Error, output: &str) -> Error {
     let lines: Vec<&str> = output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    error.details.extend(lines.iter().skip(lines.len().saturating_sub(LINES_MAX)).map(|line| sentence(*line)));
+    error.details.extend(lines.iter().skip(lines.len().saturating_sub(MAX_QUOTED_LINES)).map(|line| sanitise_message(*line)));
     error
 }

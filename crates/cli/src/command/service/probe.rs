@@ -1,11 +1,11 @@
 //! Reads the target and the flags of `check add` and `check publish`.
 
-use super::{CheckArgs, CheckKind, PlaceArg, PublishCheckArgs};
-use crate::ports::NumberArg;
+use super::{CheckArgs, CheckKind, HostPortArg, PublishCheckArgs};
+use crate::ports::PortNumberArg;
 use api::{
     Error, Result,
     spec::{HttpOptions, Probe},
-    view::{OutsideCheck, OutsideOptions, PublishRequest},
+    view::{ExternalCheck, ExternalCheckOptions, PublishRequest},
 };
 use clap::Args;
 use std::{collections::BTreeMap, path::PathBuf};
@@ -91,20 +91,20 @@ impl<'a> Target<'a> {
 }
 
 /// The request of `check publish`: `tcp 10.0.7.10:9000`, `http https://10.0.7.10/up`, `grpc 10.0.7.10:50051/shop.Cart`.
-pub fn outside(args: PublishCheckArgs) -> Result<PublishRequest> {
+pub fn external_check_request(args: PublishCheckArgs) -> Result<PublishRequest> {
     let target = Target::parse(&args.target, args.kind, args.request.tls)?;
     let has_port = target.authority.rsplit(']').next().is_some_and(|end| end.contains(':'));
-    let (place, check): (PlaceArg, _) = match args.kind {
+    let (place, check): (HostPortArg, _) = match args.kind {
         CheckKind::Command => return Err(Error::usage("a command needs a container to run in: use roost check add")),
-        CheckKind::Tcp => (args.target.parse()?, OutsideCheck::Tcp),
-        CheckKind::Grpc => (target.authority.parse()?, OutsideCheck::Grpc(target.grpc_service())),
-        CheckKind::Http | CheckKind::Https if has_port => (target.authority.parse()?, OutsideCheck::Http(target.path)),
+        CheckKind::Tcp => (args.target.parse()?, ExternalCheck::Tcp),
+        CheckKind::Grpc => (target.authority.parse()?, ExternalCheck::Grpc(target.grpc_service())),
+        CheckKind::Http | CheckKind::Https if has_port => (target.authority.parse()?, ExternalCheck::Http(target.path)),
         CheckKind::Http | CheckKind::Https => {
-            (format!("{}:{}", target.authority, if target.tls { 443 } else { 80 }).parse()?, OutsideCheck::Http(target.path))
+            (format!("{}:{}", target.authority, if target.tls { 443 } else { 80 }).parse()?, ExternalCheck::Http(target.path))
         }
     };
     let HttpOptions { headers, method, data, .. } = args.request.http_options()?;
-    let options = OutsideOptions {
+    let options = ExternalCheckOptions {
         tls: target.tls,
         skip_verify: args.verify.tls_skip_verify,
         server_name: args.verify.tls_server_name,
@@ -119,9 +119,9 @@ pub fn outside(args: PublishCheckArgs) -> Result<PublishRequest> {
 }
 
 /// The probe of `check add`, with the flags that only HTTP has.
-pub fn with_options(args: &CheckArgs) -> Result<Probe> {
+pub fn probe_from_args(args: &CheckArgs) -> Result<Probe> {
     let asked = HttpOptions { status: args.status.clone(), body: args.body.clone(), ..args.request.http_options()? };
-    let mut probe = probe(args.kind, &args.what, args.request.tls)?;
+    let mut probe = parse_probe(args.kind, &args.what, args.request.tls)?;
     match &mut probe {
         Probe::Http { options, .. } => **options = HttpOptions { tls: options.tls, ..asked },
         _ if asked == HttpOptions::default() => {}
@@ -131,14 +131,14 @@ pub fn with_options(args: &CheckArgs) -> Result<Probe> {
 }
 
 /// Reads a target such as `80`, `http://wiki.example:8080/up`, `wiki.example` or `/up`. Port 0 stands for the port of the service.
-fn probe(kind: CheckKind, what: &str, tls: bool) -> Result<Probe> {
+fn parse_probe(kind: CheckKind, what: &str, tls: bool) -> Result<Probe> {
     match kind {
         CheckKind::Tcp | CheckKind::Command if tls => Err(Error::usage("--tls is for checks of the kinds http and grpc")),
-        CheckKind::Tcp => Ok(Probe::Tcp(what.parse::<NumberArg>()?.0)),
+        CheckKind::Tcp => Ok(Probe::Tcp(what.parse::<PortNumberArg>()?.0)),
         CheckKind::Http | CheckKind::Https => http_probe(Target::parse(what, kind, tls)?),
         CheckKind::Grpc => {
             let target = Target::parse(what, kind, tls)?;
-            let port = target.authority.trim_start_matches(':').parse::<NumberArg>();
+            let port = target.authority.trim_start_matches(':').parse::<PortNumberArg>();
             let port = port.map_err(|error| error.hint("a grpc check takes PORT or PORT/SERVICE, as in 50051/shop.Cart"))?.0;
             Ok(Probe::Grpc { port, service: target.grpc_service(), tls: target.tls })
         }
@@ -150,8 +150,8 @@ fn probe(kind: CheckKind, what: &str, tls: bool) -> Result<Probe> {
 
 fn http_probe(target: Target<'_>) -> Result<Probe> {
     let (host, port) = match target.authority.rsplit_once(':') {
-        Some((host, port)) => (host, port.parse::<NumberArg>()?.0),
-        None if target.authority.parse::<u16>().is_ok() => ("", target.authority.parse::<NumberArg>()?.0),
+        Some((host, port)) => (host, port.parse::<PortNumberArg>()?.0),
+        None if target.authority.parse::<u16>().is_ok() => ("", target.authority.parse::<PortNumberArg>()?.0),
         None => (target.authority, if target.tls && target.is_url { 443 } else { 0 }),
     };
     let options = Box::new(HttpOptions { tls: target.tls, ..HttpOptions::default() });
@@ -160,11 +160,11 @@ fn http_probe(target: Target<'_>) -> Result<Probe> {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::tried, *};
+    use super::{super::format_probe, *};
 
     #[test]
-    fn what_is_checked_is_typed_as_people_know_it() {
-        let probe = |kind, what: &str| probe(kind, what, false);
+    fn check_targets_are_parsed_in_their_usual_forms() {
+        let probe = |kind, what: &str| parse_probe(kind, what, false);
         for (kind, what, expected) in [
             (CheckKind::Tcp, "80", "tcp 80"),
             (CheckKind::Http, "mywordpress.org", "http http://mywordpress.org:0/"),
@@ -177,7 +177,7 @@ mod tests {
             (CheckKind::Grpc, "50051/shop.Cart", "grpc 50051/shop.Cart"),
             (CheckKind::Command, "test -e '/up'", "test -e /up"),
         ] {
-            assert_eq!(tried(&probe(kind, what).unwrap()), expected, "{what}");
+            assert_eq!(format_probe(&probe(kind, what).unwrap()), expected, "{what}");
         }
         let error = probe(CheckKind::Tcp, "80.").unwrap_err().message;
         assert_eq!(error, "\"80.\" is not a port: leave out the full stop, as in 80");

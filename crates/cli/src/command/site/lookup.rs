@@ -1,7 +1,7 @@
 //! Finds the web server of a `site` command that names none.
 
-use super::{SiteArgs, split};
-use crate::command::{managed::cell, noun};
+use super::{SiteArgs, split_url};
+use crate::command::{managed::join_cell, noun};
 use api::{
     Error, Name, Result,
     noun::{Kind, Spec, Webserver},
@@ -14,7 +14,7 @@ use wire::client::Client;
 const ABSENT: &str = "(absent)";
 
 /// Makes the words behind the first optional: without a web server, each comes one place earlier. [`complete`] checks them.
-pub fn loosen(arg: Arg) -> Arg {
+pub fn make_url_optional(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "url" => arg.required(false).default_value(ABSENT).hide_default_value(true),
         _ => arg,
@@ -22,7 +22,7 @@ pub fn loosen(arg: Arg) -> Arg {
 }
 
 /// The value of the web server until [`complete`] has chosen one.
-pub fn unchosen() -> Name {
+pub fn placeholder_name() -> Name {
     match Name::parse("web server", "unchosen") {
         Ok(name) => name,
         Err(_) => unreachable!("unchosen is a name"),
@@ -30,43 +30,43 @@ pub fn unchosen() -> Name {
 }
 
 /// The web server that the first word names. None: the word is a URL, which always has a dot, in ASCII or not.
-fn named(word: &str) -> Result<Option<Name>> {
+fn parse_webserver_name(word: &str) -> Result<Option<Name>> {
     if word.contains(['.', '/']) || !word.is_ascii() { Ok(None) } else { Name::parse("web server", word).map(Some) }
 }
 
 /// All web servers.
 pub async fn webservers(client: &Client) -> Result<BTreeMap<Name, Webserver>> {
-    let records = noun::all(client, &[Kind::Webserver]).await?.into_iter().map(|view| view.record);
+    let records = noun::fetch_all(client, &[Kind::Webserver]).await?.into_iter().map(|view| view.record);
     Ok(records
         .filter_map(|record| if let Spec::Webserver(spec) = record.spec { Some((record.name, spec)) } else { None })
         .collect())
 }
 
 /// The only web server that has the host of a URL. None: no web server has it.
-fn serving(all: &BTreeMap<Name, Webserver>, url: &str) -> Result<Option<Name>> {
-    let (host, _) = split(url);
+fn find_by_host(all: &BTreeMap<Name, Webserver>, url: &str) -> Result<Option<Name>> {
+    let (host, _) = split_url(url);
     let having: Vec<&Name> = all.iter().filter(|(_, spec)| spec.sites.contains_key(&host)).map(|(name, _)| name).collect();
     if having.len() > 1 {
-        return Err(Error::usage(format!("{host} is on the web servers {}: name one before the host name", cell(having))));
+        return Err(Error::usage(format!("{host} is on the web servers {}: name one before the host name", join_cell(having))));
     }
     Ok(having.first().map(|name| (*name).clone()))
 }
 
 /// The web server for a site that is added: the one that has its host, else the only one.
 fn choose(all: &BTreeMap<Name, Webserver>, url: &str) -> Result<Name> {
-    match serving(all, url)?.or_else(|| all.keys().next().filter(|_| all.len() == 1).cloned()) {
+    match find_by_host(all, url)?.or_else(|| all.keys().next().filter(|_| all.len() == 1).cloned()) {
         Some(name) => Ok(name),
         None if all.is_empty() => Err(Error::not_found("there is no web server").hint("add one: roost webserver add <server>")),
-        None => Err(Error::usage(format!("there are the web servers {}: name one before the host name", cell(all.keys())))),
+        None => Err(Error::usage(format!("there are the web servers {}: name one before the host name", join_cell(all.keys())))),
     }
 }
 
 /// Puts the words of `site add` into their fields, and chooses the web server if none is named.
-pub async fn complete(client: &Client, mut args: SiteArgs) -> Result<SiteArgs> {
+pub async fn resolve_args(client: &Client, mut args: SiteArgs) -> Result<SiteArgs> {
     if args.url == ABSENT {
         args.url.clear();
     }
-    if let Some(name) = named(&args.first)? {
+    if let Some(name) = parse_webserver_name(&args.first)? {
         if args.url.is_empty() {
             return Err(Error::usage("the host name of the site is missing").hint("see: roost site add --help"));
         }
@@ -84,8 +84,8 @@ pub async fn complete(client: &Client, mut args: SiteArgs) -> Result<SiteArgs> {
 }
 
 /// The URLs of `site delete`, by the web server that has them.
-pub async fn by_webserver(client: &Client, first: String, rest: Vec<String>) -> Result<BTreeMap<Name, Vec<String>>> {
-    if let Some(name) = named(&first)? {
+pub async fn group_by_webserver(client: &Client, first: String, rest: Vec<String>) -> Result<BTreeMap<Name, Vec<String>>> {
+    if let Some(name) = parse_webserver_name(&first)? {
         if rest.is_empty() {
             return Err(Error::usage("the host name of the site is missing").hint(format!("see: roost site list {name}")));
         }
@@ -94,7 +94,7 @@ pub async fn by_webserver(client: &Client, first: String, rest: Vec<String>) -> 
     let (all, mut found) = (webservers(client).await?, BTreeMap::<Name, Vec<String>>::new());
     for url in std::iter::once(first).chain(rest) {
         let absent = || Error::not_found(format!("no web server has the site {url}")).hint("see: roost site list");
-        found.entry(serving(&all, &url)?.ok_or_else(absent)?).or_default().push(url);
+        found.entry(find_by_host(&all, &url)?.ok_or_else(absent)?).or_default().push(url);
     }
     Ok(found)
 }

@@ -11,17 +11,17 @@ use std::{collections::BTreeMap, io::IsTerminal};
 use wire::client::Client;
 
 /// Steps of time that people are used to, in minutes.
-const STEPS: [u64; 7] = [1, 2, 5, 10, 15, 30, 60];
+const BUCKET_MINUTES: [u64; 7] = [1, 2, 5, 10, 15, 30, 60];
 /// Lines of a table that is seen at a glance; fewer where the terminal has no place for them.
-const LINES_MAX: u16 = 20;
+const MAX_ROWS: u16 = 20;
 /// Lines of a terminal that the steps leave alone: headings, what was typed, what comes next.
-const LINES_LEFT: u16 = 4;
+const RESERVED_LINES: u16 = 4;
 /// Columns that all but names and bars need.
-const COLUMNS_LEFT: usize = 46;
+const RESERVED_WIDTH: usize = 46;
 /// Fewest and most bars.
-const BARS: (usize, usize) = (8, 48);
+const BAR_COUNT_RANGE: (usize, usize) = (8, 48);
 /// Height of all bars together at least, in thousandths of a core: who idles has no mountains.
-const HEIGHT_MIN: u64 = 100;
+const MIN_SCALE_MILLICORES: u64 = 100;
 
 /// Least, mean and most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -32,18 +32,18 @@ struct Range {
 }
 
 impl Range {
-    fn of(values: &[u64]) -> Option<Self> {
+    fn from_values(values: &[u64]) -> Option<Self> {
         let (least, most) = (*values.iter().min()?, *values.iter().max()?);
         let mean = values.iter().sum::<u64>().checked_div(values.len() as u64)?;
         Some(Self { least, mean, most })
     }
 
-    fn of_cpu(samples: &[Sample]) -> Option<Self> {
-        Self::of(&samples.iter().map(|sample| sample.cpu_milli.into()).collect::<Vec<_>>())
+    fn from_cpu(samples: &[Sample]) -> Option<Self> {
+        Self::from_values(&samples.iter().map(|sample| sample.cpu_milli.into()).collect::<Vec<_>>())
     }
 
-    fn of_memory(samples: &[Sample]) -> Option<Self> {
-        Self::of(&samples.iter().map(|sample| sample.memory.0).collect::<Vec<_>>())
+    fn from_memory(samples: &[Sample]) -> Option<Self> {
+        Self::from_values(&samples.iter().map(|sample| sample.memory.0).collect::<Vec<_>>())
     }
 }
 
@@ -55,7 +55,7 @@ fn percent(milli: u64) -> String {
 
 /// One container's line.
 #[derive(Serialize)]
-struct Line {
+struct SummaryRow {
     #[serde(flatten)]
     view: StatsView,
     #[serde(skip)]
@@ -66,7 +66,7 @@ struct Line {
     bars: String,
 }
 
-const LINE: &[Column<Line>] = &[
+const SUMMARY_COLUMNS: &[Column<SummaryRow>] = &[
     column("NAME", |line| line.view.name.clone()),
     column("SERVER", |line| line.view.server.to_string()),
     column("CPU", |line| or_dash(line.cpu.map(|cpu| percent(cpu.mean)))),
@@ -78,14 +78,14 @@ const LINE: &[Column<Line>] = &[
 
 /// A step of time of one container.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Step {
+struct Bucket {
     from: Timestamp,
     cpu: Range,
     memory: Range,
 }
 
-const STEP: &[Column<Step>] = &[
-    column("FROM", |step| clock(step.from, &TimeZone::system())),
+const BUCKET_COLUMNS: &[Column<Bucket>] = &[
+    column("FROM", |step| format_time_of_day(step.from, &TimeZone::system())),
     column("CPU-LEAST", |step| percent(step.cpu.least)),
     column("CPU", |step| percent(step.cpu.mean)),
     column("CPU-MOST", |step| percent(step.cpu.most)),
@@ -95,32 +95,32 @@ const STEP: &[Column<Step>] = &[
 ];
 
 /// The time of day.
-fn clock(at: Timestamp, zone: &TimeZone) -> String {
+fn format_time_of_day(at: Timestamp, zone: &TimeZone) -> String {
     let at = i64::try_from(at.0).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok());
     or_dash(at.map(|at| zone.to_datetime(at).strftime("%H:%M")))
 }
 
 /// The shortest step with which so long a time fits into so many lines.
-fn step(over: Span, lines: u64) -> Span {
-    let steps = STEPS.map(|minutes| Span::seconds(minutes * 60));
+fn bucket_length(over: Span, lines: u64) -> Span {
+    let steps = BUCKET_MINUTES.map(|minutes| Span::seconds(minutes * 60));
     let fits = |step: &Span| over.0 / step.0 + 2 <= lines;
     steps.into_iter().find(fits).unwrap_or(Span::seconds(3_600))
 }
 
 /// Samples put together by steps that begin at full minutes, as clocks show them.
-fn steps(samples: &[Sample], step: Span) -> Vec<Step> {
+fn group_into_buckets(samples: &[Sample], step: Span) -> Vec<Bucket> {
     let mut parts: BTreeMap<u64, Vec<Sample>> = BTreeMap::new();
     for sample in samples {
         parts.entry(sample.at.0 / step.0.max(1)).or_default().push(*sample);
     }
     let whole = |(number, part): (u64, Vec<Sample>)| {
-        Some(Step { from: Timestamp(number * step.0), cpu: Range::of_cpu(&part)?, memory: Range::of_memory(&part)? })
+        Some(Bucket { from: Timestamp(number * step.0), cpu: Range::from_cpu(&part)?, memory: Range::from_memory(&part)? })
     };
     parts.into_iter().filter_map(whole).collect()
 }
 
 /// The processor time of each part of a time as the height of a block; a blank where nothing is known.
-fn bars(samples: &[Sample], from: Timestamp, to: Timestamp, count: usize) -> String {
+fn sparkline(samples: &[Sample], from: Timestamp, to: Timestamp, count: usize) -> String {
     const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
     let long = to.since(from).0.max(1);
     let mut parts = vec![Vec::new(); count];
@@ -131,36 +131,36 @@ fn bars(samples: &[Sample], from: Timestamp, to: Timestamp, count: usize) -> Str
             part.push(u64::from(sample.cpu_milli));
         }
     }
-    let means: Vec<_> = parts.iter().map(|part| Range::of(part).map(|range| range.mean)).collect();
-    let height = means.iter().flatten().max().copied().unwrap_or(0).max(HEIGHT_MIN);
+    let means: Vec<_> = parts.iter().map(|part| Range::from_values(part).map(|range| range.mean)).collect();
+    let height = means.iter().flatten().max().copied().unwrap_or(0).max(MIN_SCALE_MILLICORES);
     let block = |mean: u64| usize::try_from(mean * 7 / height).ok().and_then(|block| BLOCKS.get(block)).copied();
     let text: String = means.into_iter().map(|mean| mean.and_then(block).unwrap_or(' ')).collect();
     text.trim_end().to_owned()
 }
 
 /// A line for each, with bars if the terminal is so wide.
-fn lines(all: Vec<StatsView>, columns: Option<usize>) -> Vec<Line> {
+fn summary_rows(all: Vec<StatsView>, columns: Option<usize>) -> Vec<SummaryRow> {
     let longest = |text: fn(&StatsView) -> usize| all.iter().map(text).max().unwrap_or(0);
     let names = longest(|view| view.name.len()) + longest(|view| view.server.as_str().len()).max(6);
-    let count = columns.map(|columns| columns.saturating_sub(names + COLUMNS_LEFT).clamp(BARS.0, BARS.1));
+    let count = columns.map(|columns| columns.saturating_sub(names + RESERVED_WIDTH).clamp(BAR_COUNT_RANGE.0, BAR_COUNT_RANGE.1));
     let from = all.iter().flat_map(|view| view.samples.first()).map(|first| first.at).min().unwrap_or_default();
-    let line = |view: StatsView| Line {
-        cpu: Range::of_cpu(&view.samples),
-        memory: Range::of_memory(&view.samples),
-        bars: count.map(|count| bars(&view.samples, from, view.at, count)).unwrap_or_default(),
+    let line = |view: StatsView| SummaryRow {
+        cpu: Range::from_cpu(&view.samples),
+        memory: Range::from_memory(&view.samples),
+        bars: count.map(|count| sparkline(&view.samples, from, view.at, count)).unwrap_or_default(),
         view,
     };
     all.into_iter().map(line).collect()
 }
 
 /// What these containers used since then; all, when none is named.
-pub async fn ask(client: &Client, names: &[String], since: Timestamp) -> Result<Vec<StatsView>> {
+pub async fn fetch_history(client: &Client, names: &[String], since: Timestamp) -> Result<Vec<StatsView>> {
     let names = if names.is_empty() { String::new() } else { format!("&names={}", path::segment(&names.join(","))) };
     client.get(&format!("{}?since={}{names}", path::STATS, since.0)).await
 }
 
 /// Prints it: one container in steps, unless it is for programs.
-pub fn show(all: Vec<StatsView>, args: &ListArgs) -> Result<()> {
+pub fn print_history(all: Vec<StatsView>, args: &ListArgs) -> Result<()> {
     let terminal = std::io::stdout().is_terminal();
     let (columns, rows) = terminal::size();
     let alone = match all.as_slice() {
@@ -168,11 +168,16 @@ pub fn show(all: Vec<StatsView>, args: &ListArgs) -> Result<()> {
         _ => &[],
     };
     if let [first, .., last] = alone {
-        let lines = rows.saturating_sub(LINES_LEFT).min(LINES_MAX);
-        return output::list(steps(alone, step(last.at.since(first.at), lines.into())), STEP, args);
+        let lines = rows.saturating_sub(RESERVED_LINES).min(MAX_ROWS);
+        return output::list(
+            group_into_buckets(alone, bucket_length(last.at.since(first.at), lines.into())),
+            BUCKET_COLUMNS,
+            args,
+        );
     }
-    let shown = if terminal { LINE } else { LINE.split_last().map_or(LINE, |(_, others)| others) };
-    output::list(lines(all, terminal.then_some(columns.into())), shown, args)
+    let shown =
+        if terminal { SUMMARY_COLUMNS } else { SUMMARY_COLUMNS.split_last().map_or(SUMMARY_COLUMNS, |(_, others)| others) };
+    output::list(summary_rows(all, terminal.then_some(columns.into())), shown, args)
 }
 
 #[cfg(test)]
@@ -195,26 +200,26 @@ mod tests {
     }
 
     #[test]
-    fn steps_are_as_short_as_fits() {
-        let minutes = |over: u64, lines| step(Span::seconds(over * 60), lines).0 / MINUTE;
+    fn buckets_are_the_shortest_that_fit() {
+        let minutes = |over: u64, lines| bucket_length(Span::seconds(over * 60), lines).0 / MINUTE;
         assert_eq!([minutes(10, 20), minutes(30, 20), minutes(60, 20), minutes(120, 20)], [1, 2, 5, 10]);
         assert_eq!([minutes(60, 8), minutes(120, 3), minutes(0, 0)], [10, 60, 60]);
     }
 
     #[test]
-    fn one_container_in_steps() {
-        let all = steps(&samples(3, &[10, 30, 20, 40, 500, 500, 500, 500, 0]), Span::seconds(300));
+    fn samples_are_grouped_into_buckets() {
+        let all = group_into_buckets(&samples(3, &[10, 30, 20, 40, 500, 500, 500, 500, 0]), Span::seconds(300));
         let range = |least, mean, most| Range { least, mean, most };
         assert_eq!(all.iter().map(|step| step.from.0 - START).collect::<Vec<_>>(), [0, 5 * MINUTE]);
         assert_eq!([all[0].cpu, all[1].cpu], [range(10, 262, 500), range(0, 0, 0)]);
         assert_eq!(all[0].memory, range(10 << 20, (262 << 20) + (1 << 19), 500 << 20));
-        assert_eq!(clock(all[1].from, &TimeZone::UTC), "22:55");
-        assert_eq!(steps(&[], Span::seconds(60)), []);
+        assert_eq!(format_time_of_day(all[1].from, &TimeZone::UTC), "22:55");
+        assert_eq!(group_into_buckets(&[], Span::seconds(60)), []);
     }
 
     #[test]
-    fn bars_stand_where_their_time_is() {
-        let bars = |samples: &[Sample]| bars(samples, Timestamp(START), Timestamp(START + 4 * MINUTE), 4);
+    fn bars_are_positioned_by_time() {
+        let bars = |samples: &[Sample]| sparkline(samples, Timestamp(START), Timestamp(START + 4 * MINUTE), 4);
         assert_eq!(bars(&samples(0, &[0, 0, 0, 0, 1000, 1000, 1000, 1000, 500, 500, 500, 500])), "▁█▄");
         assert_eq!(bars(&samples(3, &[1, 2])), "   ▁", "it began late, and idles");
         assert_eq!(bars(&[]), "");
@@ -231,11 +236,11 @@ mod tests {
             samples,
         };
         let all = || vec![view("busy", samples(0, &[900, 1100])), view("new", Vec::new())];
-        let said = |line: &Line| LINE.iter().map(|column| (column.cell)(line)).collect::<Vec<_>>().join(" ");
-        let wide = lines(all(), Some(10));
+        let said = |line: &SummaryRow| SUMMARY_COLUMNS.iter().map(|column| (column.cell)(line)).collect::<Vec<_>>().join(" ");
+        let wide = summary_rows(all(), Some(10));
         assert_eq!(said(&wide[0]), "busy s1 100.0% 110.0% 1000M 1.1G █");
         assert_eq!(said(&wide[1]), "new s1 - - - - ");
-        assert_eq!(lines(all(), None)[0].bars, "", "where nobody looks, or a file is written");
+        assert_eq!(summary_rows(all(), None)[0].bars, "", "where nobody looks, or a file is written");
         let json = output::json(&wide).unwrap();
         assert!(json.contains("\"cpu_milli\": 1100") && !json.contains("bars"), "{json}");
     }

@@ -10,14 +10,14 @@ pub async fn containers(client: &Client, arguments: &[String]) -> Result<Vec<Str
     let mut names = Vec::new();
     for argument in arguments {
         let before = names.len();
-        names.extend(all.iter().filter(|container| is_meant(container, argument)).map(|container| container.name.clone()));
+        names.extend(all.iter().filter(|container| is_selected(container, argument)).map(|container| container.name.clone()));
         if names.len() > before {
             continue;
         }
         // A server or job may exist without containers. The manager knows other names of a container, and words the error.
         let segment = path::segment(argument);
         if argument.ends_with(':') {
-            list::server(client, Some(argument)).await?;
+            list::resolve_server(client, Some(argument)).await?;
         } else if client.get::<serde::de::IgnoredAny>(&format!("{}/{segment}", path::JOBS)).await.is_err() {
             names.push(client.get::<ContainerView>(&format!("{}/{segment}", path::CONTAINERS)).await?.name);
         }
@@ -26,7 +26,7 @@ pub async fn containers(client: &Client, arguments: &[String]) -> Result<Vec<Str
 }
 
 /// Whether `[server:]container`, `[server:]job` or `server:` includes this container.
-fn is_meant(container: &ContainerView, argument: &str) -> bool {
+fn is_selected(container: &ContainerView, argument: &str) -> bool {
     let (server, name) = argument.split_once(':').map_or((None, argument), |(server, name)| (Some(server), name));
     let is_on_server = server.is_none_or(|server| container.server.as_ref().is_some_and(|own| own.as_str() == server));
     is_on_server && (name.is_empty() || name == container.name || container.job.as_ref().is_some_and(|job| job.as_str() == name))

@@ -28,12 +28,12 @@ pub struct EnvironmentArgs {
 impl EnvironmentArgs {
     /// Variables of files first, so that those typed here win.
     pub fn variables(&self) -> Result<BTreeMap<String, String>> {
-        variables(&self.env, &self.env_file)
+        parse_variables(&self.env, &self.env_file)
     }
 
     /// Labels likewise. One without a value is empty.
     pub fn labels(&self) -> Result<BTreeMap<String, String>> {
-        let all = lines(&self.label_file, |_| Ok(()))?.into_iter().chain(self.annotation.iter().chain(&self.label).cloned());
+        let all = read_lines(&self.label_file, |_| Ok(()))?.into_iter().chain(self.annotation.iter().chain(&self.label).cloned());
         Ok(all
             .map(|line| line.split_once('=').map_or_else(|| (line.clone(), String::new()), |(k, v)| (k.to_owned(), v.to_owned())))
             .collect())
@@ -41,14 +41,14 @@ impl EnvironmentArgs {
 }
 
 /// Variables as docker reads them: a name alone takes its value from here, or is left out when it has none.
-pub fn variables(typed: &[String], files: &[PathBuf]) -> Result<BTreeMap<String, String>> {
+pub fn parse_variables(typed: &[String], files: &[PathBuf]) -> Result<BTreeMap<String, String>> {
     let check = |entry: &Entry| {
-        if let Some(surprise) = value_surprise(entry.text) {
+        if let Some(surprise) = value_warning(entry.text) {
             crate::say::note(&format!("warning: {}", entry.error(surprise).message));
         }
         name_problem(entry.text).map_or(Ok(()), |problem| Err(entry.error(problem)))
     };
-    let from_files = lines(files, check)?;
+    let from_files = read_lines(files, check)?;
     if let Some((problem, number)) = typed.iter().zip(1..).find_map(|(line, number)| Some((name_problem(line)?, number))) {
         return Err(Error::usage(format!("--env number {number}: {problem}")));
     }
@@ -70,7 +70,7 @@ fn name_problem(line: &str) -> Option<&'static str> {
 }
 
 /// What a shell would remove from the value in `NAME=value`, but Docker and Roost keep.
-fn value_surprise(line: &str) -> Option<&'static str> {
+fn value_warning(line: &str) -> Option<&'static str> {
     let (_, value) = line.split_once('=')?;
     if ['"', '\''].into_iter().any(|quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote)) {
         Some("the quotes are part of the value, as in Docker")
@@ -82,7 +82,7 @@ fn value_surprise(line: &str) -> Option<&'static str> {
 }
 
 /// The lines of the files, without comments and empty lines. Each line must pass `check`.
-fn lines(files: &[PathBuf], check: impl Fn(&Entry) -> Result<()>) -> Result<Vec<String>> {
+fn read_lines(files: &[PathBuf], check: impl Fn(&Entry) -> Result<()>) -> Result<Vec<String>> {
     let mut all = Vec::new();
     for file in files {
         for entry in api::text::entries(&input::text(file)?, &input::name(file))? {
@@ -100,23 +100,23 @@ mod tests {
     #[test]
     fn a_value_that_a_shell_would_shorten_gets_a_warning() {
         for line in ["A=\"x\"", "A='x'", "A=x ", "A=x # note"] {
-            assert!(value_surprise(line).is_some(), "{line}");
+            assert!(value_warning(line).is_some(), "{line}");
         }
         for line in ["A", "A=", "A=\"", "A=x#y", "A={\"a\": 1}", "A=two words"] {
-            assert_eq!(value_surprise(line), None, "{line}");
+            assert_eq!(value_warning(line), None, "{line}");
         }
     }
 
     #[test]
-    fn what_is_typed_wins_over_files_and_a_name_alone_is_taken_from_here() {
+    fn flags_override_files_and_a_bare_name_uses_the_local_value() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("env");
         std::fs::write(&file, "# comment\n\nA=1\n  B=x=y\nPATH\nROOST_NOT_SET_ANYWHERE\nC=\"quoted\"\n").unwrap();
-        let all = variables(&["A=2".to_owned(), "EMPTY=".to_owned()], std::slice::from_ref(&file)).unwrap();
+        let all = parse_variables(&["A=2".to_owned(), "EMPTY=".to_owned()], std::slice::from_ref(&file)).unwrap();
         let text = |key: &str| all.get(key).map(String::as_str);
         assert_eq!((text("A"), text("B"), text("EMPTY"), text("C")), (Some("2"), Some("x=y"), Some(""), Some("\"quoted\"")));
         assert!(text("PATH").is_some() && text("ROOST_NOT_SET_ANYWHERE").is_none());
-        assert!(variables(&["=x".to_owned()], &[]).is_err() && variables(&["a b=x".to_owned()], &[]).is_err());
-        assert!(variables(&[], &["/not/there".into()]).is_err());
+        assert!(parse_variables(&["=x".to_owned()], &[]).is_err() && parse_variables(&["a b=x".to_owned()], &[]).is_err());
+        assert!(parse_variables(&[], &["/not/there".into()]).is_err());
     }
 }

@@ -2,14 +2,14 @@
 
 use api::{
     Error, Name, Result,
-    spec::{GivenFile, OnChange, Source},
+    spec::{OnChange, ProjectedFile, Source},
 };
 use clap::Args;
 use std::str::FromStr;
 
 /// Files from the cluster.
 #[derive(Args, Clone, Default)]
-pub struct GivenArgs {
+pub struct ProjectedFileArgs {
     /// Give it a config as a file, at /NAME when no place is said: nginx:/etc/nginx/nginx.conf
     #[arg(long, value_name = "NAME[:PATH]", value_parser = FileArg::config)]
     pub config: Vec<FileArg>,
@@ -21,16 +21,16 @@ pub struct GivenArgs {
     pub on_change: Option<OnChangeArg>,
 }
 
-impl GivenArgs {
+impl ProjectedFileArgs {
     /// The files, configs first.
-    pub fn files(&self) -> Vec<GivenFile> {
+    pub fn files(&self) -> Vec<ProjectedFile> {
         self.config.iter().chain(&self.secret).map(|FileArg(file)| file.clone()).collect()
     }
 }
 
 /// Changes to the files of a job, as in `docker service update`.
 #[derive(Args)]
-pub struct GivenChanges {
+pub struct ProjectedFileChanges {
     /// Add a config as a file, by default at /NAME
     #[arg(long, alias = "config", value_name = "NAME[:PATH]", value_parser = FileArg::config)]
     config_add: Vec<FileArg>,
@@ -45,9 +45,9 @@ pub struct GivenChanges {
     secret_rm: Vec<Name>,
 }
 
-impl GivenChanges {
+impl ProjectedFileChanges {
     /// The new files.
-    pub fn added(&self) -> Vec<GivenFile> {
+    pub fn added(&self) -> Vec<ProjectedFile> {
         self.config_add.iter().chain(&self.secret_add).map(|FileArg(file)| file.clone()).collect()
     }
 
@@ -58,48 +58,48 @@ impl GivenChanges {
 }
 
 /// Who may read a file when nothing is said, as with docker.
-const MODE: u32 = 0o444;
+const DEFAULT_MODE: u32 = 0o444;
 
 /// A file as typed: a name, a name and a place, or docker's words `source=…,target=…,uid=…,gid=…,mode=0440`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FileArg(GivenFile);
+pub struct FileArg(ProjectedFile);
 
 impl FileArg {
     fn config(text: &str) -> Result<Self> {
-        Self::read(text, "config", "/", Source::Config)
+        Self::parse_with_defaults(text, "config", "/", Source::Config)
     }
 
     fn secret(text: &str) -> Result<Self> {
-        Self::read(text, "secret", "/run/secrets/", Source::Secret)
+        Self::parse_with_defaults(text, "secret", "/run/secrets/", Source::Secret)
     }
 
-    fn read(text: &str, word: &str, folder: &str, source: fn(Name) -> Source) -> Result<Self> {
+    fn parse_with_defaults(text: &str, kind: &str, default_dir: &str, source: fn(Name) -> Source) -> Result<Self> {
         let words = text.contains('=');
-        let (name, place) = text.split_once(':').filter(|_| !words).map_or((text, None), |(name, place)| (name, Some(place)));
-        let mut said = Said { name: if words { "" } else { name }, place, mode: MODE, ..Said::default() };
+        let (name, target) = text.split_once(':').filter(|_| !words).map_or((text, None), |(name, place)| (name, Some(place)));
+        let mut said = FileFields { name: if words { "" } else { name }, target, mode: DEFAULT_MODE, ..FileFields::default() };
         if words {
-            text.split(',').try_for_each(|pair| said.take(pair))?;
+            text.split(',').try_for_each(|pair| said.set_field(pair))?;
         }
-        let name = Name::parse(word, said.name)?;
+        let name = Name::parse(kind, said.name)?;
         // A place that is no path is below the usual folder, as with docker.
-        let place = said.place.unwrap_or(name.as_str());
-        let path = if place.starts_with('/') { place.to_owned() } else { format!("{folder}{place}") };
-        Ok(Self(GivenFile { path, from: source(name), mode: said.mode, uid: said.uid, gid: said.gid }))
+        let place = said.target.unwrap_or(name.as_str());
+        let path = if place.starts_with('/') { place.to_owned() } else { format!("{default_dir}{place}") };
+        Ok(Self(ProjectedFile { path, from: source(name), mode: said.mode, uid: said.uid, gid: said.gid }))
     }
 }
 
 /// What the words of a flag say.
 #[derive(Default)]
-struct Said<'a> {
+struct FileFields<'a> {
     name: &'a str,
-    place: Option<&'a str>,
+    target: Option<&'a str>,
     mode: u32,
     uid: u32,
     gid: u32,
 }
 
-impl<'a> Said<'a> {
-    fn take(&mut self, pair: &'a str) -> Result<()> {
+impl<'a> FileFields<'a> {
+    fn set_field(&mut self, pair: &'a str) -> Result<()> {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         let number = |radix| {
             u32::from_str_radix(value, radix)
@@ -107,7 +107,7 @@ impl<'a> Said<'a> {
         };
         match key {
             "source" | "src" => self.name = value,
-            "target" | "dst" | "destination" => self.place = Some(value),
+            "target" | "dst" | "destination" => self.target = Some(value),
             "mode" => self.mode = number(8)?,
             "uid" => self.uid = number(10)?,
             "gid" => self.gid = number(10)?,
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_written_short_or_in_dockers_words() {
+    fn files_are_parsed_in_short_and_in_key_value_form() {
         let file = |read: fn(&str) -> Result<FileArg>, text: &str| {
             read(text).map(|FileArg(file)| format!("{} {:o} {}:{}", file.path, file.mode, file.uid, file.gid)).unwrap_or_default()
         };
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_after_a_change() {
+    fn on_change_actions_are_parsed() {
         let told = |text: &str| text.parse::<OnChangeArg>().map(|OnChangeArg(what)| what).ok();
         assert_eq!(told("signal:HUP"), Some(OnChange::Signal("HUP".to_owned())));
         assert_eq!(told("exec:nginx -s reload"), Some(OnChange::Exec(["nginx", "-s", "reload"].map(str::to_owned).into())));

@@ -2,7 +2,7 @@
 
 use api::{
     Error, Result, Span,
-    spec::{self, HealthCheck, Pace, Probe},
+    spec::{self, CheckTiming, HealthCheck, Probe},
 };
 use clap::Args;
 
@@ -44,12 +44,12 @@ pub struct HealthArgs {
 impl HealthArgs {
     /// The check, if one is asked for.
     pub fn check(&self) -> Result<Option<HealthCheck>> {
-        Ok(self.probe()?.map(|probe| self.pace().of(HealthCheck::new(probe))))
+        Ok(self.probe()?.map(|probe| self.pace().apply_to(HealthCheck::new(probe))))
     }
 
     /// When it is tried: the one that is asked for, else the image's own.
-    pub const fn pace(&self) -> Pace {
-        Pace {
+    pub const fn pace(&self) -> CheckTiming {
+        CheckTiming {
             interval: self.health_interval,
             timeout: self.health_timeout,
             retries: self.health_retries,
@@ -70,14 +70,14 @@ impl HealthArgs {
         } else if let Some(port) = self.health_tcp {
             Some(Probe::Tcp(port))
         } else if let Some(text) = &self.health_http {
-            Some(http(text)?)
+            Some(parse_http_probe(text)?)
         } else {
             self.no_healthcheck.then_some(Probe::Off)
         })
     }
 }
 
-fn http(text: &str) -> Result<Probe> {
+fn parse_http_probe(text: &str) -> Result<Probe> {
     let (port, path) = text.split_once('/').unwrap_or((text, ""));
     let wrong = |_| Error::usage(format!("{text:?} is not an HTTP check: write a port and a path, as in 80/health"));
     Ok(Probe::http(port.parse().map_err(wrong)?, format!("/{path}")))

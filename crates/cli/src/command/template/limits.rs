@@ -64,7 +64,7 @@ impl LimitArgs {
             // Docker's 0 is no limit.
             memory: self.memory.filter(|memory| memory.0 != 0),
             cpu: self.cpu.or_else(|| self.quota()),
-            pids: self.pids.map(processes),
+            pids: self.pids.map(pids_limit),
             disk: self.storage_opt.map(|StorageArg(size)| size),
             memory_reservation: self.memory_reservation,
             cpu_reservation: self.cpu_reservation,
@@ -88,10 +88,10 @@ impl LimitArgs {
 }
 
 /// -1 is docker's word for as many as the kernel has numbers for.
-fn processes(count: i64) -> u32 {
+fn pids_limit(count: i64) -> u32 {
     /// `PID_MAX_LIMIT` (linux/threads.h).
-    const ALL: u32 = 1 << 22;
-    if count < 0 { ALL } else { u32::try_from(count).unwrap_or(ALL) }
+    const PID_MAX_LIMIT: u32 = 1 << 22;
+    if count < 0 { PID_MAX_LIMIT } else { u32::try_from(count).unwrap_or(PID_MAX_LIMIT) }
 }
 
 #[cfg(test)]
@@ -104,6 +104,6 @@ mod tests {
         assert_eq!(cores(50_000, None), Some(Cpu(500)));
         assert_eq!(cores(50_000, Some(25_000)), Some(Cpu(2000)));
         assert_eq!((cores(-1, None), cores(0, None)), (None, None));
-        assert_eq!((processes(-1), processes(7)), (1 << 22, 7));
+        assert_eq!((pids_limit(-1), pids_limit(7)), (1 << 22, 7));
     }
 }

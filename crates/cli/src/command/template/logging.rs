@@ -20,7 +20,7 @@ pub struct LoggingArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DriverArg {
     /// Roost's own log.
-    Kept,
+    Files,
     /// Roost's own log, and the server's journal.
     Journald,
     /// None.
@@ -31,7 +31,7 @@ impl FromStr for DriverArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
         match text {
-            "json-file" | "local" => Ok(Self::Kept),
+            "json-file" | "local" => Ok(Self::Files),
             "journald" => Ok(Self::Journald),
             "none" => Ok(Self::Off),
             _ => Err(Error::usage(format!(
@@ -51,14 +51,14 @@ pub enum OptionArg {
     /// Its identifier in the journal.
     Tag(String),
     /// It changes nothing here.
-    Idle(String),
+    Ignored(String),
 }
 
 impl FromStr for OptionArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
         /// What else docker's own two drivers take, about how lines look and when they are written.
-        const IDLE: [&str; 7] = ["compress", "labels", "labels-regex", "env", "env-regex", "mode", "max-buffer-size"];
+        const IGNORED_OPTIONS: [&str; 7] = ["compress", "labels", "labels-regex", "env", "env-regex", "mode", "max-buffer-size"];
         let wrong = || Error::usage(format!("{text:?} is not an option of logs: use max-size=10M or max-file=3"));
         let (key, value) = text.split_once('=').ok_or_else(wrong)?;
         match key {
@@ -66,7 +66,7 @@ impl FromStr for OptionArg {
             "max-size" => value.parse().map(|size| Self::Size(Some(size))).map_err(|_| wrong()),
             "max-file" => value.parse().map(Self::Files).map_err(|_| wrong()),
             "tag" => Ok(Self::Tag(value.to_owned())),
-            key if IDLE.contains(&key) => Ok(Self::Idle(key.to_owned())),
+            key if IGNORED_OPTIONS.contains(&key) => Ok(Self::Ignored(key.to_owned())),
             _ => Err(wrong()),
         }
     }
@@ -83,7 +83,7 @@ impl LoggingArgs {
                 OptionArg::Files(files) => logging.files = Some(*files),
                 OptionArg::Tag(tag) if journald => logging.tag = Some(tag.clone()),
                 OptionArg::Tag(_) => say::note("--log-opt tag has no effect without --log-driver journald"),
-                OptionArg::Idle(key) => {
+                OptionArg::Ignored(key) => {
                     say::note(&format!("--log-opt {key} has no effect: lines are kept as they are said, with their time"));
                 }
             }

@@ -2,14 +2,14 @@
 
 use api::{
     Error, Name, Result,
-    spec::{Attachment, HostEntry, Naming, NetworkMode, Shared},
+    spec::{Attachment, DnsOptions, HostEntry, HostNamespaces, NetworkMode},
 };
 use clap::{Args, ValueEnum};
 use std::{net::IpAddr, str::FromStr};
 
 /// Network and names.
 #[derive(Args, Clone, Default)]
-pub struct NamingArgs {
+pub struct NetworkingArgs {
     /// Network to be in, instead of the cluster's: blue, name=blue,ip=10.9.0.5; none, or host for the server's own
     #[arg(long, alias = "net", value_name = "NAME")]
     pub network: Vec<NetworkArg>,
@@ -36,16 +36,16 @@ pub struct NamingArgs {
     pub dns_option: Vec<String>,
     /// host: it sees all processes of the server
     #[arg(long, value_enum, value_name = "MODE")]
-    pub pid: Option<OwnArg>,
+    pub pid: Option<NamespaceMode>,
     /// host: it shares memory with the processes of the server
     #[arg(long, value_enum, value_name = "MODE")]
-    pub ipc: Option<OwnArg>,
+    pub ipc: Option<NamespaceMode>,
     /// host: its host name is the server's
     #[arg(long, value_enum, value_name = "MODE")]
-    pub uts: Option<OwnArg>,
+    pub uts: Option<NamespaceMode>,
     /// host: it sees the control groups of the server
     #[arg(long, value_enum, value_name = "MODE")]
-    pub cgroupns: Option<OwnArg>,
+    pub cgroupns: Option<NamespaceMode>,
 }
 
 /// A network as typed. Docker's default network is the cluster's here.
@@ -96,7 +96,7 @@ impl FromStr for NetworkArg {
 
 /// Whose a namespace is.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum OwnArg {
+pub enum NamespaceMode {
     /// The container's own
     #[value(alias = "shareable", alias = "none")]
     Private,
@@ -104,7 +104,7 @@ pub enum OwnArg {
     Host,
 }
 
-impl NamingArgs {
+impl NetworkingArgs {
     /// The networks it is in: those that are named, else the cluster's.
     pub fn networks(&self) -> Result<(NetworkMode, Vec<Attachment>)> {
         let modes: Vec<NetworkMode> = self.network.iter().filter_map(NetworkArg::mode).collect();
@@ -121,9 +121,9 @@ impl NamingArgs {
     }
 
     /// Its names.
-    pub fn naming(&self) -> Naming {
+    pub fn naming(&self) -> DnsOptions {
         let hostname = self.hostname.clone();
-        Naming {
+        DnsOptions {
             hostname: hostname
                 .map(|name| self.domainname.as_ref().map_or_else(|| name.clone(), |domain| format!("{name}.{domain}"))),
             aliases: self.network_alias.clone(),
@@ -135,9 +135,9 @@ impl NamingArgs {
     }
 
     /// What it shares with its server.
-    pub fn shared(&self) -> Shared {
-        let host = |own: Option<OwnArg>| own == Some(OwnArg::Host);
-        Shared { pid: host(self.pid), ipc: host(self.ipc), uts: host(self.uts), cgroups: host(self.cgroupns) }
+    pub fn shared(&self) -> HostNamespaces {
+        let host = |own: Option<NamespaceMode>| own == Some(NamespaceMode::Host);
+        HostNamespaces { pid: host(self.pid), ipc: host(self.ipc), uts: host(self.uts), cgroups: host(self.cgroupns) }
     }
 }
 
@@ -149,7 +149,7 @@ mod tests {
     fn networks_are_named_as_docker_names_them() {
         let networks = |all: &[&str]| {
             let network = all.iter().map(|text| text.parse()).collect::<Result<_>>()?;
-            let (mode, named) = NamingArgs { network, ..NamingArgs::default() }.networks()?;
+            let (mode, named) = NetworkingArgs { network, ..NetworkingArgs::default() }.networks()?;
             let address = named.iter().find_map(|one| one.address).map(|address| format!(" {address}")).unwrap_or_default();
             Ok::<_, Error>(format!("{mode:?} {}{address}", named.len()))
         };

@@ -2,13 +2,13 @@
 
 use api::{
     Error, Name, Result,
-    spec::{After, Condition},
+    spec::{Condition, StartDependency},
 };
 use std::str::FromStr;
 
 /// A container or job, and how far it has to be: `db`, `db:started`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AfterArg(pub After);
+pub struct AfterArg(pub StartDependency);
 
 impl FromStr for AfterArg {
     type Err = Error;
@@ -21,7 +21,7 @@ impl FromStr for AfterArg {
             "completed" => Condition::Completed,
             _ => return Err(Error::usage(format!("{is:?} is not how far something can be: use started, healthy or completed"))),
         };
-        Ok(Self(After { name: Name::parse("container", name)?, is }))
+        Ok(Self(StartDependency { name: Name::parse("container", name)?, is }))
     }
 }
 
@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn healthy_is_what_is_meant_when_nothing_is_said() {
+    fn the_default_state_is_healthy() {
         let after = |text: &str| text.parse::<AfterArg>().map(|AfterArg(after)| (after.name.to_string(), after.is)).ok();
         assert_eq!(after("db"), Some(("db".to_owned(), Condition::Healthy)));
         assert_eq!(after("db:completed"), Some(("db".to_owned(), Condition::Completed)));

@@ -2,14 +2,14 @@
 
 use api::{
     Error, Result,
-    spec::{Device, DeviceRule, Rights, is_described},
+    spec::{Device, DeviceRule, Privileges, is_cdi_name},
 };
 use clap::{Args, ValueEnum};
 use std::str::FromStr;
 
 /// Rights. `--privileged` is a flag of system containers too, and stands with those.
 #[derive(Args, Clone, Default)]
-pub struct RightsArgs {
+pub struct SecurityFlags {
     /// Give it a capability beside the default ones: NET_ADMIN, or ALL
     #[arg(long, value_name = "NAME")]
     pub cap_add: Vec<String>,
@@ -21,7 +21,7 @@ pub struct RightsArgs {
     pub device: Vec<DeviceArg>,
     /// Give it graphics cards that are described in /etc/cdi: all, 2, device=0
     #[arg(long, value_name = "WHICH")]
-    pub gpus: Option<CardsArg>,
+    pub gpus: Option<GpusArg>,
     /// Let it use devices by their numbers, which it makes files of itself: 'c 42:* rmw'
     #[arg(long, value_name = "RULE")]
     pub device_cgroup_rule: Vec<DeviceRule>,
@@ -33,7 +33,7 @@ pub struct RightsArgs {
     pub security_opt: Vec<SecurityArg>,
     /// Root inside is nobody outside; with =host, it is root
     #[arg(long, value_enum, value_name = "MODE", num_args = 0..=1, require_equals = true, default_missing_value = "private")]
-    pub userns: Option<UsersArg>,
+    pub userns: Option<UsernsMode>,
 }
 
 /// A device by its path, or by the name that a description has for it.
@@ -48,7 +48,7 @@ pub enum DeviceArg {
 impl FromStr for DeviceArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
-        if is_described(text) { Ok(Self::Named(text.to_owned())) } else { text.parse().map(Self::Path) }
+        if is_cdi_name(text) { Ok(Self::Named(text.to_owned())) } else { text.parse().map(Self::Path) }
     }
 }
 
@@ -64,12 +64,12 @@ impl DeviceArg {
 
 /// Graphics cards as docker asks for them: `all`, `2`, `device=0,1`, `"device=0",capabilities=utility`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CardsArg(Vec<String>);
+pub struct GpusArg(Vec<String>);
 
 /// More cards are in no server.
-const CARDS_MAX: u32 = 64;
+const MAX_GPUS: u32 = 64;
 
-impl FromStr for CardsArg {
+impl FromStr for GpusArg {
     type Err = Error;
     fn from_str(text: &str) -> Result<Self> {
         let wrong = || Error::usage(format!("{text:?} are no graphics cards: write all, a number, or device=0"));
@@ -77,7 +77,7 @@ impl FromStr for CardsArg {
             if matches!(word, "all" | "-1") {
                 return Ok(vec!["all".to_owned()]);
             }
-            let count = word.parse().ok().filter(|count| (1..=CARDS_MAX).contains(count)).ok_or_else(wrong)?;
+            let count = word.parse().ok().filter(|count| (1..=MAX_GPUS).contains(count)).ok_or_else(wrong)?;
             Ok((0..count).map(|number| number.to_string()).collect())
         };
         let (mut names, mut key) = (Vec::new(), "count");
@@ -102,7 +102,7 @@ impl FromStr for CardsArg {
     }
 }
 
-impl CardsArg {
+impl GpusArg {
     fn names(&self) -> impl Iterator<Item = String> + '_ {
         self.0.iter().map(|name| format!("gpu={name}"))
     }
@@ -110,7 +110,7 @@ impl CardsArg {
 
 /// Whose users those of a container are.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum UsersArg {
+pub enum UsernsMode {
     /// Its own
     Private,
     /// The server's
@@ -127,7 +127,7 @@ pub enum SecurityArg {
     /// Nothing of `/proc` and `/sys` hidden.
     Unmasked,
     /// It names a mechanism that is not used here, and asks for less of it.
-    Nothing,
+    Ignored,
 }
 
 impl FromStr for SecurityArg {
@@ -140,7 +140,7 @@ impl FromStr for SecurityArg {
             ("no-new-privileges", "false") => Ok(Self::NewPrivileges(true)),
             ("seccomp", "unconfined") => Ok(Self::Unfiltered),
             ("systempaths", "unconfined") => Ok(Self::Unmasked),
-            ("seccomp", "builtin") | ("apparmor", "unconfined" | "docker-default") | ("label", _) => Ok(Self::Nothing),
+            ("seccomp", "builtin") | ("apparmor", "unconfined" | "docker-default") | ("label", _) => Ok(Self::Ignored),
             ("seccomp", _) => Err(Error::usage(
                 "system call filters of your own are not taken: leave it out for Roost's, or use seccomp=unconfined for none",
             )),
@@ -152,42 +152,42 @@ impl FromStr for SecurityArg {
     }
 }
 
-impl RightsArgs {
+impl SecurityFlags {
     /// As the API wants them.
-    pub fn rights(&self) -> Rights {
-        Rights {
-            add: self.cap_add.iter().map(|name| capability(name)).collect(),
-            drop: self.cap_drop.iter().map(|name| capability(name)).collect(),
+    pub fn rights(&self) -> Privileges {
+        Privileges {
+            add: self.cap_add.iter().map(|name| normalise_capability(name)).collect(),
+            drop: self.cap_drop.iter().map(|name| normalise_capability(name)).collect(),
             devices: self.device.iter().filter_map(DeviceArg::path).collect(),
-            described: self.device.iter().filter_map(DeviceArg::name).chain(self.gpus.iter().flat_map(CardsArg::names)).collect(),
+            described: self.device.iter().filter_map(DeviceArg::name).chain(self.gpus.iter().flat_map(GpusArg::names)).collect(),
             device_rules: self.device_cgroup_rule.clone(),
             groups: self.group_add.clone(),
-            ..secured(&self.security_opt)
+            ..rights_from_options(&self.security_opt)
         }
     }
 
     /// Root inside is nobody outside.
     pub fn user_namespace(&self) -> bool {
-        self.userns == Some(UsersArg::Private)
+        self.userns == Some(UsernsMode::Private)
     }
 }
 
 /// Rights that come of security options, of which the last of a kind counts.
-pub fn secured(options: &[SecurityArg]) -> Rights {
+pub fn rights_from_options(options: &[SecurityArg]) -> Privileges {
     let last = |wanted: fn(&SecurityArg) -> Option<bool>| options.iter().filter_map(wanted).next_back().unwrap_or(false);
-    Rights {
+    Privileges {
         new_privileges: last(|option| match option {
             SecurityArg::NewPrivileges(may) => Some(*may),
             _ => None,
         }),
         unfiltered: last(|option| (*option == SecurityArg::Unfiltered).then_some(true)),
         unmasked: last(|option| (*option == SecurityArg::Unmasked).then_some(true)),
-        ..Rights::default()
+        ..Privileges::default()
     }
 }
 
 /// `cap_net_admin` and `NET_ADMIN` are one.
-fn capability(name: &str) -> String {
+fn normalise_capability(name: &str) -> String {
     let name = name.to_ascii_uppercase();
     name.strip_prefix("CAP_").unwrap_or(&name).to_owned()
 }
@@ -197,8 +197,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn graphics_cards_as_docker_asks_for_them() {
-        let cards = |text: &str| text.parse::<CardsArg>().map(|CardsArg(names)| names.join(" ")).ok();
+    fn gpus_are_parsed_in_docker_syntax() {
+        let cards = |text: &str| text.parse::<GpusArg>().map(|GpusArg(names)| names.join(" ")).ok();
         for (text, names) in
             [("all", "all"), ("2", "0 1"), ("\"device=1,GPU-7\"", "1 GPU-7"), ("all,capabilities=compute,utility", "all")]
         {
@@ -215,7 +215,7 @@ mod tests {
     fn security_options_as_docker_writes_them() {
         let rights = |options: &[&str]| {
             let security_opt = options.iter().map(|option| option.parse().unwrap()).collect();
-            RightsArgs { security_opt, cap_add: vec!["cap_net_admin".to_owned()], ..RightsArgs::default() }.rights()
+            SecurityFlags { security_opt, cap_add: vec!["cap_net_admin".to_owned()], ..SecurityFlags::default() }.rights()
         };
         assert_eq!(rights(&[]).add, ["NET_ADMIN"]);
         assert!(!rights(&["no-new-privileges"]).new_privileges && rights(&["no-new-privileges:false"]).new_privileges);

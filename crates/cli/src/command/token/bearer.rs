@@ -1,6 +1,6 @@
 //! `token create --role`: tokens for the API.
 
-use crate::{command::would, output, say};
+use crate::{command::print_planned_action, output, say};
 use api::{
     Error, Kind, Result, Span,
     access::{ApiAddress, ApiGrant, Role},
@@ -34,7 +34,7 @@ pub struct BearerArgs {
 
 impl BearerArgs {
     /// Whether an API token is asked for.
-    pub const fn is_asked(&self) -> bool {
+    pub const fn is_requested(&self) -> bool {
         self.role.is_some()
     }
 }
@@ -44,7 +44,7 @@ pub async fn create(client: &Client, args: BearerArgs, valid: Option<Span>, dry_
     let BearerArgs { role, link, description, addresses, repositories } = args;
     let role = role.ok_or_else(|| Error::usage("an API token needs --role"))?;
     if dry_run {
-        return would(&format!("make a token with the role {role}"));
+        return print_planned_action(&format!("make a token with the role {role}"));
     }
     let grant = ApiGrant { role, description: description.unwrap_or_default(), repositories, addresses };
     let token: Token = client.send(Method::POST, path::TOKENS, &serde_json::json!({"valid": valid, "api": grant})).await?;

@@ -1,7 +1,7 @@
 //! Shows the progress and the result of a transfer.
 
 use crate::{
-    progress::{self, Awaited, Standing},
+    progress::{self, WaitOptions, WaitState},
     say,
 };
 use api::{
@@ -12,14 +12,23 @@ use std::time::Duration;
 use wire::client::Client;
 
 /// Waits until a transfer has succeeded or is undone.
-pub async fn end(client: &Client, name: &Name, id: InstanceId, timeout: Span) -> Result<(TransferView, Duration)> {
+pub async fn wait_until_finished(
+    client: &Client,
+    name: &Name,
+    id: InstanceId,
+    timeout: Span,
+) -> Result<(TransferView, Duration)> {
     let path = format!("{}/{id}?watch=true", path::TRANSFERS);
-    let followed =
-        progress::follow(client, Awaited { name: name.as_str(), path: &path, timeout: timeout.duration() }, standing).await;
+    let followed = progress::wait_until(
+        client,
+        WaitOptions { name: name.as_str(), path: &path, timeout: timeout.duration() },
+        transfer_status,
+    )
+    .await;
     let hinted = |error: Error| error.hint(format!("see: roost transfer list, or undo it: roost transfer cancel {name}"));
     let (view, took) = followed.map_err(hinted)?;
     let view = view.ok_or_else(|| hinted(Error::unreachable("the manager went away; the transfer goes on when it is back")))?;
-    progress::settled(client).await;
+    progress::wait_for_routes(client).await;
     if let Some(server) = &view.waiting_for {
         say::note(&format!("server {server} does not answer: it is cleaned up when it is back"));
     }
@@ -27,15 +36,15 @@ pub async fn end(client: &Client, name: &Name, id: InstanceId, timeout: Span) ->
 }
 
 /// Why a transfer does not get on.
-pub fn obstacle(view: &TransferView) -> Option<String> {
+pub fn blocking_reason(view: &TransferView) -> Option<String> {
     view.waiting_for.as_ref().map(|server| format!("waiting for server {server}"))
 }
 
-fn standing(view: &TransferView) -> Standing {
+fn transfer_status(view: &TransferView) -> WaitState {
     let TransferProgress { round, done, total, .. } = view.progress;
     let word = match view.state {
-        State::Done | State::Failed => return Standing::True,
-        State::Cleaning | State::Discarding if view.waiting_for.is_some() => return Standing::True,
+        State::Done | State::Failed => return WaitState::Reached,
+        State::Cleaning | State::Discarding if view.waiting_for.is_some() => return WaitState::Reached,
         State::Copying if round == 0 => format!("preparing {}", view.to),
         State::Copying if round == 1 => format!("copying {done} of {total}"),
         State::Copying => format!("copying changes, round {round}"),
@@ -45,11 +54,11 @@ fn standing(view: &TransferView) -> Standing {
         State::Undoing | State::Discarding => "undoing".to_owned(),
     };
     let percent = u32::try_from(done.0.saturating_mul(100) / total.0.max(1)).unwrap_or(100);
-    Standing::Under { done: percent, of: 100, word: obstacle(view).unwrap_or(word) }
+    WaitState::Pending { done: percent, total: 100, message: blocking_reason(view).unwrap_or(word) }
 }
 
 /// Says how it ended.
-pub fn announce(view: TransferView, took: Duration) -> Result<()> {
+pub fn report_result(view: TransferView, took: Duration) -> Result<()> {
     let TransferView { container, from, name, to, moves, progress, down, error, .. } = view;
     let verb = if moves { "moved" } else { "copied" };
     if let Some(Error { message, details, .. }) = error {

@@ -1,7 +1,7 @@
 //! The commands about volumes, and their flags.
 
 use crate::{
-    flags::TryArgs,
+    flags::DryRunArgs,
     output::{self, Format, ListArgs},
     ports::PairArg,
 };
@@ -24,13 +24,13 @@ pub enum VolumeCommand {
     /// List the snapshots of a volume
     ///
     /// Example: roost volume snapshots db
-    Snapshots(PartsArgs),
+    Snapshots(VolumeItemsArgs),
     Restore(RestoreArgs),
     Clone(CloneArgs),
     /// List the copies of a volume and their ages. The exit code is 1 if something is wrong
     ///
     /// Example: roost volume copies db
-    Copies(PartsArgs),
+    Copies(VolumeItemsArgs),
     Failover(FailoverArgs),
     Delete(DeleteArgs),
     Prune(PruneArgs),
@@ -63,10 +63,10 @@ pub struct AddArgs {
     #[arg(long)]
     pub size: Option<Bytes>,
     /// Owner of its top directory [default: as in the first container's image]
-    #[arg(long, value_name = "UID[:GID]", value_parser = owner)]
+    #[arg(long, value_name = "UID[:GID]", value_parser = parse_owner)]
     pub owner: Option<(u32, Option<u32>)>,
     /// Permissions of its top directory, as in 0750
-    #[arg(long, value_parser = mode)]
+    #[arg(long, value_parser = parse_mode)]
     pub mode: Option<u32>,
     /// A label
     #[arg(long, value_name = "KEY[=VALUE]")]
@@ -77,16 +77,16 @@ pub struct AddArgs {
     #[command(flatten)]
     pub settings: Settings,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
-fn owner(text: &str) -> Result<(u32, Option<u32>)> {
+fn parse_owner(text: &str) -> Result<(u32, Option<u32>)> {
     let (uid, gid) = text.split_once(':').map_or((text, None), |(uid, gid)| (uid, Some(gid)));
     let both = uid.parse().ok().zip(gid.map(str::parse).transpose().ok());
     both.ok_or_else(|| Error::usage(format!("{text:?} is not an owner: use numbers, as in 999:999")))
 }
 
-fn mode(text: &str) -> Result<u32> {
+fn parse_mode(text: &str) -> Result<u32> {
     u32::from_str_radix(text, 8).map_err(|_| Error::usage(format!("{text:?} is not a mode: use octal digits, as in 0750")))
 }
 
@@ -119,16 +119,16 @@ impl From<Settings> for VolumeSettings {
 }
 
 #[derive(Args)]
-pub struct On {
+pub struct VolumeChangeArgs {
     /// Which server's, when several have one of this name
     #[arg(long)]
     pub server: Option<Name>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 #[derive(Args)]
-pub struct Waiting {
+pub struct WaitFlags {
     /// Return at once; the work goes on
     #[arg(long)]
     pub detach: bool,
@@ -136,7 +136,7 @@ pub struct Waiting {
     #[arg(long, default_value = "24h", value_name = "DURATION")]
     pub timeout: Span,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// List volumes, the server that each is on, and who uses it
@@ -165,7 +165,7 @@ pub struct ShowArgs {
     #[arg(long)]
     pub server: Option<Name>,
     /// How to show it
-    #[arg(short, long, default_value = "table", value_parser = output::only(output::SAID))]
+    #[arg(short, long, default_value = "table", value_parser = output::format_parser(output::TEXT_FORMATS))]
     pub output: Format,
 }
 
@@ -197,7 +197,7 @@ pub struct SetArgs {
     #[command(flatten)]
     pub settings: Settings,
     #[command(flatten)]
-    pub waiting: Waiting,
+    pub waiting: WaitFlags,
 }
 
 /// Raise the size limit of a volume while it is in use
@@ -210,7 +210,7 @@ pub struct GrowArgs {
     /// Its new size
     pub size: Bytes,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }
 
 /// Move a volume to another server, with its snapshots and with all that mounts it
@@ -238,7 +238,7 @@ pub struct MoveArgs {
     #[arg(long)]
     pub adopt: bool,
     #[command(flatten)]
-    pub waiting: Waiting,
+    pub waiting: WaitFlags,
 }
 
 /// Take a snapshot of a volume. Its containers are frozen for a moment
@@ -254,11 +254,11 @@ pub struct SnapshotArgs {
     #[arg(long, value_name = "DURATION")]
     pub expire: Option<Span>,
     #[command(flatten)]
-    pub on: On,
+    pub on: VolumeChangeArgs,
 }
 
 #[derive(Args)]
-pub struct PartsArgs {
+pub struct VolumeItemsArgs {
     /// The volume
     pub volume: String,
     /// Which server's, when several have one of this name
@@ -283,7 +283,7 @@ pub struct RestoreArgs {
     #[arg(long = "as", value_name = "NAME")]
     pub beside: Option<String>,
     #[command(flatten)]
-    pub on: On,
+    pub on: VolumeChangeArgs,
 }
 
 /// Create a volume with the data of another, on the same server
@@ -296,7 +296,7 @@ pub struct CloneArgs {
     /// The new volume
     pub new: String,
     #[command(flatten)]
-    pub on: On,
+    pub on: VolumeChangeArgs,
 }
 
 /// Fail over to a copy that is older than the declared loss
@@ -312,7 +312,7 @@ pub struct FailoverArgs {
     #[arg(long, value_name = "DURATION")]
     pub accept_loss: Option<Span>,
     #[command(flatten)]
-    pub waiting: Waiting,
+    pub waiting: WaitFlags,
 }
 
 /// Delete volumes that nobody uses, with their copies and snapshots, or delete single snapshots
@@ -328,7 +328,7 @@ pub struct DeleteArgs {
     #[arg(short, long)]
     pub force: bool,
     #[command(flatten)]
-    pub on: On,
+    pub on: VolumeChangeArgs,
 }
 
 /// Delete the volumes that no container or job mounts, not even a stopped one
@@ -346,5 +346,5 @@ pub struct PruneArgs {
     #[arg(long, value_name = "KEY=VALUE")]
     pub filter: Vec<PairArg>,
     #[command(flatten)]
-    pub change: TryArgs,
+    pub change: DryRunArgs,
 }

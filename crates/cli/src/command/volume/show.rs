@@ -1,15 +1,15 @@
 //! Lists and details of volumes.
 
 use super::{
-    args::{InspectArgs, PartsArgs, ShowArgs, VolumeListArgs},
-    details, is_labelled,
+    args::{InspectArgs, ShowArgs, VolumeItemsArgs, VolumeListArgs},
+    fetch_details, is_labelled,
 };
 use crate::{
     format::Template,
     output::{self, Column, Format, column, or_dash},
     ports::PairArg,
     say,
-    several::Several,
+    several::Batch,
 };
 use api::{
     Name, Result, Span, Timestamp, path,
@@ -20,8 +20,8 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use wire::client::Client;
 
-pub fn age(of: Timestamp) -> Span {
-    Timestamp(base::env::now_millis()).since(of)
+pub fn age(time: Timestamp) -> Span {
+    Timestamp(base::env::now_millis()).since(time)
 }
 
 fn storage(view: &VolumeView) -> Storage {
@@ -38,7 +38,7 @@ fn server(view: &VolumeView) -> String {
 }
 
 /// Complete copies and wanted ones, including the holder's.
-fn count(view: &VolumeView) -> Option<String> {
+fn format_copy_count(view: &VolumeView) -> Option<String> {
     let record = view.record.as_ref()?;
     Some(format!("{}/{}", record.copies.values().flatten().count() + 1, record.replication?.copies))
 }
@@ -46,14 +46,14 @@ fn count(view: &VolumeView) -> Option<String> {
 const COLUMNS: &[Column<VolumeView>] = &[
     column("NAME", |row| row.name.clone()),
     column("SERVER", server),
-    column("DRIVER", |row| storage(row).driver.word().to_owned()),
+    column("DRIVER", |row| storage(row).driver.as_str().to_owned()),
     column("SIZE", |row| or_dash(storage(row).size)),
-    column("COPIES", |row| or_dash(count(row))),
+    column("COPIES", |row| or_dash(format_copy_count(row))),
     column("USED-BY", users),
 ];
 
 pub async fn list(client: &Client, VolumeListArgs { format, mut list }: VolumeListArgs) -> Result<u8> {
-    crate::command::exists::filtered_servers(client, &list).await?;
+    crate::command::exists::check_server_filter(client, &list).await?;
     let mut rows: Vec<VolumeView> = client.get(path::VOLUMES).await?;
     for PairArg(key, value) in std::mem::take(&mut list.filter) {
         match (key.as_str(), value.as_str()) {
@@ -64,14 +64,14 @@ pub async fn list(client: &Client, VolumeListArgs { format, mut list }: VolumeLi
             _ => list.filter.push(PairArg(key, value)),
         }
     }
-    let Some(template) = Template::asked(format.as_deref())? else { return output::list(rows, COLUMNS, &list).map(|()| 0) };
-    output::select(&mut rows, COLUMNS, &list)?;
-    let rows: Vec<_> = rows.into_iter().map(|view| Docker::of(view, None)).collect();
-    output::print(&template.list(&rows, &[("Name", "VOLUME NAME"), ("Driver", "DRIVER"), ("Scope", "SCOPE")])?).map(|()| 0)
+    let Some(template) = Template::from_flag(format.as_deref())? else { return output::list(rows, COLUMNS, &list).map(|()| 0) };
+    output::filter_and_sort(&mut rows, COLUMNS, &list)?;
+    let rows: Vec<_> = rows.into_iter().map(|view| DockerVolume::from_view(view, None)).collect();
+    output::print(&template.render_list(&rows, &[("Name", "VOLUME NAME"), ("Driver", "DRIVER"), ("Scope", "SCOPE")])?).map(|()| 0)
 }
 
 pub async fn show(client: &Client, args: &ShowArgs) -> Result<u8> {
-    print(&details(client, &args.volume, args.server.as_ref()).await?, args.output).map(|()| 0)
+    print(&fetch_details(client, &args.volume, args.server.as_ref()).await?, args.output).map(|()| 0)
 }
 
 /// Shows the volume of this name. False if there is none.
@@ -79,14 +79,14 @@ pub async fn show_if_exists(client: &Client, name: &str, format: Format) -> Resu
     if !client.get::<Vec<VolumeView>>(path::VOLUMES).await?.iter().any(|volume| volume.name == name) {
         return Ok(false);
     }
-    print(&details(client, name, None).await?, format).map(|()| true)
+    print(&fetch_details(client, name, None).await?, format).map(|()| true)
 }
 
 fn print(details: &VolumeDetails, format: Format) -> Result<()> {
-    if format == Format::Table { output::print(&text(details)) } else { output::one(details, &[], format) }
+    if format == Format::Table { output::print(&format_details(details)) } else { output::print_object(details, &[], format) }
 }
 
-fn text(details: &VolumeDetails) -> String {
+fn format_details(details: &VolumeDetails) -> String {
     let (view, can, record) = (&details.view, details.capabilities, details.view.record.clone().unwrap_or_default());
     let unlimited = if can.quota { "no limit" } else { "no limit: this driver cannot enforce one" };
     let cost = match can.snapshots {
@@ -96,7 +96,7 @@ fn text(details: &VolumeDetails) -> String {
     };
     let lines = [
         ("name", Some(view.name.clone())),
-        ("driver", Some(record.storage.driver.word().to_owned())),
+        ("driver", Some(record.storage.driver.as_str().to_owned())),
         ("source", record.storage.source.as_ref().map(Name::to_string)),
         (
             "server",
@@ -110,7 +110,7 @@ fn text(details: &VolumeDetails) -> String {
         ("schedule", record.schedule.map(|schedule| format!("every {}, kept for {}", schedule.every, schedule.expire))),
         (
             "copies",
-            count(view)
+            format_copy_count(view)
                 .zip(record.replication)
                 .map(|(count, wanted)| format!("{count}, rpo {}, lease {}", wanted.rpo, wanted.lease)),
         ),
@@ -123,7 +123,7 @@ fn text(details: &VolumeDetails) -> String {
 /// A volume with docker's field names.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Docker {
+struct DockerVolume {
     created_at: String,
     driver: &'static str,
     labels: BTreeMap<String, String>,
@@ -133,13 +133,13 @@ struct Docker {
     scope: &'static str,
 }
 
-impl Docker {
-    fn of(view: VolumeView, path: Option<String>) -> Self {
+impl DockerVolume {
+    fn from_view(view: VolumeView, path: Option<String>) -> Self {
         let Storage { driver, size, .. } = storage(&view);
         let (created_at, labels) = view.record.map(|record| (record.created.to_string(), record.labels)).unwrap_or_default();
         Self {
             created_at,
-            driver: if driver == Driver::Dir { "local" } else { driver.word() },
+            driver: if driver == Driver::Dir { "local" } else { driver.as_str() },
             labels,
             mountpoint: path.unwrap_or_default(),
             name: view.name,
@@ -150,11 +150,15 @@ impl Docker {
 }
 
 pub async fn inspect(client: &Client, args: &InspectArgs) -> Result<u8> {
-    let (template, mut all, mut found) = (Template::asked(args.format.as_deref())?, Several::default(), Vec::new());
+    let (template, mut all, mut found) = (Template::from_flag(args.format.as_deref())?, Batch::default(), Vec::new());
     for name in &args.names {
-        found.extend(all.one(details(client, name, args.server.as_ref()).await)?.map(|one| Docker::of(one.view, one.path)));
+        found.extend(
+            all.record(fetch_details(client, name, args.server.as_ref()).await)?
+                .map(|one| DockerVolume::from_view(one.view, one.path)),
+        );
     }
-    output::print(&template.map_or_else(|| output::json(&found), |template| template.list(&found, &[]))?).map(|()| all.code())
+    output::print(&template.map_or_else(|| output::json(&found), |template| template.render_list(&found, &[]))?)
+        .map(|()| all.exit_code())
 }
 
 #[derive(Serialize)]
@@ -164,21 +168,21 @@ struct CopyRow {
     taken: Option<Timestamp>,
 }
 
-const COPIES: &[Column<CopyRow>] = &[
+const COPY_COLUMNS: &[Column<CopyRow>] = &[
     column("SERVER", |row| row.server.to_string()),
     column("STATE", |row| row.state.to_owned()),
     column("AGE", |row| or_dash(row.taken.map(age))),
 ];
 
-pub async fn copies(client: &Client, args: &PartsArgs) -> Result<u8> {
-    let VolumeDetails { view, problems, .. } = details(client, &args.volume, args.server.as_ref()).await?;
+pub async fn copies(client: &Client, args: &VolumeItemsArgs) -> Result<u8> {
+    let VolumeDetails { view, problems, .. } = fetch_details(client, &args.volume, args.server.as_ref()).await?;
     let record = view.record.unwrap_or_default();
-    let freshness = record.replication.map(|wanted| wanted.freshness()).unwrap_or_default();
+    let freshness = record.replication.map(|wanted| wanted.max_copy_age()).unwrap_or_default();
     let state =
         |taken: Option<Timestamp>| taken.map_or("copying", |taken| if age(taken) <= freshness { "fresh" } else { "late" });
     let copies = record.copies.into_iter().map(|(server, taken)| CopyRow { server, state: state(taken), taken });
     let holder = view.server.map(|server| CopyRow { server, state: "holder", taken: None });
-    output::list(holder.into_iter().chain(copies).collect(), COPIES, &args.list)?;
+    output::list(holder.into_iter().chain(copies).collect(), COPY_COLUMNS, &args.list)?;
     problems.iter().for_each(|problem| say::note(problem));
     Ok(u8::from(!problems.is_empty()))
 }

@@ -1,11 +1,11 @@
 //! Snapshots and clones of volumes.
 
 use super::{
-    super::{To, would},
-    args::{On, PartsArgs, RestoreArgs, SnapshotArgs},
-    change, details, moving, one,
+    super::{Route, print_planned_action},
+    args::{RestoreArgs, SnapshotArgs, VolumeChangeArgs, VolumeItemsArgs},
+    fetch_details, moving, send_change, send_long_request,
     show::age,
-    work,
+    volume_path,
 };
 use crate::{
     output::{self, Column, column, or_dash},
@@ -26,21 +26,21 @@ pub fn split(text: &str) -> (&str, Option<&str>) {
 }
 
 /// The path of a snapshot below its volume.
-pub fn below(snapshot: &str, rest: &str) -> Result<String> {
+pub fn snapshot_path(snapshot: &str, rest: &str) -> Result<String> {
     match snapshot {
         "" => Err(Error::usage("the snapshot's name is missing: write it as in db@snap0")),
         name => Ok(format!("/snapshots/{}{rest}", path::segment(name))),
     }
 }
 
-pub async fn take(client: &Client, SnapshotArgs { volume, snapshot, expire, on }: SnapshotArgs) -> Result<u8> {
+pub async fn take_snapshot(client: &Client, SnapshotArgs { volume, snapshot, expire, on }: SnapshotArgs) -> Result<u8> {
     let (volume, joined) = split(&volume);
     let mark = if on.server.is_some() { '&' } else { '?' };
-    let path = format!("{}{mark}dry_run={}", one(volume, "/snapshots", on.server.as_ref()), on.change.dry_run);
+    let path = format!("{}{mark}dry_run={}", volume_path(volume, "/snapshots", on.server.as_ref()), on.change.dry_run);
     let asked = NewVolumeSnapshot { name: snapshot.or(joined.map(str::to_owned)), expire };
-    let VolumeSnapshot { name, .. } = work(client, To::post(&path), &asked).await?;
+    let VolumeSnapshot { name, .. } = send_long_request(client, Route::post(&path), &asked).await?;
     if on.change.dry_run {
-        would(&format!("take snapshot {volume}@{name}"))
+        print_planned_action(&format!("take snapshot {volume}@{name}"))
     } else {
         output::print(&format!("{name}\n")).map(|()| 0)
     }
@@ -53,8 +53,8 @@ const COLUMNS: &[Column<SnapshotOnServer>] = &[
     column("EXPIRES-IN", |row| or_dash(row.snapshot.expires.map(|at| at.since(Timestamp(base::env::now_millis()))))),
 ];
 
-pub async fn list(client: &Client, args: &PartsArgs) -> Result<u8> {
-    let details = details(client, &args.volume, args.server.as_ref()).await?;
+pub async fn list(client: &Client, args: &VolumeItemsArgs) -> Result<u8> {
+    let details = fetch_details(client, &args.volume, args.server.as_ref()).await?;
     details.problems.iter().for_each(|problem| say::note(problem));
     output::list(details.snapshots, COLUMNS, &args.list).map(|()| 0)
 }
@@ -62,21 +62,21 @@ pub async fn list(client: &Client, args: &PartsArgs) -> Result<u8> {
 pub async fn restore(client: &Client, RestoreArgs { volume, snapshot, beside, on }: RestoreArgs) -> Result<u8> {
     let (volume, joined) = split(&volume);
     let snapshot = snapshot.as_deref().or(joined).unwrap_or_default();
-    let path = one(volume, &below(snapshot, "/restore")?, on.server.as_ref());
+    let path = volume_path(volume, &snapshot_path(snapshot, "/restore")?, on.server.as_ref());
     if let Some(new) = beside {
         return clone(client, &format!("{volume}@{snapshot}"), new, &on).await;
     }
-    let running = moving::Running::now(client, &details(client, volume, on.server.as_ref()).await?).await?;
-    if let Some(code) = change(client, To::post(&path), &(), &on.change).await? {
+    let running = moving::RunningContainers::fetch(client, &fetch_details(client, volume, on.server.as_ref()).await?).await?;
+    if let Some(code) = send_change(client, Route::post(&path), &(), &on.change).await? {
         return Ok(code);
     }
     say::done(&format!("volume {volume} restored from {snapshot}; the replaced data is kept as a snapshot for a day"));
-    running.restarted(client).await
+    running.wait_for_restart(client).await
 }
 
-pub async fn clone(client: &Client, source: &str, name: String, on: &On) -> Result<u8> {
+pub async fn clone(client: &Client, source: &str, name: String, on: &VolumeChangeArgs) -> Result<u8> {
     let (volume, snapshot) = split(source);
     let asked = CloneVolume { name, snapshot: snapshot.map(str::to_owned) };
-    let dry = change(client, To::post(&one(volume, "/clone", on.server.as_ref())), &asked, &on.change).await?;
+    let dry = send_change(client, Route::post(&volume_path(volume, "/clone", on.server.as_ref())), &asked, &on.change).await?;
     dry.map_or_else(|| output::print(&format!("{}\n", asked.name)).map(|()| 0), Ok)
 }

@@ -138,10 +138,10 @@ const INCUS: &[(&str, Outcome)] = &[
 ];
 
 /// What is wrong with the answer to a line, if anything.
-fn problem(line: &str, expected: &Outcome) -> Option<String> {
+fn find_mismatch(line: &str, expected: &Outcome) -> Option<String> {
     let args: Vec<OsString> = std::iter::once("roost").chain(line.split(' ')).map(OsString::from).collect();
     let habit = super::hint(&flat::typed_command(&args));
-    let refusal = crate::read(flat::rewrite(args)).err().map(|error| usage::explain(&error, habit).unwrap());
+    let refusal = crate::parse_canonical(flat::rewrite(args)).err().map(|error| usage::explain(&error, habit).unwrap());
     let names = |hint: Option<&str>, command: &str| hint.is_some_and(|hint| hint.contains(&format!("roost {command}")));
     let is_right = match (expected, &refusal) {
         (Works, None) => true,
@@ -155,7 +155,7 @@ fn problem(line: &str, expected: &Outcome) -> Option<String> {
 #[test]
 fn commands_of_other_tools_work_or_name_the_right_command() {
     let rows: Vec<_> = [SWARM, KUBECTL, NOMAD, INCUS].into_iter().flatten().collect();
-    let problems: Vec<String> = rows.iter().filter_map(|(line, expected)| problem(line, expected)).collect();
+    let problems: Vec<String> = rows.iter().filter_map(|(line, expected)| find_mismatch(line, expected)).collect();
     assert!(problems.is_empty(), "{}", problems.join("\n"));
     assert!(rows.len() >= 60);
 }

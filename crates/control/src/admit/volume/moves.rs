@@ -2,7 +2,7 @@
 
 use crate::admit::{container, place, references, transfer};
 use api::{
-    Error, Name, Result, Snapshot, Timestamp,
+    ClusterState, Error, Name, Result, Timestamp,
     plan::{ContainerPlan, Owner, Placement},
     transfer::{InstanceFiles, TransferRequest},
     volume::{Departure, Move, request::MoveVolume},
@@ -11,87 +11,92 @@ use plan::volume::{Group, relocated, users};
 use std::sync::Arc;
 
 /// The cluster with a move begun.
-pub fn begin(snapshot: &Snapshot, name: &str, asked: &MoveVolume, now: Timestamp) -> Result<Snapshot> {
-    let (group, to, mut next) = (plan::volume::group(snapshot, name), &asked.to, snapshot.clone());
-    container::present(snapshot, to)?;
-    transfer::enough(asked.bandwidth)?;
-    if plan::volume::is_shared(snapshot, name) {
+pub fn start(state: &ClusterState, name: &str, move_request: &MoveVolume, now: Timestamp) -> Result<ClusterState> {
+    let (group, to, mut next) = (plan::volume::group(state, name), &move_request.to, state.clone());
+    container::check_server_alive(state, to)?;
+    transfer::check_bandwidth(move_request.bandwidth)?;
+    if plan::volume::is_shared(state, name) {
         return Err(Error::usage(format!("volume {name} is shared, so it needs no move")));
     }
-    if asked.adopt {
-        return adopt(snapshot, &group, to);
+    if move_request.adopt {
+        return adopt(state, &group, to);
     }
-    let from = super::recorded(snapshot, name, now)?.holder;
+    let from = super::find_or_new_record(state, name, now)?.holder;
     let from = from.ok_or_else(|| Error::conflict(format!("volume {name} has no data to move until a container mounts it")))?;
-    super::reachable(snapshot, name, &from)?;
+    super::check_reachable(state, name, &from)?;
     for member in &group {
-        let mut volume = super::recorded(snapshot, member, now)?;
+        let mut volume = super::find_or_new_record(state, member, now)?;
         if volume.holder.as_ref() != Some(&from) {
             return Err(Error::conflict(format!("volume {member} is mounted together with {name}, and is not on {from}")));
         }
-        if super::named(snapshot, member).iter().any(|view| view.server.as_ref() == Some(to)) {
+        if super::views_named(state, member).iter().any(|view| view.server.as_ref() == Some(to)) {
             return Err(Error::conflict(format!("server {to} has another volume {member}")));
         }
         (volume.moving, volume.move_error) =
-            (Some(Move { id: now.0, to: to.clone(), bandwidth: asked.bandwidth, pause: None }), None);
+            (Some(Move { id: now.0, to: to.clone(), bandwidth: move_request.bandwidth, pause: None }), None);
         next.volumes.insert(member.clone(), Arc::new(volume));
     }
-    let request =
-        TransferRequest { server: Some(to.clone()), moves: true, skip_binds: asked.skip_binds, ..TransferRequest::default() };
-    for owner in users(snapshot, &group) {
-        references::unowned(snapshot, owner.name().as_str())?;
-        if let Some(spec) = snapshot.containers.get(owner.name()).filter(|_| instance(snapshot, owner).is_some()) {
-            transfer::unlocked(snapshot, spec.name.as_str())?;
-            transfer::portable(snapshot, &transfer::draft(snapshot, spec, &request, now)?)?;
+    let request = TransferRequest {
+        server: Some(to.clone()),
+        moves: true,
+        skip_binds: move_request.skip_binds,
+        ..TransferRequest::default()
+    };
+    for owner in users(state, &group) {
+        references::check_not_owned(state, owner.name().as_str())?;
+        if let Some(spec) = state.containers.get(owner.name()).filter(|_| container_placement(state, owner).is_some()) {
+            transfer::check_not_transferring(state, spec.name.as_str())?;
+            transfer::check_portable(state, &transfer::draft(state, spec, &request, now)?)?;
         }
     }
-    switched(&next, &group, to, now).map(|_| next)
+    state_after_move(&next, &group, to, now).map(|_| next)
 }
 
-fn adopt(snapshot: &Snapshot, group: &Group, to: &Name) -> Result<Snapshot> {
-    match group.iter().find(|name| !plan::volume::strays(snapshot, name).contains(&to)) {
+fn adopt(state: &ClusterState, group: &Group, to: &Name) -> Result<ClusterState> {
+    match group.iter().find(|name| !plan::volume::servers_with_stray_data(state, name).contains(&to)) {
         Some(name) => {
             Err(Error::conflict(format!("volume {name} can be adopted only if {to} has its data, and its holder has none")))
         }
-        None => Ok(plan::volume::adopted(snapshot, group, to)),
+        None => Ok(plan::volume::adopted(state, group, to)),
     }
 }
 
 /// Says so if the holder of a volume has no data, and another server has.
-pub fn astray(snapshot: &Snapshot, name: &str) -> Option<Error> {
-    let server = *plan::volume::strays(snapshot, name).first()?;
+pub fn misplaced_data_error(state: &ClusterState, name: &str) -> Option<Error> {
+    let server = *plan::volume::servers_with_stray_data(state, name).first()?;
     let error = Error::conflict(format!("the holder of volume {name} has no data, and {server} has a volume of that name"));
     Some(error.hint(format!("if that is the data: roost volume move {name} {server} --adopt")))
 }
 
-fn instance<'a>(snapshot: &'a Snapshot, owner: Owner<'_>) -> Option<&'a Placement> {
-    if let Owner::Container(name) = owner { transfer::instance(snapshot, name) } else { None }
+fn container_placement<'a>(state: &'a ClusterState, owner: Owner<'_>) -> Option<&'a Placement> {
+    if let Owner::Container(name) = owner { transfer::current_placement(state, name) } else { None }
 }
 
 /// The lone containers that move with a group. They keep their writable layers and logs.
-pub fn containers(snapshot: &Snapshot, group: &Group) -> Vec<InstanceFiles> {
+pub fn containers(state: &ClusterState, group: &Group) -> Vec<InstanceFiles> {
     let files = |owner: Owner<'_>| {
-        let containers =
-            snapshot.containers.get(owner.name())?.template.containers.iter().map(|one| (one.name.clone(), one.kind));
+        let containers = state.containers.get(owner.name())?.template.containers.iter().map(|one| (one.name.clone(), one.kind));
         Some(InstanceFiles {
-            id: instance(snapshot, owner)?.id,
+            id: container_placement(state, owner)?.id,
             containers: containers.collect(),
             volumes: Default::default(),
             moves: true,
         })
     };
-    users(snapshot, group).into_iter().filter_map(files).collect()
+    users(state, group).into_iter().filter_map(files).collect()
 }
 
 /// The cluster after a move. Refused if a container or job finds no room on the target. Containers keep their ids, by which their
 /// files are found.
-pub fn switched(snapshot: &Snapshot, group: &Group, to: &Name, now: Timestamp) -> Result<Snapshot> {
-    let mut next = relocated(snapshot, group, to, Departure::Moved);
-    for owner in users(snapshot, group) {
+pub fn state_after_move(state: &ClusterState, group: &Group, to: &Name, now: Timestamp) -> Result<ClusterState> {
+    let mut next = relocated(state, group, to, Departure::Moved);
+    for owner in users(state, group) {
         let name = owner.name();
-        let planned = |next: &Snapshot| Ok::<_, Error>(instance(&plan::apply(next, &place(next, name, now)?), owner).cloned());
+        let planned = |next: &ClusterState| {
+            Ok::<_, Error>(container_placement(&plan::apply(next, &place(next, name, now)?), owner).cloned())
+        };
         let plan = |placement| Arc::new(ContainerPlan { placement, waiting: Vec::new() });
-        let Some((new, old)) = planned(&next)?.zip(instance(snapshot, owner)) else { continue };
+        let Some((new, old)) = planned(&next)?.zip(container_placement(state, owner)) else { continue };
         let reason = format!("moved from {} with its volumes", old.server);
         next.container_plans
             .insert(name.clone(), plan(Some(Placement { id: old.id, leases: old.leases.clone(), reason, ..new })));

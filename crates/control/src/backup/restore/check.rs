@@ -1,13 +1,13 @@
 //! The refusals of a restore. They are pure functions of the cluster and the request.
 
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     backup::{BackupRestore, Subject},
     plan::Owner,
     report::Phase,
     volume::anonymous::Slot,
 };
-use plan::backup::{job::Delivery, survey};
+use plan::backup::{job::VolumeRestore, survey};
 
 /// Refuses options that mean nothing for a subject, or contradict each other.
 pub fn options(subject: &Subject, asked: &BackupRestore) -> Result<()> {
@@ -26,15 +26,15 @@ pub fn options(subject: &Subject, asked: &BackupRestore) -> Result<()> {
 }
 
 /// Whether a server has a volume of this name, or reaches it in a share or pool.
-pub fn has_volume(snapshot: &Snapshot, name: &str, server: &Name) -> bool {
-    plan::volume::is_shared(snapshot, name)
-        || survey::servers(snapshot, &Subject::Volume(name.to_owned())).is_ok_and(|holders| holders.contains(server))
+pub fn has_volume(state: &ClusterState, name: &str, server: &Name) -> bool {
+    plan::volume::is_shared(state, name)
+        || survey::servers(state, &Subject::Volume(name.to_owned())).is_ok_and(|holders| holders.contains(server))
 }
 
 /// Refuses a volume whose data cannot be written on this server now.
-pub fn writable(snapshot: &Snapshot, subject: &Subject, server: &Name) -> Result<()> {
+pub fn writable(state: &ClusterState, subject: &Subject, server: &Name) -> Result<()> {
     subject.check()?;
-    let Some(volume) = subject.volume().and_then(|name| snapshot.volumes.get(&name)) else { return Ok(()) };
+    let Some(volume) = subject.volume().and_then(|name| state.volumes.get(&name)) else { return Ok(()) };
     if volume.moving.is_some() || volume.deleting || volume.holder.is_none() && !volume.capabilities().shared {
         return Err(Error::conflict(format!("{subject} has no server yet, or is being moved or deleted")));
     }
@@ -45,16 +45,16 @@ pub fn writable(snapshot: &Snapshot, subject: &Subject, server: &Name) -> Result
 }
 
 /// Refuses to overwrite a volume, database or container without `replace`, or to leave two of one name on different servers.
-pub fn replaceable(snapshot: &Snapshot, subject: &Subject, server: &Name, replace: bool) -> Result<()> {
-    writable(snapshot, subject, server)?;
-    let record = subject.volume().and_then(|name| snapshot.volumes.get(&name));
+pub fn replaceable(state: &ClusterState, subject: &Subject, server: &Name, replace: bool) -> Result<()> {
+    writable(state, subject, server)?;
+    let record = subject.volume().and_then(|name| state.volumes.get(&name));
     let is_shared = record.is_some_and(|volume| volume.capabilities().shared);
     let share = record.filter(|volume| volume.storage.is_whole_share(&volume.name)).and_then(|own| own.storage.source.as_ref());
-    if let Some(inner) = share.and_then(|share| plan::shared::volumes(snapshot, share).find(|one| one.name != share.as_str())) {
+    if let Some(inner) = share.and_then(|share| plan::shared::volumes(state, share).find(|one| one.name != share.as_str())) {
         let error = format!("{subject} is a share that also holds volume {}, which would be overwritten", inner.name);
         return Err(Error::conflict(error).hint("restore beside it with --as, and copy back what you need"));
     }
-    match survey::servers(snapshot, subject) {
+    match survey::servers(state, subject) {
         Err(error) if error.kind != api::Kind::NotFound => Err(error),
         Ok(_) if !replace => Err(exists(subject)),
         Ok(holders) if !is_shared && !holders.contains(server) => {
@@ -69,9 +69,9 @@ pub fn exists(subject: &Subject) -> Error {
 }
 
 /// Refuses to replace a job that is not asked for, is managed, or still wants instances.
-pub fn replaceable_job(snapshot: &Snapshot, name: &Name, replace: bool) -> Result<()> {
-    crate::admit::references::unowned(snapshot, name.as_str())?;
-    match snapshot.jobs.get(name) {
+pub fn replaceable_job(state: &ClusterState, name: &Name, replace: bool) -> Result<()> {
+    crate::admit::references::check_not_owned(state, name.as_str())?;
+    match state.jobs.get(name) {
         Some(_) if !replace => Err(exists(&Subject::Job(name.clone()))),
         Some(spec) if spec.count > 0 => {
             Err(Error::conflict(format!("job {name} has instances: stop them first")).hint(format!("roost job scale {name} 0")))
@@ -81,18 +81,18 @@ pub fn replaceable_job(snapshot: &Snapshot, name: &Name, replace: bool) -> Resul
 }
 
 /// Refuses while the target, or an instance that mounts one of the volumes, runs.
-pub fn stopped(snapshot: &Snapshot, target: &Subject, deliveries: &[Delivery]) -> Result<()> {
-    let user = snapshot.placements().find(|(owner, at)| {
-        let runs = snapshot.report_of(at).is_some_and(|report| !matches!(report.phase, Phase::Exited | Phase::Failed));
-        let mut mounted = survey::template(snapshot, *owner, at).into_iter().flat_map(|template| template.volumes());
+pub fn stopped(state: &ClusterState, target: &Subject, deliveries: &[VolumeRestore]) -> Result<()> {
+    let user = state.placements().find(|(owner, at)| {
+        let runs = state.report_of(at).is_some_and(|report| !matches!(report.phase, Phase::Exited | Phase::Failed));
+        let mut mounted = survey::template(state, *owner, at).into_iter().flat_map(|template| template.volumes());
         let is_target = matches!(target, Subject::Container(name) if *owner == Owner::Container(name));
         let is_overwritten = |name: &str| {
-            let mut reached = deliveries.iter().filter(|one| one.server == at.server || plan::volume::is_shared(snapshot, name));
+            let mut reached = deliveries.iter().filter(|one| one.server == at.server || plan::volume::is_shared(state, name));
             reached.any(|one| one.volumes.values().any(|own| own == name))
         };
         let slot = Slot { job: owner.name().as_str(), number: at.slot };
         let mut restored = deliveries.iter().filter(|one| one.server == at.server).flat_map(|one| one.volumes.values());
-        runs && (is_target || mounted.any(is_overwritten) || restored.any(|name| Slot::of_volume(name) == Some(slot)))
+        runs && (is_target || mounted.any(is_overwritten) || restored.any(|name| Slot::from_volume_name(name) == Some(slot)))
     });
-    user.map_or(Ok(()), |(owner, at)| Err(Error::conflict(format!("{} is running: stop it first", owner.instance(at)))))
+    user.map_or(Ok(()), |(owner, at)| Err(Error::conflict(format!("{} is running: stop it first", owner.instance_name(at)))))
 }

@@ -6,16 +6,16 @@ use super::{
 };
 use crate::{
     admit,
-    backup::{Done, Job, session::Session},
+    backup::{BackupContext, Completion, session::Session},
 };
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     backup::{
         BackupRestore, Subject,
         contents::Contents,
         session::{Files, Merged, Order, Task},
     },
-    error::sentence,
+    error::sanitise_message,
 };
 use plan::backup::{
     job::{template, volumes},
@@ -32,12 +32,12 @@ pub struct FileRestore {
 }
 
 impl FileRestore {
-    pub fn plan(job: &Job, source: &Source, asked: &BackupRestore) -> Result<Self> {
-        let (subject, saved) = (&source.subject, &source.definitions.snapshot);
+    pub fn plan(job: &BackupContext, source: &Source, asked: &BackupRestore) -> Result<Self> {
+        let (subject, saved) = (&source.subject, &source.definitions.state);
         let container = source.parts.iter().find_map(|(server, contents)| Some((server, source.container(contents)?.1)));
         let pod = match subject {
-            Subject::Container(_) => Some(container.ok_or_else(|| source.lacks())?.1.template.as_ref()),
-            Subject::Job(name) => Some(template(saved, name).ok_or_else(|| source.lacks())?.as_ref()),
+            Subject::Container(_) => Some(container.ok_or_else(|| source.missing_subject_error())?.1.template.as_ref()),
+            Subject::Job(name) => Some(template(saved, name).ok_or_else(|| source.missing_subject_error())?.as_ref()),
             _ => None,
         };
         let from = path::resolve(subject, pod, asked.path.as_deref().unwrap_or_default())?;
@@ -51,35 +51,35 @@ impl FileRestore {
             }
         };
         let (origin, _) = source.origin(&Subject::Volume(from.volume.clone()), has)?;
-        let snapshot = job.snapshot();
-        let server = asked.server.clone().unwrap_or_else(|| holder(&snapshot, subject, &to.volume, origin));
+        let state = job.cluster_state();
+        let server = asked.server.clone().unwrap_or_else(|| holder(&state, subject, &to.volume, origin));
         let files = Files { volume: from.volume, from: from.path, to: to.path, replace: asked.replace };
         let restore = Self { snapshot: snapshot_of(&source.point, origin)?, files, volume: to.volume, server };
-        restore.check(&snapshot).map(|()| restore)
+        restore.check(&state).map(|()| restore)
     }
 
     pub fn summary(&self) -> String {
-        sentence(format!("{:?} in volume/{} on {}", self.files.to, self.volume, self.server))
+        sanitise_message(format!("{:?} in volume/{} on {}", self.files.to, self.volume, self.server))
     }
 
-    fn check(&self, snapshot: &Snapshot) -> Result<()> {
+    fn check(&self, state: &ClusterState) -> Result<()> {
         let Self { volume, server, .. } = self;
-        admit::container::present(snapshot, server)?;
-        check::writable(snapshot, &Subject::Volume(volume.clone()), server)?;
-        if check::has_volume(snapshot, volume, server) {
+        admit::container::check_server_alive(state, server)?;
+        check::writable(state, &Subject::Volume(volume.clone()), server)?;
+        if check::has_volume(state, volume, server) {
             return Ok(());
         }
         Err(Error::not_found(format!("server {server} has no volume {volume} to put the file in"))
             .hint(format!("name its server with --server, or restore all of it with --only volume/{volume}")))
     }
 
-    pub async fn run(&self, job: &Job) -> Result<Done> {
+    pub async fn run(&self, job: &BackupContext) -> Result<Completion> {
         let mut session = Session::open(job, &self.server).await?;
         session.task::<Contents>(Task::Open(self.snapshot.clone())).await?;
-        let snapshot = job.snapshot();
-        self.check(&snapshot)?;
-        let storage = snapshot.volumes.get(&self.volume).map(|volume| volume.storage.clone());
-        session.say("restoring files");
+        let state = job.cluster_state();
+        self.check(&state)?;
+        let storage = state.volumes.get(&self.volume).map(|volume| volume.storage.clone());
+        session.set_activity("restoring files");
         let merged: Merged = session.order(Order::Merge { files: self.files.clone(), to: self.volume.clone(), storage }).await?;
         session.close().await;
         let remedy = if self.files.replace {
@@ -88,21 +88,22 @@ impl FileRestore {
             "overwrite with --replace, or choose another path with --to"
         };
         match merged {
-            Merged { kept: 0, .. } => Ok(Done::default()),
+            Merged { kept: 0, .. } => Ok(Completion::default()),
             Merged { restored: 0, .. } => Err(Error::conflict(format!("{} exists: {remedy}", self.summary()))),
-            Merged { kept, .. } => {
-                Ok(Done { warnings: vec![format!("existing files were left as they are ({kept}): {remedy}")], ..Done::default() })
-            }
+            Merged { kept, .. } => Ok(Completion {
+                warnings: vec![format!("existing files were left as they are ({kept}): {remedy}")],
+                ..Completion::default()
+            }),
         }
     }
 }
 
 /// The server of the volume now: that of its record or its container, else the one that saved it.
-fn holder(snapshot: &Snapshot, subject: &Subject, volume: &str, origin: &Name) -> Name {
+fn holder(state: &ClusterState, subject: &Subject, volume: &str, origin: &Name) -> Name {
     let whose = match subject {
-        Subject::Container(_) if !snapshot.volumes.contains_key(volume) => subject.clone(),
-        _ if snapshot.volumes.contains_key(volume) => Subject::Volume(volume.to_owned()),
+        Subject::Container(_) if !state.volumes.contains_key(volume) => subject.clone(),
+        _ if state.volumes.contains_key(volume) => Subject::Volume(volume.to_owned()),
         _ => return origin.clone(),
     };
-    survey::servers(snapshot, &whose).unwrap_or_default().into_iter().next().unwrap_or_else(|| origin.clone())
+    survey::servers(state, &whose).unwrap_or_default().into_iter().next().unwrap_or_else(|| origin.clone())
 }

@@ -17,17 +17,17 @@ use plan::backup::survey;
 
 pub async fn restore(session: &mut Session<'_>, point: &Point, user: &str, template: &PodTemplate) -> Result<()> {
     for digest in survey::digests(template).collect::<Vec<_>>() {
-        let snapshot = session.job.snapshot();
-        let is_named = snapshot.images.values().any(|image| image.digest == digest);
-        let is_alive = |server| admit::container::present(&snapshot, server).is_ok();
-        if is_named && snapshot.reports.values().any(|report| report.images.contains(&digest) && is_alive(&report.server)) {
+        let state = session.job.cluster_state();
+        let is_named = state.images.values().any(|image| image.digest == digest);
+        let is_alive = |server| admit::container::check_server_alive(&state, server).is_ok();
+        if is_named && state.reports.values().any(|report| report.images.contains(&digest) && is_alive(&report.server)) {
             continue;
         }
         fetch(session, snapshot_of(point, &point.lead)?, vec![contents::image(&digest)]).await?;
         let name = format!("restored/{user}:{:.12}", digest.trim_start_matches("sha256:"));
         let image = ImageRecord { name, ..session.order(Order::Import(digest)).await? };
         let key = format!("{}{}", key::IMAGES, image.name);
-        change(&session.job.control, false, |world| Decision::default().put(world, key.clone(), &image)).await?;
+        change(&session.job.control, false, |cached| Decision::default().put(cached, key.clone(), &image)).await?;
     }
     Ok(())
 }

@@ -4,13 +4,13 @@ use super::source::Source;
 use crate::records;
 use crate::{
     Control,
-    backup::{Done, Job, definitions},
+    backup::{BackupContext, Completion, definitions},
     http::write::{Decision, change},
-    world::World,
+    world::CachedState,
 };
 use api::{
-    Error, Name, Result, Snapshot,
-    event::Noun,
+    ClusterState, Error, Name, Result,
+    event::ObjectKind,
     noun::{Secret, Spec},
     spec::PodTemplate,
 };
@@ -26,12 +26,12 @@ pub struct RecordRestore {
 
 impl RecordRestore {
     pub fn summary(&self) -> String {
-        format!("{}/{}", self.spec.kind().word(), self.name)
+        format!("{}/{}", self.spec.kind().as_str(), self.name)
     }
 
     /// Whether the cluster's record of this name has the saved value. None: there is no such record.
-    fn matches(&self, control: &Control, snapshot: &Snapshot) -> Option<bool> {
-        Some(match (&snapshot.records.get(self.spec.kind(), &self.name)?.spec, &self.spec) {
+    fn matches(&self, control: &Control, state: &ClusterState) -> Option<bool> {
+        Some(match (&state.records.get(self.spec.kind(), &self.name)?.spec, &self.spec) {
             (Spec::Secret(Secret { sealed: Some(sealed), .. }), Spec::Secret(Secret { value: Some(saved), .. })) => {
                 control.secrets.open(sealed).is_ok_and(|value| value == saved.as_bytes())
             }
@@ -39,41 +39,45 @@ impl RecordRestore {
         })
     }
 
-    pub fn decide(&self, control: &Control, world: &World) -> Result<Decision> {
-        match self.matches(control, &world.snapshot) {
+    pub fn decide(&self, control: &Control, cached: &CachedState) -> Result<Decision> {
+        match self.matches(control, &cached.state) {
             Some(true) => Ok(Decision::unchanged(self.summary())),
             Some(false) if !self.replace => Err(Error::conflict(format!(
                 "{} exists with another value: overwrite it with --replace, or restore beside it with --as",
                 self.summary()
             ))),
-            _ => records::revise(control, world, &self.name, self.spec.clone()),
+            _ => records::upsert(control, cached, &self.name, self.spec.clone()),
         }
     }
 
-    pub async fn run(&self, job: &Job) -> Result<Done> {
+    pub async fn run(&self, job: &BackupContext) -> Result<Completion> {
         let control = &job.control;
-        if change(control, false, |world| self.decide(control, world)).await?.unchanged {
-            return Ok(Done::from("; it had that value already".to_owned()));
+        if change(control, false, |cached| self.decide(control, cached)).await?.unchanged {
+            return Ok(Completion::from("; it had that value already".to_owned()));
         }
-        control.events.note(Noun::Other(self.spec.kind()), self.name.as_str(), format!("restored from backup {}", job.name));
-        Ok(Done::default())
+        control.events.record(
+            ObjectKind::Other(self.spec.kind()),
+            self.name.as_str(),
+            format!("restored from backup {}", job.name),
+        );
+        Ok(Completion::default())
     }
 
     /// Adds the record to a copy of the cluster, for the admission of what mounts it.
-    pub fn assume(&self, snapshot: &mut Snapshot) -> Result<()> {
-        snapshot.records.insert(Arc::new(records::succeed(None, &self.name, self.spec.shown(), None)?));
+    pub fn add_to_state(&self, state: &mut ClusterState) -> Result<()> {
+        state.records.insert(Arc::new(records::next_version(None, &self.name, self.spec.redacted(), None)?));
         Ok(())
     }
 }
 
 /// The saved configs and secrets of a template that the cluster lacks, and a warning for each that has another value now.
 /// Other containers may use those, so the restore of a container or job leaves them as they are.
-pub fn missing(job: &Job, source: &Source, template: &PodTemplate) -> Result<(Vec<RecordRestore>, Vec<String>)> {
-    let (snapshot, mut missing, mut warnings) = (job.snapshot(), Vec::new(), Vec::new());
-    for (kind, name) in definitions::mounted(template) {
+pub fn missing(job: &BackupContext, source: &Source, template: &PodTemplate) -> Result<(Vec<RecordRestore>, Vec<String>)> {
+    let (state, mut missing, mut warnings) = (job.cluster_state(), Vec::new(), Vec::new());
+    for (kind, name) in definitions::mounted_resources(template) {
         let Some(spec) = source.definitions.spec(kind, name)? else { continue };
         let restore = RecordRestore { name: name.clone(), spec, replace: false };
-        match restore.matches(&job.control, &snapshot) {
+        match restore.matches(&job.control, &state) {
             None => missing.push(restore),
             Some(true) => {}
             Some(false) => warnings.push(format!(

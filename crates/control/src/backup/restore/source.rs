@@ -1,6 +1,6 @@
 //! Reads what a restore point has.
 
-use crate::backup::{Job, definitions::Definitions, session::Session};
+use crate::backup::{BackupContext, definitions::Definitions, session::Session};
 use api::{
     Error, Name, Result,
     backup::{
@@ -11,33 +11,33 @@ use api::{
     noun::{Kind, Spec},
     spec::ContainerSpec,
 };
-use plan::backup::gather::Parts;
+use plan::backup::gather::ServerContents;
 
 /// A restore point, and the subject that is taken from it.
 pub struct Source {
     pub point: Point,
     pub subject: Subject,
     /// The contents of each server's snapshot. With `--from`, only that server's.
-    pub parts: Parts,
+    pub parts: ServerContents,
     /// Empty for a volume or database.
     pub definitions: Definitions,
 }
 
 impl Source {
-    pub async fn read(job: &Job, subject: &Subject, asked: &BackupRestore) -> Result<Self> {
-        let point = point(job, asked).await?;
-        let mut session = Session::open(job, &asked.server.clone().unwrap_or_else(|| job.reader())).await?;
-        let (mut parts, mut definitions) = (Parts::new(), Definitions::default());
+    pub async fn read(job: &BackupContext, subject: &Subject, asked: &BackupRestore) -> Result<Self> {
+        let point = choose_point(job, asked).await?;
+        let mut session = Session::open(job, &asked.server.clone().unwrap_or_else(|| job.reader_server())).await?;
+        let (mut parts, mut definitions) = (ServerContents::new(), Definitions::default());
         for (server, snapshot) in &point.parts {
             let is_wanted = asked.from.as_ref().is_none_or(|from| from == server);
             let needs_state = *server == point.lead && subject.volume().is_none();
             if !is_wanted && !needs_state {
                 continue;
             }
-            let contents: Contents = session.promptly(Task::Open(snapshot.clone())).await?;
+            let contents: Contents = session.quick_task(Task::Open(snapshot.clone())).await?;
             if needs_state && (contents.has_state || job.spec.subject == Subject::Cluster) {
-                session.promptly::<String>(Task::Fetch(Some(vec![STATE.to_owned()]))).await?;
-                definitions = Definitions::read(&session.promptly(Task::State).await?)?;
+                session.quick_task::<String>(Task::Fetch(Some(vec![STATE.to_owned()]))).await?;
+                definitions = Definitions::read(&session.quick_task(Task::State).await?)?;
             }
             parts.extend(is_wanted.then(|| (server.clone(), contents)));
         }
@@ -46,13 +46,13 @@ impl Source {
     }
 
     /// The error for a subject that the restore point does not have.
-    pub fn lacks(&self) -> Error {
+    pub fn missing_subject_error(&self) -> Error {
         Error::not_found(format!("restore point {} has no {}", self.point.id, self.subject))
     }
 
     /// The subject, if it is a config or secret.
     pub fn record(&self, kind: Kind, name: &Name) -> Result<Spec> {
-        self.definitions.spec(kind, name)?.ok_or_else(|| self.lacks())
+        self.definitions.spec(kind, name)?.ok_or_else(|| self.missing_subject_error())
     }
 
     /// The one server whose snapshot has `what`.
@@ -74,7 +74,7 @@ impl Source {
 }
 
 /// Without an id, the backup's own restore points come before those of others.
-async fn point(job: &Job, asked: &BackupRestore) -> Result<Point> {
+async fn choose_point(job: &BackupContext, asked: &BackupRestore) -> Result<Point> {
     let (mut points, series) = (job.points(asked.server.clone()).await?, job.series());
     if asked.point.is_none() && points.iter().any(|point| point.series == series) {
         points.retain(|point| point.series == series);

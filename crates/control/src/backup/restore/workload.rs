@@ -7,13 +7,13 @@ use super::{
 };
 use crate::{
     admit,
-    backup::{Done, Job, instance, session::Session},
+    backup::{BackupContext, Completion, instance, session::Session},
     clock,
     http::write::{Decision, change},
-    world::World,
+    world::CachedState,
 };
 use api::{
-    Error, Name, Result, Snapshot, Timestamp,
+    ClusterState, Error, Name, Result, Timestamp,
     backup::{
         BackupRestore, Point, Subject,
         contents::{self, Contents, Workload},
@@ -26,7 +26,7 @@ use api::{
 };
 use plan::backup::{
     copy,
-    job::{Delivery, Request, RestoredJob},
+    job::{Request, RestoredJob, VolumeRestore},
     omitted, survey,
 };
 use std::sync::Arc;
@@ -34,7 +34,7 @@ use std::sync::Arc;
 pub struct WorkloadRestore {
     target: Subject,
     /// The volumes to install. A container has one delivery, which also brings its own files.
-    deliveries: Vec<Delivery>,
+    deliveries: Vec<VolumeRestore>,
     /// The saved container, and what it becomes.
     container: Option<(Workload, ContainerSpec)>,
     job: Option<RestoredJob>,
@@ -47,12 +47,12 @@ pub struct WorkloadRestore {
 }
 
 impl WorkloadRestore {
-    pub fn plan(job: &Job, source: &Source, target: Subject, asked: &BackupRestore) -> Result<Self> {
-        let (snapshot, replace) = (job.snapshot(), asked.replace);
+    pub fn plan(job: &BackupContext, source: &Source, target: Subject, asked: &BackupRestore) -> Result<Self> {
+        let (state, replace) = (job.cluster_state(), asked.replace);
         let (deliveries, records, warnings) = Default::default();
         let mut restore = Self { target, deliveries, container: None, job: None, shares_name: false, records, replace, warnings };
         match &source.subject {
-            Subject::Job(name) => restore.add_job(&snapshot, source, name, asked)?,
+            Subject::Job(name) => restore.add_job(&state, source, name, asked)?,
             _ => restore.add_single(job, source, asked)?,
         }
         if let Some(template) = restore.template() {
@@ -60,48 +60,50 @@ impl WorkloadRestore {
             restore.records = records;
             restore.warnings.extend(warnings);
         }
-        for Delivery { server, volumes, .. } in restore.deliveries.iter_mut().filter(|_| asked.keep_volumes) {
-            volumes.retain(|_, name| !check::has_volume(&snapshot, name, server));
+        for VolumeRestore { server, volumes, .. } in restore.deliveries.iter_mut().filter(|_| asked.keep_volumes) {
+            volumes.retain(|_, name| !check::has_volume(&state, name, server));
         }
-        restore.check(&snapshot).map(|()| restore)
+        restore.check(&state).map(|()| restore)
     }
 
-    fn add_job(&mut self, cluster: &Snapshot, source: &Source, name: &Name, asked: &BackupRestore) -> Result<()> {
-        let (saved, beside) = (&source.definitions.snapshot, asked.name.as_ref().filter(|new| *new != name));
+    fn add_job(&mut self, cluster: &ClusterState, source: &Source, name: &Name, asked: &BackupRestore) -> Result<()> {
+        let (saved, copy_name) = (&source.definitions.state, asked.name.as_ref().filter(|new| *new != name));
         if !saved.jobs.contains_key(name) {
-            return Err(source.lacks());
+            return Err(source.missing_subject_error());
         }
-        let request = Request { cluster, saved, parts: &source.parts, name, beside, server: asked.server.as_ref() };
+        let request = Request { cluster, saved, parts: &source.parts, name, copy_name, server: asked.server.as_ref() };
         let (job, deliveries, warnings) = request.layout()?;
         let is_saved = |volume: &str| deliveries.iter().any(|delivery| delivery.volumes.contains_key(volume));
-        let omitted = plan::backup::job::template(saved, name).map(|pod| omitted::data(saved, Owner::Job(name), pod, is_saved));
+        let omitted =
+            plan::backup::job::template(saved, name).map(|pod| omitted::unsaved_data(saved, Owner::Job(name), pod, is_saved));
         (self.job, self.deliveries, self.warnings) = (Some(job), deliveries, [omitted.unwrap_or_default(), warnings].concat());
-        self.shares_name = beside.is_none() && saved.containers.contains_key(name);
+        self.shares_name = copy_name.is_none() && saved.containers.contains_key(name);
         Ok(())
     }
 
     /// A volume, database or container comes from one server, and goes to one.
-    fn add_single(&mut self, job: &Job, source: &Source, asked: &BackupRestore) -> Result<()> {
-        let (snapshot, volume) = (job.snapshot(), source.subject.volume());
+    fn add_single(&mut self, job: &BackupContext, source: &Source, asked: &BackupRestore) -> Result<()> {
+        let (state, volume) = (job.cluster_state(), source.subject.volume());
         let has = |_: &Name, contents: &Contents| {
             volume.as_ref().is_some_and(|name| contents.volumes.contains(name)) || source.container(contents).is_some()
         };
         let (origin, contents) = source.origin(&source.subject, has)?;
-        let mut holders = survey::servers(&snapshot, &self.target).unwrap_or_default();
+        let mut holders = survey::servers(&state, &self.target).unwrap_or_default();
         holders.sort_by_key(|holder| holder != origin);
-        let server = asked.server.clone().or(holders.first().cloned()).unwrap_or_else(|| job.living([origin.clone()]));
+        let server = asked.server.clone().or(holders.first().cloned()).unwrap_or_else(|| job.first_alive([origin.clone()]));
         let mut volumes = volume.zip(self.target.volume()).into_iter().collect();
         if let Some((workload, spec)) = source.container(contents) {
             let name = asked.name.as_ref().filter(|name| **name != spec.name);
             let saved = workload.template.volumes().filter(|volume| contents.volumes.contains(*volume));
-            volumes =
-                saved.map(|old| (old.to_owned(), name.map_or(old.to_owned(), |name| copy::volume_beside(name, old)))).collect();
+            volumes = saved
+                .map(|old| (old.to_owned(), name.map_or(old.to_owned(), |name| copy::copy_volume_name(name, old))))
+                .collect();
             let is_saved = |volume: &str| contents.volumes.contains(volume);
-            self.warnings = omitted::data(&snapshot, Owner::Container(&spec.name), &spec.template, is_saved);
-            let subnet = snapshot.servers.get(&server).map(|server| server.subnet).filter(|_| server == *origin);
+            self.warnings = omitted::unsaved_data(&state, Owner::Container(&spec.name), &spec.template, is_saved);
+            let subnet = state.servers.get(&server).map(|server| server.subnet).filter(|_| server == *origin);
             let address = spec.address.filter(|address| subnet.is_some_and(|subnet| subnet.contains(address)));
             let spec = match name {
-                Some(name) => copy::stopped(name.clone(), copy::beside(&spec.template, name), &server, clock::now()),
+                Some(name) => copy::stopped_spec(name.clone(), copy::copy_template(&spec.template, name), &server, clock::now()),
                 None => ContainerSpec {
                     power: Power::Off,
                     server: Some(server.clone()),
@@ -112,7 +114,7 @@ impl WorkloadRestore {
             };
             self.container = Some((workload.clone(), spec));
         }
-        self.deliveries = vec![Delivery { origin: origin.clone(), server, volumes }];
+        self.deliveries = vec![VolumeRestore { origin: origin.clone(), server, volumes }];
         Ok(())
     }
 
@@ -133,43 +135,43 @@ impl WorkloadRestore {
         format!("{}{}{}", self.target, listed("on", servers.join(", ")), listed("with", records.join(", ")))
     }
 
-    fn check(&self, snapshot: &Snapshot) -> Result<()> {
+    fn check(&self, state: &ClusterState) -> Result<()> {
         if let Subject::Job(name) = &self.target {
-            check::replaceable_job(snapshot, name, self.replace)?;
+            check::replaceable_job(state, name, self.replace)?;
         }
-        for Delivery { server, volumes, .. } in &self.deliveries {
-            admit::container::present(snapshot, server)?;
+        for VolumeRestore { server, volumes, .. } in &self.deliveries {
+            admit::container::check_server_alive(state, server)?;
             if self.job.is_none() {
-                check::replaceable(snapshot, &self.target, server, self.replace)?;
+                check::replaceable(state, &self.target, server, self.replace)?;
             }
-            volumes.values().try_for_each(|volume| self.check_volume(snapshot, volume, server))?;
+            volumes.values().try_for_each(|volume| self.check_volume(state, volume, server))?;
         }
         if let Subject::Db(name) = &self.target
-            && survey::database(snapshot, name).is_some_and(|db| db.replica.is_some())
+            && survey::database(state, name).is_some_and(|db| db.replica.is_some())
         {
             return Err(Error::conflict(format!(
                 "the replica of {name} cannot follow it back in time: remove the replica first"
             )));
         }
-        check::stopped(snapshot, &self.target, &self.deliveries)
+        check::stopped(state, &self.target, &self.deliveries)
     }
 
-    fn check_volume(&self, snapshot: &Snapshot, name: &str, server: &Name) -> Result<()> {
-        let (volume, is_there) = (Subject::Volume(name.to_owned()), check::has_volume(snapshot, name, server));
+    fn check_volume(&self, state: &ClusterState, name: &str, server: &Name) -> Result<()> {
+        let (volume, is_there) = (Subject::Volume(name.to_owned()), check::has_volume(state, name, server));
         if is_there && !self.replace && self.template().is_some() {
             return Err(check::exists(&volume).hint("to restore the rest and leave existing volumes as they are: --keep-volumes"));
         }
         // A job has volumes of one name on several servers, and its slots are bound to them.
         if self.job.is_some() && !is_there {
-            return check::writable(snapshot, &volume, server);
+            return check::writable(state, &volume, server);
         }
-        check::replaceable(snapshot, &volume, server, self.replace)
+        check::replaceable(state, &volume, server, self.replace)
     }
 
-    pub async fn run(&self, job: &Job, point: &Point) -> Result<Done> {
+    pub async fn run(&self, job: &BackupContext, point: &Point) -> Result<Completion> {
         let mut sessions = self.download(job, point).await?;
         // The cluster may have changed during the download.
-        let container = self.admitted(job.snapshot())?;
+        let container = self.admit(job.cluster_state())?;
         for record in &self.records {
             record.run(job).await?;
         }
@@ -180,12 +182,12 @@ impl WorkloadRestore {
             instance::create(session, spec, workload).await?;
         }
         if let Some(restored) = &self.job {
-            change(&job.control, false, |world| self.create_job(world, restored)).await?;
+            change(&job.control, false, |cached| self.create_job(cached, restored)).await?;
         }
         for session in sessions {
             session.close().await;
         }
-        Ok(Done::from(match self.job.as_ref().map(|job| job.spec.count) {
+        Ok(Completion::from(match self.job.as_ref().map(|job| job.spec.count) {
             Some(count) => format!("; it is scaled to {count}"),
             None if container.is_some() => "; it is stopped".to_owned(),
             None => String::new(),
@@ -193,15 +195,15 @@ impl WorkloadRestore {
     }
 
     /// Returns a session for each delivery, with its data in the scratch directory.
-    async fn download<'a>(&self, job: &'a Job, point: &Point) -> Result<Vec<Session<'a>>> {
+    async fn download<'a>(&self, job: &'a BackupContext, point: &Point) -> Result<Vec<Session<'a>>> {
         if let Some(template) = self.template() {
-            let server = self.deliveries.first().map_or_else(|| job.reader(), |delivery| delivery.server.clone());
+            let server = self.deliveries.first().map_or_else(|| job.reader_server(), |delivery| delivery.server.clone());
             let mut session = Session::open(job, &server).await?;
             images::restore(&mut session, point, self.target.name(), template).await?;
             session.close().await;
         }
         let mut sessions = Vec::new();
-        for Delivery { origin, server, volumes } in &self.deliveries {
+        for VolumeRestore { origin, server, volumes } in &self.deliveries {
             let mut session = Session::open(job, server).await?;
             let files = self.container.as_ref().map(|(workload, _)| contents::container(&workload.name));
             let items: Vec<_> = volumes.keys().map(|name| contents::volume(name)).chain(files).collect();
@@ -214,32 +216,32 @@ impl WorkloadRestore {
     }
 
     /// Runs all checks and the admission of a container or job. Returns the container as it is to be stored.
-    fn admitted(&self, mut snapshot: Snapshot) -> Result<Option<(&Workload, ContainerSpec)>> {
-        self.check(&snapshot)?;
-        self.records.iter().try_for_each(|record| record.assume(&mut snapshot))?;
+    fn admit(&self, mut state: ClusterState) -> Result<Option<(&Workload, ContainerSpec)>> {
+        self.check(&state)?;
+        self.records.iter().try_for_each(|record| record.add_to_state(&mut state))?;
         if let Some(job) = &self.job {
-            return self.admitted_job(snapshot, &job.spec, clock::now()).map(|_| None);
+            return self.admit_job(state, &job.spec, clock::now()).map(|_| None);
         }
         let Some((workload, spec)) = &self.container else { return Ok(None) };
         if self.replace {
-            snapshot.containers.remove(&spec.name);
-            snapshot.container_plans.remove(&spec.name);
+            state.containers.remove(&spec.name);
+            state.container_plans.remove(&spec.name);
         }
-        Ok(Some((workload, admit::container::create(&snapshot, spec.clone(), clock::now())?)))
+        Ok(Some((workload, admit::container::create(&state, spec.clone(), clock::now())?)))
     }
 
     /// The job passes the admission of a new one, and keeps its saved template. It keeps its virtual address if that is free.
-    fn admitted_job(&self, mut snapshot: Snapshot, spec: &JobSpec, now: Timestamp) -> Result<JobSpec> {
-        check::replaceable_job(&snapshot, &spec.name, self.replace)?;
-        snapshot.jobs.remove(&spec.name);
-        snapshot.job_plans.remove(&spec.name);
-        let template = without_local_volumes(&mut snapshot, &spec.template);
-        let base = if self.shares_name && snapshot.containers.contains_key(&spec.name) {
+    fn admit_job(&self, mut state: ClusterState, spec: &JobSpec, now: Timestamp) -> Result<JobSpec> {
+        check::replaceable_job(&state, &spec.name, self.replace)?;
+        state.jobs.remove(&spec.name);
+        state.job_plans.remove(&spec.name);
+        let template = without_local_volumes(&mut state, &spec.template);
+        let base = if self.shares_name && state.containers.contains_key(&spec.name) {
             spec.name.to_string()
         } else {
             format!("restored@{}", survey::digests(&spec.template).next().unwrap_or_default())
         };
-        let is_free = |vip: &Vip| plan::virtual_address(&snapshot, vip.clone(), &spec.template).is_ok();
+        let is_free = |vip: &Vip| plan::virtual_address(&state, vip.clone(), &spec.template).is_ok();
         let request = JobRequest {
             base,
             name: Some(spec.name.clone()),
@@ -250,40 +252,44 @@ impl WorkloadRestore {
             vip: spec.vip.clone().map(|vip| if is_free(&vip) { vip } else { Vip { address: None, ..vip } }),
             dry_run: false,
         };
-        Ok(JobSpec { vip: admit::job::create(&snapshot, request, now)?.vip, created: now, ..spec.clone() })
+        Ok(JobSpec { vip: admit::job::create(&state, request, now)?.vip, created: now, ..spec.clone() })
     }
 
     /// The spec and the homes of its slots are one commit, so that no instance is placed away from its restored volumes.
-    fn create_job(&self, world: &World, job: &RestoredJob) -> Result<Decision> {
+    fn create_job(&self, cached: &CachedState, job: &RestoredJob) -> Result<Decision> {
         let (name, now) = (&job.spec.name, clock::now());
-        let spec = self.admitted_job(world.snapshot.clone(), &job.spec, now)?;
-        let plan = job.plan(world.snapshot.job_plans.get(name).map(AsRef::as_ref), now);
-        Decision::default().put(world, key::of(key::JOBS, name), &spec)?.put(world, key::of(key::JOB_PLANS, name), &plan)
+        let spec = self.admit_job(cached.state.clone(), &job.spec, now)?;
+        let plan = job.plan(cached.state.job_plans.get(name).map(AsRef::as_ref), now);
+        Decision::default().put(cached, key::for_name(key::JOBS, name), &spec)?.put(
+            cached,
+            key::for_name(key::JOB_PLANS, name),
+            &plan,
+        )
     }
 }
 
 /// Admission looks for the volumes of a new job, and refuses one that could mean several. The restore has already bound each slot to
 /// its server, so this hides the volumes without a record from the cluster and from the template.
-fn without_local_volumes(snapshot: &mut Snapshot, template: &PodTemplate) -> PodTemplate {
-    for server in snapshot.servers.keys() {
-        if let Some(report) = snapshot.reports.get_mut(server) {
+fn without_local_volumes(state: &mut ClusterState, template: &PodTemplate) -> PodTemplate {
+    for server in state.servers.keys() {
+        if let Some(report) = state.reports.get_mut(server) {
             Arc::make_mut(report).usage.volumes.clear();
         }
     }
     let mut template = template.clone();
     for member in &mut template.containers {
-        member.mounts.retain(|mount| mount.source.starts_with('/') || snapshot.volumes.contains_key(&mount.source));
+        member.mounts.retain(|mount| mount.source.starts_with('/') || state.volumes.contains_key(&mount.source));
     }
     template
 }
 
 /// Makes the fetched volumes the server's own, and waits until the server has reported them.
-async fn install(session: &mut Session<'_>, delivery: &Delivery) -> Result<()> {
+async fn install(session: &mut Session<'_>, delivery: &VolumeRestore) -> Result<()> {
     let job = session.job;
     for (from, to) in delivery.volumes.clone() {
-        let storage = job.snapshot().volumes.get(&to).map(|volume| volume.storage.clone());
+        let storage = job.cluster_state().volumes.get(&to).map(|volume| volume.storage.clone());
         session.order::<()>(Order::InstallVolume { from, to: to.clone(), storage }).await?;
-        instance::until(&job.control, |snapshot| check::has_volume(snapshot, &to, &delivery.server)).await;
+        instance::wait_for_state(&job.control, |state| check::has_volume(state, &to, &delivery.server)).await;
     }
     Ok(())
 }

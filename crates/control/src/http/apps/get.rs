@@ -5,17 +5,17 @@
 pub mod images;
 
 use super::{
-    Whole, commit,
+    AppObjects, commit,
     managed::{self, Managed},
     through::Outcome,
 };
 use crate::{
     Control, admit,
-    http::{containers::home_of, images::telling},
+    http::{containers::caller_server, images::stream_task},
 };
 use api::{
-    Error, Name, Result, Snapshot,
-    app::{AppRecord, GetProgress, GetRequest, Got},
+    ClusterState, Error, Name, Result,
+    app::{AppRecord, GetProgress, GetRequest, InstalledApp},
     server::Liveness,
     spec::ContainerSpec,
 };
@@ -24,47 +24,47 @@ use axum::{
     extract::{Path, State},
     response::Response,
 };
-use catalogue::{Address, Catalogue, Order, UrlPart};
+use catalogue::{Address, Catalogue, Installation, UrlPart};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     time::timeout,
 };
 use wire::{
-    identity::Who,
+    identity::Principal,
     server::{ApiError, Body},
 };
 
 /// Longest wait for a new web server, whose image may have to be copied.
-const WEB_SERVER: Duration = Duration::from_secs(60);
+const WEB_SERVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// From an app's end in the record to the word of how it ended.
-const MOMENT: Duration = Duration::from_secs(1);
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// To whoever asked, if somebody still listens.
-type Tell = mpsc::Sender<GetProgress>;
+type ProgressSender = mpsc::Sender<GetProgress>;
 
 /// `POST /v1/apps/{name}/get`
 pub async fn get(
     State(control): State<Control>,
-    Extension(who): Extension<Who>,
+    Extension(who): Extension<Principal>,
     Path(name): Path<Name>,
     Body(request): Body<GetRequest>,
 ) -> Result<Response, ApiError> {
-    let here = home_of(&control.world.now().snapshot, &who);
+    let here = caller_server(&control.cache.current().state, &who);
     let catalogue = images::catalogue(&request.files)?;
     let request = GetRequest { url: request.url.as_deref().map(wire::site::ascii_url), ..request };
-    let getting = Getting { control: control.clone(), catalogue, name, request, here };
+    let getting = InstallRequest { control: control.clone(), catalogue, name, request, here };
     // What cannot be is refused before anything is fetched.
-    let summary = if getting.resumed().is_some() { Vec::new() } else { getting.check()? };
-    Ok(telling(&control, GetProgress::Failed, |tell| async move {
+    let summary = if getting.resumed_record().is_some() { Vec::new() } else { getting.check()? };
+    Ok(stream_task(&control, GetProgress::Failed, |tell| async move {
         if getting.request.dry_run {
             return Ok(GetProgress::Would(summary));
         }
-        getting.carry_out(&tell).await.map(|got| GetProgress::Done(Box::new(got)))
+        getting.run(&tell).await.map(|got| GetProgress::Done(Box::new(got)))
     }))
 }
 
-struct Getting {
+struct InstallRequest {
     control: Control,
     catalogue: Catalogue,
     name: Name,
@@ -74,85 +74,93 @@ struct Getting {
 }
 
 /// The cluster as an app is put together for it.
-struct Seen {
-    snapshot: Snapshot,
+struct AppState {
+    state: ClusterState,
     record: Option<Arc<AppRecord>>,
 }
 
-impl Getting {
-    fn look(&self) -> Seen {
-        let snapshot = self.control.world.now().snapshot;
-        Seen { record: snapshot.apps.get(&self.name).cloned(), snapshot }
+impl InstallRequest {
+    fn current_state(&self) -> AppState {
+        let state = self.control.cache.current().state;
+        AppState { record: state.apps.get(&self.name).cloned(), state }
     }
 
-    fn order<'a>(&'a self, seen: &'a Seen) -> Order<'a> {
-        let domain = seen.snapshot.cluster.as_ref().map_or("", |cluster| cluster.domain.as_str());
-        Order { catalogue: &self.catalogue, name: &self.name, request: &self.request, record: seen.record.as_deref(), domain }
+    fn order<'a>(&'a self, seen: &'a AppState) -> Installation<'a> {
+        let domain = seen.state.cluster.as_ref().map_or("", |cluster| cluster.domain.as_str());
+        Installation {
+            catalogue: &self.catalogue,
+            name: &self.name,
+            request: &self.request,
+            record: seen.record.as_deref(),
+            domain,
+        }
     }
 
     /// What would be made, a line each; or everything that stands against it.
     fn check(&self) -> Result<Vec<String>> {
-        let seen = self.look();
-        if let Some(server) = self.request.server.as_ref().filter(|server| !seen.snapshot.servers.contains_key(*server)) {
-            return Err(admit::container::no_server(&seen.snapshot, server));
+        let seen = self.current_state();
+        if let Some(server) = self.request.server.as_ref().filter(|server| !seen.state.servers.contains_key(*server)) {
+            return Err(admit::container::no_server(&seen.state, server));
         }
         let order = self.order(&seen);
         order.app()?;
-        order.reach()?;
+        order.exposure()?;
         let parts = order.parts()?;
-        let standing = order.standing(&parts, |name| seen.snapshot.containers.contains_key(name))?;
+        let standing = order.existing_containers(&parts, |name| seen.state.containers.contains_key(name))?;
         parts.iter().try_for_each(|part| order.origin(part).map(drop))?;
-        seen.record.iter().try_for_each(|record| has_homes(&seen.snapshot, record))?;
-        order.furnish(parts.clone(), &mut random)?;
+        seen.record.iter().try_for_each(|record| check_data_servers_exist(&seen.state, record))?;
+        order.resolve_settings(parts.clone(), &mut random_alphanumeric)?;
         let new = parts.iter().filter(|part| !standing.contains(&part.container));
         Ok(new.map(|part| format!("make container {} ({})", part.container, part.app.id)).collect())
     }
 
-    async fn carry_out(&self, tell: &Tell) -> Result<Got> {
-        let mut outcome = self.control.getting.listen(&self.name);
-        let record = match self.resumed() {
+    async fn run(&self, tell: &ProgressSender) -> Result<InstalledApp> {
+        let mut outcome = self.control.installs.subscribe(&self.name);
+        let record = match self.resumed_record() {
             Some(record) => record,
             None => tokio::select! {
                 // Before anything is there, it is given up with whoever asked.
                 biased;
                 () = tell.closed() => return Err(Error::failed(format!("nobody waits for {} any more", self.name))),
-                made = self.make(tell) => made?,
+                made = self.create(tell) => made?,
             },
         };
         let made = record.making.as_ref().map(|making| making.containers.clone()).unwrap_or_default();
         let _ = tell.send(GetProgress::Made(made)).await;
         self.wait(&mut outcome).await?;
-        self.served().await;
-        Ok(self.got())
+        self.wait_for_site().await;
+        Ok(self.describe_installed())
     }
 
     /// The record of a making whose progress broke off.
-    fn resumed(&self) -> Option<Arc<AppRecord>> {
-        self.look().record.filter(|record| self.request.resume == Some(record.generation))
+    fn resumed_record(&self) -> Option<Arc<AppRecord>> {
+        self.current_state().record.filter(|record| self.request.resume == Some(record.generation))
     }
 
     /// Makes all of its containers in one step.
-    async fn make(&self, tell: &Tell) -> Result<Arc<AppRecord>> {
-        let seen = self.look();
+    async fn create(&self, progress: &ProgressSender) -> Result<Arc<AppRecord>> {
+        let seen = self.current_state();
         let order = self.order(&seen);
         let parts = order.parts()?;
-        let standing = order.standing(&parts, |name| seen.snapshot.containers.contains_key(name))?;
-        let store = images::Store { control: &self.control, logins: &self.request.logins, tell };
-        let mut furnished = order.furnish(store.obtained(&order, parts, &standing).await?, &mut random)?;
+        let standing = order.existing_containers(&parts, |name| seen.state.containers.contains_key(name))?;
+        let store = images::ImageProvider { control: &self.control, logins: &self.request.logins, progress };
+        let mut furnished =
+            order.resolve_settings(store.obtain_for_parts(&order, parts, &standing).await?, &mut random_alphanumeric)?;
         let mut managed = Managed { site: self.site(&store, &order, furnished.last()).await?, ..Managed::default() };
         for one in &mut furnished {
             managed
                 .databases
-                .extend(managed::database(&seen.snapshot, one, order.record).map(|db| (one.part.container.clone(), db)));
+                .extend(managed::database(&seen.state, one, order.record).map(|db| (one.part.container.clone(), db)));
         }
-        let containers = order.containers(&furnished, &standing, several(&seen.snapshot))?;
+        let containers = order.containers(&furnished, &standing, has_several_servers(&seen.state))?;
         let record = order.record(&furnished, &containers);
-        let secrets = furnished.last().map(catalogue::Furnished::fresh_secrets).unwrap_or_default();
-        let _ = tell.send(GetProgress::Begun { generation: record.generation, secrets }).await;
+        let secrets = furnished.last().map(catalogue::ConfiguredPart::generated_secrets).unwrap_or_default();
+        let _ = progress.send(GetProgress::Begun { generation: record.generation, secrets }).await;
         let made =
-            commit(&self.control, self.here.as_ref(), Whole { record: &record, asked: &containers, managed: &managed }).await?;
-        for message in neighbours(&containers, &made) {
-            let _ = tell.send(GetProgress::Note(message)).await;
+            commit(&self.control, self.here.as_ref(), AppObjects { record: &record, requested: &containers, managed: &managed })
+                .await?;
+        for message in colocation_notes(&containers, &made) {
+            let _ = progress.send(GetProgress::Note(message)).await;
         }
         Ok(Arc::new(record))
     }
@@ -160,18 +168,20 @@ impl Getting {
     /// Its site, if it has one. The image of a web server is in the cluster then, if one has to be made.
     async fn site(
         &self,
-        store: &images::Store<'_>,
-        order: &Order<'_>,
-        main: Option<&catalogue::Furnished>,
+        store: &images::ImageProvider<'_>,
+        order: &Installation<'_>,
+        main: Option<&catalogue::ConfiguredPart>,
     ) -> Result<Option<managed::Site>> {
-        let mut reach = order.reach()?;
+        let mut reach = order.exposure()?;
         let (Some(host), Some(main), true) = (reach.hosts.pop(), main, reach.site) else { return Ok(None) };
         let packaged = main.part.app.packaged().and_then(|app| app.web);
         let port = packaged.filter(|_| main.part.packages).or(main.part.app.web).or(packaged).unwrap_or(80);
         let mut image = None;
-        if managed::webserver(&self.look().snapshot, &host).is_none() {
-            let _ =
-                store.tell.send(GetProgress::Note(format!("{host} gets a new web server, which further apps will share"))).await;
+        if managed::webserver(&self.current_state().state, &host).is_none() {
+            let _ = store
+                .progress
+                .send(GetProgress::Note(format!("{host} gets a new web server, which further apps will share")))
+                .await;
             image = Some(store.image(self.catalogue.find("nginx")?, Some(api::app::Origin::Packages)).await?);
         }
         Ok(Some(managed::Site {
@@ -184,25 +194,28 @@ impl Getting {
     }
 
     /// Waits until its web server leads to it.
-    async fn served(&self) {
-        let Some(host) = self.order(&self.look()).reach().ok().filter(|reach| reach.site).and_then(|mut reach| reach.hosts.pop())
+    async fn wait_for_site(&self) {
+        let Some(host) =
+            self.order(&self.current_state()).exposure().ok().filter(|reach| reach.site).and_then(|mut reach| reach.hosts.pop())
         else {
             return;
         };
-        let serves = |world: &crate::world::World| {
-            let record = managed::webserver(&world.snapshot, &host).and_then(|(name, _)| world.snapshot.records.managed(name));
-            record.is_none_or(|record| crate::view::runs(&world.snapshot, record).iter().all(api::noun::Runs::serves_or_is_lost))
+        let serves = |cached: &crate::world::CachedState| {
+            let record = managed::webserver(&cached.state, &host).and_then(|(name, _)| cached.state.records.managed(name));
+            record.is_none_or(|record| {
+                crate::view::record_containers(&cached.state, record).iter().all(api::noun::ResourceContainer::is_ready_or_lost)
+            })
         };
-        let _ = timeout(WEB_SERVER, self.control.world.listen().wait_for(serves)).await;
-        crate::settled::settled(&self.control).await;
+        let _ = timeout(WEB_SERVER_TIMEOUT, self.control.cache.subscribe().wait_for(serves)).await;
+        crate::settled::wait_until_applied(&self.control).await;
     }
 
     /// Waits until it is seen through.
     async fn wait(&self, outcome: &mut watch::Receiver<Outcome>) -> Result<()> {
         // It may have come to its end before anybody listened.
         let is_open = |record: &AppRecord| record.making.is_some();
-        let mut worlds = self.control.world.listen();
-        let settled = worlds.wait_for(|world| !world.snapshot.apps.get(&self.name).is_some_and(|record| is_open(record)));
+        let mut worlds = self.control.cache.subscribe();
+        let settled = worlds.wait_for(|cached| !cached.state.apps.get(&self.name).is_some_and(|record| is_open(record)));
         let said = tokio::select! {
             biased;
             over = outcome.wait_for(Option::is_some) => over.ok().and_then(|said| said.clone()),
@@ -210,27 +223,27 @@ impl Getting {
         };
         let said = match said {
             // Who has seen it through is about to say why it is gone.
-            None => timeout(MOMENT, outcome.wait_for(Option::is_some)).await.ok().and_then(|said| said.ok()?.clone()),
+            None => timeout(OUTCOME_TIMEOUT, outcome.wait_for(Option::is_some)).await.ok().and_then(|said| said.ok()?.clone()),
             said => said,
         };
         match said {
             Some(outcome) => outcome,
-            None if self.look().record.is_some() => Ok(()),
+            None if self.current_state().record.is_some() => Ok(()),
             None => Err(Error::failed(format!("{} could not be made, and was removed again", self.name))),
         }
     }
 
     /// What is there now.
-    fn got(&self) -> Got {
-        let seen = self.look();
+    fn describe_installed(&self) -> InstalledApp {
+        let seen = self.current_state();
         let parts = seen.record.iter().flat_map(|record| &record.parts);
         let place = |container: &Name| {
-            let plan = seen.snapshot.container_plans.get(container);
+            let plan = seen.state.container_plans.get(container);
             let placement = plan.and_then(|plan| plan.placement.as_ref());
             placement.map_or_else(|| container.to_string(), |placement| format!("{}:{container}", placement.server))
         };
         let app = self.catalogue.get(&self.request.app);
-        Got {
+        InstalledApp {
             name: self.name.clone(),
             app: self.request.app.clone(),
             url: self.order(&seen).url().and_then(Address::parse).map(|address| address.part(UrlPart::Whole)),
@@ -242,30 +255,29 @@ impl Getting {
 }
 
 /// Refuses an app whose data was on a server that has left. To begin that part empty is the user's decision.
-fn has_homes(snapshot: &Snapshot, record: &AppRecord) -> Result<()> {
-    let absent =
-        record.parts.iter().filter(|part| !part.volumes.is_empty() && !snapshot.containers.contains_key(&part.container));
+fn check_data_servers_exist(state: &ClusterState, record: &AppRecord) -> Result<()> {
+    let absent = record.parts.iter().filter(|part| !part.volumes.is_empty() && !state.containers.contains_key(&part.container));
     let mut homes = absent.filter_map(|part| Some((&part.container, part.server.as_ref()?)));
-    let Some((part, server)) = homes.find(|(_, server)| !snapshot.servers.contains_key(*server)) else { return Ok(()) };
+    let Some((part, server)) = homes.find(|(_, server)| !state.servers.contains_key(*server)) else { return Ok(()) };
     Err(Error::conflict(format!("the data of {part} was on {server}, which is no longer in the cluster"))
         .hint(format!("to forget the app and keep its other data: roost apps delete {} --keep-volumes", record.name)))
 }
 
 /// There is more than one server to choose from.
-fn several(snapshot: &Snapshot) -> bool {
-    let takes = |name: &Name, draining: bool| snapshot.liveness(name) == Liveness::Alive && !draining;
-    snapshot.servers.values().filter(|server| takes(&server.name, server.draining)).count() > 1
+fn has_several_servers(state: &ClusterState) -> bool {
+    let takes = |name: &Name, draining: bool| state.liveness(name) == Liveness::Alive && !draining;
+    state.servers.values().filter(|server| takes(&server.name, server.draining)).count() > 1
 }
 
 /// Says of whom no other server was found than that of their database.
-fn neighbours(asked: &[ContainerSpec], made: &[ContainerSpec]) -> Vec<String> {
+fn colocation_notes(requested: &[ContainerSpec], made: &[ContainerSpec]) -> Vec<String> {
     let kept: BTreeSet<&Name> = made.iter().filter(|spec| !spec.avoid.is_empty()).map(|spec| &spec.name).collect();
-    let together = asked.iter().filter(|spec| !spec.avoid.is_empty() && !kept.contains(&spec.name));
+    let together = requested.iter().filter(|spec| !spec.avoid.is_empty() && !kept.contains(&spec.name));
     together.map(|spec| format!("no other server takes {}: it shares one with its database", spec.name)).collect()
 }
 
 /// So many random letters and digits.
-fn random(length: usize) -> String {
+fn random_alphanumeric(length: usize) -> String {
     const LETTERS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
     let mut text = String::with_capacity(length);
     while text.len() < length {
@@ -284,7 +296,7 @@ mod tests {
 
     #[test]
     fn secrets_are_letters_and_digits_and_never_the_same() {
-        let (one, other) = (random(24), random(24));
+        let (one, other) = (random_alphanumeric(24), random_alphanumeric(24));
         assert!(one.len() == 24 && one.bytes().all(|b| b.is_ascii_alphanumeric()) && one != other);
     }
 }

@@ -1,9 +1,9 @@
 //! The managed services of an app: its site on a web server, and its database. They are written in the app's own commit.
 
-use crate::{Control, http::write::Decision, records::revise, world::World};
+use crate::{Control, http::write::Decision, records::upsert, world::CachedState};
 use api::name::database_volume;
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     app::AppRecord,
     noun::{
         Acme, Db, Kind, Secret, Spec, Tls, Webserver,
@@ -12,7 +12,7 @@ use api::{
     spec::{ContainerSpec, ImageRef, Protocol, PublishedPort},
 };
 use base64::Engine as _;
-use catalogue::{Address, Furnished, UrlPart};
+use catalogue::{Address, ConfiguredPart, UrlPart};
 use std::collections::BTreeMap;
 
 /// What an app has beside plain containers.
@@ -41,24 +41,24 @@ const fn port(port: u16) -> PublishedPort {
     PublishedPort { host: port, container: port, count: 1, protocol: Protocol::Tcp, address: None }
 }
 
-fn webservers(snapshot: &Snapshot) -> impl Iterator<Item = (&Name, &Webserver)> {
-    snapshot
+fn webservers(state: &ClusterState) -> impl Iterator<Item = (&Name, &Webserver)> {
+    state
         .records
-        .of(Kind::Webserver)
+        .of_kind(Kind::Webserver)
         .filter_map(|record| if let Spec::Webserver(own) = &record.spec { Some((&record.name, own)) } else { None })
 }
 
 /// The web server that has a site, else the first that answers at port 80 of its server.
-pub fn webserver<'a>(snapshot: &'a Snapshot, host: &str) -> Option<(&'a Name, &'a Webserver)> {
-    let has = webservers(snapshot).find(|(_, own)| own.sites.contains_key(host));
-    has.or_else(|| webservers(snapshot).find(|(_, own)| own.publish.contains(&port(80))))
+pub fn webserver<'a>(state: &'a ClusterState, host: &str) -> Option<(&'a Name, &'a Webserver)> {
+    let has = webservers(state).find(|(_, own)| own.sites.contains_key(host));
+    has.or_else(|| webservers(state).find(|(_, own)| own.publish.contains(&port(80))))
 }
 
 /// A part as a managed database, whose volume it remembers then. Images of the engines' makers, and parts whose data is from before there
 /// were managed databases, stay plain containers: their data is laid out differently.
-pub fn database(snapshot: &Snapshot, one: &mut Furnished, before: Option<&AppRecord>) -> Option<Db> {
-    let serves = one.part.app.serves.as_ref().filter(|_| one.part.serves.is_some() && one.part.packages)?;
-    let engine = [Engine::Mysql, Engine::Postgresql].into_iter().find(|engine| engine.word() == serves.engine.as_str())?;
+pub fn database(state: &ClusterState, one: &mut ConfiguredPart, before: Option<&AppRecord>) -> Option<Db> {
+    let serves = one.part.app.provider.as_ref().filter(|_| one.part.serves.is_some() && one.part.packages)?;
+    let engine = [Engine::Mysql, Engine::Postgresql].into_iter().find(|engine| engine.as_str() == serves.engine.as_str())?;
     let volume = database_volume(&one.part.container);
     if before
         .iter()
@@ -72,11 +72,11 @@ pub fn database(snapshot: &Snapshot, one: &mut Furnished, before: Option<&AppRec
         Account { databases: [told(&serves.database)?].into(), password: secret(told(&serves.password)?), unseen: false };
     let db = Db {
         engine,
-        server: snapshot.servers.keys().next()?.clone(),
+        server: state.servers.keys().next()?.clone(),
         replica: None,
         image: ImageRef { name: one.part.image(), digest: None },
         // The app may be made anew on any server.
-        allow: vec![snapshot.cluster.as_ref()?.range],
+        allow: vec![state.cluster.as_ref()?.range],
         clients: Vec::new(),
         databases: account.databases.clone(),
         users: [(told(&serves.user)?, account)].into(),
@@ -89,36 +89,36 @@ pub fn database(snapshot: &Snapshot, one: &mut Furnished, before: Option<&AppRec
         upgrades: Default::default(),
         history: Default::default(),
     };
-    one.remembered.volumes = [(volume, api::noun::db::DATA.to_owned())].into();
+    one.record.volumes = [(volume, api::noun::db::DATA.to_owned())].into();
     Some(db)
 }
 
 impl Managed {
     /// The decision that makes one part of an app.
-    pub fn part(&self, control: &Control, world: &World, spec: &ContainerSpec) -> Result<Decision> {
+    pub fn part(&self, control: &Control, cached: &CachedState, spec: &ContainerSpec) -> Result<Decision> {
         match self.databases.get(&spec.name) {
-            Some(db) => revise(
+            Some(db) => upsert(
                 control,
-                world,
+                cached,
                 &spec.name,
                 Db { server: spec.server.clone().unwrap_or(db.server.clone()), ..db.clone() }.into(),
             ),
-            None => Decision::default().put(world, api::key::of(api::key::CONTAINERS, &spec.name), spec),
+            None => Decision::default().put(cached, api::key::for_name(api::key::CONTAINERS, &spec.name), spec),
         }
     }
 }
 
 impl Site {
     /// The decision that publishes it. A new web server goes to the first server that has its ports free, `here` if that can be.
-    pub fn publish(&self, control: &Control, world: &World, here: Option<&Name>) -> Result<Decision> {
-        let snapshot = &world.snapshot;
-        if let Some((name, own)) = webserver(snapshot, &self.host) {
-            return revise(control, world, name, self.added(name, own.clone())?.into());
+    pub fn publish(&self, control: &Control, cached: &CachedState, here: Option<&Name>) -> Result<Decision> {
+        let state = &cached.state;
+        if let Some((name, own)) = webserver(state, &self.host) {
+            return upsert(control, cached, name, self.add_to_webserver(name, own.clone())?.into());
         }
         let gone = || Error::conflict("the web server was deleted meanwhile").hint("repeat the command");
         let image = ImageRef { name: self.image.clone().ok_or_else(gone)?, digest: None };
         let mut names = (1..=u16::MAX).filter_map(|number| format!("nginx{number}").parse::<Name>().ok());
-        let name = names.find(|name| crate::admit::container::free(snapshot, name).is_ok()).ok_or_else(gone)?;
+        let name = names.find(|name| crate::admit::container::check_name_available(state, name).is_ok()).ok_or_else(gone)?;
         let on = |server: &Name, ports: &[u16]| {
             let publish = ports.iter().copied().map(port).collect();
             let new = Webserver {
@@ -131,14 +131,14 @@ impl Site {
                 trusted_proxies: Vec::new(),
                 quiet: false,
             };
-            revise(control, world, &name, self.added(&name, new)?.into())
+            upsert(control, cached, &name, self.add_to_webserver(&name, new)?.into())
         };
         let mut tries =
-            here.into_iter().chain(snapshot.servers.keys()).map(|server| on(server, &[80, 443]).or_else(|_| on(server, &[80])));
+            here.into_iter().chain(state.servers.keys()).map(|server| on(server, &[80, 443]).or_else(|_| on(server, &[80])));
         tries.next().ok_or_else(gone)?.or_else(|first| tries.flatten().next().ok_or(first))
     }
 
-    fn added(&self, name: &Name, mut own: Webserver) -> Result<Webserver> {
+    fn add_to_webserver(&self, name: &Name, mut own: Webserver) -> Result<Webserver> {
         let Self { host, backend, .. } = self;
         let site = own.sites.entry(host.clone()).or_default();
         if !site.backend.is_empty() && site.backend != *backend {
@@ -158,13 +158,13 @@ impl Site {
 }
 
 /// The decision that removes the site of an app that is forgotten. The web server stays, for others.
-pub fn unpublish(control: &Control, world: &World, record: &AppRecord) -> Result<Decision> {
+pub fn unpublish(control: &Control, cached: &CachedState, record: &AppRecord) -> Result<Decision> {
     let host = record.url.as_deref().and_then(Address::parse).map(|address| address.part(UrlPart::Host)).unwrap_or_default();
-    let Some((name, own)) = webserver(&world.snapshot, &host) else { return Ok(Decision::default()) };
+    let Some((name, own)) = webserver(&cached.state, &host) else { return Ok(Decision::default()) };
     let mut own = own.clone();
     match own.sites.remove(&host) {
         Some(site) if site.backend.starts_with(&format!("{}.app:", record.name)) && site.paths.is_empty() => {
-            revise(control, world, name, own.into())
+            upsert(control, cached, name, own.into())
         }
         _ => Ok(Decision::default()),
     }

@@ -2,29 +2,29 @@
 
 use super::{
     super::{
-        containers::lone,
-        images::{self, lines},
+        containers::find_standalone,
+        images::{self, stream_image_task},
         transfers::steps,
         volumes::{create_volume, delete_volume},
-        write::{Decision, change, heard, planned, settled},
+        write::{Decision, change, state_with_liveness, wait_for_reports, wait_until_planned},
     },
-    image_key, with,
+    image_key, state_with_image,
 };
 use crate::{
     Control, admit,
     clock::now,
     commits::{self, Progress, Subject},
     volumes,
-    world::World,
+    world::CachedState,
 };
 use api::{
-    Error, InstanceId, Result, Snapshot,
+    ClusterState, Error, InstanceId, Result,
     image::ImageRecord,
     key,
     server::Liveness,
     spec::{ContainerSpec, Offers, Power},
     transfer::{Transfer, TransferRequest},
-    view::{Changed, CloneRequest},
+    view::{ChangeSummary, CloneRequest},
     volume::{order::Origin, request::NewVolume},
 };
 use axum::{
@@ -42,7 +42,7 @@ use std::{
 use wire::server::{ApiError, Body};
 
 /// A clone that is asked for.
-struct Cloning {
+struct ClonePlan {
     subject: Subject,
     request: CloneRequest,
     /// The new container, before its image is there.
@@ -56,37 +56,37 @@ pub async fn clone(
     Path(target): Path<String>,
     Body(request): Body<CloneRequest>,
 ) -> Result<Response, ApiError> {
-    heard(&control).await;
-    let snapshot = settled(&control).await;
-    let cloning = Cloning::new(&snapshot, commits::subject(&snapshot, &target.parse()?)?, request);
+    wait_for_reports(&control).await;
+    let state = state_with_liveness(&control).await;
+    let clone_plan = ClonePlan::new(&state, commits::resolve_subject(&state, &target.parse()?)?, request);
     // What cannot be is refused before anything is read.
-    let by_transfer = cloning.transfer(&control.world.now())?.is_some();
+    let by_transfer = clone_plan.transfer(&control.cache.current())?.is_some();
     if !by_transfer {
-        cloning.check_commit(&snapshot)?;
+        clone_plan.check_commit(&state)?;
     }
-    if cloning.request.dry_run {
-        return Ok(Json(Changed { revision: 0, unchanged: false, summary: cloning.summary(&snapshot) }).into_response());
+    if clone_plan.request.dry_run {
+        return Ok(Json(ChangeSummary { revision: 0, unchanged: false, summary: clone_plan.summary(&state) }).into_response());
     }
-    Ok(lines(&control.clone(), move |progress| async move {
+    Ok(stream_image_task(&control.clone(), move |progress| async move {
         if by_transfer {
-            Box::pin(cloning.by_transfer(&control)).await
+            Box::pin(clone_plan.by_transfer(&control)).await
         } else {
-            Box::pin(cloning.by_commit(&control, &progress)).await
+            Box::pin(clone_plan.by_commit(&control, &progress)).await
         }
     }))
 }
 
-impl Cloning {
-    fn new(snapshot: &Snapshot, subject: Subject, request: CloneRequest) -> Self {
+impl ClonePlan {
+    fn new(state: &ClusterState, subject: Subject, request: CloneRequest) -> Self {
         let mut template = subject.template.as_ref().clone();
         // A port of a server leads to one container: the one that was there first.
         template.publish.clear();
-        admit::attach::unaddressed(&mut template);
+        admit::attach::clear_addresses(&mut template);
         let mut volumes = BTreeMap::new();
         for container in &mut template.containers {
-            let anonymous = plan::data::instance_volumes(snapshot, &subject.name, &subject.server, container);
+            let anonymous = plan::data::instance_volumes(state, &subject.name, &subject.server, container);
             container.mounts = [anonymous, std::mem::take(&mut container.mounts)].concat();
-            let is_local = |source: &str| !source.starts_with('/') && !plan::volume::is_shared(snapshot, source);
+            let is_local = |source: &str| !source.starts_with('/') && !plan::volume::is_shared(state, source);
             for mount in container.mounts.iter_mut().filter(|mount| is_local(&mount.source)) {
                 let copy = admit::transfer::copy_name(&request.name, &mount.source);
                 volumes.insert(std::mem::replace(&mut mount.source, copy.clone()), copy);
@@ -109,16 +109,16 @@ impl Cloning {
         Self { subject, request, spec, volumes }
     }
 
-    fn summary(&self, snapshot: &Snapshot) -> Vec<String> {
+    fn summary(&self, state: &ClusterState) -> Vec<String> {
         let first = format!("make container {} of {} as it stands", self.spec.name, self.subject.name);
         let copies = self.volumes.iter().map(|(original, copy)| format!("volume {original} is copied as {copy}"));
-        let warnings = plan::data::warnings::clone_container(snapshot, &self.spec, &self.subject.server);
+        let warnings = plan::data::warnings::clone_container(state, &self.spec, &self.subject.server);
         std::iter::once(first).chain(copies).chain(warnings).collect()
     }
 
     /// The checked transfer that copies a lone container with volumes, as `push` does. None for anything else.
-    fn transfer(&self, world: &World) -> Result<Option<Transfer>> {
-        let source = lone(world, &self.subject.name.parse()?).ok().filter(|_| !self.volumes.is_empty());
+    fn transfer(&self, cached: &CachedState) -> Result<Option<Transfer>> {
+        let source = find_standalone(cached, &self.subject.name.parse()?).ok().filter(|_| !self.volumes.is_empty());
         let Some(source) = source else { return Ok(None) };
         let request = TransferRequest {
             server: self.spec.server.clone(),
@@ -127,48 +127,48 @@ impl Cloning {
             skip_binds: true,
             ..TransferRequest::default()
         };
-        let transfer = admit::transfer::draft(&world.snapshot, &source, &request, now())?;
-        admit::transfer::check(&world.snapshot, &transfer, now()).map(|()| Some(transfer))
+        let transfer = admit::transfer::draft(&cached.state, &source, &request, now())?;
+        admit::transfer::check(&cached.state, &transfer, now()).map(|()| Some(transfer))
     }
 
     /// Runs the transfer to its end. Returns the original's image, on which the clone runs too.
     async fn by_transfer(&self, control: &Control) -> Result<ImageRecord> {
-        let (snapshot, id) = (control.world.now().snapshot, AtomicU64::new(0));
-        let decide = |world: &World| {
+        let (state, id) = (control.cache.current().state, AtomicU64::new(0));
+        let decide = |cached: &CachedState| {
             let removed = || Error::conflict(format!("{} is just being removed", self.subject.name));
-            let transfer = self.transfer(world)?.ok_or_else(removed)?;
+            let transfer = self.transfer(cached)?.ok_or_else(removed)?;
             id.store(transfer.view.id.0, Ordering::Relaxed);
-            steps::begin(world, &transfer)
+            steps::start(cached, &transfer)
         };
         change(control, false, decide).await?;
-        let (id, mut worlds) = (InstanceId(id.load(Ordering::Relaxed)).to_string(), control.world.listen());
+        let (id, mut worlds) = (InstanceId(id.load(Ordering::Relaxed)).to_string(), control.cache.subscribe());
         loop {
             let outcome = transfer_outcome(&worlds.borrow_and_update(), &id);
             match outcome {
-                Some(outcome) => return outcome.and_then(|()| image_of(&snapshot, &self.subject)),
+                Some(outcome) => return outcome.and_then(|()| image_of(&state, &self.subject)),
                 None => worlds.changed().await.map_err(|_| Error::unreachable("the manager is stopping"))?,
             }
         }
     }
 
-    fn check_commit(&self, snapshot: &Snapshot) -> Result<()> {
+    fn check_commit(&self, state: &ClusterState) -> Result<()> {
         let (name, from, server) = (&self.spec.name, &self.subject.name, &self.subject.server);
         for (original, copy) in &self.volumes {
             if let Some(to) = self.spec.server.as_ref().filter(|to| *to != server) {
                 return Err(Error::conflict(format!("volume {original} of {from} can be copied only on {server}"))
                     .hint(format!("clone it there, and then: roost volume move {copy} {to}")));
             }
-            if !admit::volume::named(snapshot, copy).is_empty() {
+            if !admit::volume::views_named(state, copy).is_empty() {
                 return Err(Error::conflict(format!("volume {copy} exists already: choose another name than {name}")));
             }
         }
-        admit::container::create(snapshot, self.spec.clone(), now()).map(drop)
+        admit::container::create(state, self.spec.clone(), now()).map(drop)
     }
 
     /// Makes an image of the original and clones its volumes on its server. A failure deletes the copies again.
     async fn by_commit(&self, control: &Control, progress: &Progress) -> Result<ImageRecord> {
-        let _coming = images::coming(control).await;
-        let image = commits::take(control, &self.subject, self.request.pause, progress).await?;
+        let _coming = images::block_pruning(control).await;
+        let image = commits::commit_with_generated_name(control, &self.subject, self.request.pause, progress).await?;
         let mut copies = Vec::new();
         let mut outcome = self.copy_volumes(control, &mut copies).await;
         if outcome.is_ok() {
@@ -177,7 +177,7 @@ impl Cloning {
         let Err(failure) = outcome else { return Ok(image) };
         for copy in &copies {
             if let Err(error) = delete_volume(control, copy, None, false).await {
-                volumes::note(control, copy, format!("is left of a failed clone: {error}"));
+                volumes::record_event(control, copy, format!("is left of a failed clone: {error}"));
             }
         }
         Err(failure)
@@ -196,31 +196,32 @@ impl Cloning {
 
     async fn store(&self, control: &Control, image: &ImageRecord) -> Result<()> {
         let spec = ContainerSpec { template: commits::with_image(&self.spec.template, image), ..self.spec.clone() };
-        let made = change(control, false, |world| {
-            let spec = admit::container::create(&with(&world.snapshot, image), spec.clone(), now())?;
-            let decision = Decision::saying(format!("make container {}", spec.name)).put(world, image_key(image), image)?;
-            decision.put(world, key::of(key::CONTAINERS, &spec.name), &spec)
+        let made = change(control, false, |cached| {
+            let spec = admit::container::create(&state_with_image(&cached.state, image), spec.clone(), now())?;
+            let decision =
+                Decision::with_summary(format!("make container {}", spec.name)).put(cached, image_key(image), image)?;
+            decision.put(cached, key::for_name(key::CONTAINERS, &spec.name), &spec)
         });
         made.await?;
-        planned(control, &spec.name).await;
+        wait_until_planned(control, &spec.name).await;
         Ok(())
     }
 }
 
 /// How a transfer has ended. A failed one counts as ended while its cleanup waits for a lost server.
-fn transfer_outcome(world: &World, id: &str) -> Option<Result<()>> {
-    let error = match world.snapshot.transfers.get(id) {
-        Some(open) => Some(open.view.error.clone().filter(|_| world.snapshot.liveness(&open.view.to) == Liveness::Lost)?),
-        None => world.ended_transfers.get(id).and_then(|ended| ended.error.clone()),
+fn transfer_outcome(cached: &CachedState, id: &str) -> Option<Result<()>> {
+    let error = match cached.state.transfers.get(id) {
+        Some(open) => Some(open.view.error.clone().filter(|_| cached.state.liveness(&open.view.to) == Liveness::Lost)?),
+        None => cached.ended_transfers.get(id).and_then(|ended| ended.error.clone()),
     };
     Some(error.map_or(Ok(()), Err))
 }
 
 /// The record of the image that a container runs. If the image has lost its name, the record has only the container's reference.
-fn image_of(snapshot: &Snapshot, subject: &Subject) -> Result<ImageRecord> {
+fn image_of(state: &ClusterState, subject: &Subject) -> Result<ImageRecord> {
     let image = &subject.template.containers.first().ok_or_else(|| Error::failed("the pod has no containers"))?.image;
     let digest = image.digest.clone().unwrap_or_default();
-    let known = snapshot.images.values().find(|record| record.digest == digest).map(|record| record.as_ref().clone());
+    let known = state.images.values().find(|record| record.digest == digest).map(|record| record.as_ref().clone());
     Ok(known.unwrap_or_else(|| ImageRecord {
         name: image.name.clone(),
         digest,

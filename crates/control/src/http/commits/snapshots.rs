@@ -2,10 +2,10 @@
 
 use super::{
     super::{
-        Answer,
-        containers::lone,
+        JsonResult,
+        containers::find_standalone,
         images,
-        write::{Decision, Trying, change},
+        write::{Decision, DryRun, change},
     },
     image_key,
 };
@@ -13,14 +13,14 @@ use crate::{
     Control, admit,
     commits::{self, Progress, Subject},
     settled, volumes,
-    world::World,
+    world::CachedState,
 };
 use api::{
     Error, Name, Result, Target,
     image::{EXPIRE_LABEL, ImageRecord, VOLUMES_LABEL},
     key,
     spec::{ContainerSpec, Power},
-    view::{Changed, CommitOrder, SnapshotRequest},
+    view::{ChangeSummary, CommitOrder, SnapshotRequest},
     volume::{order::Snapshots, request::ContainerSchedule},
 };
 use axum::{
@@ -31,62 +31,66 @@ use std::collections::BTreeSet;
 use wire::server::Body;
 
 /// A snapshot that may be taken.
-pub struct Taking {
+pub struct PendingSnapshot {
     pub container: Name,
     pub name: String,
     subject: Subject,
     order: CommitOrder,
 }
 
-impl Taking {
-    pub fn admit(world: &World, target: &Target, request: &SnapshotRequest) -> Result<Self> {
-        let (snapshot, container) = (&world.snapshot, lone(world, target)?.name.clone());
-        let name = admit::snapshot::name(snapshot, &container, request.name.as_deref())?;
-        let subject = commits::subject(snapshot, target)?;
+impl PendingSnapshot {
+    pub fn admit(cached: &CachedState, target: &Target, request: &SnapshotRequest) -> Result<Self> {
+        let (state, container) = (&cached.state, find_standalone(cached, target)?.name.clone());
+        let name = admit::snapshot::choose_name(state, &container, request.name.as_deref())?;
+        let subject = commits::resolve_subject(state, target)?;
         let volumes: BTreeSet<&str> = subject.template.volumes().filter(|_| request.volumes).collect();
         for volume in &volumes {
-            let server = Some(&subject.server).filter(|_| !snapshot.volumes.contains_key(*volume));
-            admit::volume::snapshot_server(snapshot, &admit::volume::find(snapshot, volume, server)?)?;
+            let server = Some(&subject.server).filter(|_| !state.volumes.contains_key(*volume));
+            admit::volume::snapshot_server(state, &admit::volume::find(state, volume, server)?)?;
         }
-        let mut order = commits::order(&subject, Some(&name), request.pause);
+        let mut order = commits::commit_order(&subject, Some(&name), request.pause);
         order.change.labels.extend((!volumes.is_empty()).then(|| (VOLUMES_LABEL.to_owned(), Vec::from_iter(volumes).join(","))));
         order.change.labels.extend(request.expire.map(|kept| (EXPIRE_LABEL.to_owned(), kept.0.to_string())));
         Ok(Self { container, name, subject, order })
     }
 
-    pub async fn take(&self, control: &Control, progress: &Progress) -> Result<ImageRecord> {
+    pub async fn create(&self, control: &Control, progress: &Progress) -> Result<ImageRecord> {
         let Self { container, name, subject, order } = self;
-        let _coming = images::coming(control).await;
+        let _coming = images::block_pruning(control).await;
         let image = ImageRecord {
             name: commits::snapshot_name(container, name),
             ..commits::commit(control, subject, order, progress).await?
         };
-        let written = change(control, false, |world| {
-            admit::snapshot::name(&world.snapshot, container, Some(name))?;
-            Decision::saying(format!("make snapshot {name} of {container}")).put(world, image_key(&image), &image)
+        let written = change(control, false, |cached| {
+            admit::snapshot::choose_name(&cached.state, container, Some(name))?;
+            Decision::with_summary(format!("make snapshot {name} of {container}")).put(cached, image_key(&image), &image)
         });
         written.await.map(|_| image.clone())
     }
 }
 
 /// Deletes a snapshot, with those of its volumes.
-pub async fn discard(control: &Control, image: &ImageRecord, trying: Trying) -> Result<Changed> {
-    if let Some(order) = Snapshots::of(&image.config.labels).filter(|_| !trying.dry_run) {
-        let _allowed = images::delete(control, image, Trying { dry_run: true }).await.map_err(|error| error.0)?;
-        let snapshot = control.world.now().snapshot;
-        let servers: BTreeSet<Name> =
-            order.volumes.iter().flat_map(|name| admit::volume::named(&snapshot, name)).filter_map(|view| view.server).collect();
+pub async fn delete_snapshot(control: &Control, image: &ImageRecord, query: DryRun) -> Result<ChangeSummary> {
+    if let Some(order) = Snapshots::from_labels(&image.config.labels).filter(|_| !query.dry_run) {
+        let _allowed = images::delete(control, image, DryRun { dry_run: true }).await.map_err(|error| error.0)?;
+        let state = control.cache.current().state;
+        let servers: BTreeSet<Name> = order
+            .volumes
+            .iter()
+            .flat_map(|name| admit::volume::views_named(&state, name))
+            .filter_map(|view| view.server)
+            .collect();
         for server in &servers {
-            volumes::call::<()>(control, server, "forget", &order).await?;
+            volumes::call_agent::<()>(control, server, "forget", &order).await?;
         }
     }
-    Ok(images::delete(control, image, trying).await.map_err(|error| error.0)?.0)
+    Ok(images::delete(control, image, query).await.map_err(|error| error.0)?.0)
 }
 
 /// Stops a container and restores its volumes. It stays stopped, because its own files are still the newer ones.
 pub async fn restore_volumes(control: &Control, spec: &ContainerSpec, order: &Snapshots) -> Result<()> {
-    let snapshot = control.world.now().snapshot;
-    let server = commits::subject(&snapshot, &spec.name.as_str().parse()?)?.server;
+    let state = control.cache.current().state;
+    let server = commits::resolve_subject(&state, &spec.name.as_str().parse()?)?.server;
     if spec.remove_on_exit {
         return Err(Error::conflict(format!(
             "{} was started with --rm, so stopping it for the restore would remove it",
@@ -94,58 +98,64 @@ pub async fn restore_volumes(control: &Control, spec: &ContainerSpec, order: &Sn
         )));
     }
     for name in &order.volumes {
-        admit::volume::at_rest(&snapshot, name)?;
+        admit::volume::check_not_busy(&state, name)?;
         if !volumes::inspect(control, &server, name).await?.snapshots.iter().any(|one| one.name == order.name) {
             return Err(Error::not_found(format!("volume {name} has no snapshot {} on {server}", order.name)));
         }
     }
-    power(control, &spec.name, Power::Off).await?;
-    let restored = match settled::settled(control).await.contains(&server) {
+    set_power(control, &spec.name, Power::Off).await?;
+    let restored = match settled::wait_until_applied(control).await.contains(&server) {
         true => Err(Error::unreachable(format!("server {server} does not answer"))),
-        false => volumes::call(control, &server, "restore", order).await,
+        false => volumes::call_agent(control, &server, "restore", order).await,
     };
     if restored.is_err() {
-        power(control, &spec.name, spec.power).await?;
+        set_power(control, &spec.name, spec.power).await?;
     }
     restored
 }
 
-async fn power(control: &Control, name: &Name, power: Power) -> Result<Changed> {
-    let decide = |world: &World| {
-        let spec = lone(world, &name.as_str().parse()?)?;
+async fn set_power(control: &Control, name: &Name, power: Power) -> Result<ChangeSummary> {
+    let decide = |cached: &CachedState| {
+        let spec = find_standalone(cached, &name.as_str().parse()?)?;
         Decision::default().put(
-            world,
-            key::of(key::CONTAINERS, name),
+            cached,
+            key::for_name(key::CONTAINERS, name),
             &ContainerSpec { power, restarts: spec.restarts + 1, ..spec.as_ref().clone() },
         )
     };
     change(control, false, decide).await
 }
 
-pub async fn schedule(State(control): State<Control>, Path(target): Path<String>) -> Answer<ContainerSchedule> {
-    let world = control.world.now();
-    Ok(Json(world.schedules.get(&lone(&world, &target.parse()?)?.name).map(|plan| plan.as_ref().clone()).unwrap_or_default()))
+pub async fn schedule(State(control): State<Control>, Path(target): Path<String>) -> JsonResult<ContainerSchedule> {
+    let cached = control.cache.current();
+    Ok(Json(
+        cached
+            .schedules
+            .get(&find_standalone(&cached, &target.parse()?)?.name)
+            .map(|plan| plan.as_ref().clone())
+            .unwrap_or_default(),
+    ))
 }
 
 pub async fn set_schedule(
     State(control): State<Control>,
     Path(target): Path<String>,
-    Query(trying): Query<Trying>,
+    Query(query): Query<DryRun>,
     Body(plan): Body<ContainerSchedule>,
-) -> Answer<Changed> {
+) -> JsonResult<ChangeSummary> {
     let target: Target = target.parse()?;
     let schedule = admit::volume::settings::schedule(plan.schedule, None, None)?;
-    let changed = change(&control, trying.dry_run, |world| {
-        let key = key::of(key::SCHEDULES, &lone(world, &target)?.name);
+    let changed = change(&control, query.dry_run, |cached| {
+        let key = key::for_name(key::SCHEDULES, &find_standalone(cached, &target)?.name);
         let Some(schedule) = schedule else {
-            return Ok(Decision::saying(format!("take no more snapshots of {target}")).delete(world, key));
+            return Ok(Decision::with_summary(format!("take no more snapshots of {target}")).delete(cached, key));
         };
-        Taking::admit(
-            world,
+        PendingSnapshot::admit(
+            cached,
             &target,
             &SnapshotRequest { name: None, volumes: plan.volumes, expire: None, pause: true, dry_run: true },
         )?;
-        Decision::saying(format!("take a snapshot of {target} every {}", schedule.every)).put(world, key, &plan)
+        Decision::with_summary(format!("take a snapshot of {target} every {}", schedule.every)).put(cached, key, &plan)
     });
     Ok(Json(changed.await?))
 }

@@ -1,9 +1,9 @@
 //! The ways out: to a registry, and as an archive.
 
-use super::{Answer, Streamed, admit, ask};
-use crate::{Control, agents::explain, proxy};
+use super::{JsonResult, StreamResult, admit, start_on_agent};
+use crate::{Control, agents::with_server_name, proxy};
 use api::{
-    Error, Name, Result, Snapshot,
+    ClusterState, Error, Name, Result,
     image::{HistoryEntry, ImageRecord},
     path,
     view::{ArchiveFormat, PushRequest},
@@ -20,27 +20,27 @@ use serde::Deserialize;
 use wire::server::Body;
 
 /// A server that has the content: this one if it can be, since it has what was pushed as well.
-fn holder(control: &Control, snapshot: &Snapshot, record: &ImageRecord) -> Result<Name> {
-    let has = |server: &Name| snapshot.reports.get(server).is_some_and(|report| report.images.contains(&record.digest));
+fn holder(control: &Control, state: &ClusterState, record: &ImageRecord) -> Result<Name> {
+    let has = |server: &Name| state.reports.get(server).is_some_and(|report| report.images.contains(&record.digest));
     if record.unusable.is_some() || has(&control.server) {
         return Ok(control.server.clone());
     }
-    let alive = |server: &&Name| has(server) && crate::admit::container::present(snapshot, server).is_ok();
-    let found = snapshot.reports.keys().find(alive).cloned();
+    let alive = |server: &&Name| has(server) && crate::admit::container::check_server_alive(state, server).is_ok();
+    let found = state.reports.keys().find(alive).cloned();
     // One that was pushed a moment ago may not be unpacked yet.
     Ok(found.unwrap_or_else(|| control.server.clone()))
 }
 
 /// `POST /v1/images:push`
-pub async fn push(State(control): State<Control>, Body(request): Body<PushRequest>) -> Streamed {
-    let world = control.world.now();
-    let way = world.registry.way_to(&request.to);
+pub async fn push(State(control): State<Control>, Body(request): Body<PushRequest>) -> StreamResult {
+    let cached = control.cache.current();
+    let way = cached.registry.for_image(&request.to);
     let (insecure, connection) = (request.insecure || way.insecure, way.connection());
-    let snapshot = world.snapshot;
-    let record = admit::image::find(&snapshot, &request.image)?;
-    let server = holder(&control, &snapshot, record)?;
+    let state = cached.state;
+    let record = admit::image::find(&state, &request.image)?;
+    let server = holder(&control, &state, record)?;
     let request = PushRequest { image: record.target().to_owned(), insecure, connection, ..request };
-    let lines = ask(&proxy::agent(&control, &snapshot, &server)?, &server, "push", &request).await?;
+    let lines = start_on_agent(&proxy::agent(&control, &state, &server)?, &server, "push", &request).await?;
     Ok(wire::server::ndjson_results(lines_of(lines).boxed()))
 }
 
@@ -51,28 +51,29 @@ fn lines_of(
 }
 
 /// `GET /v1/images/{name}/history`
-pub async fn history(State(control): State<Control>, Path(name): Path<String>) -> Answer<Vec<HistoryEntry>> {
-    let snapshot = control.world.now().snapshot;
-    let record = admit::image::find(&snapshot, &name)?;
-    let server = holder(&control, &snapshot, record)?;
+pub async fn history(State(control): State<Control>, Path(name): Path<String>) -> JsonResult<Vec<HistoryEntry>> {
+    let state = control.cache.current().state;
+    let record = admit::image::find(&state, &name)?;
+    let server = holder(&control, &state, record)?;
     let target = format!("{}/{}/history", path::IMAGES, path::segment(&record.digest));
-    let told = proxy::agent(&control, &snapshot, &server)?.get(&target).await;
-    Ok(Json(told.map_err(|error| explain(&server, error))?))
+    let told = proxy::agent(&control, &state, &server)?.get(&target).await;
+    Ok(Json(told.map_err(|error| with_server_name(&server, error))?))
 }
 
 /// How it leaves.
 #[derive(Deserialize, JsonSchema)]
-pub struct Export {
+#[schemars(rename = "Export")]
+pub struct ExportQuery {
     /// Form of the archive.
     #[serde(default)]
     format: ArchiveFormat,
 }
 
 /// `GET /v1/images/{name}/export?format=`
-pub async fn export(State(control): State<Control>, Path(name): Path<String>, Query(asked): Query<Export>) -> Streamed {
-    let snapshot = control.world.now().snapshot;
-    let record = admit::image::find(&snapshot, &name)?;
-    let server = holder(&control, &snapshot, record)?;
+pub async fn export(State(control): State<Control>, Path(name): Path<String>, Query(asked): Query<ExportQuery>) -> StreamResult {
+    let state = control.cache.current().state;
+    let record = admit::image::find(&state, &name)?;
+    let server = holder(&control, &state, record)?;
     let format = match asked.format {
         ArchiveFormat::Oci => "oci",
         ArchiveFormat::DockerArchive => "docker-archive",
@@ -81,7 +82,7 @@ pub async fn export(State(control): State<Control>, Path(name): Path<String>, Qu
     let target = format!("{}/{}/export?name={name}&format={format}", path::IMAGES, path::segment(digest));
     let request = Request::builder().uri(&target).body(HttpBody::empty());
     let request = request.map_err(|error| Error::failed(error.to_string()))?;
-    let agent = proxy::agent(&control, &snapshot, &server)?;
-    let answer: Response = agent.forward(request).await.map_err(|error| explain(&server, error))?;
+    let agent = proxy::agent(&control, &state, &server)?;
+    let answer: Response = agent.forward(request).await.map_err(|error| with_server_name(&server, error))?;
     Ok(answer)
 }

@@ -1,8 +1,8 @@
 //! The image of the manager's own program, which containers of ours are made from. It is made when the first one needs it.
 
-use super::{Arrival, Import, bring, coming};
+use super::{ImportQuery, IncomingImage, block_pruning, forward_archive};
 use crate::Control;
-use api::{Error, Result, noun::PROGRAM};
+use api::{Error, Result, noun::ROOST_IMAGE};
 use base::supervise::Scope;
 use std::{collections::BTreeSet, fs, io, os::unix::fs::MetadataExt as _};
 use tarball::write::{Archive, Meta};
@@ -12,17 +12,21 @@ use tokio::sync::mpsc;
 const CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
 /// Makes it, unless it was made after this program was installed. Containers that exist keep the image that they have.
-pub async fn make(control: &Control) -> Result<()> {
+pub async fn ensure_image(control: &Control) -> Result<()> {
     let installed = fs::metadata("/proc/self/exe").map_or(0, |file| u64::try_from(file.ctime()).unwrap_or(0));
-    if control.world.now().snapshot.images.get(PROGRAM).is_some_and(|image| image.created.0 / 1000 >= installed) {
+    if control.cache.current().state.images.get(ROOST_IMAGE).is_some_and(|image| image.created.0 / 1000 >= installed) {
         return Ok(());
     }
     let archive = Scope::blocking(archive).await.map_err(Error::failed)?;
     let archive = archive.map_err(|error| Error::failed(format!("cannot read this program: {error}")))?;
-    let coming = coming(control).await;
-    let from = bring(control, "import", &Import { name: PROGRAM.to_owned(), server: None }, archive.into()).await?;
-    let (progress, _unheard) = mpsc::channel(super::LINES);
-    Arrival { _coming: coming, name: PROGRAM.to_owned(), from, pulled: None }.end(control, &progress).await.map(drop)
+    let coming = block_pruning(control).await;
+    let lines =
+        forward_archive(control, "import", &ImportQuery { name: ROOST_IMAGE.to_owned(), server: None }, archive.into()).await?;
+    let (progress, _unheard) = mpsc::channel(super::PROGRESS_BUFFER);
+    IncomingImage { _prune_blocker: coming, name: ROOST_IMAGE.to_owned(), lines, pulled: None }
+        .finish(control, &progress)
+        .await
+        .map(drop)
 }
 
 /// The program as `/roost`, with the libraries it needs, if it was built with any.
@@ -31,7 +35,7 @@ fn archive() -> io::Result<Vec<u8>> {
     let mut out = Archive::new(&mut bytes);
     let mut add = |path: String, content: &[u8]| {
         let meta = Meta { path: path.into_bytes(), mode: 0o755, ..Meta::default() };
-        out.file(&meta, content.len() as u64, content)
+        out.write_file(&meta, content.len() as u64, content)
     };
     add("roost".to_owned(), &fs::read("/proc/self/exe")?)?;
     for library in libraries(&fs::read_to_string("/proc/self/maps")?) {
@@ -56,12 +60,12 @@ fn libraries(maps: &str) -> BTreeSet<String> {
 }
 
 /// The cluster as a dry run sees it, if `assume`: with this image, which a real run would have made first.
-pub fn assumed(snapshot: &api::Snapshot, assume: bool) -> api::Snapshot {
-    let mut seen = snapshot.clone();
-    if assume && !seen.images.contains_key(PROGRAM) {
-        let (name, (digest, size, config, created)) = (PROGRAM.to_owned(), Default::default());
+pub fn state_for_dry_run(state: &api::ClusterState, assume: bool) -> api::ClusterState {
+    let mut seen = state.clone();
+    if assume && !seen.images.contains_key(ROOST_IMAGE) {
+        let (name, (digest, size, config, created)) = (ROOST_IMAGE.to_owned(), Default::default());
         let image = api::image::ImageRecord { name, digest, size, config, created, index: None, unusable: None, pulled: None };
-        seen.images.insert(PROGRAM.to_owned(), image.into());
+        seen.images.insert(ROOST_IMAGE.to_owned(), image.into());
     }
     seen
 }

@@ -1,14 +1,14 @@
 //! What nothing needs goes: content on every server, and, when asked for, names nothing is made from.
 
-use super::{Answer, Lines, ask};
+use super::{JsonResult, Lines, start_on_agent};
 use crate::{
     Control, admit,
     http::write::{Decision, change},
-    world::World,
+    world::CachedState,
 };
 use api::{
-    Bytes, Error, Result, Timestamp, image::ON_THEIR_WAY, key, quantity::Span, registry::ManifestRecord, spec::PodTemplate,
-    view::Pruned,
+    Bytes, Error, Result, Timestamp, image::TRANSFERS_IN_PROGRESS, key, quantity::Span, registry::ManifestRecord,
+    spec::PodTemplate, view::Pruned,
 };
 use axum::{
     Json,
@@ -24,22 +24,23 @@ use tokio::{
 };
 
 /// A manifest without a tag stays so long: whoever pushed it may be about to push the index that names it.
-const UNTAGGED: Span = Span::seconds(3600);
+const UNTAGGED_RETENTION: Span = Span::seconds(3600);
 
 /// Pruning waits so long for a moment when no image is on its way. Whoever has more patience asks again.
-const PATIENCE: Duration = Duration::from_secs(10);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// And looks so often.
-const GAP: Duration = Duration::from_millis(10);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A server may take so long to end copies that are on their way to it, and to put out of sight what nothing needs.
-pub const SWEPT: Duration = Duration::from_secs(30);
+pub const SWEEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// So long the answer waits for disks: a minute less than a client waits for an answer ([`wire::client::ANSWER_TIMEOUT`]).
-const GONE: Duration = Duration::from_secs(240);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// How much is to go.
 #[derive(Deserialize, JsonSchema)]
-pub struct Pruning {
+#[schemars(rename = "Pruning")]
+pub struct PruneQuery {
     /// Also names of images that nothing is made from.
     #[serde(default)]
     all: bool,
@@ -50,15 +51,15 @@ pub struct Pruning {
 
 /// Digests of everything that must stay: what a name leads to, what was pushed, what containers and jobs are made from or could
 /// be rolled back to.
-pub fn keep(world: &World) -> BTreeSet<String> {
-    let snapshot = &world.snapshot;
-    let named = snapshot.images.values().flat_map(|record| record.index.iter().chain([&record.digest]).cloned());
-    let pushed = world.manifests.values().map(|record| record.held.digest.clone());
-    let lone = snapshot.containers.values().map(|spec| &spec.template);
-    let jobs = snapshot.jobs.values();
+pub fn needed_digests(cached: &CachedState) -> BTreeSet<String> {
+    let state = &cached.state;
+    let named = state.images.values().flat_map(|record| record.index.iter().chain([&record.digest]).cloned());
+    let pushed = cached.manifests.values().map(|record| record.held.digest.clone());
+    let lone = state.containers.values().map(|spec| &spec.template);
+    let jobs = state.jobs.values();
     let jobs = jobs.flat_map(|job| std::iter::once(&job.template).chain(job.history.iter().map(|old| &old.template)));
     let used = lone.chain(jobs).flat_map(|template| digests(template));
-    let used = used.chain(admit::image::rollback_images(snapshot).map(|(_, digest)| digest.to_owned()));
+    let used = used.chain(admit::image::rollback_images(state).map(|(_, digest)| digest.to_owned()));
     named.chain(pushed).chain(used).collect()
 }
 
@@ -67,9 +68,9 @@ fn digests(template: &PodTemplate) -> impl Iterator<Item = String> + '_ {
 }
 
 /// `POST /v1/images:prune?all=`
-pub async fn prune(State(control): State<Control>, Query(asked): Query<Pruning>) -> Answer<Pruned> {
-    let alone = alone(&control).await?;
-    let changed = change(&control, asked.dry_run, |world| Ok(names(world, asked.all)));
+pub async fn prune(State(control): State<Control>, Query(asked): Query<PruneQuery>) -> JsonResult<Pruned> {
+    let alone = lock_for_pruning(&control).await?;
+    let changed = change(&control, asked.dry_run, |cached| Ok(delete_unused_names(cached, asked.all)));
     let changed = changed.await?;
     let names = if changed.unchanged { 0 } else { changed.summary.len() };
     if asked.dry_run {
@@ -79,42 +80,45 @@ pub async fn prune(State(control): State<Control>, Query(asked): Query<Pruning>)
     let (sender, receiver) = oneshot::channel();
     let own = control.clone();
     control.scope.job(async move {
-        let _ = sender.send(everywhere(&own, alone).await);
+        let _ = sender.send(prune_all_servers(&own, alone).await);
     });
     let freed = receiver.await.map_err(|_| Error::unreachable("the manager is being stopped; what it began goes on"))?;
     Ok(Json(Pruned { names, freed }))
 }
 
 /// Waits for a moment when no image is on its way. Those that come meanwhile do not wait for this.
-pub async fn alone(control: &Control) -> Result<OwnedRwLockWriteGuard<()>> {
+pub async fn lock_for_pruning(control: &Control) -> Result<OwnedRwLockWriteGuard<()>> {
     let gap = async {
         loop {
-            if let Ok(alone) = Arc::clone(&control.coming).try_write_owned() {
+            if let Ok(alone) = Arc::clone(&control.prune_lock).try_write_owned() {
                 return alone;
             }
-            tokio::time::sleep(GAP).await;
+            tokio::time::sleep(LOCK_POLL_INTERVAL).await;
         }
     };
-    timeout(PATIENCE, gap).await.map_err(|_| Error::conflict(ON_THEIR_WAY))
+    timeout(LOCK_TIMEOUT, gap).await.map_err(|_| Error::conflict(TRANSFERS_IN_PROGRESS))
 }
 
 /// Has all servers remove what is not needed, at once. Images may come again as soon as it is out of sight on each.
-async fn everywhere(control: &Control, alone: OwnedRwLockWriteGuard<()>) -> Bytes {
-    let world = control.world.now();
-    let keep: Vec<String> = keep(&world).into_iter().collect();
-    let (snapshot, keep) = (&world.snapshot, &keep);
-    let sweeping = snapshot.reports.keys().map(|server| {
-        let asked = async move { ask(&crate::proxy::agent(control, snapshot, server)?, server, "prune", keep).await };
-        async move { (server, timeout(SWEPT, asked).await.unwrap_or_else(|_| Err(Error::unreachable("it does not answer")))) }
-    });
+async fn prune_all_servers(control: &Control, lock: OwnedRwLockWriteGuard<()>) -> Bytes {
+    let cached = control.cache.current();
+    let keep: Vec<String> = needed_digests(&cached).into_iter().collect();
+    let (state, keep) = (&cached.state, &keep);
+    let sweeping =
+        state.reports.keys().map(|server| {
+            let asked = async move { start_on_agent(&crate::proxy::agent(control, state, server)?, server, "prune", keep).await };
+            async move {
+                (server, timeout(SWEEP_TIMEOUT, asked).await.unwrap_or_else(|_| Err(Error::unreachable("it does not answer"))))
+            }
+        });
     let swept: Vec<(_, Result<Lines<u64>>)> = join_all(sweeping).await;
-    drop(alone);
+    drop(lock);
     // An answer begins when nothing else is in sight; its one line is the number of bytes that went.
     let leaving = swept.into_iter().map(|(server, left)| async move {
         let freed = match left {
             Ok(mut left) => {
                 let late = |_| Some(Err(Error::unreachable("it is still at it")));
-                let line = timeout(GONE, left.next()).await.unwrap_or_else(late);
+                let line = timeout(DELETE_TIMEOUT, left.next()).await.unwrap_or_else(late);
                 line.unwrap_or_else(|| Err(Error::unreachable("it went away")))
             }
             Err(error) => Err(error),
@@ -128,19 +132,19 @@ async fn everywhere(control: &Control, alone: OwnedRwLockWriteGuard<()>) -> Byte
 }
 
 /// Names and manifests that go.
-fn names(world: &World, all: bool) -> Decision {
-    let snapshot = &world.snapshot;
+fn delete_unused_names(cached: &CachedState, all: bool) -> Decision {
+    let state = &cached.state;
     let (mut decision, mut gone) = (Decision::default(), BTreeSet::new());
-    let unused = snapshot.images.values().filter(|record| {
-        all && !record.is_ours() && !in_use(world, &record.digest) && admit::image::user(snapshot, record).is_none()
+    let unused = state.images.values().filter(|record| {
+        all && !record.is_internal() && !in_use(cached, &record.digest) && admit::image::deletion_blocker(state, record).is_none()
     });
     for record in unused {
-        decision = decision.delete(world, format!("{}{}", key::IMAGES, record.name));
+        decision = decision.delete(cached, format!("{}{}", key::IMAGES, record.name));
         decision.summary.push(format!("delete image {}", record.name));
         gone.insert(record.name.as_str());
     }
     let now = Timestamp(base::env::now_millis());
-    let left = snapshot.images.values().filter(|record| !gone.contains(record.name.as_str()));
+    let left = state.images.values().filter(|record| !gone.contains(record.name.as_str()));
     let mut needed: BTreeSet<&str> = left.flat_map(|record| [record.digest.as_str(), record.target()]).collect();
     // What an index that stays consists of stays, and so does what is about something that stays.
     for _ in 0..3 {
@@ -148,14 +152,14 @@ fn names(world: &World, all: bool) -> Decision {
             let held = &record.held;
             needed.contains(held.digest.as_str()) || held.subject.as_deref().is_some_and(|subject| needed.contains(subject))
         };
-        let more: Vec<&Arc<ManifestRecord>> = world.manifests.values().filter(|record| stays(record, &needed)).collect();
+        let more: Vec<&Arc<ManifestRecord>> = cached.manifests.values().filter(|record| stays(record, &needed)).collect();
         needed.extend(more.iter().flat_map(|r| r.held.manifests.iter().map(String::as_str).chain([r.held.digest.as_str()])));
     }
-    for (name, record) in &world.manifests {
-        let fresh = record.pushed.after(UNTAGGED) > now;
+    for (name, record) in &cached.manifests {
+        let fresh = record.pushed.after(UNTAGGED_RETENTION) > now;
         let digest = record.held.digest.as_str();
-        if !needed.contains(digest) && !in_use(world, digest) && (all || !fresh) {
-            decision = decision.delete(world, format!("{}{name}", key::REGISTRY_MANIFESTS));
+        if !needed.contains(digest) && !in_use(cached, digest) && (all || !fresh) {
+            decision = decision.delete(cached, format!("{}{name}", key::REGISTRY_MANIFESTS));
             decision.summary.push(format!("delete manifest {name}"));
         }
     }
@@ -163,11 +167,11 @@ fn names(world: &World, all: bool) -> Decision {
 }
 
 /// Something is made from it, or could be rolled back to it.
-fn in_use(world: &World, digest: &str) -> bool {
-    let snapshot = &world.snapshot;
-    let lone = snapshot.containers.values().any(|spec| digests(&spec.template).any(|used| used == digest));
-    let lone = lone || admit::image::rollback_images(snapshot).any(|(_, kept)| kept == digest);
-    lone || snapshot.jobs.values().any(|job| {
+fn in_use(cached: &CachedState, digest: &str) -> bool {
+    let state = &cached.state;
+    let lone = state.containers.values().any(|spec| digests(&spec.template).any(|used| used == digest));
+    let lone = lone || admit::image::rollback_images(state).any(|(_, kept)| kept == digest);
+    lone || state.jobs.values().any(|job| {
         let old = job.history.iter().any(|old| digests(&old.template).any(|used| used == digest));
         old || digests(&job.template).any(|used| used == digest)
     })

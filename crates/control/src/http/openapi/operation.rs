@@ -19,7 +19,7 @@ enum Body {
 
 /// What comes back when it is not an error.
 #[derive(Clone, Copy)]
-enum Answer {
+enum ResponseBody {
     Json(Type),
     Tar,
     Bytes,
@@ -36,7 +36,7 @@ pub struct Operation {
     summary: &'static str,
     query: Option<Type>,
     body: Option<Body>,
-    answer: Option<Answer>,
+    answer: Option<ResponseBody>,
     /// Instead of the answer, or when the query asks for it: NDJSON with such lines.
     lines: Option<Type>,
     is_deprecated: bool,
@@ -56,22 +56,22 @@ macro_rules! methods {
 }
 methods!(get post put patch delete);
 
-const fn of<T: JsonSchema>() -> Type {
-    Type { schema: SchemaGenerator::subschema_for::<T>, inside: T::json_schema }
+const fn type_of<T: JsonSchema>() -> Type {
+    Type { schema: SchemaGenerator::subschema_for::<T>, inline: T::json_schema }
 }
 
 impl Operation {
     /// The query's fields.
     pub const fn query<T: JsonSchema>(self) -> Self {
-        Self { query: Some(of::<T>()), ..self }
+        Self { query: Some(type_of::<T>()), ..self }
     }
     /// A body of JSON.
     pub const fn takes<T: JsonSchema>(self) -> Self {
-        Self { body: Some(Body::Json(of::<T>())), ..self }
+        Self { body: Some(Body::Json(type_of::<T>())), ..self }
     }
     /// A body of JSON, or none.
     pub const fn may_take<T: JsonSchema>(self) -> Self {
-        Self { body: Some(Body::Optional(of::<T>())), ..self }
+        Self { body: Some(Body::Optional(type_of::<T>())), ..self }
     }
     /// A body that is an archive.
     pub const fn takes_tar(self) -> Self {
@@ -79,35 +79,35 @@ impl Operation {
     }
     /// An answer of JSON.
     pub const fn answers<T: JsonSchema>(self) -> Self {
-        Self { answer: Some(Answer::Json(of::<T>())), ..self }
+        Self { answer: Some(ResponseBody::Json(type_of::<T>())), ..self }
     }
     /// An answer that is an archive.
     pub const fn answers_tar(self) -> Self {
-        Self { answer: Some(Answer::Tar), ..self }
+        Self { answer: Some(ResponseBody::Tar), ..self }
     }
     /// An answer that is a file.
     pub const fn answers_bytes(self) -> Self {
-        Self { answer: Some(Answer::Bytes), ..self }
+        Self { answer: Some(ResponseBody::Bytes), ..self }
     }
     /// An answer of text, in the format of Prometheus.
     pub const fn answers_text(self) -> Self {
-        Self { answer: Some(Answer::Text), ..self }
+        Self { answer: Some(ResponseBody::Text), ..self }
     }
     /// An answer of lines, each JSON.
     pub const fn lines<T: JsonSchema>(self) -> Self {
-        Self { lines: Some(of::<T>()), ..self }
+        Self { lines: Some(type_of::<T>()), ..self }
     }
     /// An answer of JSON or, when watched, a line of the same whenever it has changed.
     pub const fn watched<T: JsonSchema>(self) -> Self {
-        self.query::<super::super::watch::Watching>().answers::<T>().lines::<T>()
+        self.query::<super::super::watch::WatchQuery>().answers::<T>().lines::<T>()
     }
     /// An answer that is a list, or a page of it, and can be watched.
     pub const fn listed<T: JsonSchema>(self) -> Self {
-        self.query::<super::super::list::Listing>().answers::<Vec<T>>().lines::<Vec<T>>()
+        self.query::<super::super::list::ListQuery>().answers::<Vec<T>>().lines::<Vec<T>>()
     }
     /// No answer but a stream of frames.
     pub const fn upgrades(self) -> Self {
-        Self { answer: Some(Answer::Upgrade), ..self }
+        Self { answer: Some(ResponseBody::Upgrade), ..self }
     }
 
     /// Marks an operation that new clients should not use.
@@ -116,9 +116,9 @@ impl Operation {
     }
 
     /// As an Operation Object, with what the braces in its path stand for and what an error looks like.
-    pub fn describe(&self, generator: &mut SchemaGenerator, places: Vec<Value>, error: &Schema) -> Value {
-        let query = self.query.map(|query| parameters(&(query.inside)(generator))).unwrap_or_default();
-        let upgrade = matches!(self.answer, Some(Answer::Upgrade)).then(|| {
+    pub fn describe(&self, generator: &mut SchemaGenerator, path_parameters: Vec<Value>, error: &Schema) -> Value {
+        let query = self.query.map(|query| parameters(&(query.inline)(generator))).unwrap_or_default();
+        let upgrade = matches!(self.answer, Some(ResponseBody::Upgrade)).then(|| {
             let description = "What the connection goes on as; beside `Connection: Upgrade`.";
             let schema = json!({"type": "string", "default": stream::PROTOCOL});
             json!({"name": "Upgrade", "in": "header", "required": true, "description": description, "schema": schema})
@@ -127,7 +127,7 @@ impl Operation {
             "operationId": self.id,
             "tags": [self.tag()],
             "summary": self.summary,
-            "parameters": places.into_iter().chain(query).chain(upgrade).collect::<Vec<_>>(),
+            "parameters": path_parameters.into_iter().chain(query).chain(upgrade).collect::<Vec<_>>(),
             "responses": self.responses(generator, error),
         });
         if self.is_deprecated {
@@ -152,11 +152,11 @@ impl Operation {
 
     fn responses(&self, generator: &mut SchemaGenerator, error: &Schema) -> Value {
         let answer = self.answer.and_then(|answer| match answer {
-            Answer::Json(answer) => Some(json_of(answer, generator)),
-            Answer::Tar => Some(archive()),
-            Answer::Bytes => Some(("application/octet-stream", json!({}))),
-            Answer::Text => Some(("text/plain", json!({"schema": {"type": "string"}}))),
-            Answer::Upgrade => None,
+            ResponseBody::Json(answer) => Some(json_of(answer, generator)),
+            ResponseBody::Tar => Some(archive()),
+            ResponseBody::Bytes => Some(("application/octet-stream", json!({}))),
+            ResponseBody::Text => Some(("text/plain", json!({"schema": {"type": "string"}}))),
+            ResponseBody::Upgrade => None,
         });
         let lines = self.lines.map(|line| (NDJSON, json_of(line, generator).1));
         let description = match (&answer, &lines) {
@@ -200,27 +200,27 @@ fn json_of(of: Type, generator: &mut SchemaGenerator) -> (&'static str, Value) {
 }
 
 /// What the last braces of a path's beginning stand for.
-pub struct Place {
-    begin: &'static str,
+pub struct PathParameter {
+    prefix: &'static str,
     description: &'static str,
-    of: Type,
+    value_type: Type,
 }
 
-impl Place {
+impl PathParameter {
     /// In paths that begin so, a `T`.
-    pub const fn new<T: JsonSchema>(begin: &'static str, description: &'static str) -> Self {
-        Self { begin, description, of: of::<T>() }
+    pub const fn new<T: JsonSchema>(prefix: &'static str, description: &'static str) -> Self {
+        Self { prefix, description, value_type: type_of::<T>() }
     }
 
     /// Does this path have it?
     pub fn is_in(&self, path: &str) -> bool {
-        path.strip_prefix(self.begin).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        path.strip_prefix(self.prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
     /// As a Parameter Object.
     pub fn describe(&self, generator: &mut SchemaGenerator) -> Value {
-        let name = self.begin.rsplit(['{', '}']).nth(1).unwrap_or_default();
-        let schema = (self.of.schema)(generator);
+        let name = self.prefix.rsplit(['{', '}']).nth(1).unwrap_or_default();
+        let schema = (self.value_type.schema)(generator);
         json!({"name": name, "in": "path", "required": true, "description": self.description, "schema": schema})
     }
 }

@@ -9,7 +9,7 @@ pub struct Type {
     /// A reference into the components, or the whole when it has no name of its own.
     pub schema: fn(&mut SchemaGenerator) -> Schema,
     /// The whole.
-    pub inside: fn(&mut SchemaGenerator) -> Schema,
+    pub inline: fn(&mut SchemaGenerator) -> Schema,
 }
 
 /// Makes schemas for this API. One schema serves requests and answers: what may be left out of a request is not promised in an
@@ -55,11 +55,11 @@ pub fn parameters(query: &Schema) -> Vec<Value> {
     let fields = query.get("properties").and_then(Value::as_object).into_iter().flatten();
     fields
         .map(|(name, schema)| {
-            let mut schema = present(schema.clone());
+            let mut schema = without_null(schema.clone());
             let description = schema.as_object_mut().and_then(|schema| schema.remove("description"));
             let mut out = json!({"name": name, "in": "query", "required": required(name), "schema": schema});
             if let Some(Value::String(text)) = description {
-                out["description"] = plain(&text).into();
+                out["description"] = strip_doc_links(&text).into();
             }
             out
         })
@@ -67,7 +67,7 @@ pub fn parameters(query: &Schema) -> Vec<Value> {
 }
 
 /// Without the `null` of what may be absent: a query has no way to say it.
-fn present(mut schema: Value) -> Value {
+fn without_null(mut schema: Value) -> Value {
     let Some(object) = schema.as_object_mut() else { return schema };
     if object.get("default") == Some(&Value::Null) {
         object.remove("default");
@@ -94,16 +94,16 @@ fn present(mut schema: Value) -> Value {
 
 /// What the derived schema says, said so that common generators of clients make a good type of it.
 fn tidy(schema: &mut Schema) {
-    enumeration(schema);
-    keyed(schema);
+    simplify_enum(schema);
+    simplify_map(schema);
     if let Some(Value::String(text)) = schema.get_mut("description") {
-        *text = plain(text);
+        *text = strip_doc_links(text);
     }
     transform_subschemas(&mut tidy, schema);
 }
 
 /// A choice of texts is an `enum`, with what each means in the description, rather than a choice of schemas with one text each.
-fn enumeration(schema: &mut Schema) {
+fn simplify_enum(schema: &mut Schema) {
     let Some(Value::Array(choices)) = schema.get("oneOf") else { return };
     let texts: Option<Vec<&str>> = choices.iter().map(|choice| choice.get("const")?.as_str()).collect();
     let Some(texts) = texts else { return };
@@ -120,7 +120,7 @@ fn enumeration(schema: &mut Schema) {
 }
 
 /// A map whose keys have a form: `additionalProperties` and `propertyNames`, which more generators know than `patternProperties`.
-fn keyed(schema: &mut Schema) {
+fn simplify_map(schema: &mut Schema) {
     let Some(Value::Object(patterns)) = schema.get("patternProperties") else { return };
     if patterns.len() != 1 || schema.get("additionalProperties") != Some(&Value::Bool(false)) {
         return;
@@ -132,6 +132,6 @@ fn keyed(schema: &mut Schema) {
 }
 
 /// A doc comment without the brackets of links into the code.
-fn plain(text: &str) -> String {
+fn strip_doc_links(text: &str) -> String {
     text.replace("[`", "`").replace("`]", "`").replace("`crate::", "`")
 }

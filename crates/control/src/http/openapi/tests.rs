@@ -9,20 +9,20 @@ use axum::{Router, body::Body, http::Request};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use tower::ServiceExt as _;
-use wire::identity::Who;
+use wire::identity::Principal;
 
 /// Every value in a document with where it stands, the document itself first.
-fn walk<'a>(value: &'a Value, at: &str, see: &mut impl FnMut(&str, &'a Value)) {
-    see(at, value);
+fn walk<'a>(value: &'a Value, at: &str, visit: &mut impl FnMut(&str, &'a Value)) {
+    visit(at, value);
     match value {
-        Value::Object(fields) => fields.iter().for_each(|(key, inner)| walk(inner, &format!("{at}/{key}"), see)),
-        Value::Array(items) => items.iter().enumerate().for_each(|(n, inner)| walk(inner, &format!("{at}/{n}"), see)),
+        Value::Object(fields) => fields.iter().for_each(|(key, inner)| walk(inner, &format!("{at}/{key}"), visit)),
+        Value::Array(items) => items.iter().enumerate().for_each(|(n, inner)| walk(inner, &format!("{at}/{n}"), visit)),
         _ => {}
     }
 }
 
 /// Each operation object with its method and path.
-fn described(document: &Value) -> impl Iterator<Item = (String, &Value)> {
+fn operation_objects(document: &Value) -> impl Iterator<Item = (String, &Value)> {
     let paths = document["paths"].as_object().unwrap().iter();
     paths.flat_map(|(path, item)| {
         item.as_object().unwrap().iter().map(move |(method, operation)| (format!("{method} {path}"), operation))
@@ -30,7 +30,7 @@ fn described(document: &Value) -> impl Iterator<Item = (String, &Value)> {
 }
 
 #[test]
-fn every_reference_leads_to_a_schema() {
+fn every_reference_resolves_to_a_schema() {
     let document = describe();
     let mut references = 0;
     walk(&document, "#", &mut |at, value| {
@@ -72,11 +72,11 @@ fn schemas_have_their_types_names_and_descriptions() {
 }
 
 #[test]
-fn every_operation_is_whole() {
+fn every_operation_is_complete() {
     let document = describe();
     assert_eq!(document["openapi"], "3.1.0");
     let (mut ids, mut count) = (BTreeSet::new(), 0);
-    for (at, operation) in described(&document) {
+    for (at, operation) in operation_objects(&document) {
         count += 1;
         let id = operation["operationId"].as_str().unwrap();
         assert!(ids.insert(id), "{at}: another operation is named {id}");
@@ -97,13 +97,16 @@ fn every_operation_is_whole() {
         assert!(!at.starts_with("get ") || operation.get("requestBody").is_none(), "{at} takes a body");
     }
     assert_eq!(count, super::operations().count() + super::OLD_PATHS.len(), "an operation stands twice in the table");
-    assert!(super::places().all(|place| super::operations().any(|operation| place.is_in(operation.path))), "a place is nowhere");
+    assert!(
+        super::path_parameters().all(|place| super::operations().any(|operation| place.is_in(operation.path))),
+        "a place is nowhere"
+    );
 }
 
 #[test]
-fn what_stands_in_braces_is_described() {
+fn every_path_parameter_is_described() {
     let document = describe();
-    for (at, operation) in described(&document) {
+    for (at, operation) in operation_objects(&document) {
         let named: Vec<&str> = at.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).collect();
         let places = operation["parameters"].as_array().unwrap().iter().filter(|parameter| parameter["in"] == "path");
         let listed: Vec<&str> = places.map(|place| place["name"].as_str().unwrap()).collect();
@@ -112,7 +115,7 @@ fn what_stands_in_braces_is_described() {
 }
 
 #[test]
-fn streams_say_what_their_lines_are() {
+fn streams_declare_their_line_schema() {
     let document = describe();
     let answer = |path: &str| document["paths"][path]["get"]["responses"]["200"]["content"].clone();
     let line = |path: &str| answer(path)["application/x-ndjson"]["schema"].clone();
@@ -121,7 +124,7 @@ fn streams_say_what_their_lines_are() {
     assert_eq!(line("/v1/events")["$ref"], "#/components/schemas/Event");
     assert_eq!(answer("/v1/events")["application/json"]["schema"]["items"], line("/v1/events"));
     assert_eq!(line("/v1/jobs"), answer("/v1/jobs")["application/json"]["schema"]);
-    let operations = described(&document).filter(|(_, operation)| operation.to_string().contains("x-ndjson"));
+    let operations = operation_objects(&document).filter(|(_, operation)| operation.to_string().contains("x-ndjson"));
     for (at, operation) in operations {
         let text = operation["responses"]["200"]["description"].as_str().unwrap();
         assert!(text.contains("of a line"), "{at}: {text}");
@@ -166,7 +169,7 @@ fn paths(router: &Router) -> BTreeSet<String> {
 async fn methods(router: &Router, path: &str) -> BTreeSet<String> {
     let real = path.replace(['{', '}'], "");
     let mut request = Request::builder().method("PROBE").uri(&real).body(Body::empty()).unwrap();
-    request.extensions_mut().insert(Who::Root);
+    request.extensions_mut().insert(Principal::Root);
     let answer = router.clone().oneshot(request).await.unwrap();
     assert_eq!(answer.status(), 405, "{path} is not there");
     let allowed = answer.headers()["allow"].to_str().unwrap().to_ascii_lowercase();
@@ -189,7 +192,7 @@ async fn the_table_and_the_routers_list_the_same() {
 
 /// An image named `build` could not be shown, nor one named `load` be deleted, while those words stood where names do.
 #[test]
-fn no_word_of_a_path_stands_where_another_has_a_name() {
+fn no_fixed_path_segment_shadows_a_name() {
     let listed: BTreeSet<&str> = super::operations().map(|operation| operation.path).collect();
     for path in &listed {
         for (at, _) in path.match_indices("/{") {
@@ -201,7 +204,7 @@ fn no_word_of_a_path_stands_where_another_has_a_name() {
 }
 
 /// Whether an operation reads this field of the query: then it refuses what is neither true nor false before it does anything.
-async fn reads(router: &Router, operation: &Operation, field: &str) -> bool {
+async fn reads_query_field(router: &Router, operation: &Operation, field: &str) -> bool {
     let path = operation
         .path
         .replace("{id}", "nothing")
@@ -210,7 +213,7 @@ async fn reads(router: &Router, operation: &Operation, field: &str) -> bool {
         .replace("{slot}", "1");
     let method = operation.method.to_ascii_uppercase();
     let mut request = Request::builder().method(&*method).uri(format!("{path}?{field}=perhaps")).body(Body::empty()).unwrap();
-    request.extensions_mut().insert(Who::Root);
+    request.extensions_mut().insert(Principal::Root);
     let answer = router.clone().oneshot(request).await.unwrap();
     if answer.status() != 400 {
         return false;
@@ -231,7 +234,7 @@ async fn the_table_and_the_handlers_know_the_same_queries() {
         for field in ["watch", "follow", "force", "dry_run"] {
             let listed = parameters.iter().any(|parameter| parameter["in"] == "query" && parameter["name"] == field);
             let at = format!("{} {}: {field}", operation.method, operation.path);
-            assert_eq!(reads(&router, operation, field).await, listed, "{at} is read, or else listed, but not both");
+            assert_eq!(reads_query_field(&router, operation, field).await, listed, "{at} is read, or else listed, but not both");
         }
     }
 }

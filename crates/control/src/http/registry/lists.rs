@@ -1,10 +1,10 @@
 //! What there is: repositories, tags, and manifests about others.
 
 use super::{Reply, asked::Reference};
-use crate::world::World;
+use crate::world::CachedState;
 use api::{
     image::ImageRecord,
-    registry::{Code, HeldManifest, ManifestRecord, Refusal, is_repository, is_tag},
+    registry::{Code, HeldManifest, ManifestRecord, OciError, is_repository, is_tag},
 };
 use axum::{
     Json,
@@ -38,49 +38,49 @@ fn query<T: DeserializeOwned + Default>(uri: &Uri) -> T {
 }
 
 /// Repository and tag of a name, if it can be one in the registry: names with the port of another registry cannot.
-pub fn place(name: &str) -> Option<(&str, &str)> {
+pub fn split_name(name: &str) -> Option<(&str, &str)> {
     name.rsplit_once(':').filter(|(repository, tag)| is_repository(repository) && is_tag(tag))
 }
 
 /// Names of all repositories that have something in them.
-pub fn repositories(world: &World) -> BTreeSet<&str> {
-    let tagged = world.snapshot.images.keys().filter_map(|name| Some(place(name)?.0));
-    tagged.chain(world.manifests.keys().filter_map(|key| Some(key.split_once('@')?.0))).collect()
+pub fn repositories(cached: &CachedState) -> BTreeSet<&str> {
+    let tagged = cached.state.images.keys().filter_map(|name| Some(split_name(name)?.0));
+    tagged.chain(cached.manifests.keys().filter_map(|key| Some(key.split_once('@')?.0))).collect()
 }
 
 /// Images of one repository, by tag.
-pub fn tagged<'a>(world: &'a World, name: &str) -> impl Iterator<Item = (&'a str, &'a ImageRecord)> + use<'a> {
+pub fn tagged_images<'a>(cached: &'a CachedState, name: &str) -> impl Iterator<Item = (&'a str, &'a ImageRecord)> + use<'a> {
     let prefix = format!("{name}:");
-    let own = world.snapshot.images.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix));
-    own.filter_map(|(key, record)| Some((place(key)?.1, record.as_ref())))
+    let own = cached.state.images.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix));
+    own.filter_map(|(key, record)| Some((split_name(key)?.1, record.as_ref())))
 }
 
 /// Manifests of one repository that were pushed there.
-pub fn pushed<'a>(world: &'a World, name: &str) -> impl Iterator<Item = &'a Arc<ManifestRecord>> + use<'a> {
+pub fn pushed_manifests<'a>(cached: &'a CachedState, name: &str) -> impl Iterator<Item = &'a Arc<ManifestRecord>> + use<'a> {
     let prefix = format!("{name}@");
-    world.manifests.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, record)| record)
+    cached.manifests.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, record)| record)
 }
 
 /// The digest of a manifest in a repository, if it is in it.
-pub fn find(world: &World, name: &str, reference: &Reference) -> Result<String, Refusal> {
+pub fn find(cached: &CachedState, name: &str, reference: &Reference) -> Result<String, OciError> {
     let (found, shown) = match reference {
         Reference::Tag(tag) => {
-            let record = world.snapshot.images.get(&format!("{name}:{tag}"));
+            let record = cached.state.images.get(&format!("{name}:{tag}"));
             (record.map(|record| record.target().to_owned()), tag)
         }
         Reference::Digest(digest) => {
-            let is = world.manifests.contains_key(&format!("{name}@{digest}"))
-                || tagged(world, name).any(|(_, record)| record.digest == *digest || record.target() == digest);
+            let is = cached.manifests.contains_key(&format!("{name}@{digest}"))
+                || tagged_images(cached, name).any(|(_, record)| record.digest == *digest || record.target() == digest);
             (is.then(|| digest.clone()), digest)
         }
     };
-    let why = if repositories(world).contains(name) { "has nothing under" } else { "is not there, nor" };
-    found.ok_or_else(|| Refusal::new(Code::ManifestUnknown, format!("repository {name} {why} {shown}")))
+    let why = if repositories(cached).contains(name) { "has nothing under" } else { "is not there, nor" };
+    found.ok_or_else(|| OciError::new(Code::ManifestUnknown, format!("repository {name} {why} {shown}")))
 }
 
 /// One page of a sorted list, and the header that leads to the next.
-fn page<'a>(all: impl Iterator<Item = &'a str>, asked: &Page, path: &str) -> Result<(Vec<&'a str>, Option<String>), Refusal> {
-    let bad = |text: &String| Refusal::new(Code::PaginationNumberInvalid, format!("n={text:?} is not a number of entries"));
+fn page<'a>(all: impl Iterator<Item = &'a str>, asked: &Page, path: &str) -> Result<(Vec<&'a str>, Option<String>), OciError> {
+    let bad = |text: &String| OciError::new(Code::PaginationNumberInvalid, format!("n={text:?} is not a number of entries"));
     let wanted = asked.n.as_ref().map(|text| text.parse::<usize>().map_err(|_| bad(text))).transpose()?;
     let count = wanted.unwrap_or(PAGE_MAX).min(PAGE_MAX);
     let mut rest = all.filter(|entry| asked.last.as_deref().is_none_or(|last| *entry > last));
@@ -90,7 +90,7 @@ fn page<'a>(all: impl Iterator<Item = &'a str>, asked: &Page, path: &str) -> Res
     Ok((entries, link))
 }
 
-fn linked(body: serde_json::Value, link: Option<String>) -> Response {
+fn page_response(body: serde_json::Value, link: Option<String>) -> Response {
     let mut response = Json(body).into_response();
     if let Some(value) = link.and_then(|link| HeaderValue::try_from(link).ok()) {
         response.headers_mut().insert(header::LINK, value);
@@ -100,30 +100,30 @@ fn linked(body: serde_json::Value, link: Option<String>) -> Response {
 
 /// `GET /v2/_catalog`
 pub fn catalog(control: &crate::Control, uri: &Uri) -> Reply {
-    let world = control.world.now();
-    let (repositories, link) = page(repositories(&world).into_iter(), &query(uri), uri.path())?;
-    Ok(linked(json!({"repositories": repositories}), link))
+    let cached = control.cache.current();
+    let (repositories, link) = page(repositories(&cached).into_iter(), &query(uri), uri.path())?;
+    Ok(page_response(json!({"repositories": repositories}), link))
 }
 
 /// `GET /v2/<name>/tags/list`
 pub fn tags(control: &crate::Control, name: &str, uri: &Uri) -> Reply {
-    let world = control.world.now();
-    if !repositories(&world).contains(name) {
-        return Err(Refusal::new(Code::NameUnknown, format!("there is no repository {name}")).into());
+    let cached = control.cache.current();
+    if !repositories(&cached).contains(name) {
+        return Err(OciError::new(Code::NameUnknown, format!("there is no repository {name}")).into());
     }
-    let (tags, link) = page(tagged(&world, name).map(|(tag, _)| tag), &query(uri), uri.path())?;
-    Ok(linked(json!({"name": name, "tags": tags}), link))
+    let (tags, link) = page(tagged_images(&cached, name).map(|(tag, _)| tag), &query(uri), uri.path())?;
+    Ok(page_response(json!({"name": name, "tags": tags}), link))
 }
 
 /// `GET /v2/<name>/referrers/<digest>`
 pub fn referrers(control: &crate::Control, name: &str, digest: &str, uri: &Uri) -> Reply {
-    let world = control.world.now();
+    let cached = control.cache.current();
     let filter = query::<Filter>(uri).artifact_type;
     let wanted = |held: &HeldManifest| {
         held.subject.as_deref() == Some(digest) && filter.as_ref().is_none_or(|kind| held.artifact_type.as_ref() == Some(kind))
     };
     let manifests: Vec<_> =
-        pushed(&world, name).filter(|record| wanted(&record.held)).map(|record| described(&record.held)).collect();
+        pushed_manifests(&cached, name).filter(|record| wanted(&record.held)).map(|record| descriptor(&record.held)).collect();
     let index = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": manifests});
     let mut response = Json(index).into_response();
     response.headers_mut().insert(header::CONTENT_TYPE, INDEX);
@@ -133,7 +133,7 @@ pub fn referrers(control: &crate::Control, name: &str, digest: &str, uri: &Uri) 
     Ok(response)
 }
 
-fn described(held: &HeldManifest) -> serde_json::Value {
+fn descriptor(held: &HeldManifest) -> serde_json::Value {
     let mut value = json!({"mediaType": held.media_type, "digest": held.digest, "size": held.size});
     if let Some(kind) = &held.artifact_type {
         value["artifactType"] = json!(kind);
@@ -165,8 +165,8 @@ mod tests {
 
     #[test]
     fn names_of_other_registries_are_no_repositories() {
-        assert_eq!(place("team/web:1.0"), Some(("team/web", "1.0")));
-        assert_eq!(place("127.0.0.1:5000/web:1"), None);
-        assert_eq!(place("web@sha256:00"), None);
+        assert_eq!(split_name("team/web:1.0"), Some(("team/web", "1.0")));
+        assert_eq!(split_name("127.0.0.1:5000/web:1"), None);
+        assert_eq!(split_name("web@sha256:00"), None);
     }
 }

@@ -1,19 +1,19 @@
 //! Manifests and tags. A tag is an image of the cluster under the name `repository:tag`.
 
-use super::{DIGEST, Reply, asked::Reference, blobs, failed, lists, located, own_agent};
+use super::{DIGEST, Reply, asked::Reference, blobs, lists, location_response, own_agent, registry_error};
 use crate::{
     Control, admit,
     http::{
-        images::forget,
+        images::remove_unused_content,
         write::{Decision, change},
     },
-    world::World,
+    world::CachedState,
 };
 use api::{
     Bytes, Timestamp,
     image::{ImageConfig, ImageRecord},
     key, path,
-    registry::{Code, HeldManifest, MANIFEST_MAX, ManifestRecord, Refusal, Runs},
+    registry::{Code, HeldManifest, MANIFEST_MAX, ManifestRecord, OciError, Runnable},
 };
 use axum::{
     body::{Body, to_bytes},
@@ -30,12 +30,13 @@ const DEFAULT_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 
 /// `GET` and `HEAD`
 pub async fn get(control: &Control, name: &str, reference: &Reference, method: &Method) -> Reply {
-    let digest = lists::find(&control.world.now(), name, reference)?;
-    let gone = || Refusal::new(Code::ManifestUnknown, format!("no server that can be reached has the manifest {digest}"));
-    let bytes = blobs::small(control, &digest, MANIFEST_MAX).await?.ok_or_else(gone)?;
+    let digest = lists::find(&control.cache.current(), name, reference)?;
+    let gone = || OciError::new(Code::ManifestUnknown, format!("no server that can be reached has the manifest {digest}"));
+    let bytes = blobs::read_small(control, &digest, MANIFEST_MAX).await?.ok_or_else(gone)?;
     let says = serde_json::from_slice::<serde_json::Value>(&bytes).ok();
     let says = says.and_then(|manifest| manifest["mediaType"].as_str().map(str::to_owned));
-    let recorded = control.world.now().manifests.get(&format!("{name}@{digest}")).map(|record| record.held.media_type.clone());
+    let recorded =
+        control.cache.current().manifests.get(&format!("{name}@{digest}")).map(|record| record.held.media_type.clone());
     let headers = [
         (header::CONTENT_TYPE, says.or(recorded).unwrap_or_else(|| DEFAULT_TYPE.to_owned())),
         (header::CONTENT_LENGTH, bytes.len().to_string()),
@@ -47,35 +48,35 @@ pub async fn get(control: &Control, name: &str, reference: &Reference, method: &
 }
 
 /// `PUT`
-pub async fn put(control: &Control, name: &str, reference: &Reference, asked: Request) -> Reply {
+pub async fn put(control: &Control, name: &str, reference: &Reference, incoming: Request) -> Reply {
     // Nothing is pruned between the content's arrival and the record that needs it.
-    let _coming = control.coming.read().await;
-    let kind = asked.headers().get(header::CONTENT_TYPE).cloned();
+    let _coming = control.prune_lock.read().await;
+    let kind = incoming.headers().get(header::CONTENT_TYPE).cloned();
     let kind =
-        kind.ok_or_else(|| Refusal::new(Code::ManifestInvalid, "a manifest is pushed with its media type as Content-Type"))?;
-    let bytes = read(asked.into_body()).await?;
-    let content = content(&bytes).unwrap_or_default();
+        kind.ok_or_else(|| OciError::new(Code::ManifestInvalid, "a manifest is pushed with its media type as Content-Type"))?;
+    let bytes = read(incoming.into_body()).await?;
+    let content = referenced_digests(&bytes).unwrap_or_default();
     let digest = format!("sha256:{}", hex::encode(Sha256::digest(&bytes)));
     if let Reference::Digest(wanted) = reference
         && *wanted != digest
     {
-        return Err(Refusal::new(Code::DigestInvalid, format!("the manifest has the digest {digest}, not {wanted}")).into());
+        return Err(OciError::new(Code::DigestInvalid, format!("the manifest has the digest {digest}, not {wanted}")).into());
     }
     let onward = Request::builder().method(Method::POST).uri(path::MANIFESTS).header(header::CONTENT_TYPE, kind);
-    let onward = onward.body(Body::from(bytes)).map_err(|error| Refusal::new(Code::Unknown, error.to_string()))?;
-    let answer = own_agent(control)?.forward(onward).await.map_err(failed)?;
+    let onward = onward.body(Body::from(bytes)).map_err(|error| OciError::new(Code::Unknown, error.to_string()))?;
+    let answer = own_agent(control)?.forward(onward).await.map_err(registry_error)?;
     if !answer.status().is_success() {
         return Ok(answer);
     }
-    let held = understand(answer).await?;
+    let held = parse_agent_response(answer).await?;
     let pushed = ManifestRecord { held: held.clone(), pushed: Timestamp(base::env::now_millis()), content };
-    let written = change(control, false, |world| record(world, name, reference, &pushed));
-    written.await.map_err(failed)?;
+    let written = change(control, false, |cached| record(cached, name, reference, &pushed));
+    written.await.map_err(registry_error)?;
     let shown = match reference {
         Reference::Tag(tag) => tag,
         Reference::Digest(digest) => digest,
     };
-    let mut response = located(StatusCode::CREATED, &format!("/v2/{name}/manifests/{shown}"), Some(&held.digest));
+    let mut response = location_response(StatusCode::CREATED, &format!("/v2/{name}/manifests/{shown}"), Some(&held.digest));
     if let Some(value) = held.subject.as_ref().and_then(|subject| HeaderValue::try_from(subject).ok()) {
         response.headers_mut().insert(SUBJECT, value);
     }
@@ -83,33 +84,33 @@ pub async fn put(control: &Control, name: &str, reference: &Reference, asked: Re
 }
 
 /// The body of a pushed manifest.
-pub async fn read(body: Body) -> Result<bytes::Bytes, Refusal> {
-    let large = |_| Refusal::new(Code::SizeInvalid, format!("a manifest has at most {} MiB", MANIFEST_MAX >> 20));
+pub async fn read(body: Body) -> Result<bytes::Bytes, OciError> {
+    let large = |_| OciError::new(Code::SizeInvalid, format!("a manifest has at most {} MiB", MANIFEST_MAX >> 20));
     to_bytes(body, MANIFEST_MAX).await.map_err(large)
 }
 
 /// The digests of what a manifest or an index consists of. None if one of them cannot be read.
-pub fn content(bytes: &[u8]) -> Option<Vec<String>> {
+pub fn referenced_digests(bytes: &[u8]) -> Option<Vec<String>> {
     let manifest: serde_json::Map<String, serde_json::Value> = serde_json::from_slice(bytes).ok()?;
     let lists = ["layers", "manifests"].into_iter().filter_map(|field| manifest.get(field)?.as_array());
     lists.flatten().chain(manifest.get("config")).map(|descriptor| descriptor["digest"].as_str().map(str::to_owned)).collect()
 }
 
-async fn understand(answer: Response) -> Result<HeldManifest, Refusal> {
+async fn parse_agent_response(answer: Response) -> Result<HeldManifest, OciError> {
     let bytes = to_bytes(answer.into_body(), 2 * MANIFEST_MAX).await;
-    let bytes = bytes.map_err(|error| Refusal::new(Code::Unknown, format!("the content store's answer broke off: {error}")))?;
+    let bytes = bytes.map_err(|error| OciError::new(Code::Unknown, format!("the content store's answer broke off: {error}")))?;
     serde_json::from_slice(&bytes)
-        .map_err(|error| Refusal::new(Code::Unknown, format!("the content store's answer is not understood: {error}")))
+        .map_err(|error| OciError::new(Code::Unknown, format!("the content store's answer is not understood: {error}")))
 }
 
 /// The manifest is in the repository; the tag, if there is one, leads to it.
-fn record(world: &World, name: &str, reference: &Reference, record: &ManifestRecord) -> api::Result<Decision> {
+fn record(cached: &CachedState, name: &str, reference: &Reference, record: &ManifestRecord) -> api::Result<Decision> {
     let (held, now) = (&record.held, record.pushed);
     let key = format!("{}{name}@{}", key::REGISTRY_MANIFESTS, held.digest);
-    let mut decision = Decision::saying(format!("push {name}@{}", held.digest)).put(world, key, record)?;
+    let mut decision = Decision::with_summary(format!("push {name}@{}", held.digest)).put(cached, key, record)?;
     if let Reference::Tag(tag) = reference {
         let image = image(format!("{name}:{tag}"), held, now);
-        decision = decision.put(world, format!("{}{}", key::IMAGES, image.name), &image)?;
+        decision = decision.put(cached, format!("{}{}", key::IMAGES, image.name), &image)?;
     }
     Ok(decision)
 }
@@ -117,7 +118,7 @@ fn record(world: &World, name: &str, reference: &Reference, record: &ManifestRec
 /// A tag as an image of the cluster.
 fn image(name: String, held: &HeldManifest, created: Timestamp) -> ImageRecord {
     match &held.runs {
-        Runs::Image { digest, size, config } => ImageRecord {
+        Runnable::Image { digest, size, config } => ImageRecord {
             name,
             digest: digest.clone(),
             size: *size,
@@ -127,7 +128,7 @@ fn image(name: String, held: &HeldManifest, created: Timestamp) -> ImageRecord {
             unusable: None,
             pulled: None,
         },
-        Runs::Nothing(why) => ImageRecord {
+        Runnable::Nothing(why) => ImageRecord {
             name,
             digest: held.digest.clone(),
             size: Bytes(held.size),
@@ -142,31 +143,32 @@ fn image(name: String, held: &HeldManifest, created: Timestamp) -> ImageRecord {
 
 /// `DELETE`: of a tag the name goes; of a digest the manifest, and every tag of the repository that leads to it.
 pub async fn delete(control: &Control, name: &str, reference: &Reference) -> Reply {
-    let digest = lists::find(&control.world.now(), name, reference)?;
-    let changed = change(control, false, |world| removal(world, name, reference));
-    changed.await.map_err(failed)?;
-    forget(control, &digest).await;
+    let digest = lists::find(&control.cache.current(), name, reference)?;
+    let changed = change(control, false, |cached| removal(cached, name, reference));
+    changed.await.map_err(registry_error)?;
+    remove_unused_content(control, &digest).await;
     Ok(StatusCode::ACCEPTED.into_response())
 }
 
-fn removal(world: &World, name: &str, reference: &Reference) -> api::Result<Decision> {
+fn removal(cached: &CachedState, name: &str, reference: &Reference) -> api::Result<Decision> {
     let (digest, tags): (_, Vec<String>) = match reference {
         Reference::Tag(tag) => (None, vec![tag.clone()]),
         Reference::Digest(digest) => {
-            let lead = lists::tagged(world, name).filter(|(_, record)| record.target() == digest || record.digest == *digest);
+            let lead =
+                lists::tagged_images(cached, name).filter(|(_, record)| record.target() == digest || record.digest == *digest);
             (Some(digest), lead.map(|(tag, _)| tag.to_owned()).collect())
         }
     };
-    let mut decision = Decision::saying(format!("delete from {name}"));
+    let mut decision = Decision::with_summary(format!("delete from {name}"));
     for tag in tags {
-        let Some(record) = world.snapshot.images.get(&format!("{name}:{tag}")) else { continue };
-        if let Some(user) = admit::image::user(&world.snapshot, record) {
+        let Some(record) = cached.state.images.get(&format!("{name}:{tag}")) else { continue };
+        if let Some(user) = admit::image::deletion_blocker(&cached.state, record) {
             return Err(api::Error::conflict(format!("image {} is used by {user}", record.name)));
         }
-        decision = decision.delete(world, format!("{}{}", key::IMAGES, record.name));
+        decision = decision.delete(cached, format!("{}{}", key::IMAGES, record.name));
     }
-    if let Some(digest) = digest.filter(|digest| world.manifests.contains_key(&format!("{name}@{digest}"))) {
-        decision = decision.delete(world, format!("{}{name}@{digest}", key::REGISTRY_MANIFESTS));
+    if let Some(digest) = digest.filter(|digest| cached.manifests.contains_key(&format!("{name}@{digest}"))) {
+        decision = decision.delete(cached, format!("{}{name}@{digest}", key::REGISTRY_MANIFESTS));
     }
     Ok(Decision { unchanged: decision.writes.is_empty(), ..decision })
 }

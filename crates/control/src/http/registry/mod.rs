@@ -11,21 +11,21 @@ mod roles;
 mod uploads;
 
 use super::{
-    Answer,
-    write::{Decision, Trying, change},
+    JsonResult,
+    write::{Decision, DryRun, change},
 };
-use crate::{Control, agents::explain, proxy, tokens::registry};
+use crate::{Control, agents::with_server_name, proxy, tokens::registry};
 use api::{
     Error,
     access::TOKEN_PREFIX,
     key, path,
     registry::{
-        Access, Code, Refusal, RegistrySettings, RegistryView,
-        asked::{self, Asked},
-        outside::{self, Outside},
+        Access, Code, OciError, RegistrySettings, RegistryView,
+        asked::{self, RegistryRoute},
+        outside::{self, ExternalRegistry},
     },
-    stream::CALLER,
-    view::{Changed, LoginRequest},
+    stream::CALLER_HEADER,
+    view::{ChangeSummary, LoginRequest},
 };
 use axum::{
     Json, Router,
@@ -61,7 +61,7 @@ pub fn routes() -> Router<Control> {
 
 /// Listens at the server's address and on loopback. Another program at a port is no reason for the cluster not to run.
 pub async fn serve(control: &Control, certificate: Certificate) {
-    let router = Router::new().fallback(answer).with_state(control.clone());
+    let router = Router::new().fallback(handle).with_state(control.clone());
     let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, path::REGISTRY_PORT));
     match wire::server::bind(loopback).await {
         Ok(listener) => {
@@ -81,17 +81,17 @@ pub async fn serve(control: &Control, certificate: Certificate) {
 }
 
 fn address(control: &Control) -> api::Result<SocketAddr> {
-    super::advertised(control).map(|api| SocketAddr::new(api.ip(), path::REGISTRY_PORT))
+    super::advertised_address(control).map(|api| SocketAddr::new(api.ip(), path::REGISTRY_PORT))
 }
 
-async fn show(State(control): State<Control>) -> Answer<RegistryView> {
-    let world = control.world.now();
+async fn show(State(control): State<Control>) -> JsonResult<RegistryView> {
+    let cached = control.cache.current();
     Ok(Json(RegistryView {
         address: address(&control)?.to_string(),
         loopback: SocketAddr::from((Ipv4Addr::LOCALHOST, path::REGISTRY_PORT)).to_string(),
         authority: control.authority.certificate_pem().to_owned(),
-        settings: world.registry.clone(),
-        repositories: lists::repositories(&world).len(),
+        settings: cached.registry.clone(),
+        repositories: lists::repositories(&cached).len(),
     }))
 }
 
@@ -103,15 +103,15 @@ pub struct RegistryChange {
     anonymous_pull: Option<bool>,
     /// How registries elsewhere are reached, by name; null for one that is reached as everybody does.
     #[serde(default)]
-    outside: BTreeMap<String, Option<Outside>>,
+    outside: BTreeMap<String, Option<ExternalRegistry>>,
 }
 
 /// The settings with the change. What cannot be is refused.
-fn changed(before: &RegistrySettings, asked: &RegistryChange) -> api::Result<RegistrySettings> {
+fn apply_change(before: &RegistrySettings, request: &RegistryChange) -> api::Result<RegistrySettings> {
     let mut fresh = before.clone();
-    fresh.anonymous_pull = asked.anonymous_pull.unwrap_or(before.anonymous_pull);
-    for (registry, way) in &asked.outside {
-        let name = outside::name(registry)?;
+    fresh.anonymous_pull = request.anonymous_pull.unwrap_or(before.anonymous_pull);
+    for (registry, way) in &request.outside {
+        let name = outside::canonical_name(registry)?;
         match way {
             Some(way) => {
                 way.validate()?;
@@ -128,36 +128,36 @@ fn changed(before: &RegistrySettings, asked: &RegistryChange) -> api::Result<Reg
 
 /// `POST /v1/registry/login`: whether a registry elsewhere takes a login
 async fn login(State(control): State<Control>, Given(mut asked): Given<LoginRequest>) -> Result<Response, ApiError> {
-    let world = control.world.now();
-    let name = outside::name(&asked.registry)?.to_owned();
-    let way = world.registry.outside.get(&name).cloned().unwrap_or_default();
+    let cached = control.cache.current();
+    let name = outside::canonical_name(&asked.registry)?.to_owned();
+    let way = cached.registry.outside.get(&name).cloned().unwrap_or_default();
     asked.insecure |= way.insecure;
     asked.connection = way.connection();
     asked.registry = name;
-    let agent = proxy::agent(&control, &world.snapshot, &control.server)?;
+    let agent = proxy::agent(&control, &cached.state, &control.server)?;
     let answer = agent.send::<_, ()>(Method::POST, &format!("{}:login", path::IMAGES), &asked).await;
-    super::upstream(answer.map_err(|error| explain(&control.server, error)))
+    super::upstream_response(answer.map_err(|error| with_server_name(&control.server, error)))
 }
 
 async fn set(
     State(control): State<Control>,
-    Query(trying): Query<Trying>,
+    Query(query): Query<DryRun>,
     Given(asked): Given<RegistryChange>,
-) -> Answer<Changed> {
-    let changed = change(&control, trying.dry_run, |world| {
-        let fresh = changed(&world.registry, &asked)?;
-        if fresh == world.registry {
+) -> JsonResult<ChangeSummary> {
+    let changed = change(&control, query.dry_run, |cached| {
+        let fresh = apply_change(&cached.registry, &asked)?;
+        if fresh == cached.registry {
             return Ok(Decision::unchanged("registries need no change"));
         }
-        Decision::saying("change how registries are used").put(world, key::REGISTRY_SETTINGS.to_owned(), &fresh)
+        Decision::with_summary("change how registries are used").put(cached, key::REGISTRY_SETTINGS.to_owned(), &fresh)
     });
     Ok(Json(changed.await?))
 }
 
 /// Everything that the port is asked for.
-async fn answer(State(control): State<Control>, request: Request) -> Response {
+async fn handle(State(control): State<Control>, request: Request) -> Response {
     let challenged = |refusal| ([(header::WWW_AUTHENTICATE, CHALLENGE)], RegistryError(refusal)).into_response();
-    let mut response = match reply(&control, request).await {
+    let mut response = match authorise_and_serve(&control, request).await {
         Err(RegistryError(refusal)) if refusal.code == Code::Unauthorized => challenged(refusal),
         other => other.into_response(),
     };
@@ -165,7 +165,7 @@ async fn answer(State(control): State<Control>, request: Request) -> Response {
     response
 }
 
-async fn reply(control: &Control, request: Request) -> Reply {
+async fn authorise_and_serve(control: &Control, request: Request) -> Reply {
     if let Some(secret) = credentials(request.headers())?.filter(|secret| secret.starts_with(TOKEN_PREFIX)) {
         return roles::serve(control, &secret, request).await;
     }
@@ -174,36 +174,41 @@ async fn reply(control: &Control, request: Request) -> Reply {
 }
 
 /// What is asked for, if who asks may.
-fn admit(control: &Control, path: &str, method: &Method, headers: &HeaderMap) -> Result<(Asked, Option<Access>), Refusal> {
-    let asked = Asked::parse(path)?;
-    let world = control.world.now();
+fn admit(
+    control: &Control,
+    path: &str,
+    method: &Method,
+    headers: &HeaderMap,
+) -> Result<(RegistryRoute, Option<Access>), OciError> {
+    let asked = RegistryRoute::parse(path)?;
+    let cached = control.cache.current();
     let access = match credentials(headers)? {
-        Some(text) => Some(registry::access(&world, &text).ok_or_else(|| {
-            Refusal::new(
+        Some(text) => Some(registry::access(&cached, &text).ok_or_else(|| {
+            OciError::new(
                 Code::Unauthorized,
                 "the token is not known here, was revoked, or is expired: roost token create --registry",
             )
         })?),
         None => None,
     };
-    let reads = matches!(*method, Method::GET | Method::HEAD) && !matches!(asked, Asked::Upload { .. });
+    let reads = matches!(*method, Method::GET | Method::HEAD) && !matches!(asked, RegistryRoute::Upload { .. });
     // Clients find out here whether they are asked who they are, so this is never open.
-    let open = world.registry.anonymous_pull && reads && asked != Asked::Base;
+    let open = cached.registry.anonymous_pull && reads && asked != RegistryRoute::Base;
     match (access, reads) {
         (Some(Access::Push), _) | (Some(Access::Pull), true) => Ok((asked, access)),
         (None, true) if open => Ok((asked, None)),
         (Some(Access::Pull), false) => {
-            Err(Refusal::new(Code::Denied, "this token lets nobody push: roost token create --registry --push"))
+            Err(OciError::new(Code::Denied, "this token lets nobody push: roost token create --registry --push"))
         }
         (None, _) => {
-            Err(Refusal::new(Code::Unauthorized, "a token is needed, as password of user token: roost token create --registry"))
+            Err(OciError::new(Code::Unauthorized, "a token is needed, as password of user token: roost token create --registry"))
         }
     }
 }
 
 /// The token, which comes as a password (RFC 7617) or as itself (RFC 6750).
-fn credentials(headers: &HeaderMap) -> Result<Option<String>, Refusal> {
-    let bad = || Refusal::new(Code::Unauthorized, "the Authorization header is neither Basic nor Bearer");
+fn credentials(headers: &HeaderMap) -> Result<Option<String>, OciError> {
+    let bad = || OciError::new(Code::Unauthorized, "the Authorization header is neither Basic nor Bearer");
     let Some(value) = headers.get(header::AUTHORIZATION) else { return Ok(None) };
     let (scheme, rest) = value.to_str().ok().and_then(|text| text.split_once(' ')).ok_or_else(bad)?;
     if scheme.eq_ignore_ascii_case("bearer") {
@@ -214,67 +219,69 @@ fn credentials(headers: &HeaderMap) -> Result<Option<String>, Refusal> {
     Ok(Some(password.to_owned()))
 }
 
-async fn serve_one(control: &Control, asked: Asked, access: Option<Access>, request: Request) -> Reply {
+async fn serve_one(control: &Control, asked: RegistryRoute, access: Option<Access>, request: Request) -> Reply {
     let method = request.method().clone();
     match (asked, method.as_str()) {
-        (Asked::Base, "GET" | "HEAD") => Ok(Json(serde_json::json!({})).into_response()),
-        (Asked::Catalog, "GET") => lists::catalog(control, request.uri()),
-        (Asked::Tags { name }, "GET") => lists::tags(control, &name, request.uri()),
-        (Asked::Referrers { name, digest }, "GET") => lists::referrers(control, &name, &digest, request.uri()),
-        (Asked::Manifest { name, reference }, "GET" | "HEAD") => manifests::get(control, &name, &reference, &method).await,
-        (Asked::Manifest { name, reference }, "PUT") => manifests::put(control, &name, &reference, request).await,
-        (Asked::Manifest { name, reference }, "DELETE") => manifests::delete(control, &name, &reference).await,
-        (Asked::Blob { digest, .. }, "GET" | "HEAD") => blobs::get(control, &digest, access, request).await,
-        (Asked::Blob { digest, .. }, "DELETE") => blobs::delete(control, &digest, request).await,
-        (Asked::Uploads { name }, "POST") => uploads::begin(control, &name, request).await,
-        (Asked::Upload { name, upload }, "GET" | "PATCH" | "PUT" | "DELETE") => {
-            uploads::go_on(control, uploads::Upload { name: &name, id: &upload }, request).await
+        (RegistryRoute::Base, "GET" | "HEAD") => Ok(Json(serde_json::json!({})).into_response()),
+        (RegistryRoute::Catalog, "GET") => lists::catalog(control, request.uri()),
+        (RegistryRoute::Tags { name }, "GET") => lists::tags(control, &name, request.uri()),
+        (RegistryRoute::Referrers { name, digest }, "GET") => lists::referrers(control, &name, &digest, request.uri()),
+        (RegistryRoute::Manifest { name, reference }, "GET" | "HEAD") => {
+            manifests::get(control, &name, &reference, &method).await
+        }
+        (RegistryRoute::Manifest { name, reference }, "PUT") => manifests::put(control, &name, &reference, request).await,
+        (RegistryRoute::Manifest { name, reference }, "DELETE") => manifests::delete(control, &name, &reference).await,
+        (RegistryRoute::Blob { digest, .. }, "GET" | "HEAD") => blobs::get(control, &digest, access, request).await,
+        (RegistryRoute::Blob { digest, .. }, "DELETE") => blobs::delete(control, &digest, request).await,
+        (RegistryRoute::Uploads { name }, "POST") => uploads::start(control, &name, request).await,
+        (RegistryRoute::Upload { name, upload }, "GET" | "PATCH" | "PUT" | "DELETE") => {
+            uploads::continue_upload(control, uploads::Upload { name: &name, id: &upload }, request).await
         }
         _ => Err(unsupported(&method, request.uri().path()).into()),
     }
 }
 
-fn unsupported(method: &Method, path: &str) -> Refusal {
-    Refusal::new(Code::Unsupported, format!("there is no {method} {path} in the registry"))
+fn unsupported(method: &Method, path: &str) -> OciError {
+    OciError::new(Code::Unsupported, format!("there is no {method} {path} in the registry"))
 }
 
 /// The agent of this very server, whose content store is the registry's.
-fn own_agent(control: &Control) -> Result<wire::client::Client, Refusal> {
-    crate::proxy::agent(control, &control.world.now().snapshot, &control.server).map_err(failed)
+fn own_agent(control: &Control) -> Result<wire::client::Client, OciError> {
+    crate::proxy::agent(control, &control.cache.current().state, &control.server).map_err(registry_error)
 }
 
 /// Passes a request on to an agent at another path.
-async fn forward(agent: &wire::client::Client, request: Request, path: &str) -> Result<Response, Refusal> {
+async fn forward(agent: &wire::client::Client, request: Request, path: &str) -> Result<Response, OciError> {
     let (mut parts, body) = request.into_parts();
-    parts.uri = path.parse().map_err(|_| Refusal::new(Code::NameInvalid, format!("{path:?} is no path")))?;
+    parts.uri = path.parse().map_err(|_| OciError::new(Code::NameInvalid, format!("{path:?} is no path")))?;
     // Tokens are for us only.
     parts.headers.remove(header::AUTHORIZATION);
-    parts.headers.remove(CALLER);
+    parts.headers.remove(CALLER_HEADER);
     if let Some(ConnectInfo(address)) = parts.extensions.get::<ConnectInfo<SocketAddr>>()
         && let Ok(caller) = address.ip().to_string().parse()
     {
-        parts.headers.insert(CALLER, caller);
+        parts.headers.insert(CALLER_HEADER, caller);
     }
-    agent.forward(Request::from_parts(parts, body)).await.map_err(failed)
+    agent.forward(Request::from_parts(parts, body)).await.map_err(registry_error)
 }
 
 /// A request of our own.
-fn request(method: Method, path: &str) -> Result<Request, Refusal> {
+fn request(method: Method, path: &str) -> Result<Request, OciError> {
     let built = Request::builder().method(method).uri(path).body(Body::empty());
-    built.map_err(|error| Refusal::new(Code::Unknown, error.to_string()))
+    built.map_err(|error| OciError::new(Code::Unknown, error.to_string()))
 }
 
 /// An error of the house as the registry's.
-fn failed(error: api::Error) -> Refusal {
+fn registry_error(error: api::Error) -> OciError {
     let code = match error.kind {
         api::Kind::Conflict | api::Kind::NotAllowed => Code::Denied,
         _ => Code::Unknown,
     };
-    Refusal::new(code, error.message)
+    OciError::new(code, error.message)
 }
 
 /// An answer without body that says where something is.
-fn located(status: StatusCode, location: &str, digest: Option<&str>) -> Response {
+fn location_response(status: StatusCode, location: &str, digest: Option<&str>) -> Response {
     let length = [(header::CONTENT_LENGTH, "0".to_owned())];
     let mut response = (status, [(header::LOCATION, location.to_owned())], length).into_response();
     if let Some(value) = digest.and_then(|digest| HeaderValue::try_from(digest).ok()) {

@@ -23,7 +23,7 @@ const RETRY_AFTER_MAX: Span = Span(7 * DAY.0);
 const CHECK_INTERVAL: (Span, Span) = (Span::seconds(10), DAY);
 
 /// A pause that doubles with each repetition, up to [`LONGEST_PAUSE`].
-fn doubled(first: Span, repetitions: u32) -> Span {
+fn backoff(first: Span, repetitions: u32) -> Span {
     Span(first.0 << repetitions.min(16)).min(LONGEST_PAUSE)
 }
 
@@ -41,7 +41,7 @@ pub fn record_certificate(issued: &mut Issued, tls: &Tls, now: Timestamp) {
 /// Stores a failed order, and leaves the old certificate in use. The next order waits for the backoff and for `Retry-After`.
 pub fn record_failure(issued: &mut Issued, failure: &Failure, now: Timestamp) {
     let requested = failure.retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
-    issued.due = now.after(doubled(FIRST_ORDER_PAUSE, issued.failures).max(requested));
+    issued.due = now.after(backoff(FIRST_ORDER_PAUSE, issued.failures).max(requested));
     (issued.failures, issued.error) = (issued.failures.saturating_add(1), Some(failure.error.message.clone()));
 }
 
@@ -55,7 +55,7 @@ pub fn due_in(window: RenewalWindow, issued: &Issued, now: Timestamp, random: u6
     let latest = received.after(Span(life - life / 10));
     let (start, end) = (window.start.min(latest), window.end.min(latest));
     let picked = start.after(Span(random.checked_rem(end.since(start).0).unwrap_or(0)));
-    let youngest = issued.early_renewals.checked_sub(1).map_or(Span(0), |repeated| doubled(FIRST_SHORT_PAUSE, repeated));
+    let youngest = issued.early_renewals.checked_sub(1).map_or(Span(0), |repeated| backoff(FIRST_SHORT_PAUSE, repeated));
     picked.max(received.after(youngest.min(Span(life * 2 / 3))))
 }
 
@@ -85,7 +85,7 @@ impl Checks {
         let failed = self.0.get(host).map_or(0, |check| check.failures);
         let (pause, failures) = match answer {
             Ok(info) => (info.as_ref().and_then(|info| info.retry_after).unwrap_or(LONGEST_PAUSE), 0),
-            Err(failure) => (doubled(FIRST_SHORT_PAUSE, failed).max(failure.retry_after.unwrap_or_default()), failed + 1),
+            Err(failure) => (backoff(FIRST_SHORT_PAUSE, failed).max(failure.retry_after.unwrap_or_default()), failed + 1),
         };
         let due = now.after(pause.clamp(CHECK_INTERVAL.0, CHECK_INTERVAL.1));
         self.0.insert(host.to_owned(), Check { due, attempt: acme.attempt, failures });

@@ -16,13 +16,13 @@ use store::{BoxFuture, Entry, Revision, Store, Watch};
 const VALUE: &[u8] = b"aHVudGVyMg==";
 
 /// A store that never answers from a point on. Each commit has two points: before it, and after it.
-struct Dying {
+struct HangingStore {
     store: Arc<dyn Store>,
     points: AtomicUsize,
     dead: tokio::sync::Notify,
 }
 
-impl Dying {
+impl HangingStore {
     async fn point(&self) {
         if self.points.fetch_sub(1, Ordering::Relaxed) == 0 {
             self.dead.notify_one();
@@ -31,7 +31,7 @@ impl Dying {
     }
 }
 
-impl Store for Dying {
+impl Store for HangingStore {
     fn read(&self, prefix: &str) -> BoxFuture<'_, store::Result<(Revision, Vec<Entry>)>> {
         self.store.read(prefix)
     }
@@ -58,8 +58,8 @@ fn secret(name: &str, key: &SealKey) -> Value {
 /// A cluster with so many secrets of two versions, a site with its key, a certificate and an ACME account.
 async fn cluster(file: &Path, secrets: usize) -> Control {
     let control = Control { secrets: Keys::empty(file), ..sample::control().await };
-    keyring::found(&control).await.unwrap();
-    let key = keyring::key(&control).unwrap();
+    keyring::ensure_initialised(&control).await.unwrap();
+    let key = keyring::current_key(&control).unwrap();
     let tls = || Tls { certificate: "c".into(), key: Secret { value: None, sealed: Some(key.seal(VALUE).into()) } };
     let mut site = secret("nginx", &key);
     site["kind"] = "webserver".into();
@@ -74,14 +74,14 @@ async fn cluster(file: &Path, secrets: usize) -> Control {
         record["history"] = json!([secret(&name, &key)]);
         commit = commit.put(format!("noun/secret/{name}"), record.to_string());
     }
-    control.world.reaches(control.store.commit(commit).await.unwrap()).await;
+    control.cache.wait_for_revision(control.store.commit(commit).await.unwrap()).await;
     control
 }
 
 /// Texts anywhere in the store that these keys open. It knows nothing of where encrypted values are.
-async fn opened(control: &Control, keys: &Keys) -> usize {
+async fn count_decryptable(control: &Control, keys: &Keys) -> usize {
     let (revision, all) = control.store.read("").await.unwrap();
-    control.world.reaches(revision).await;
+    control.cache.wait_for_revision(revision).await;
     let texts = all.iter().flat_map(|entry| std::str::from_utf8(&entry.value).unwrap().split('"'));
     texts.filter(|text| text.len() > 50 && keys.open(text).is_ok_and(|value| value == VALUE)).count()
 }
@@ -91,7 +91,7 @@ async fn request(control: &Control) {
 }
 
 async fn finish(control: &Control) {
-    while let outcome @ (Outcome::Again(_) | Outcome::Failed) = look(control).await {
+    while let outcome @ (Outcome::RequeueAfter(_) | Outcome::Failed) = advance_rotation(control).await {
         assert_ne!(outcome, Outcome::Failed);
     }
 }
@@ -103,22 +103,22 @@ async fn a_rotation_that_is_cut_off_at_any_of_40_points_loses_nothing_and_reload
     let (file, secrets) = (folder.path().join("keyring"), 18 * BATCH - 3);
     let (mut control, values) = (cluster(&file, secrets).await, 2 * secrets + 3);
     let versions =
-        |control: &Control| control.world.now().snapshot.rendered.values().map(|text| text.version).collect::<Vec<_>>();
+        |control: &Control| control.cache.current().state.rendered.values().map(|text| text.version).collect::<Vec<_>>();
     let before = versions(&control);
     for point in 0..40 {
-        let old = Keys::from(keyring::key(&control).unwrap());
+        let old = Keys::from(keyring::current_key(&control).unwrap());
         request(&control).await;
-        let store = Arc::new(Dying { store: Arc::clone(&control.store), points: point.into(), dead: Default::default() });
+        let store = Arc::new(HangingStore { store: Arc::clone(&control.store), points: point.into(), dead: Default::default() });
         let doomed = Control { store: store.clone(), ..control.clone() };
         tokio::select! {
             () = finish(&doomed) => panic!("point {point} was not reached"),
             () = store.dead.notified() => control.secrets = Keys::load(&file).unwrap(),
         }
-        assert_eq!(opened(&control, &control.secrets).await, values, "cut off at point {point}");
+        assert_eq!(count_decryptable(&control, &control.secrets).await, values, "cut off at point {point}");
         finish(&control).await;
         let new = Keys::load(&file).unwrap();
         assert_eq!(
-            (new.ids().len(), opened(&control, &new).await, opened(&control, &old).await),
+            (new.ids().len(), count_decryptable(&control, &new).await, count_decryptable(&control, &old).await),
             (1, values, 0),
             "point {point}"
         );
@@ -130,17 +130,21 @@ async fn a_rotation_that_is_cut_off_at_any_of_40_points_loses_nothing_and_reload
 async fn a_slow_writer_stores_nothing_under_the_old_key() {
     let folder = tempfile::tempdir().unwrap();
     let control = cluster(&folder.path().join("keyring"), 0).await;
-    let (old, stale) = (keyring::key(&control).unwrap(), control.world.now());
+    let (old, stale) = (keyring::current_key(&control).unwrap(), control.cache.current());
     let write = async || {
-        change(&control, false, |world| Decision::default().put(world, "noun/secret/a".into(), &secret("a", &old))).await
+        change(&control, false, |cached| Decision::default().put(cached, "noun/secret/a".into(), &secret("a", &old))).await
     };
     request(&control).await;
-    look(&control).await;
+    advance_rotation(&control).await;
     let mut late = Commit::new().put("noun/secret/a", secret("a", &old).to_string());
     keyring::fence(&control, &stale, &mut late).await.unwrap();
     assert!(control.store.commit(late).await.is_err(), "decided before the new key");
     write().await.unwrap();
-    assert_eq!(opened(&control, &keyring::key(&control).unwrap().into()).await, 1, "encrypted before the new key");
+    assert_eq!(
+        count_decryptable(&control, &keyring::current_key(&control).unwrap().into()).await,
+        1,
+        "encrypted before the new key"
+    );
     finish(&control).await;
     assert_eq!(write().await.unwrap_err().kind, api::Kind::Conflict, "encrypted with a key that is gone");
 }

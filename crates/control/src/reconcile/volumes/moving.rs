@@ -11,11 +11,11 @@ use crate::{
     volumes::{self, inspect, moves_with},
 };
 use api::{
-    Error, Kind, Name, Result, Snapshot, path,
+    ClusterState, Error, Kind, Name, Result, path,
     transfer::{InstanceFiles, TransferProgress},
     volume::{
         Move, Volume,
-        order::{Cargo, Epochs, Shipment, Snapshots},
+        order::{Epochs, Snapshots, SyncPayload, SyncRequest},
     },
 };
 use axum::http::Method;
@@ -23,7 +23,7 @@ use plan::{ImageCopy, volume::Group};
 use std::time::Duration;
 
 /// Longest wait for a server that only tidies up.
-const TIDY: Duration = Duration::from_secs(60);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One try.
 struct Attempt<'a> {
@@ -38,19 +38,19 @@ struct Attempt<'a> {
 
 impl Task {
     /// A server that does not answer interrupts the move. Any other error ends it.
-    pub(super) async fn carry(&self, lead: &Volume) -> Result<()> {
-        let (Some(from), Some(moving), snapshot) = (&lead.holder, &lead.moving, self.now()) else { return Ok(()) };
+    pub(super) async fn run_move(&self, lead: &Volume) -> Result<()> {
+        let (Some(from), Some(moving), state) = (&lead.holder, &lead.moving, self.cluster_state()) else { return Ok(()) };
         let epochs: Epochs =
-            snapshot.volumes.values().filter(|one| moves_with(one, lead)).map(|one| (one.name.clone(), one.epoch)).collect();
-        let containers = moves::containers(&snapshot, &epochs.keys().cloned().collect());
+            state.volumes.values().filter(|one| moves_with(one, lead)).map(|one| (one.name.clone(), one.epoch)).collect();
+        let containers = moves::containers(&state, &epochs.keys().cloned().collect());
         let attempt = Attempt { task: self, lead, from, moving, epochs, containers, pause: self.control.leader.generation() };
         attempt.set_pause(None).await?;
         let outcome = Box::pin(attempt.run()).await;
-        attempt.show(None);
+        attempt.set_progress(None);
         match outcome {
             Err(error) if error.kind == Kind::Unreachable => attempt.set_pause(None).await.and(Err(error)),
             Err(error) => {
-                volumes::abort(&self.control, lead, &error).await?;
+                volumes::abort_move(&self.control, lead, &error).await?;
                 attempt.discard().await;
                 Ok(())
             }
@@ -62,20 +62,20 @@ impl Task {
 impl Attempt<'_> {
     async fn run(&self) -> Result<()> {
         let (control, to) = (&self.task.control, &self.moving.to);
-        let carried = self.task.between([self.from, to], Box::pin(self.copy())).await?;
-        let switch = change(control, false, |world| {
-            let paused = self.task.due(&world.snapshot).and_then(|lead| lead.moving.as_ref()?.pause);
+        let carried = self.task.run_while_reachable([self.from, to], Box::pin(self.copy())).await?;
+        let switch = change(control, false, |cached| {
+            let paused = self.task.volume_if_needed(&cached.state).and_then(|lead| lead.moving.as_ref()?.pause);
             paused.filter(|pause| *pause == self.pause).ok_or_else(|| Error::conflict("the move was cancelled"))?;
-            volumes::difference(control, world, &self.switched(&world.snapshot)?)
+            volumes::diff_decision(control, cached, &self.state_after_move(&cached.state)?)
         });
         switch.await?;
-        self.epochs.keys().for_each(|name| volumes::note(control, name, format!("moved from {} to {to}", self.from)));
+        self.epochs.keys().for_each(|name| volumes::record_event(control, name, format!("moved from {} to {to}", self.from)));
         // A container that is not started takes over its files now. The others refuse.
         for files in &self.containers {
-            self.tell(&format!("{}/{}/prepare", path::INSTANCES, files.id), files).await;
+            self.notify_target(&format!("{}/{}/prepare", path::INSTANCES, files.id), files).await;
         }
         for order in carried {
-            let _ = volumes::call::<()>(control, self.from, "forget", &order).await;
+            let _ = volumes::call_agent::<()>(control, self.from, "forget", &order).await;
         }
         Ok(())
     }
@@ -84,20 +84,20 @@ impl Attempt<'_> {
     async fn copy(&self) -> Result<Vec<Snapshots>> {
         let mut carried = Vec::new();
         for (name, epoch) in &self.epochs {
-            carried.extend(Box::pin(self.snapshots(name, *epoch)).await?);
+            carried.extend(Box::pin(self.copy_snapshots(name, *epoch)).await?);
         }
-        Box::pin(self.images()).await?;
-        let cargo = Cargo::Move { pause: self.pause, containers: self.containers.clone() };
-        let order = Shipment { volumes: self.epochs.clone(), to: self.moving.to.clone(), cargo };
-        let mut relay = self.task.open(self.from, &order, |progress| self.show(Some(progress))).await?;
+        Box::pin(self.copy_images()).await?;
+        let cargo = SyncPayload::Move { pause: self.pause, containers: self.containers.clone() };
+        let order = SyncRequest { volumes: self.epochs.clone(), to: self.moving.to.clone(), cargo };
+        let mut relay = self.task.open(self.from, &order, |progress| self.set_progress(Some(progress))).await?;
         relay.converge(self.moving.bandwidth).await?;
-        self.switched(&self.task.now())?;
+        self.state_after_move(&self.task.cluster_state())?;
         self.set_pause(Some(self.pause)).await?;
         relay.finish().await.map(|()| carried)
     }
 
     /// Oldest first and over each other, so that only their differences are sent, and they share blocks on the target as well.
-    async fn snapshots(&self, name: &str, epoch: u64) -> Result<Vec<Snapshots>> {
+    async fn copy_snapshots(&self, name: &str, epoch: u64) -> Result<Vec<Snapshots>> {
         let (control, to, mut carried) = (&self.task.control, &self.moving.to, Vec::new());
         let there = inspect(control, to, name).await?;
         for snapshot in inspect(control, self.from, name).await?.snapshots {
@@ -107,10 +107,13 @@ impl Attempt<'_> {
                 Some(_) => {}
                 None if snapshot.name.starts_with("moved-") => continue,
                 None => {
-                    let order =
-                        Shipment { volumes: [(name.to_owned(), epoch)].into(), to: to.clone(), cargo: Cargo::Snapshot(snapshot) };
+                    let order = SyncRequest {
+                        volumes: [(name.to_owned(), epoch)].into(),
+                        to: to.clone(),
+                        cargo: SyncPayload::Snapshot(snapshot),
+                    };
                     self.task
-                        .open(self.from, &order, |progress| self.show(Some(progress)))
+                        .open(self.from, &order, |progress| self.set_progress(Some(progress)))
                         .await?
                         .round(true, self.moving.bandwidth)
                         .await?;
@@ -121,57 +124,61 @@ impl Attempt<'_> {
         Ok(carried)
     }
 
-    async fn images(&self) -> Result<()> {
-        let (snapshot, server) = (self.task.now(), &self.moving.to);
-        let is_missing = |digest: &String| snapshot.reports.get(server).is_none_or(|report| !report.images.contains(digest));
-        let templates = self.epochs.keys().flat_map(|name| plan::volume::mounting(&snapshot, name));
+    async fn copy_images(&self) -> Result<()> {
+        let (state, server) = (self.task.cluster_state(), &self.moving.to);
+        let is_missing = |digest: &String| state.reports.get(server).is_none_or(|report| !report.images.contains(digest));
+        let templates = self.epochs.keys().flat_map(|name| plan::volume::mounting(&state, name));
         let images: Vec<_> = templates.flat_map(|(_, template)| &template.containers).map(|one| one.image.clone()).collect();
         for image in images {
             let Some(digest) = image.digest.filter(is_missing) else { continue };
             let copy = ImageCopy { image: image.name, digest, server: server.clone() };
-            copies::make(&self.task.control, &snapshot, &copy)
+            copies::copy_image(&self.task.control, &state, &copy)
                 .await
                 .map_err(|error| Error { kind: Kind::Unreachable, ..error })?;
         }
         Ok(())
     }
 
-    fn switched(&self, snapshot: &Snapshot) -> Result<Snapshot> {
+    fn state_after_move(&self, state: &ClusterState) -> Result<ClusterState> {
         let (group, to): (Group, _) = (self.epochs.keys().cloned().collect(), &self.moving.to);
-        if let Some(other) = group.iter().flat_map(|name| plan::volume::group(snapshot, name)).find(|name| !group.contains(name))
-        {
+        if let Some(other) = group.iter().flat_map(|name| plan::volume::group(state, name)).find(|name| !group.contains(name)) {
             return Err(Error::conflict(format!("a new container mounts it together with volume {other}: move it again")));
         }
         let again = |error: Error| Error { kind: Kind::Unreachable, ..error };
-        if !moves::containers(snapshot, &group).iter().all(|files| self.containers.contains(files)) {
+        if !moves::containers(state, &group).iter().all(|files| self.containers.contains(files)) {
             return Err(again(Error::conflict("a new container mounts it, so the move begins again")));
         }
-        crate::admit::container::present(snapshot, to).map_err(again)?;
-        moves::switched(snapshot, &group, to, clock::now())
+        crate::admit::container::check_server_alive(state, to).map_err(again)?;
+        moves::state_after_move(state, &group, to, clock::now())
     }
 
     async fn set_pause(&self, pause: Option<u64>) -> Result<()> {
-        let set = |_: &Snapshot, volume: &mut Volume| volume.moving.iter_mut().for_each(|moving| moving.pause = pause);
-        volumes::edit(&self.task.control, |volume| moves_with(volume, self.lead), set).await.map(drop)
+        let set = |_: &ClusterState, volume: &mut Volume| volume.moving.iter_mut().for_each(|moving| moving.pause = pause);
+        volumes::update_matching(&self.task.control, |volume| moves_with(volume, self.lead), set).await.map(drop)
     }
 
-    fn show(&self, progress: Option<TransferProgress>) {
-        self.epochs.keys().for_each(|name| self.task.control.volumes.with(name, |notes| notes.progress = progress));
+    fn set_progress(&self, progress: Option<TransferProgress>) {
+        self.epochs.keys().for_each(|name| self.task.control.volumes.with_entry(name, |notes| notes.progress = progress));
     }
 
     /// Removes the files of containers on the target, unless the next move is bringing them there.
     async fn discard(&self) {
         for files in &self.containers {
-            if self.task.now().volumes.get(&self.lead.name).is_none_or(|now| now.moving.is_none() && now.epoch == self.lead.epoch)
+            if self
+                .task
+                .cluster_state()
+                .volumes
+                .get(&self.lead.name)
+                .is_none_or(|now| now.moving.is_none() && now.epoch == self.lead.epoch)
             {
-                self.tell(&format!("{}:discard", path::TRANSFERS), files).await;
+                self.notify_target(&format!("{}:discard", path::TRANSFERS), files).await;
             }
         }
     }
 
-    async fn tell(&self, path: &str, files: &InstanceFiles) {
-        if let Ok(agent) = proxy::agent(&self.task.control, &self.task.now(), &self.moving.to) {
-            let outcome = agent.within(TIDY).send::<_, ()>(Method::POST, path, files).await;
+    async fn notify_target(&self, path: &str, files: &InstanceFiles) {
+        if let Ok(agent) = proxy::agent(&self.task.control, &self.task.cluster_state(), &self.moving.to) {
+            let outcome = agent.with_timeout(CLEANUP_TIMEOUT).send::<_, ()>(Method::POST, path, files).await;
             tracing::debug!(?outcome, path, "after the move of a volume");
         }
     }

@@ -15,7 +15,7 @@ const WAIT: (Duration, Duration) = (Duration::from_secs(600), Duration::from_sec
 const PARAMETER_HEADERS: [(&str, &str); 2] = [("x-consul-namespace", "ns"), ("x-consul-partition", "partition")];
 
 /// A request.
-pub struct Call {
+pub struct ApiCall {
     /// What is to be done.
     pub method: Method,
     /// Decoded, without the slash before it.
@@ -29,13 +29,13 @@ pub struct Call {
     pub from: IpAddr,
 }
 
-impl Call {
+impl ApiCall {
     /// Reads a request's head.
     pub fn new(head: &request::Parts, body: Bytes, from: IpAddr) -> Self {
-        let path = decoded(head.uri.path().trim_start_matches('/'), false);
+        let path = percent_decode(head.uri.path().trim_start_matches('/'), false);
         let query = head.uri.query().unwrap_or_default().split('&').filter(|part| !part.is_empty());
         let query = query.map(|part| part.split_once('=').unwrap_or((part, "")));
-        let query = query.map(|(name, value)| (decoded(name, true), decoded(value, true)));
+        let query = query.map(|(name, value)| (percent_decode(name, true), percent_decode(value, true)));
         let header = |name: &str| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
         let from_headers =
             PARAMETER_HEADERS.iter().filter_map(|(name, parameter)| Some(((*parameter).to_owned(), header(name)?)));
@@ -50,7 +50,7 @@ impl Call {
     }
 
     /// The path behind so many slashes, whatever is in it.
-    pub fn rest(&self, slashes: usize) -> &str {
+    pub fn path_after(&self, slashes: usize) -> &str {
         self.path.splitn(slashes + 1, '/').nth(slashes).unwrap_or_default()
     }
 
@@ -102,23 +102,23 @@ impl Call {
         let hash = self.get("hash").and_then(|hash| u64::from_str_radix(hash, 16).ok());
         let index = if self.get("index") == Some("") { None } else { self.number("index")? };
         let Some(index) = hash.or(index).filter(|index| *index > 0) else { return Ok(None) };
-        let wait = self.get("wait").map(given::duration).transpose()?.filter(|wait| *wait > 0);
+        let wait = self.get("wait").map(given::parse_duration).transpose()?.filter(|wait| *wait > 0);
         Ok(Some((index, wait.map_or(WAIT.1, Duration::from_millis).min(WAIT.0))))
     }
 
     /// The body as what clients send: any case of letters, whatever the language of the client likes.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T> {
-        given::read(&self.body)
+        given::parse_body(&self.body)
     }
 
     /// "There is no such thing in this API".
-    pub fn unknown(&self) -> Error {
+    pub fn unknown_route(&self) -> Error {
         Error::not_found(format!("there is no {} /{} here", self.method, self.path))
     }
 }
 
 /// Text with its `%20`, and with `+` for a space where that is usual.
-pub fn decoded(text: &str, plus: bool) -> String {
+pub fn percent_decode(text: &str, plus: bool) -> String {
     if !text.contains(['%', '+']) {
         return text.to_owned();
     }

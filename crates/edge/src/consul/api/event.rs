@@ -1,23 +1,23 @@
 //! `/v1/event`: things that are called out, for whoever listens.
 
 use super::{
-    Ask, Reply,
+    Context, Reply,
     read::{Topic, read},
     shown::EventView,
 };
 use api::{Error, Result};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use discovery::{Command, Fired, State};
+use discovery::{Command, State, UserEvent};
 
 /// Most bytes that an event carries.
 const PAYLOAD_MAX: usize = 64 * 1024;
 
 /// Answers what is below `/v1/event`.
-pub async fn answer(ask: &Ask<'_>, path: &[&str]) -> Result<Reply> {
+pub async fn handle(ctx: &Context<'_>, path: &[&str]) -> Result<Reply> {
     match path {
-        ["fire", ..] if ask.call.is_put() => fire(ask).await,
-        ["list"] => read(ask, Topic::Events, |state| list(ask, state)).await,
-        _ => Err(ask.call.unknown()),
+        ["fire", ..] if ctx.call.is_put() => fire(ctx).await,
+        ["list"] => read(ctx, Topic::Events, |state| list(ctx, state)).await,
+        _ => Err(ctx.call.unknown_route()),
     }
 }
 
@@ -31,26 +31,26 @@ pub fn uuid() -> String {
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
-async fn fire(ask: &Ask<'_>) -> Result<Reply> {
-    let call = ask.call;
+async fn fire(ctx: &Context<'_>) -> Result<Reply> {
+    let call = ctx.call;
     if call.body.len() > PAYLOAD_MAX {
         return Err(Error::usage(format!("the event carries {} bytes, and at most {PAYLOAD_MAX} are possible", call.body.len())));
     }
     let text = |name: &str| call.get(name).unwrap_or_default().to_owned();
-    let fired = Fired {
+    let fired = UserEvent {
         id: uuid(),
-        name: call.rest(3).to_owned(),
+        name: call.path_after(3).to_owned(),
         payload: STANDARD.encode(&call.body),
         nodes: text("node"),
         services: text("service"),
         tags: text("tag"),
     };
-    ask.endpoint.writer.submit(Command::Fire(fired.clone())).await?;
-    Reply::json(call, &EventView::of(&fired, 0))
+    ctx.endpoint.writer.submit(Command::Fire(fired.clone())).await?;
+    Reply::json(call, &EventView::new(&fired, 0))
 }
 
-fn list(ask: &Ask<'_>, state: &State) -> Result<Reply> {
-    let name = ask.call.get("name").filter(|name| !name.is_empty());
+fn list(ctx: &Context<'_>, state: &State) -> Result<Reply> {
+    let name = ctx.call.get("name").filter(|name| !name.is_empty());
     let all = state.events.iter().filter(|(_, fired)| name.is_none_or(|name| fired.name == name));
-    Reply::list(ask.call, all.map(|(_, fired)| EventView::of(fired, fired.stamp.created)).collect())
+    Reply::list(ctx.call, all.map(|(_, fired)| EventView::new(fired, fired.stamp.created)).collect())
 }

@@ -12,34 +12,34 @@ use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
 /// Fields whose own fields are free words, and stay as they are.
-const FREE: [&str; 3] = ["meta", "nodemeta", "header"];
+const VERBATIM_FIELDS: [&str; 3] = ["meta", "nodemeta", "header"];
 /// A check that does not say how often it is made.
-const INTERVAL: u64 = 10_000;
+const DEFAULT_INTERVAL_MS: u64 = 10_000;
 /// A try that does not say how long it may take.
-const TIMEOUT: u64 = 10_000;
+const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 
 /// Reads a body. An empty one has no fields.
-pub fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+pub fn parse_body<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
     let value: Value = serde_json::from_slice(body).map_err(|error| Error::usage(format!("the body is not JSON: {error}")))?;
-    serde_json::from_value(folded(value)).map_err(|error| match refused_field(&error, body) {
+    serde_json::from_value(normalise_fields(value)).map_err(|error| match refused_field(&error, body) {
         Some(field) => Error::usage(format!("Roost does not support the field {field:?}")),
         None => Error::usage(format!("the body does not fit: {error}")),
     })
 }
 
-fn folded(value: Value) -> Value {
+fn normalise_fields(value: Value) -> Value {
     match value {
-        Value::Array(elements) => elements.into_iter().map(folded).collect(),
+        Value::Array(elements) => elements.into_iter().map(normalise_fields).collect(),
         Value::Object(fields) => {
             let fold = |(name, value): (String, Value)| {
                 let name = folded_name(&name);
                 let value = match value {
                     Value::Object(addresses) if name == "taggedaddresses" => {
-                        addresses.into_iter().map(|(tag, address)| (tag, folded(address))).collect()
+                        addresses.into_iter().map(|(tag, address)| (tag, normalise_fields(address))).collect()
                     }
-                    value if FREE.contains(&name.as_str()) => value,
-                    value => folded(value),
+                    value if VERBATIM_FIELDS.contains(&name.as_str()) => value,
+                    value => normalise_fields(value),
                 };
                 (name, value)
             };
@@ -54,7 +54,7 @@ fn folded(value: Value) -> Value {
 const MILLIS_MAX: u64 = i64::MAX as u64 / 1_000_000;
 
 /// Milliseconds of a time as Go writes it: `1m30s`, `500ms`.
-pub fn duration(text: &str) -> Result<u64> {
+pub fn parse_duration(text: &str) -> Result<u64> {
     let wrong = || Error::usage(format!("{text:?} is no duration: write it like 10s or 1m30s"));
     let (mut rest, mut sum) = (text, 0.0);
     while !rest.is_empty() {
@@ -93,7 +93,7 @@ impl Time {
     /// In milliseconds.
     pub fn millis(&self) -> Result<u64> {
         match self {
-            Self::Text(text) => duration(text),
+            Self::Text(text) => parse_duration(text),
             Self::Nanos(nanos) => Ok(nanos / 1_000_000),
         }
     }
@@ -107,7 +107,7 @@ fn millis(time: Option<&Time>, otherwise: u64) -> Result<u64> {
 /// A check, as it is registered with an agent.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct GivenCheck {
+pub struct CheckDefinition {
     pub id: String,
     pub checkid: String,
     pub name: String,
@@ -137,12 +137,12 @@ pub struct GivenCheck {
     pub method: String,
     pub header: BTreeMap<String, Vec<String>>,
     pub body: String,
-    pub definition: Option<Box<GivenCheck>>,
+    pub definition: Option<Box<CheckDefinition>>,
     #[serde(flatten)]
     pub _other: NoOtherFields,
 }
 
-impl GivenCheck {
+impl CheckDefinition {
     /// The probe that endpoints run, or none for a check whose status is reported.
     fn probe(&self) -> Result<Option<Probe>, String> {
         if !self.args.is_empty() || !self.scriptargs.is_empty() || !self.script.is_empty() || !self.dockercontainerid.is_empty() {
@@ -185,8 +185,8 @@ impl GivenCheck {
     }
 
     /// As a check of an agent, which has either a probe or a TTL. Nothing would ever update a check without both.
-    pub fn agent_check(&self, node: &str, before: impl Fn(&str) -> Option<Status>) -> Result<Check> {
-        let check = self.check(node, before)?;
+    pub fn to_agent_check(&self, node: &str, before: impl Fn(&str) -> Option<Status>) -> Result<Check> {
+        let check = self.to_check(node, before)?;
         if check.probe.is_some() == (check.ttl > 0) {
             return Err(Error::usage(format!("check {:?} needs exactly one of TTL, TCP, HTTP and GRPC", check.id)));
         }
@@ -194,11 +194,11 @@ impl GivenCheck {
     }
 
     /// As an entry of a node. What it was until now is what it is until somebody reports.
-    pub fn check(&self, node: &str, before: impl Fn(&str) -> Option<Status>) -> Result<Check> {
+    pub fn to_check(&self, node: &str, before: impl Fn(&str) -> Option<Status>) -> Result<Check> {
         let id = [&self.checkid, &self.id, &self.name].into_iter().find(|id| !id.is_empty()).cloned().unwrap_or_default();
         let status = match self.status.as_str() {
             "" => before(&id).unwrap_or_default(),
-            word => Status::of(word)
+            word => Status::parse(word)
                 .ok_or_else(|| Error::usage(format!("{word:?} is no status: use passing, warning or critical")))?,
         };
         if !self.node.is_empty() && self.node != node {
@@ -215,8 +215,8 @@ impl GivenCheck {
             notes: self.notes.clone(),
             output: self.output.clone(),
             service: self.serviceid.clone(),
-            interval: millis(trying.interval.as_ref(), tried(INTERVAL))?,
-            timeout: millis(trying.timeout.as_ref(), tried(TIMEOUT))?,
+            interval: millis(trying.interval.as_ref(), tried(DEFAULT_INTERVAL_MS))?,
+            timeout: millis(trying.timeout.as_ref(), tried(DEFAULT_TIMEOUT_MS))?,
             ttl: millis(self.ttl.as_ref(), 0)?,
             successes: self.successbeforepassing,
             failures: self.failuresbeforecritical,
@@ -234,14 +234,14 @@ impl GivenCheck {
 /// The parts of work, as they are sent.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(default)]
-pub struct GivenWeights {
+pub struct WeightsBody {
     passing: u16,
     warning: u16,
     #[serde(flatten)]
     _other: NoOtherFields,
 }
 
-impl Default for GivenWeights {
+impl Default for WeightsBody {
     fn default() -> Self {
         Self { passing: 1, warning: 1, _other: NoOtherFields }
     }
@@ -250,7 +250,7 @@ impl Default for GivenWeights {
 /// A service, as it is registered with an agent or with the catalog.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct GivenService {
+pub struct ServiceDefinition {
     pub id: String,
     pub name: String,
     pub service: String,
@@ -258,19 +258,19 @@ pub struct GivenService {
     pub address: String,
     pub port: u16,
     pub meta: Labels,
-    pub weights: GivenWeights,
+    pub weights: WeightsBody,
     pub kind: String,
-    pub check: Option<GivenCheck>,
-    pub checks: Vec<GivenCheck>,
+    pub check: Option<CheckDefinition>,
+    pub checks: Vec<CheckDefinition>,
     enabletagoverride: bool,
     taggedaddresses: BTreeMap<String, TaggedAddress>,
     #[serde(flatten)]
     _other: NoOtherFields,
 }
 
-impl GivenService {
+impl ServiceDefinition {
     /// As an entry of a node.
-    pub fn service(&self, node: &str) -> Result<Service> {
+    pub fn to_service(&self, node: &str) -> Result<Service> {
         if !self.kind.is_empty() {
             return Err(Error::usage(format!(
                 "services of the kind {:?} belong to Connect, which Roost does without",
@@ -291,8 +291,8 @@ impl GivenService {
             meta: self.meta.clone(),
             weights: match self.weights {
                 // The Go client sends zeros for weights that were not set.
-                GivenWeights { passing: 0, warning: 0, .. } => Weights::default(),
-                GivenWeights { passing, warning, .. } => Weights { passing, warning },
+                WeightsBody { passing: 0, warning: 0, .. } => Weights::default(),
+                WeightsBody { passing, warning, .. } => Weights { passing, warning },
             },
             tag_override: self.enabletagoverride,
             tagged_addresses: self.taggedaddresses.clone(),
@@ -308,10 +308,10 @@ mod tests {
     #[test]
     fn durations_are_read_as_go_writes_them() {
         for (text, want) in [("10s", 10_000), ("1m30s", 90_000), ("500ms", 500), ("1.5h", 5_400_000), ("5", 5000), ("0", 0)] {
-            assert_eq!(duration(text).unwrap(), want, "{text}");
+            assert_eq!(parse_duration(text).unwrap(), want, "{text}");
         }
         for text in ["s", "10x", "-1s", "1s.", "ten", "9999999999999999h"] {
-            assert!(duration(text).is_err(), "{text}");
+            assert!(parse_duration(text).is_err(), "{text}");
         }
     }
 
@@ -322,10 +322,10 @@ mod tests {
             r#"{"id":"w1","name":"web","port":80,"meta":{"A_b":"c"},"check":{"ttl":10000000000,"deregister_critical_service_after":"1m"}}"#,
         ];
         for body in bodies {
-            let given: GivenService = read(body.as_bytes()).unwrap();
-            let service = given.service("n").unwrap();
+            let given: ServiceDefinition = parse_body(body.as_bytes()).unwrap();
+            let service = given.to_service("n").unwrap();
             assert_eq!((service.id.as_str(), service.port, service.meta["A_b"].as_str()), ("w1", 80, "c"));
-            let check = given.check.unwrap().check("n", |_| None).unwrap();
+            let check = given.check.unwrap().to_check("n", |_| None).unwrap();
             assert_eq!((check.ttl, check.withdraw_after, check.status), (10_000, 60_000, Status::Critical));
         }
     }

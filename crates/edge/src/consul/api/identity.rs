@@ -1,7 +1,7 @@
 //! `/v1/agent/self` and `/v1/agent/members`: what an endpoint says about itself and the cluster's servers.
 
 use super::{
-    Ask, Reply,
+    Context, Reply,
     read::{Topic, read},
 };
 use api::Result;
@@ -26,9 +26,9 @@ pub fn member(name: &str, address: &str, datacenter: &str) -> Value {
 }
 
 /// Answers `/v1/agent/self`.
-pub fn agent(ask: &Ask<'_>) -> Result<Reply> {
-    let options = &ask.endpoint.options;
-    let state = ask.endpoint.replica.now();
+pub fn agent(ctx: &Context<'_>) -> Result<Reply> {
+    let options = &ctx.endpoint.options;
+    let state = ctx.endpoint.replica.current();
     let config = json!({
         "Datacenter": options.datacenter,
         "PrimaryDatacenter": options.datacenter,
@@ -41,14 +41,14 @@ pub fn agent(ask: &Ask<'_>) -> Result<Reply> {
     });
     let stats = json!({"build": {"version": CONSUL_VERSION, "revision": REVISION, "prerelease": ""}});
     let member = member(&options.node, &options.address.to_string(), &options.datacenter);
-    Reply::json(ask.call, &json!({"Config": config, "DebugConfig": {}, "Member": member, "Stats": stats, "Meta": {}}))
+    Reply::json(ctx.call, &json!({"Config": config, "DebugConfig": {}, "Member": member, "Stats": stats, "Meta": {}}))
 }
 
 /// Answers `/v1/agent/members` with the nodes of the catalog.
-pub async fn members(ask: &Ask<'_>) -> Result<Reply> {
-    let datacenter = &ask.endpoint.options.datacenter;
+pub async fn members(ctx: &Context<'_>) -> Result<Reply> {
+    let datacenter = &ctx.endpoint.options.datacenter;
     let show = |state: &State| {
-        Reply::list(ask.call, state.nodes.iter().map(|(_, node)| member(&node.name, &node.address, datacenter)).collect())
+        Reply::list(ctx.call, state.nodes.iter().map(|(_, node)| member(&node.name, &node.address, datacenter)).collect())
     };
-    read(ask, Topic::Catalog, show).await
+    read(ctx, Topic::Catalog, show).await
 }

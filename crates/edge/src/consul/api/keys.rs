@@ -1,7 +1,7 @@
 //! `/v1/kv` and `/v1/txn`: keys with values.
 
 use super::{
-    Ask, Reply,
+    Context, Reply,
     fields::NoOtherFields,
     read::{Topic, read},
     shown::PairView,
@@ -15,16 +15,16 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// Answers what is below `/v1/kv`. The rest of the path is the key, whatever is in it.
-pub async fn answer(ask: &Ask<'_>) -> Result<Reply> {
-    let (call, key) = (ask.call, ask.call.rest(2));
+pub async fn handle(ctx: &Context<'_>) -> Result<Reply> {
+    let (call, key) = (ctx.call, ctx.call.path_after(2));
     match call.method {
         Method::GET | Method::HEAD if call.has("keys") || call.has("recurse") => {
-            read(ask, Topic::Pairs(key), |state| tree(ask, state)).await
+            read(ctx, Topic::Pairs(key), |state| list_keys(ctx, state)).await
         }
-        Method::GET | Method::HEAD => read(ask, Topic::Pair(key), |state| one(ask, state)).await,
-        Method::PUT => write(ask, put(ask)?).await,
-        Method::DELETE => write(ask, delete(ask)?).await,
-        _ => Err(call.unknown()),
+        Method::GET | Method::HEAD => read(ctx, Topic::Pair(key), |state| get_key(ctx, state)).await,
+        Method::PUT => write(ctx, put(ctx)?).await,
+        Method::DELETE => write(ctx, delete(ctx)?).await,
+        _ => Err(call.unknown_route()),
     }
 }
 
@@ -32,36 +32,36 @@ fn missing() -> Reply {
     Reply::raw(Vec::new()).with_status(StatusCode::NOT_FOUND)
 }
 
-fn one(ask: &Ask<'_>, state: &State) -> Result<Reply> {
-    let key = ask.call.rest(2);
+fn get_key(ctx: &Context<'_>, state: &State) -> Result<Reply> {
+    let key = ctx.call.path_after(2);
     let Some(row) = state.pairs.get(key) else { return Ok(missing()) };
-    if ask.call.has("raw") {
+    if ctx.call.has("raw") {
         let value = STANDARD.decode(&row.value.value);
         return value.map(Reply::raw).map_err(|error| Error::failed(format!("the value of {key:?} is damaged: {error}")));
     }
-    Reply::json(ask.call, &[PairView::of(key, &row.value, row.stamp)])
+    Reply::json(ctx.call, &[PairView::new(key, &row.value, row.stamp)])
 }
 
 /// Everything below a key: pairs, or only names, up to the next separator.
-fn tree(ask: &Ask<'_>, state: &State) -> Result<Reply> {
-    let prefix = ask.call.rest(2);
-    let all = state.pairs.below(prefix);
-    if !ask.call.has("keys") {
-        let pairs: Vec<_> = all.map(|(key, row)| PairView::of(key, &row.value, row.stamp)).collect();
-        return if pairs.is_empty() { Ok(missing()) } else { Reply::json(ask.call, &pairs) };
+fn list_keys(ctx: &Context<'_>, state: &State) -> Result<Reply> {
+    let prefix = ctx.call.path_after(2);
+    let all = state.pairs.with_prefix(prefix);
+    if !ctx.call.has("keys") {
+        let pairs: Vec<_> = all.map(|(key, row)| PairView::new(key, &row.value, row.stamp)).collect();
+        return if pairs.is_empty() { Ok(missing()) } else { Reply::json(ctx.call, &pairs) };
     }
-    let separator = ask.call.get("separator").or(ask.call.get("seperator")).filter(|separator| !separator.is_empty());
+    let separator = ctx.call.get("separator").or(ctx.call.get("seperator")).filter(|separator| !separator.is_empty());
     let cut = |key: &'_ str| {
         let end = separator.and_then(|separator| Some(key[prefix.len()..].find(separator)? + separator.len()));
         end.map_or(key.len(), |end| prefix.len() + end)
     };
     let names: BTreeSet<_> = all.map(|(key, _)| &key[..cut(key)]).collect();
-    if names.is_empty() { Ok(missing()) } else { Reply::json(ask.call, &names) }
+    if names.is_empty() { Ok(missing()) } else { Reply::json(ctx.call, &names) }
 }
 
-fn put(ask: &Ask<'_>) -> Result<KeyCommand> {
-    let call = ask.call;
-    let key = call.rest(2);
+fn put(ctx: &Context<'_>) -> Result<KeyCommand> {
+    let call = ctx.call;
+    let key = call.path_after(2);
     if key.is_empty() {
         return Err(Error::usage("missing key name"));
     }
@@ -82,9 +82,9 @@ fn put(ask: &Ask<'_>) -> Result<KeyCommand> {
     })
 }
 
-fn delete(ask: &Ask<'_>) -> Result<KeyCommand> {
-    let (key, index) = (ask.call.rest(2), ask.call.number("cas")?);
-    let verb = match (ask.call.has("recurse"), index) {
+fn delete(ctx: &Context<'_>) -> Result<KeyCommand> {
+    let (key, index) = (ctx.call.path_after(2), ctx.call.number("cas")?);
+    let verb = match (ctx.call.has("recurse"), index) {
         (true, _) => Verb::DeleteTree,
         (false, Some(_)) => Verb::DeleteCas,
         (false, None) => Verb::Delete,
@@ -95,22 +95,22 @@ fn delete(ask: &Ask<'_>) -> Result<KeyCommand> {
     Ok(KeyCommand { verb, key: key.to_owned(), index: index.unwrap_or(0), ..KeyCommand::default() })
 }
 
-async fn write(ask: &Ask<'_>, wish: KeyCommand) -> Result<Reply> {
-    let answer = ask.endpoint.writer.submit(Command::Key(wish)).await?;
-    Reply::json(ask.call, &(answer != Answer::Written(false)))
+async fn write(ctx: &Context<'_>, command: KeyCommand) -> Result<Reply> {
+    let answer = ctx.endpoint.writer.submit(Command::Key(command)).await?;
+    Reply::json(ctx.call, &(answer != Answer::Written(false)))
 }
 
 /// A part of a transaction.
 #[derive(Deserialize)]
 struct Part {
-    kv: Option<GivenPair>,
+    kv: Option<KvOperation>,
     #[serde(flatten)]
     _other: NoOtherFields,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct GivenPair {
+struct KvOperation {
     verb: String,
     key: String,
     value: String,
@@ -134,22 +134,22 @@ impl TryFrom<Part> for KeyCommand {
 }
 
 /// Several things done to keys: all or none.
-pub async fn transaction(ask: &Ask<'_>) -> Result<Reply> {
-    if !ask.call.is_put() {
-        return Err(ask.call.unknown());
+pub async fn transaction(ctx: &Context<'_>) -> Result<Reply> {
+    if !ctx.call.is_put() {
+        return Err(ctx.call.unknown_route());
     }
-    let parts: Vec<Part> = ask.call.json()?;
-    let wishes = parts.into_iter().map(KeyCommand::try_from).collect::<Result<_>>()?;
-    match ask.endpoint.writer.submit(Command::Transaction(wishes)).await? {
+    let parts: Vec<Part> = ctx.call.json()?;
+    let commands = parts.into_iter().map(KeyCommand::try_from).collect::<Result<_>>()?;
+    match ctx.endpoint.writer.submit(Command::Transaction(commands)).await? {
         Answer::Errors(errors) => {
             let shown = |error: &TransactionError| json!({"OpIndex": error.part, "What": error.why});
             let errors: Vec<_> = errors.iter().map(shown).collect();
-            Ok(Reply::json(ask.call, &json!({"Results": null, "Errors": errors}))?.with_status(StatusCode::CONFLICT))
+            Ok(Reply::json(ctx.call, &json!({"Results": null, "Errors": errors}))?.with_status(StatusCode::CONFLICT))
         }
         Answer::Pairs(pairs) => {
             let results: Vec<_> = pairs.iter().map(|pair| json!({"KV": PairView::from(pair)})).collect();
-            Reply::json(ask.call, &json!({"Results": results, "Errors": null}))
+            Reply::json(ctx.call, &json!({"Results": results, "Errors": null}))
         }
-        _ => Reply::json(ask.call, &json!({"Results": [], "Errors": null})),
+        _ => Reply::json(ctx.call, &json!({"Results": [], "Errors": null})),
     }
 }

@@ -1,13 +1,14 @@
 //! The query parameters of each route. Any other parameter is refused, because a client would take an answer that ignores it for
 //! the answer to its question.
 
-use super::{Call, Reply, selectors::Shape};
+use super::{ApiCall, Reply, selectors::Shape};
 use api::{Error, Result};
 use http::Method;
 
 /// Parameters that clients add to every request. There are no ACLs, so every token is allowed everything, and `wait` has an
 /// effect only beside `index` or `hash`.
-const EVERYWHERE: [&str; 9] = ["dc", "datacenter", "pretty", "token", "wait", "stale", "consistent", "cached", "max_stale"];
+const COMMON_PARAMETERS: [&str; 9] =
+    ["dc", "datacenter", "pretty", "token", "wait", "stale", "consistent", "cached", "max_stale"];
 
 /// Parameters of missing features, with the values that ask for nothing.
 const DEFAULT_VALUES: [(&[&str], &[&str]); 5] = [
@@ -75,7 +76,7 @@ fn write_route(method: &Method, path: &[&str]) -> Option<Route> {
 }
 
 /// Returns the reply to a request whose method or parameters are refused. Unknown paths are left to the handlers.
-pub fn refusal(call: &Call, path: &[&str]) -> Option<Reply> {
+pub fn refusal(call: &ApiCall, path: &[&str]) -> Option<Reply> {
     let ["v1", path @ ..] = path else { return None };
     let is_read = call.method == Method::GET || call.method == Method::HEAD;
     match if is_read { read_route(path) } else { write_route(&call.method, path) } {
@@ -85,7 +86,7 @@ pub fn refusal(call: &Call, path: &[&str]) -> Option<Reply> {
 }
 
 impl Route {
-    fn validate(&self, call: &Call) -> Result<()> {
+    fn validate(&self, call: &ApiCall) -> Result<()> {
         if let Some((name, _)) = call.parameters().find(|(name, value)| !self.accepts(name, value)) {
             let own: Vec<_> = self.parameters.iter().copied().chain(self.filter.map(|_| "filter")).collect();
             let error = Error::usage(format!("Roost does not support the parameter {name:?} on this route"));
@@ -108,13 +109,13 @@ impl Route {
             names.contains(&name) && values.iter().any(|default| default.eq_ignore_ascii_case(value))
         };
         self.parameters.contains(&name)
-            || EVERYWHERE.contains(&name)
+            || COMMON_PARAMETERS.contains(&name)
             || name == "filter" && self.filter.is_some()
             || DEFAULT_VALUES.iter().any(is_default)
     }
 }
 
-fn one_of(call: &Call, name: &str, choices: &[&str]) -> Result<()> {
+fn one_of(call: &ApiCall, name: &str, choices: &[&str]) -> Result<()> {
     match call.all(name).find(|value| !choices.iter().any(|choice| choice.eq_ignore_ascii_case(value))) {
         Some(value) => Err(Error::usage(format!("{name}={value} is not supported: use {}", choices[1..].join(", ")))),
         None => Ok(()),

@@ -1,7 +1,7 @@
 //! What goes back: a status, a body, and what Consul says of its state in headers.
 
-use super::Call;
-use api::{Error, Kind, Result, error::sentence};
+use super::ApiCall;
+use api::{Error, Kind, Result, error::sanitise_message};
 use bytes::Bytes;
 use discovery::filter::Filter;
 use http::{HeaderName, HeaderValue, StatusCode, header};
@@ -17,8 +17,8 @@ const LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
 const CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 
 /// Whether a value passes a filter. Every value passes when there is no filter.
-pub fn selects(filter: Option<&Filter>, value: &impl Serialize) -> bool {
-    filter.is_none_or(|filter| serde_json::to_value(value).is_ok_and(|value| filter.holds(&value)))
+pub fn matches_filter(filter: Option<&Filter>, value: &impl Serialize) -> bool {
+    filter.is_none_or(|filter| serde_json::to_value(value).is_ok_and(|value| filter.matches(&value)))
 }
 
 /// An answer.
@@ -42,16 +42,16 @@ impl Reply {
     }
 
     /// A value.
-    pub fn json<T: Serialize + ?Sized>(call: &Call, value: &T) -> Result<Self> {
+    pub fn json<T: Serialize + ?Sized>(call: &ApiCall, value: &T) -> Result<Self> {
         let bytes = if call.has("pretty") { serde_json::to_vec_pretty(value) } else { serde_json::to_vec(value) };
         let bytes = bytes.map_err(|error| Error::failed(format!("the answer cannot be written as JSON: {error}")))?;
         Ok(Self::new(200, JSON, bytes.into()))
     }
 
     /// Those values of a list that the query's filter lets through.
-    pub fn list<T: Serialize>(call: &Call, values: Vec<T>) -> Result<Self> {
+    pub fn list<T: Serialize>(call: &ApiCall, values: Vec<T>) -> Result<Self> {
         let filter = call.filter()?;
-        Self::json(call, &values.iter().filter(|value| selects(filter.as_ref(), value)).collect::<Vec<_>>())
+        Self::json(call, &values.iter().filter(|value| matches_filter(filter.as_ref(), value)).collect::<Vec<_>>())
     }
 
     /// Bytes as they are.
@@ -70,7 +70,7 @@ impl Reply {
     }
 
     /// It was done, and there is nothing to say.
-    pub fn done() -> Self {
+    pub fn empty() -> Self {
         Self::new(200, JSON, Bytes::new())
     }
 
@@ -81,7 +81,7 @@ impl Reply {
     }
 
     /// The same, true at this index.
-    pub fn at(mut self, index: u64) -> Self {
+    pub fn with_index(mut self, index: u64) -> Self {
         self.index = Some(index);
         self
     }
@@ -102,11 +102,11 @@ impl Reply {
             _ => 500,
         };
         let hint = error.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
-        Self::text(status, sentence(format!("{}{hint}", error.message)))
+        Self::text(status, sanitise_message(format!("{}{hint}", error.message)))
     }
 
     /// As it is sent, by an endpoint that has not heard of the manager for so many milliseconds.
-    pub fn response(self, silence: u64) -> Response<Full<Bytes>> {
+    pub fn into_response(self, last_contact_ms: u64) -> Response<Full<Bytes>> {
         let mut response = Response::new(Full::new(self.body));
         *response.status_mut() = self.status;
         let headers = response.headers_mut();
@@ -114,8 +114,8 @@ impl Reply {
         headers.extend(self.hash.map(|hash| (HASH, hash)));
         if let Some(index) = self.index {
             headers.insert(INDEX, index.into());
-            headers.insert(LEADER, HeaderValue::from_static(if silence == 0 { "true" } else { "false" }));
-            headers.insert(CONTACT, silence.into());
+            headers.insert(LEADER, HeaderValue::from_static(if last_contact_ms == 0 { "true" } else { "false" }));
+            headers.insert(CONTACT, last_contact_ms.into());
         }
         response
     }

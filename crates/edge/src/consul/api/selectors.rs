@@ -4,7 +4,7 @@ use super::{
     identity,
     shown::{CatalogView, CheckView, EventView, HealthView, NodeView, ServiceView},
 };
-use discovery::{Fired, Instance, Row, Stamp, Status};
+use discovery::{Instance, Row, Stamp, Status, UserEvent};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -26,17 +26,17 @@ impl Shape {
         let instance =
             Instance { node: empty_row(), service: empty_row(), checks: vec![empty_row()], status: Status::Passing, ip: None };
         match self {
-            Self::Node => json!(NodeView::of(&instance.node, "")),
-            Self::Service => json!(ServiceView::of(&instance.service, Some(""))),
-            Self::Catalog => json!(CatalogView::of(&instance, "")),
-            Self::Check => json!(CheckView::of(&instance.checks[0], None)),
-            Self::Health => json!(HealthView::of(&instance, "")),
+            Self::Node => json!(NodeView::new(&instance.node, "")),
+            Self::Service => json!(ServiceView::new(&instance.service, Some(""))),
+            Self::Catalog => json!(CatalogView::new(&instance, "")),
+            Self::Check => json!(CheckView::new(&instance.checks[0], None)),
+            Self::Health => json!(HealthView::new(&instance, "")),
             Self::Member => {
                 let mut member = identity::member("", "", "");
                 member["Tags"] = json!({});
                 member
             }
-            Self::Event => json!(EventView::of(&Fired::default(), 0)),
+            Self::Event => json!(EventView::new(&UserEvent::default(), 0)),
         }
     }
 }

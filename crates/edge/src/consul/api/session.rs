@@ -1,7 +1,7 @@
 //! `/v1/session`: holders of locks.
 
 use super::{
-    Ask, Reply,
+    Context, Reply,
     fields::NoOtherFields,
     given::Time,
     read::{Topic, read},
@@ -18,31 +18,31 @@ const LOCK_DELAY: (u64, u64) = (15_000, 60_000);
 pub const TTL: (u64, u64) = (10_000, 86_400_000);
 
 /// Answers what is below `/v1/session`.
-pub async fn answer(ask: &Ask<'_>, path: &[&str]) -> Result<Reply> {
-    let put = ask.call.is_put();
+pub async fn handle(ctx: &Context<'_>, path: &[&str]) -> Result<Reply> {
+    let put = ctx.call.is_put();
     match path {
-        ["create"] if put => create(ask).await,
+        ["create"] if put => create(ctx).await,
         ["destroy", id] if put => {
-            ask.endpoint.writer.submit(Command::DestroySession((*id).to_owned())).await?;
-            Reply::json(ask.call, &true)
+            ctx.endpoint.writer.submit(Command::DestroySession((*id).to_owned())).await?;
+            Reply::json(ctx.call, &true)
         }
-        ["renew", id] if put => renew(ask, id).await,
-        ["list"] => read(ask, Topic::Sessions, |state| list(ask, state, |_| true)).await,
-        ["info", id] => read(ask, Topic::Sessions, |state| list(ask, state, |session| session.id == *id)).await,
-        ["node", node] => read(ask, Topic::Sessions, |state| list(ask, state, |session| session.node == *node)).await,
-        _ => Err(ask.call.unknown()),
+        ["renew", id] if put => renew(ctx, id).await,
+        ["list"] => read(ctx, Topic::Sessions, |state| list(ctx, state, |_| true)).await,
+        ["info", id] => read(ctx, Topic::Sessions, |state| list(ctx, state, |session| session.id == *id)).await,
+        ["node", node] => read(ctx, Topic::Sessions, |state| list(ctx, state, |session| session.node == *node)).await,
+        _ => Err(ctx.call.unknown_route()),
     }
 }
 
-fn list(ask: &Ask<'_>, state: &State, counts: impl Fn(&Session) -> bool) -> Result<Reply> {
+fn list(ctx: &Context<'_>, state: &State, counts: impl Fn(&Session) -> bool) -> Result<Reply> {
     let all = state.sessions.iter().map(|(_, session)| session).filter(|session| counts(session));
-    Reply::json(ask.call, &all.map(|session| SessionView::from(&**session)).collect::<Vec<_>>())
+    Reply::json(ctx.call, &all.map(|session| SessionView::from(&**session)).collect::<Vec<_>>())
 }
 
 /// A body of `session/create`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Given {
+struct CreateSessionBody {
     name: String,
     node: String,
     lockdelay: Option<Time>,
@@ -50,20 +50,20 @@ struct Given {
     ttl: Option<Time>,
     checks: Option<Vec<String>>,
     nodechecks: Option<Vec<String>>,
-    servicechecks: Vec<GivenServiceCheck>,
+    servicechecks: Vec<ServiceCheckRef>,
     #[serde(flatten)]
     _other: NoOtherFields,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct GivenServiceCheck {
+struct ServiceCheckRef {
     id: String,
     #[serde(flatten)]
     _other: NoOtherFields,
 }
 
-impl Given {
+impl CreateSessionBody {
     fn session(self, own: &str) -> Result<Session> {
         let ttl = self.ttl.as_ref().map_or(Ok(0), Time::millis)?;
         if ttl != 0 && !(TTL.0..=TTL.1).contains(&ttl) {
@@ -101,25 +101,25 @@ fn lock_delay(time: &Time) -> Result<u64> {
     }
 }
 
-async fn create(ask: &Ask<'_>) -> Result<Reply> {
-    let session = ask.call.json::<Given>()?.session(&ask.endpoint.options.node)?;
+async fn create(ctx: &Context<'_>) -> Result<Reply> {
+    let session = ctx.call.json::<CreateSessionBody>()?.session(&ctx.endpoint.options.node)?;
     let id = session.id.clone();
-    if let Some(node) = own_node(ask, &session.node) {
-        ask.endpoint.writer.submit(Command::Register(Registration { node: Some(node), ..Registration::default() })).await?;
+    if let Some(node) = unregistered_node(ctx, &session.node) {
+        ctx.endpoint.writer.submit(Command::Register(Registration { node: Some(node), ..Registration::default() })).await?;
     }
-    ask.endpoint.writer.submit(Command::CreateSession(session)).await?;
-    Reply::json(ask.call, &json!({"ID": id}))
+    ctx.endpoint.writer.submit(Command::CreateSession(session)).await?;
+    Reply::json(ctx.call, &json!({"ID": id}))
 }
 
 /// The node of this endpoint is there from the first time that somebody needs it.
-fn own_node(ask: &Ask<'_>, name: &str) -> Option<Node> {
-    let options = &ask.endpoint.options;
-    let unknown = name == options.node && ask.endpoint.replica.now().nodes.get(name).is_none();
+fn unregistered_node(ctx: &Context<'_>, name: &str) -> Option<Node> {
+    let options = &ctx.endpoint.options;
+    let unknown = name == options.node && ctx.endpoint.replica.current().nodes.get(name).is_none();
     unknown.then(|| Node { name: name.to_owned(), address: options.address.to_string(), ..Node::default() })
 }
 
-async fn renew(ask: &Ask<'_>, id: &str) -> Result<Reply> {
-    ask.endpoint.writer.submit(Command::RenewSession(id.to_owned())).await?;
-    let state = ask.endpoint.replica.now();
-    list(ask, &state, |session| session.id == id)
+async fn renew(ctx: &Context<'_>, id: &str) -> Result<Reply> {
+    ctx.endpoint.writer.submit(Command::RenewSession(id.to_owned())).await?;
+    let state = ctx.endpoint.replica.current();
+    list(ctx, &state, |session| session.id == id)
 }

@@ -1,11 +1,13 @@
 //! What is shown, in Consul's shapes.
 
-use discovery::{Behavior, Check, Fired, FoundPair, Instance, Labels, Node, Pair, Probe, Row, Service, Session, Stamp, State};
+use discovery::{
+    Behavior, Check, Instance, KeyResult, Labels, Node, Pair, Probe, Row, Service, Session, Stamp, State, UserEvent,
+};
 use serde::Serialize;
 use std::{collections::BTreeMap, net::IpAddr};
 
 /// Nanoseconds in a millisecond.
-const NANOS: u64 = 1_000_000;
+const NANOS_PER_MILLI: u64 = 1_000_000;
 
 /// Indexes of an entry.
 #[derive(Serialize)]
@@ -37,16 +39,17 @@ pub struct NodeView<'a> {
 }
 
 impl<'a> NodeView<'a> {
-    pub fn of(node: &'a Row<Node>, datacenter: &'a str) -> Self {
+    pub fn new(node: &'a Row<Node>, datacenter: &'a str) -> Self {
         let Node { name, id, address, meta, .. } = &node.value;
         let given = node.tagged_addresses.iter().map(|(kind, address)| (kind.as_str(), address.as_str()));
-        let tagged_addresses = tagged(address).into_iter().map(|kind| (kind, address.as_str())).chain(given).collect();
+        let tagged_addresses =
+            default_address_tags(address).into_iter().map(|kind| (kind, address.as_str())).chain(given).collect();
         Self { id, node: name, address, datacenter, tagged_addresses, meta, indexes: node.stamp.into() }
     }
 }
 
 /// Under which words Consul repeats an address.
-fn tagged(address: &str) -> Vec<&'static str> {
+fn default_address_tags(address: &str) -> Vec<&'static str> {
     match address.parse() {
         Ok(IpAddr::V4(_)) => vec!["lan", "lan_ipv4", "wan", "wan_ipv4"],
         Ok(IpAddr::V6(_)) => vec!["lan", "lan_ipv6", "wan", "wan_ipv6"],
@@ -57,15 +60,16 @@ fn tagged(address: &str) -> Vec<&'static str> {
 /// An address with its port.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Place<'a> {
+struct AddressView<'a> {
     address: &'a str,
     port: u16,
 }
 
-fn places(service: &Service) -> BTreeMap<&str, Place<'_>> {
-    let kinds = tagged(&service.address).into_iter().filter(|kind| kind.contains('_'));
-    let given = service.tagged_addresses.iter().map(|(kind, at)| (kind.as_str(), Place { address: &at.address, port: at.port }));
-    kinds.map(|kind| (kind, Place { address: &service.address, port: service.port })).chain(given).collect()
+fn service_addresses(service: &Service) -> BTreeMap<&str, AddressView<'_>> {
+    let kinds = default_address_tags(&service.address).into_iter().filter(|kind| kind.contains('_'));
+    let given =
+        service.tagged_addresses.iter().map(|(kind, at)| (kind.as_str(), AddressView { address: &at.address, port: at.port }));
+    kinds.map(|kind| (kind, AddressView { address: &service.address, port: service.port })).chain(given).collect()
 }
 
 #[derive(Serialize)]
@@ -76,7 +80,7 @@ struct WeightsView {
 }
 
 impl WeightsView {
-    const fn of(service: &Service) -> Self {
+    const fn new(service: &Service) -> Self {
         Self { passing: service.weights.passing, warning: service.weights.warning }
     }
 }
@@ -93,7 +97,7 @@ pub struct ServiceView<'a> {
     meta: &'a Labels,
     port: u16,
     address: &'a str,
-    tagged_addresses: BTreeMap<&'a str, Place<'a>>,
+    tagged_addresses: BTreeMap<&'a str, AddressView<'a>>,
     weights: WeightsView,
     enable_tag_override: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -103,7 +107,7 @@ pub struct ServiceView<'a> {
 }
 
 impl<'a> ServiceView<'a> {
-    pub fn of(row: &'a Row<Service>, datacenter: Option<&'a str>) -> Self {
+    pub fn new(row: &'a Row<Service>, datacenter: Option<&'a str>) -> Self {
         let Service { id, name, address, port, tags, meta, .. } = &row.value;
         Self {
             id,
@@ -113,8 +117,8 @@ impl<'a> ServiceView<'a> {
             meta,
             port: *port,
             address,
-            tagged_addresses: places(row),
-            weights: WeightsView::of(row),
+            tagged_addresses: service_addresses(row),
+            weights: WeightsView::new(row),
             enable_tag_override: row.tag_override,
             datacenter,
             indexes: row.stamp.into(),
@@ -139,7 +143,7 @@ pub struct CatalogView<'a> {
     service_name: &'a str,
     service_tags: &'a [String],
     service_address: &'a str,
-    service_tagged_addresses: BTreeMap<&'a str, Place<'a>>,
+    service_tagged_addresses: BTreeMap<&'a str, AddressView<'a>>,
     service_weights: WeightsView,
     service_meta: &'a Labels,
     service_port: u16,
@@ -149,8 +153,8 @@ pub struct CatalogView<'a> {
 }
 
 impl<'a> CatalogView<'a> {
-    pub fn of(instance: &'a Instance, datacenter: &'a str) -> Self {
-        let (node, service) = (NodeView::of(&instance.node, datacenter), &instance.service);
+    pub fn new(instance: &'a Instance, datacenter: &'a str) -> Self {
+        let (node, service) = (NodeView::new(&instance.node, datacenter), &instance.service);
         Self {
             id: node.id,
             node: node.node,
@@ -163,8 +167,8 @@ impl<'a> CatalogView<'a> {
             service_name: &service.name,
             service_tags: &service.tags,
             service_address: &service.address,
-            service_tagged_addresses: places(service),
-            service_weights: WeightsView::of(service),
+            service_tagged_addresses: service_addresses(service),
+            service_weights: WeightsView::new(service),
             service_meta: &service.meta,
             service_port: service.port,
             service_enable_tag_override: service.tag_override,
@@ -199,21 +203,21 @@ pub struct CheckView<'a> {
 
 impl<'a> CheckView<'a> {
     /// A check with what is known of its service.
-    pub fn of(row: &'a Row<Check>, service: Option<&'a Service>) -> Self {
+    pub fn new(row: &'a Row<Check>, service: Option<&'a Service>) -> Self {
         let Check { node, id, name, notes, output, service: service_id, .. } = &row.value;
         Self {
             node,
             id,
             name,
-            status: row.status.word(),
+            status: row.status.as_str(),
             notes,
             output,
             service_id,
             service_name: service.map_or("", |service| &service.name),
             service_tags: service.map_or(&[], |service| &service.tags),
             r#type: kind(row),
-            interval: seconds(row.interval),
-            timeout: seconds(row.timeout),
+            interval: format_duration(row.interval),
+            timeout: format_duration(row.timeout),
             exposed_port: 0,
             definition: Labels::new(),
             indexes: row.stamp.into(),
@@ -221,15 +225,15 @@ impl<'a> CheckView<'a> {
     }
 
     /// The checks of an instance and of its node.
-    pub fn of_instance(instance: &'a Instance) -> Vec<Self> {
+    pub fn for_instance(instance: &'a Instance) -> Vec<Self> {
         let service = |check: &Check| (!check.service.is_empty()).then_some(&instance.service.value);
-        instance.checks.iter().map(|check| Self::of(check, service(&check.value))).collect()
+        instance.checks.iter().map(|check| Self::new(check, service(&check.value))).collect()
     }
 
     /// A check with its service as this state has it.
-    pub fn found(row: &'a Row<Check>, state: &'a State) -> Self {
+    pub fn from_state(row: &'a Row<Check>, state: &'a State) -> Self {
         let service = state.services.get(&format!("{}/{}", row.node, row.service));
-        Self::of(row, service.map(|service| &service.value))
+        Self::new(row, service.map(|service| &service.value))
     }
 }
 
@@ -244,7 +248,7 @@ fn kind(check: &Check) -> &'static str {
 }
 
 /// Milliseconds as Go writes them; nothing when there are none.
-fn seconds(millis: u64) -> String {
+fn format_duration(millis: u64) -> String {
     match millis {
         0 => String::new(),
         millis if millis % 1000 == 0 => format!("{}s", millis / 1000),
@@ -262,11 +266,11 @@ pub struct HealthView<'a> {
 }
 
 impl<'a> HealthView<'a> {
-    pub fn of(instance: &'a Instance, datacenter: &'a str) -> Self {
+    pub fn new(instance: &'a Instance, datacenter: &'a str) -> Self {
         Self {
-            node: NodeView::of(&instance.node, datacenter),
-            service: ServiceView::of(&instance.service, None),
-            checks: CheckView::of_instance(instance),
+            node: NodeView::new(&instance.node, datacenter),
+            service: ServiceView::new(&instance.service, None),
+            checks: CheckView::for_instance(instance),
         }
     }
 }
@@ -286,15 +290,15 @@ pub struct PairView<'a> {
 }
 
 impl<'a> PairView<'a> {
-    pub fn of(key: &'a str, pair: &'a Pair, stamp: Stamp) -> Self {
+    pub fn new(key: &'a str, pair: &'a Pair, stamp: Stamp) -> Self {
         let value = Some(pair.value.as_str()).filter(|value| !value.is_empty());
         Self { lock_index: pair.locks, key, flags: pair.flags, value, session: pair.session.as_deref(), indexes: stamp.into() }
     }
 }
 
-impl<'a> From<&'a FoundPair> for PairView<'a> {
-    fn from(found: &'a FoundPair) -> Self {
-        Self::of(&found.key, &found.pair, found.stamp)
+impl<'a> From<&'a KeyResult> for PairView<'a> {
+    fn from(found: &'a KeyResult) -> Self {
+        Self::new(&found.key, &found.pair, found.stamp)
     }
 }
 
@@ -323,9 +327,9 @@ impl<'a> From<&'a Row<Session>> for SessionView<'a> {
             id: &row.id,
             name: &row.name,
             node: &row.node,
-            lock_delay: row.lock_delay * NANOS,
+            lock_delay: row.lock_delay * NANOS_PER_MILLI,
             behavior: if row.behavior == Behavior::Delete { "delete" } else { "release" },
-            ttl: seconds(row.ttl),
+            ttl: format_duration(row.ttl),
             checks: &row.checks,
             node_checks: &row.checks,
             service_checks: None,
@@ -351,7 +355,7 @@ pub struct EventView<'a> {
 }
 
 impl<'a> EventView<'a> {
-    pub fn of(fired: &'a Fired, number: u64) -> Self {
+    pub fn new(fired: &'a UserEvent, number: u64) -> Self {
         Self {
             id: &fired.id,
             name: &fired.name,

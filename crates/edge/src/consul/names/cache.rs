@@ -1,6 +1,6 @@
 //! Answers of others, for as long as they say that they hold.
 
-use crate::dns::question::{HEADER, question_end};
+use crate::dns::question::{HEADER_LEN, question_end};
 use base::sync::IgnorePoison as _;
 use hickory_proto::op::{Message, ResponseCode};
 use std::{
@@ -10,20 +10,20 @@ use std::{
 };
 
 /// Answers that are kept. When there are more, all begin anew.
-const KEPT_MAX: usize = 4096;
+const MAX_ENTRIES: usize = 4096;
 /// Longest time that one is kept, whatever it says.
-const LONGEST: Duration = Duration::from_secs(300);
+const MAX_TTL: Duration = Duration::from_secs(300);
 
 /// An answer, and when it came.
-struct Kept {
+struct CacheEntry {
     answer: Message,
-    came: Instant,
-    lasts: Duration,
+    received: Instant,
+    ttl: Duration,
 }
 
 /// What others have answered.
 #[derive(Default)]
-pub struct Cache(Mutex<HashMap<Vec<u8>, Kept>>);
+pub struct Cache(Mutex<HashMap<Vec<u8>, CacheEntry>>);
 
 impl Cache {
     /// The answer to this question, with the time that is left of it.
@@ -31,8 +31,8 @@ impl Cache {
         let key = key(question)?;
         let kept = self.0.lock().ignore_poison();
         let kept = kept.get(&key)?;
-        let age = now.saturating_duration_since(kept.came);
-        if age >= kept.lasts {
+        let age = now.saturating_duration_since(kept.received);
+        if age >= kept.ttl {
             return None;
         }
         let mut answer = kept.answer.clone();
@@ -42,26 +42,26 @@ impl Cache {
         let bytes = answer.to_vec().ok()?;
         // Number and question are the client's own, letter by letter.
         let (asked, answered) = (question_end(question)?, question_end(&bytes)?);
-        Some([&question[..2], &bytes[2..HEADER], &question[HEADER..asked], &bytes[answered..]].concat())
+        Some([&question[..2], &bytes[2..HEADER_LEN], &question[HEADER_LEN..asked], &bytes[answered..]].concat())
     }
 
     /// Keeps an answer, if it says something that lasts.
-    pub fn keep(&self, question: &[u8], reply: &[u8], now: Instant) {
+    pub fn insert(&self, question: &[u8], reply: &[u8], now: Instant) {
         let (Some(key), Ok(answer)) = (key(question), Message::from_vec(reply)) else { return };
         let lasts = answer.all_sections().map(|record| record.ttl).min().unwrap_or(0);
         let good = matches!(answer.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain);
         if !good || answer.metadata.truncation || lasts == 0 {
             return;
         }
-        let lasts = Duration::from_secs(lasts.into()).min(LONGEST);
+        let ttl = Duration::from_secs(lasts.into()).min(MAX_TTL);
         let mut kept = self.0.lock().ignore_poison();
-        if kept.len() >= KEPT_MAX {
-            kept.retain(|_, one| now.saturating_duration_since(one.came) < one.lasts);
+        if kept.len() >= MAX_ENTRIES {
+            kept.retain(|_, one| now.saturating_duration_since(one.received) < one.ttl);
         }
-        if kept.len() >= KEPT_MAX {
+        if kept.len() >= MAX_ENTRIES {
             kept.clear();
         }
-        kept.insert(key, Kept { answer, came: now, lasts });
+        kept.insert(key, CacheEntry { answer, received: now, ttl });
     }
 }
 
@@ -71,7 +71,7 @@ fn key(question: &[u8]) -> Option<Vec<u8>> {
     let end = question_end(question)?;
     let rest = &question[end..];
     let plain = rest.is_empty() || rest.len() == 11 && rest[..3] == [0, 0, 41];
-    plain.then(|| [&question[2..4], &question[HEADER..end].to_ascii_lowercase(), rest].concat())
+    plain.then(|| [&question[2..4], &question[HEADER_LEN..end].to_ascii_lowercase(), rest].concat())
 }
 
 #[cfg(test)]
@@ -83,7 +83,7 @@ mod tests {
     };
 
     #[test]
-    fn an_answer_is_kept_for_as_long_as_it_says() {
+    fn an_answer_is_cached_for_its_ttl() {
         let name = Name::from_ascii("Example.org.").unwrap();
         let mut message = Message::new(7, MessageType::Query, OpCode::Query);
         message.add_query(Query::query(name.clone(), RecordType::A));
@@ -92,7 +92,7 @@ mod tests {
         reply.add_query(Query::query(name.clone(), RecordType::A));
         reply.add_answer(Record::from_rdata(name, 10, RData::A(A([192, 0, 2, 1].into()))));
         let (cache, now) = (Cache::default(), base::env::instant());
-        cache.keep(&question, &reply.to_vec().unwrap(), now);
+        cache.insert(&question, &reply.to_vec().unwrap(), now);
         let mut other = question.to_ascii_lowercase();
         other[..2].copy_from_slice(&[9, 9]);
         let found = Message::from_vec(&cache.find(&other, now + Duration::from_secs(4)).unwrap()).unwrap();

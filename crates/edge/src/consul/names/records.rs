@@ -2,8 +2,8 @@
 //!
 //! The address of a service or a node can be a host name. That makes it an alias, which is followed here while it stays in the zone.
 
-use crate::dns::reply::{Owner, Reply, Section, kind, spell, wants};
-use discovery::{Found, Instance, State, find, has_tag};
+use crate::dns::reply::{Owner, Reply, Section, encode_name, kind, matches_type};
+use discovery::{Instance, NameMatch, State, has_tag, lookup_name};
 use std::{net::IpAddr, sync::Arc};
 
 /// Aliases in one chain. A longer chain ends without an address.
@@ -19,7 +19,7 @@ pub struct Lookup<'a> {
     /// The type of the records that are asked for.
     pub kind: u16,
     /// Rotates the instances, so that each is first in turn.
-    pub turn: usize,
+    pub rotation: usize,
 }
 
 /// The aliases that a name leads through, and the addresses of the last one.
@@ -33,9 +33,9 @@ struct Chain<'a> {
 
 impl<'a> Lookup<'a> {
     /// What a host name means here. None: it is outside of the zone.
-    pub fn find(&self, host: &str) -> Option<Found<'a>> {
+    pub fn find(&self, host: &str) -> Option<NameMatch<'a>> {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
-        Some(find(self.state, host.strip_suffix(self.domain)?.strip_suffix('.')?, self.datacenter))
+        Some(lookup_name(self.state, host.strip_suffix(self.domain)?.strip_suffix('.')?, self.datacenter))
     }
 
     /// The instances that have the tag, beginning with the one whose turn it is.
@@ -44,27 +44,28 @@ impl<'a> Lookup<'a> {
         all: &'a [Arc<Instance>],
         tag: Option<&'t str>,
     ) -> impl Iterator<Item = &'a Arc<Instance>> + Clone + use<'a, 't> {
-        let (before, after) = all.split_at(self.turn % all.len().max(1));
+        let (before, after) = all.split_at(self.rotation % all.len().max(1));
         after.iter().chain(before).filter(move |one| tag.is_none_or(|tag| has_tag(one, tag)))
     }
 
     /// Adds the records of a name to a section. `owner` is that name, or none for the name in the question.
-    pub fn add_addresses(&self, reply: &mut Reply, section: Section, owner: Option<&'a str>, found: &Found<'a>) {
+    pub fn add_addresses(&self, reply: &mut Reply, section: Section, owner: Option<&'a str>, found: &NameMatch<'a>) {
         let (mut chain, mut budget) = (Chain::default(), LOOKUPS_MAX);
         self.follow(found, &mut chain, &mut budget);
         let mut owner = owner;
         for alias in chain.aliases {
-            reply.add(section, owner.map_or(Owner::Asked, Owner::Name), kind::CNAME, &spell(alias));
+            reply.add(section, owner.map_or(Owner::Question, Owner::Name), kind::CNAME, &encode_name(alias));
             owner = Some(alias);
             if self.kind == kind::CNAME {
                 return;
             }
         }
         let is_wanted = |address: &IpAddr| {
-            matches!(section, Section::Further) || wants(self.kind, if address.is_ipv4() { kind::A } else { kind::AAAA })
+            matches!(section, Section::Additional)
+                || matches_type(self.kind, if address.is_ipv4() { kind::A } else { kind::AAAA })
         };
         for address in chain.addresses.into_iter().filter(is_wanted) {
-            reply.add_address(section, owner.map_or(Owner::Asked, Owner::Name), address);
+            reply.add_address(section, owner.map_or(Owner::Question, Owner::Name), address);
         }
     }
 
@@ -72,7 +73,7 @@ impl<'a> Lookup<'a> {
     ///
     /// A name with an alias can have no other record, so addresses come before aliases. Among several aliases, the first that leads
     /// somewhere is taken. When none does, the chain shows the first of them.
-    fn follow(&self, found: &Found<'a>, chain: &mut Chain<'a>, budget: &mut usize) -> bool {
+    fn follow(&self, found: &NameMatch<'a>, chain: &mut Chain<'a>, budget: &mut usize) -> bool {
         let (addresses, hosts) = self.targets(found);
         if !addresses.is_empty() {
             chain.addresses = addresses;
@@ -101,15 +102,15 @@ impl<'a> Lookup<'a> {
     }
 
     /// The IP addresses and the host names that a name stands for.
-    fn targets(&self, found: &Found<'a>) -> (Vec<IpAddr>, Vec<&'a str>) {
+    fn targets(&self, found: &NameMatch<'a>) -> (Vec<IpAddr>, Vec<&'a str>) {
         match *found {
-            Found::Unknown | Found::Empty => (Vec::new(), Vec::new()),
-            Found::Address(address) => (vec![address], Vec::new()),
-            Found::Node(node) => match node.address.parse() {
+            NameMatch::Unknown | NameMatch::Empty => (Vec::new(), Vec::new()),
+            NameMatch::Address(address) => (vec![address], Vec::new()),
+            NameMatch::Node(node) => match node.address.parse() {
                 Ok(address) => (vec![address], Vec::new()),
                 Err(_) => (Vec::new(), vec![node.address.as_str()]),
             },
-            Found::Instances(all, ref tag) => {
+            NameMatch::Instances(all, ref tag) => {
                 let instances = self.rotated(all, tag.as_deref());
                 let hosts = instances.clone().filter(|one| one.ip.is_none()).map(|one| one.address());
                 (instances.filter_map(|one| one.ip).collect(), hosts.collect())

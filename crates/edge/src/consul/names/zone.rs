@@ -3,9 +3,9 @@
 use super::records::Lookup;
 use crate::dns::{
     question::{Question, Transport},
-    reply::{Owner, Reply, Section, UNKNOWN, kind, service, spell, wants},
+    reply::{NXDOMAIN, Owner, Reply, Section, encode_name, kind, matches_type, srv_data},
 };
-use discovery::{Found, Instance, Node, State, Status, find, pointer, spelled};
+use discovery::{Instance, NameMatch, Node, State, Status, address_name, lookup_name, reverse_lookup};
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 /// What names end in.
@@ -16,7 +16,7 @@ pub struct Zone {
 }
 
 /// What a question is about, if it is about something of ours.
-pub enum What {
+pub enum Subject {
     /// A name, in lower case, without the domain.
     Name(String),
     /// Whose an address is that somebody registered.
@@ -24,13 +24,13 @@ pub enum What {
 }
 
 /// A question, and how it came.
-pub struct Asked<'a> {
+pub struct ZoneQuery<'a> {
     /// The question.
     pub question: &'a Question<'a>,
     /// How it came.
-    pub how: Transport,
+    pub transport: Transport,
     /// What it is about.
-    pub what: What,
+    pub subject: Subject,
 }
 
 impl Zone {
@@ -40,35 +40,35 @@ impl Zone {
     }
 
     /// What a question is about here. None: it is not ours to answer.
-    pub fn meant(&self, state: &State, question: &Question<'_>) -> Option<What> {
+    pub fn subject(&self, state: &State, question: &Question<'_>) -> Option<Subject> {
         let rest = question.name.strip_suffix(&self.domain);
         if let Some(below) = rest.and_then(|rest| if rest.is_empty() { Some("") } else { rest.strip_suffix('.') }) {
-            return Some(What::Name(below.to_owned()));
+            return Some(Subject::Name(below.to_owned()));
         }
         let net = question.reverse()?;
         let whole = net.prefix_len() == net.max_prefix_len();
-        (whole && state.at_address(&net.addr().to_string()).is_some()).then(|| What::Address(net.addr()))
+        (whole && state.address_owner(&net.addr().to_string()).is_some()).then(|| Subject::Address(net.addr()))
     }
 
     /// The reply as bytes. The turn says with which instance it begins.
-    pub fn reply(&self, state: &State, asked: &Asked<'_>, turn: usize) -> Vec<u8> {
-        let mut reply = match Reply::begin(asked.question, asked.how) {
+    pub fn reply(&self, state: &State, query: &ZoneQuery<'_>, rotation: usize) -> Vec<u8> {
+        let mut reply = match Reply::start(query.question, query.transport) {
             Ok(reply) => reply,
             Err(whole) => return whole,
         };
-        let wanted = asked.question.kind;
-        match &asked.what {
-            What::Name(name) if name.is_empty() => self.apex(&mut reply, wanted),
-            What::Name(name) => self.found(
+        let wanted = query.question.kind;
+        match &query.subject {
+            Subject::Name(name) if name.is_empty() => self.add_apex(&mut reply, wanted),
+            Subject::Name(name) => self.add_records(
                 &mut reply,
-                &find(state, name, &self.datacenter),
-                &Lookup { domain: &self.domain, datacenter: &self.datacenter, state, kind: wanted, turn },
+                &lookup_name(state, name, &self.datacenter),
+                &Lookup { domain: &self.domain, datacenter: &self.datacenter, state, kind: wanted, rotation },
             ),
-            What::Address(address) if wants(wanted, kind::PTR) => {
-                let name = pointer(state, *address).unwrap_or_default();
-                reply.add(Section::Answer, Owner::Asked, kind::PTR, &spell(&format!("{name}.{}", self.domain)));
+            Subject::Address(address) if matches_type(wanted, kind::PTR) => {
+                let name = reverse_lookup(state, *address).unwrap_or_default();
+                reply.add(Section::Answer, Owner::Question, kind::PTR, &encode_name(&format!("{name}.{}", self.domain)));
             }
-            What::Address(_) => {}
+            Subject::Address(_) => {}
         }
         if reply.is_empty() {
             reply.add_authority(Section::Authority, &self.domain);
@@ -76,16 +76,16 @@ impl Zone {
         reply.finish()
     }
 
-    fn apex(&self, reply: &mut Reply, wanted: u16) {
-        if wants(wanted, kind::SOA) {
+    fn add_apex(&self, reply: &mut Reply, wanted: u16) {
+        if matches_type(wanted, kind::SOA) {
             reply.add_authority(Section::Answer, &self.domain);
         }
     }
 
-    fn found<'a>(&self, reply: &mut Reply, found: &Found<'a>, lookup: &Lookup<'a>) {
+    fn add_records<'a>(&self, reply: &mut Reply, found: &NameMatch<'a>, lookup: &Lookup<'a>) {
         match *found {
-            Found::Unknown => reply.code(UNKNOWN),
-            Found::Instances(all, ref tag) if lookup.kind == kind::SRV => {
+            NameMatch::Unknown => reply.set_code(NXDOMAIN),
+            NameMatch::Instances(all, ref tag) if lookup.kind == kind::SRV => {
                 self.add_services(reply, lookup.rotated(all, tag.as_deref()), lookup);
             }
             _ => lookup.add_addresses(reply, Section::Answer, None, found),
@@ -102,14 +102,14 @@ impl Zone {
         for one in instances.clone() {
             let weights = one.service.weights;
             let weight = if one.status == Status::Warning { weights.warning } else { weights.passing };
-            reply.add(Section::Answer, Owner::Asked, kind::SRV, &service(weight, one.service.port, &self.host(one)));
+            reply.add(Section::Answer, Owner::Question, kind::SRV, &srv_data(weight, one.service.port, &self.host(one)));
         }
         let mut aliases = BTreeSet::new();
         for one in instances {
             if let Some(address) = one.ip {
-                reply.add_address(Section::Further, Owner::Name(&self.host(one)), address);
+                reply.add_address(Section::Additional, Owner::Name(&self.host(one)), address);
             } else if let Some(found) = lookup.find(one.address()).filter(|_| aliases.insert(one.address())) {
-                lookup.add_addresses(reply, Section::Further, Some(one.address()), &found);
+                lookup.add_addresses(reply, Section::Additional, Some(one.address()), &found);
             }
         }
     }
@@ -120,7 +120,7 @@ impl Zone {
         match instance.ip {
             None => instance.address().to_owned(),
             Some(_) if instance.service.address.is_empty() => within(&node(&instance.node)),
-            Some(address) => within(&spelled(address)),
+            Some(address) => within(&address_name(address)),
         }
     }
 }
@@ -173,15 +173,15 @@ mod tests {
         message.to_vec().unwrap()
     }
 
-    fn answer(state: &State, bytes: &[u8], how: Transport) -> Option<(Message, usize)> {
-        let (zone, question) = (Zone::new("consul.", "dc1"), Question::read(bytes).ok()?);
-        let what = zone.meant(state, &question)?;
-        let reply = zone.reply(state, &Asked { question: &question, how, what }, 1);
+    fn answer(state: &State, bytes: &[u8], transport: Transport) -> Option<(Message, usize)> {
+        let (zone, question) = (Zone::new("consul.", "dc1"), Question::parse(bytes).ok()?);
+        let subject = zone.subject(state, &question)?;
+        let reply = zone.reply(state, &ZoneQuery { question: &question, transport, subject }, 1);
         Some((Message::from_vec(&reply).unwrap(), reply.len()))
     }
 
     #[test]
-    fn records_are_what_resolvers_read() {
+    fn replies_have_the_expected_codes_and_records() {
         let state = state(2);
         for (name, kind, code, counts) in [
             ("web.consul.", RecordType::A, ResponseCode::NoError, [2, 0, 0]),
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_cut_and_says_so() {
+    fn an_oversized_reply_is_truncated_and_flagged() {
         let state = state(200);
         for (payload, transport, limit) in
             [(None, Transport::Udp, 512), (Some(4096), Transport::Udp, 1232), (None, Transport::Tcp, 65_535)]
@@ -273,7 +273,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_fall(bytes in proptest::collection::vec(any::<u8>(), 0..80), tail in "[a-z_.]{0,20}") {
+        fn arbitrary_bytes_cause_no_panic(bytes in proptest::collection::vec(any::<u8>(), 0..80), tail in "[a-z_.]{0,20}") {
             let state = state(3);
             drop(answer(&state, &bytes, Transport::Udp));
             if let Ok(name) = Name::from_ascii(format!("{tail}.consul.")) {

@@ -5,10 +5,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 
 /// Our services are marked so there, and theirs here.
-const OURS: &str = "roost";
-const THEIRS: &str = "from-consul";
+const EXPORTED_KEY: &str = "roost";
+const IMPORTED_KEY: &str = "from-consul";
 /// Names of their nodes begin so here: a server of ours may have the same.
-const NODE: &str = "consul-";
+const NODE_PREFIX: &str = "consul-";
 
 /// A service as Consul shows it, as far as it is compared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,21 +19,21 @@ pub struct Offer {
     pub service: String,
     pub address: String,
     pub port: u16,
-    #[serde(deserialize_with = "or_nothing")]
+    #[serde(deserialize_with = "null_as_default")]
     tags: Vec<String>,
-    #[serde(deserialize_with = "or_nothing")]
+    #[serde(deserialize_with = "null_as_default")]
     meta: Labels,
 }
 
 /// Consul writes `null` for what is empty.
-fn or_nothing<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(value: D) -> Result<T, D::Error> {
+fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(value: D) -> Result<T, D::Error> {
     Option::deserialize(value).map(Option::unwrap_or_default)
 }
 
 /// What an agent is told.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Told<'a> {
+pub struct ServiceRegistration<'a> {
     #[serde(rename = "ID")]
     id: &'a str,
     name: &'a str,
@@ -41,81 +41,81 @@ pub struct Told<'a> {
     port: u16,
     tags: &'a [String],
     meta: &'a Labels,
-    check: Lease,
+    check: TtlCheck,
 }
 
 /// Consul removes a service by itself when no endpoint has spoken of it for so long: the last one may be gone for good.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Lease {
+struct TtlCheck {
     #[serde(rename = "TTL")]
     ttl: &'static str,
     status: &'static str,
     deregister_critical_service_after: &'static str,
 }
 
-const LEASE: Lease = Lease { ttl: "30s", status: "passing", deregister_critical_service_after: "1m" };
+const TTL_CHECK: TtlCheck = TtlCheck { ttl: "30s", status: "passing", deregister_critical_service_after: "1m" };
 
 impl Offer {
     /// Whether the cluster with this mark has registered it.
-    pub fn is_of(&self, mark: &str) -> bool {
-        self.meta.get(OURS).is_some_and(|own| own == mark)
+    pub fn is_exported_by(&self, mark: &str) -> bool {
+        self.meta.get(EXPORTED_KEY).is_some_and(|own| own == mark)
     }
 
     /// The same as an agent is told.
-    pub fn registration<'a>(&'a self, id: &'a str) -> Told<'a> {
-        Told {
+    pub fn registration<'a>(&'a self, id: &'a str) -> ServiceRegistration<'a> {
+        ServiceRegistration {
             id,
             name: &self.service,
             address: &self.address,
             port: self.port,
             tags: &self.tags,
             meta: &self.meta,
-            check: LEASE,
+            check: TTL_CHECK,
         }
     }
 
-    fn of(id: String, service: &Service, address: &str) -> Self {
+    fn from_service(id: String, service: &Service, address: &str) -> Self {
         let Service { name, port, tags, meta, .. } = service.clone();
         Self { id, service: name, address: address.to_owned(), port, tags, meta }
     }
 }
 
 /// Services of the cluster's containers that are well, by the id that they have there.
-pub fn offered(state: &State, mark: &str) -> BTreeMap<String, Offer> {
-    let serving = state.groups().flat_map(|(_, group)| group.serving());
+pub fn exported(state: &State, mark: &str) -> BTreeMap<String, Offer> {
+    let serving = state.groups().flat_map(|(_, group)| group.healthy());
     let own = serving.filter(|one| one.service.origin == Origin::Cluster);
     own.map(|one| {
         let id = format!("{mark}:{}:{}", one.service.node, one.service.id);
-        let mut offer = Offer::of(id.clone(), &one.service, one.address());
-        offer.meta.insert(OURS.to_owned(), mark.to_owned());
+        let mut offer = Offer::from_service(id.clone(), &one.service, one.address());
+        offer.meta.insert(EXPORTED_KEY.to_owned(), mark.to_owned());
         (id, offer)
     })
     .collect()
 }
 
 /// What one of their nodes is called here.
-pub fn node(name: &str) -> String {
-    format!("{NODE}{name}")
+pub fn imported_node_name(name: &str) -> String {
+    format!("{NODE_PREFIX}{name}")
 }
 
 /// Services that came from there, by node and id.
 pub fn imported(state: &State) -> BTreeMap<(String, String), Offer> {
-    let theirs = state.services.iter().filter(|(_, row)| row.meta.contains_key(THEIRS));
+    let theirs = state.services.iter().filter(|(_, row)| row.meta.contains_key(IMPORTED_KEY));
     theirs
         .map(|(_, row)| {
-            let mut offer = Offer::of(row.id.clone(), &row.value, &row.address);
-            offer.meta.remove(THEIRS);
+            let mut offer = Offer::from_service(row.id.clone(), &row.value, &row.address);
+            offer.meta.remove(IMPORTED_KEY);
             ((row.node.clone(), row.id.clone()), offer)
         })
         .collect()
 }
 
 /// One of theirs as it is registered here.
-pub fn taken_in(node: &str, offer: &Offer) -> (Node, Service) {
+pub fn to_local_entries(node: &str, offer: &Offer) -> (Node, Service) {
     let Offer { id, service: name, address, port, tags, meta } = offer.clone();
     let mut meta = meta;
-    meta.insert(THEIRS.to_owned(), "true".to_owned());
+    meta.insert(IMPORTED_KEY.to_owned(), "true".to_owned());
     let machine = Node { name: node.to_owned(), address: address.clone(), ..Node::default() };
     (machine, Service { node: node.to_owned(), id, name, address, port, tags, meta, ..Service::default() })
 }
@@ -126,12 +126,12 @@ mod tests {
     use discovery::{Change, Entry};
 
     #[test]
-    fn what_goes_there_and_comes_back_is_the_same() {
+    fn imports_round_trip_and_are_not_exported_again() {
         let offer = |text: &str| serde_json::from_str::<Offer>(text).unwrap();
         let theirs =
             offer(r#"{"ID": "db1", "Service": "db", "Address": "192.0.2.7", "Port": 5432, "Tags": null, "Meta": {"a": "b"}}"#);
-        let key = (node("n1"), "db1".to_owned());
-        let (machine, service) = taken_in(&key.0, &theirs);
+        let key = (imported_node_name("n1"), "db1".to_owned());
+        let (machine, service) = to_local_entries(&key.0, &theirs);
         let own = Service {
             node: "s1".into(),
             id: "web/1".into(),
@@ -145,11 +145,11 @@ mod tests {
         let mut state = State::default();
         state.apply(1, &all.map(Change::set));
         assert_eq!(imported(&state), BTreeMap::from([(key, theirs)]));
-        let offered = offered(&state, "home-1");
+        let offered = exported(&state, "home-1");
         let web = offer(
             r#"{"ID": "home-1:s1:web/1", "Service": "web", "Address": "10.0.1.2", "Port": 80, "Meta": {"roost": "home-1"}}"#,
         );
-        assert!(web.is_of("home-1") && !web.is_of("home-2"));
+        assert!(web.is_exported_by("home-1") && !web.is_exported_by("home-2"));
         assert_eq!(offered, BTreeMap::from([(web.id.clone(), web)]), "theirs are not told back");
     }
 }

@@ -12,7 +12,7 @@ use http::{Uri, header::LOCATION};
 /// Requests in one check, which limits redirects as Go's client does.
 const REQUESTS_MAX: usize = 10;
 /// Bytes of a response body that are shown in the check's output.
-const BODY_SHOWN: usize = 200;
+const MAX_BODY_OUTPUT: usize = 200;
 /// Headers that are not sent after a redirect to another host.
 const HOST_HEADERS: [&str; 3] = ["authorization", "cookie", "host"];
 
@@ -21,7 +21,7 @@ pub async fn run(request: &Request) -> Result<(Status, String), String> {
     let Some(service) = &request.grpc else { return check_http(request).await };
     let url = parse(&request.url)?;
     let authority = host_header(&url);
-    let answer = async { grpc::ask(open(&url, request, "h2").await?, &origin(&url), service).await };
+    let answer = async { grpc::check(open(&url, request, "h2").await?, &origin(&url), service).await };
     answer.await.map_err(|why| format!("gRPC check {authority}: {why}"))?;
     Ok((Status::Passing, format!("gRPC check {authority}: success")))
 }
@@ -123,7 +123,7 @@ pub fn validate(request: &Request) -> Result<(), String> {
 async fn send(url: &Uri, request: &Request) -> Result<Response, String> {
     let message = build(url, request)?;
     let stream = open(url, request, "http/1.1").await?;
-    client::send(stream, message, BODY_SHOWN).await.map_err(|failure| failure.message)
+    client::send(stream, message, MAX_BODY_OUTPUT).await.map_err(|failure| failure.message)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use super::*;
 
 /// A tar entry whose name and link are written as they stand, which no careful library does.
-fn raw(kind: tar::EntryType, (name, link): (&str, &str), content: &[u8]) -> Vec<u8> {
+fn raw_entry(kind: tar::EntryType, (name, link): (&str, &str), content: &[u8]) -> Vec<u8> {
     let mut header = tar::Header::new_gnu();
     header.set_entry_type(kind);
     header.set_mode(0o644);
@@ -18,46 +18,46 @@ fn raw(kind: tar::EntryType, (name, link): (&str, &str), content: &[u8]) -> Vec<
 }
 
 /// Two archives as one: the end of the first left out.
-fn joined(first: Vec<u8>, second: &[u8]) -> Vec<u8> {
+fn concat_archives(first: Vec<u8>, second: &[u8]) -> Vec<u8> {
     let mut all = first;
     all.truncate(all.len() - 1024);
     all.extend_from_slice(second);
     all
 }
 
-fn written(lab: &Lab, name: &str, bytes: &[u8]) -> String {
+fn write_file(lab: &Lab, name: &str, bytes: &[u8]) -> String {
     let path: PathBuf = lab.files().join(name);
     std::fs::write(&path, bytes).unwrap();
     path.display().to_string()
 }
 
 #[test]
-fn archives_that_are_cut_off_or_climb_out() {
+fn truncated_and_path_traversing_archives_are_rejected() {
     let lab = Lab::up(2);
     let before = state(&lab);
     let store = lab.server_dir("s1").join("lib/images");
     let files = || walk(&store);
     let there = files();
     let import = |name: &str, bytes: &[u8]| {
-        let out = lab.roost(&["image", "import", &written(&lab, name, bytes), "--name", "evil"]);
-        assert!(out.code != 0 && out.took < QUICK, "{out}");
+        let out = lab.roost(&["image", "import", &write_file(&lab, name, bytes), "--name", "evil"]);
+        assert!(out.code != 0 && out.elapsed < REJECT_DEADLINE, "{out}");
         assert_eq!(files(), there, "something is left\n{out}");
         out.stderr.replace(&lab.files().display().to_string(), "…")
     };
-    let tiny = Root::tiny().bytes();
+    let tiny = RootFs::tiny().bytes();
     let mut zipped = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     zipped.write_all(&tiny).unwrap();
     let zipped = zipped.finish().unwrap();
     let (file, symlink, hard) = (tar::EntryType::Regular, tar::EntryType::Symlink, tar::EntryType::Link);
-    let through = joined(raw(symlink, ("out", "/tmp"), b""), &raw(file, ("out/roost-evil", ""), b"x"));
+    let through = concat_archives(raw_entry(symlink, ("out", "/tmp"), b""), &raw_entry(file, ("out/roost-evil", ""), b"x"));
     assert_snapshot!(import("cut.tar", &tiny[..tiny.len() / 2]), @"error: evil:latest: archive is truncated: it ends within bin/busybox");
     assert_snapshot!(import("cut.tar.gz", &zipped[..zipped.len() / 2]), @"error: evil:latest: archive is truncated: its compressed data ends too soon");
     assert_snapshot!(import("empty.tar", b""), @"error: evil:latest is empty");
     assert_snapshot!(import("junk.tar", &[b'x'; 4096]), @"error: evil:latest is no tar archive (nor one compressed by gzip or zstd)");
-    assert_snapshot!(import("up.tar", &raw(file, ("../../../../tmp/roost-evil", ""), b"x")), @"error: evil:latest: entry ../../../../tmp/roost-evil climbs out of the archive with '..'");
+    assert_snapshot!(import("up.tar", &raw_entry(file, ("../../../../tmp/roost-evil", ""), b"x")), @"error: evil:latest: entry ../../../../tmp/roost-evil climbs out of the archive with '..'");
     assert_snapshot!(import("through.tar", &through), @"error: evil:latest: the archive climbs out through a symbolic link: out leads outside");
-    assert_snapshot!(import("grab.tar", &raw(hard, ("grab", "/etc/passwd"), b"")), @"error: evil:latest: the hard link grab leads to etc/passwd, which is no file of the archive");
-    assert_snapshot!(import("device.tar", &raw(tar::EntryType::Block, ("disk", ""), b"")), @"error: evil:latest is no tar archive (nor one compressed by gzip or zstd)");
+    assert_snapshot!(import("grab.tar", &raw_entry(hard, ("grab", "/etc/passwd"), b"")), @"error: evil:latest: the hard link grab leads to etc/passwd, which is no file of the archive");
+    assert_snapshot!(import("device.tar", &raw_entry(tar::EntryType::Block, ("disk", ""), b"")), @"error: evil:latest is no tar archive (nor one compressed by gzip or zstd)");
     assert!(!std::path::Path::new("/tmp/roost-evil").exists());
     assert_eq!(state(&lab), before);
 }
@@ -83,23 +83,23 @@ fn a_full_disk() {
         let script = format!(
             "mount -t tmpfs -o size=1m none {images} && mkdir {images}/blobs {images}/images {images}/layers {images}/staging && touch {images}/lock"
         );
-        lab.inside(server, &["/bin/sh", "-c", &script]).run().must(0);
+        lab.exec_on(server, &["/bin/sh", "-c", &script]).run().assert_code(0);
     };
-    let used = |server: &str| lab.inside(server, &["du", "-sk", images]).run().must(0).stdout;
+    let used = |server: &str| lab.exec_on(server, &["du", "-sk", images]).run().assert_code(0).stdout;
     // What cannot be compressed, so that an archive of two megabytes needs two.
     let noise: Vec<u8> = std::iter::repeat_with(base::env::random_bytes::<32>).take(64 * 1024).flatten().collect();
-    let archive = written(&lab, "big.tar", &Root::tiny().file("noise", &noise).bytes());
+    let archive = write_file(&lab, "big.tar", &RootFs::tiny().file("noise", &noise).bytes());
     // Taking it in on a full server, and fetching it from another onto one.
     mount("s2");
     let before = (state(&lab), used("s2"));
-    let out = lab.refused(&["image", "import", &archive, "--name", "big", "--server", "s2"], 1);
+    let out = lab.fails(&["image", "import", &archive, "--name", "big", "--server", "s2"], 1);
     assert_snapshot!(out.stderr, @"error: no space left on the file system of /var/lib/roost/images");
     assert_eq!((state(&lab), used("s2")), before);
     lab.ok(&["image", "import", &archive, "--name", "big", "--server", "s1"]);
-    let out = lab.refused(&["run", "-d", "--timeout", "20s", "s2:c1", "big", "--", "/bin/sleep", "600"], 6);
+    let out = lab.fails(&["run", "-d", "--timeout", "20s", "s2:c1", "big", "--", "/bin/sleep", "600"], 6);
     assert!(out.stderr.contains("\n  so far: ") && out.stderr.contains("no space left"), "{out}");
     lab.ok(&["rm", "-f", "c1"]);
     // With room again it works. A copy that is under way holds the full one for a moment.
-    eventually(SOON, "nobody uses the full one", || lab.inside("s2", &["umount", images]).run().code == 0);
+    eventually(TIMEOUT, "nobody uses the full one", || lab.exec_on("s2", &["umount", images]).run().code == 0);
     lab.ok(&["run", "-d", "s2:c2", "big", "--", "/bin/sleep", "600"]);
 }

@@ -1,8 +1,8 @@
 //! Root in an unprivileged system container administers its own network, and still cannot forge addresses.
 
-use super::{SOON, exec};
+use super::{TIMEOUT, exec};
 use lab::{
-    Lab, OUTSIDE, Root, eventually,
+    Lab, OUTSIDE, RootFs, eventually,
     frames::{Link, Station, arp, frame, ipv4},
     line::words,
 };
@@ -14,7 +14,7 @@ const FIREWALL: &str =
 /// A cluster of one server with the image `system`, which runs this machine's nft, ip and tcpdump from a mounted `/usr`.
 fn cluster() -> Lab {
     let lab = Lab::with_tiny(1);
-    lab.import("system", Root::tiny().link("lib", "usr/lib").link("lib64", "usr/lib64"));
+    lab.import("system", RootFs::tiny().link("lib", "usr/lib").link("lib64", "usr/lib64"));
     lab
 }
 
@@ -24,7 +24,7 @@ fn start(lab: &Lab, flags: &str) {
 
 #[track_caller]
 fn sh(lab: &Lab, script: &str) -> String {
-    exec(lab, "box", &["/bin/sh", "-ec", script]).must(0).stdout
+    exec(lab, "box", &["/bin/sh", "-ec", script]).assert_code(0).stdout
 }
 
 fn pings(lab: &Lab, to: Ipv4Addr) -> bool {
@@ -42,9 +42,9 @@ fn assert_forgeries_are_dropped(sender: (&Link, Ipv4Addr), receiver: (&Link, Ipv
     let forged = [frames(sender.0.mac, victim), frames([0x02, 0x52, a, b, c, d], victim), frames([2, 0, 0, 0, 0, 9], sender.1)];
     let [_, genuine] = frames(sender.0.mac, sender.1);
     for frame in forged.as_flattened().iter().chain([&genuine]) {
-        sender.0.takes(frame);
+        sender.0.try_send(frame);
     }
-    let heard = receiver.0.hear(&genuine);
+    let heard = receiver.0.receive_until(&genuine);
     assert_eq!(forged.as_flattened().iter().filter(|frame| heard.contains(frame)).count(), 0);
 }
 
@@ -67,18 +67,18 @@ fn root_has_raw_sockets_and_a_firewall_but_forges_nothing() {
     assert!(out.stderr.contains("not permitted"), "{out}");
 
     sh(lab, &format!("/usr/sbin/nft flush ruleset; /usr/bin/ip address add {}/32 dev eth0", lab.resolver("s1")));
-    let [sender, receiver] = ["601", "602"].map(|time| Link::open(&lab.network_of("s1", &["/bin/sleep", time]), "eth0"));
+    let [sender, receiver] = ["601", "602"].map(|time| Link::open(&lab.container_netns("s1", &["/bin/sleep", time]), "eth0"));
     assert_forgeries_are_dropped((&sender, own), (&receiver, other), lab.resolver("s1"));
 
     sh(lab, FIREWALL);
     assert!(!pings(lab, other));
-    assert!(!lab.inside("s1", &words("nft list tables")).run().must(0).stdout.contains("own"));
+    assert!(!lab.exec_on("s1", &words("nft list tables")).run().assert_code(0).stdout.contains("own"));
     lab.ok(&words("restart box"));
     assert!(pings(lab, other), "a start begins without the firewall of the last run");
 
     for damage in ["/usr/bin/ip address flush dev eth0", "ip link set eth0 down", "ip route del default"] {
         sh(lab, damage);
-        eventually(SOON, damage, || pings(lab, lab.address("s1")));
+        eventually(TIMEOUT, damage, || pings(lab, lab.address("s1")));
     }
 }
 
@@ -91,31 +91,31 @@ fn on_a_lan_the_filter_is_out_of_roots_reach() {
     start(lab, "box");
     lab.ok(&words("network join lan box --ip 10.200.0.66"));
     for to in [router, lab.address("s1"), Ipv4Addr::new(10, 200, 0, 67)] {
-        eventually(SOON, &format!("it reaches {to}"), || pings(lab, to));
+        eventually(TIMEOUT, &format!("it reaches {to}"), || pings(lab, to));
     }
     assert_eq!(sh(lab, "wget -qO- 10.200.0.67"), "tiny\n");
 
     sh(lab, "/usr/sbin/nft flush ruleset");
     assert!(!sh(lab, "/usr/bin/ip -details link").contains("macvlan"), "more macvlans could be stacked on it");
-    let sender = Link::open(&lab.network_of("s1", &["/bin/sleep", "601"]), "eth1");
-    let lan = Link::open(&lab.place(OUTSIDE), "ul0");
+    let sender = Link::open(&lab.container_netns("s1", &["/bin/sleep", "601"]), "eth1");
+    let lan = Link::open(&lab.netns(OUTSIDE), "ul0");
     assert_forgeries_are_dropped((&sender, Ipv4Addr::new(10, 200, 0, 66)), (&lan, router), lab.address("s1"));
 
     sh(lab, "/usr/bin/ip link delete eth1");
-    eventually(SOON, "the interface is back", || pings(lab, Ipv4Addr::new(10, 200, 0, 67)));
+    eventually(TIMEOUT, "the interface is back", || pings(lab, Ipv4Addr::new(10, 200, 0, 67)));
     lab.ok(&words("network leave lan box"));
-    eventually(SOON, "its interfaces are gone", || sh(lab, "ip -o link").lines().count() == 2);
+    eventually(TIMEOUT, "its interfaces are gone", || sh(lab, "ip -o link").lines().count() == 2);
     lab.ok(&words("network join lan box --ip 10.200.0.66"));
     lab.ok(&words("restart box"));
     assert!(pings(lab, Ipv4Addr::new(10, 200, 0, 67)));
     lab.ok(&words("rm -f box other"));
-    eventually(SOON, "no namespace is left", || lab.inside("s1", &words("ls /run/roost/netns")).run().stdout.is_empty());
+    eventually(TIMEOUT, "no namespace is left", || lab.exec_on("s1", &words("ls /run/roost/netns")).run().stdout.is_empty());
 }
 
 #[test]
-fn the_rights_can_be_dropped_and_never_cover_the_servers_network() {
+fn network_capabilities_can_be_dropped_and_exclude_the_host_network() {
     let lab = &cluster();
-    lab.refused(&words("run -d --type system --network host system /bin/sleep 601"), 2);
+    lab.fails(&words("run -d --type system --network host system /bin/sleep 601"), 2);
     start(lab, "box --cap-drop NET_ADMIN --cap-drop NET_RAW");
     for forbidden in [FIREWALL, "/usr/bin/ip link set eth0 down", "/bin/ping -c 1 127.0.0.1"] {
         let out = exec(lab, "box", &["/bin/sh", "-c", forbidden]);
@@ -123,5 +123,5 @@ fn the_rights_can_be_dropped_and_never_cover_the_servers_network() {
     }
     assert!(lab.roost(&words("exec --user 1000 box /bin/ping -c 1 127.0.0.1")).stderr.contains("permission denied"));
     start(lab, "alone --network none");
-    exec(lab, "alone", &words("/bin/ping -c 1 127.0.0.1")).must(0);
+    exec(lab, "alone", &words("/bin/ping -c 1 127.0.0.1")).assert_code(0);
 }

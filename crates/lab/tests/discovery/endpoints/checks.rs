@@ -1,6 +1,6 @@
 //! HTTPS and gRPC checks against real servers, registered in all three ways.
 
-use super::{Endpoint, SOON};
+use super::{Endpoint, TIMEOUT};
 use lab::{Lab, eventually};
 use serde_json::{Value, json};
 
@@ -15,14 +15,14 @@ fn https_and_grpc_checks_work_through_the_api_and_both_commands() {
     let folder = lab.files().display().to_string();
     let certify = "cd $0; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a \
         -addext subjectAltName=DNS:shop.example -keyout key -out cert; cat key cert >both";
-    lab.inside("s1", &["sh", "-ec", certify, &folder]).run().must(0);
-    let _servers = lab.inside("s1", &["/usr/bin/python3", "-c", include_str!("servers.py"), &folder]).start();
+    lab.exec_on("s1", &["sh", "-ec", certify, &folder]).run().assert_code(0);
+    let _servers = lab.exec_on("s1", &["/usr/bin/python3", "-c", include_str!("servers.py"), &folder]).start();
     let endpoint = Endpoint::start(&lab, "127.0.0.2");
     let ready = ["curl", "-kf", "--noproxy", "*", "-o", "/dev/null", "https://127.0.0.1:7003/up"];
-    eventually(SOON, "the servers listen", || lab.inside("s1", &ready).run().code == 0);
-    let expected = [registered(&endpoint), published(&lab, &format!("{folder}/both")), added(&lab)].concat();
+    eventually(TIMEOUT, "the servers listen", || lab.exec_on("s1", &ready).run().code == 0);
+    let expected = [register_checks(&endpoint), publish_checks(&lab, &format!("{folder}/both")), add_checks(&lab)].concat();
     for (name, status, output) in expected {
-        eventually(SOON, &format!("{name} is {status} with {output:?}"), || {
+        eventually(TIMEOUT, &format!("{name} is {status} with {output:?}"), || {
             let rows: Vec<Value> = serde_json::from_str(&lab.ok(&["check", "list", "-o", "json"]).stdout).unwrap();
             let row = rows.iter().find(|row| row["name"] == name).unwrap();
             eprintln!("{row}");
@@ -36,12 +36,12 @@ fn https_and_grpc_checks_work_through_the_api_and_both_commands() {
         (&format!("check publish a http https://127.0.0.1 --ca-file {folder}/key"), "no certificate"),
         ("check add c1 a grpc shop.Cart", "PORT/SERVICE"),
     ] {
-        let out = lab.refused(&line.split(' ').collect::<Vec<_>>(), 2);
+        let out = lab.fails(&line.split(' ').collect::<Vec<_>>(), 2);
         assert!(out.stderr.contains(why), "{line}: {out}");
     }
 }
 
-fn registered(endpoint: &Endpoint) -> Vec<Expected> {
+fn register_checks(endpoint: &Endpoint) -> Vec<Expected> {
     let https = |path: &str| json!({"HTTP": format!("https://127.0.0.1:7003/{path}"), "TLSSkipVerify": true});
     let with = |mut check: Value, more: Value| {
         check.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -69,7 +69,7 @@ fn registered(endpoint: &Endpoint) -> Vec<Expected> {
     checks.into_iter().enumerate().map(register).collect()
 }
 
-fn published(lab: &Lab, ca_file: &str) -> Vec<Expected> {
+fn publish_checks(lab: &Lab, ca_file: &str) -> Vec<Expected> {
     let verified = ["--ca-file", ca_file, "--tls-server-name", "shop.example"];
     let post = ["--tls-skip-verify", "--data", "ping", "-H", "X-Key: a b"];
     let checks: [(&str, &[&str], _, _); 6] = [
@@ -83,7 +83,7 @@ fn published(lab: &Lab, ca_file: &str) -> Vec<Expected> {
     run_each(lab, &["check", "publish"], &checks)
 }
 
-fn added(lab: &Lab) -> Vec<Expected> {
+fn add_checks(lab: &Lab) -> Vec<Expected> {
     // The container shares the server's network, where the servers listen.
     lab.ok(&["run", "-d", "--name", "c1", "--network", "host", "--stop-timeout", "1", "tiny", "/bin/sleep", "600"]);
     let checks: [(&str, &[&str], _, _); 5] = [

@@ -1,6 +1,6 @@
 //! What Traefik and Fabio read: routes in tags, and a list of checks that changes with every instance.
 
-use super::{Endpoint, SOON};
+use super::{Endpoint, TIMEOUT};
 use lab::{Lab, eventually};
 use serde_json::{Value, json};
 
@@ -22,14 +22,14 @@ fn tags_are_free_text_and_checks_change_with_their_instance() {
     tagged(&["service", "publish", "far", "shop.service.consul:81"]);
     for service in ["shop", "far"] {
         let path = format!("/v1/catalog/service/{service}?tag=v1.2");
-        eventually(SOON, "the tags are in the catalog", || endpoint.get(&path)[0]["ServiceTags"] == json!(TAGS));
+        eventually(TIMEOUT, "the tags are in the catalog", || endpoint.get(&path)[0]["ServiceTags"] == json!(TAGS));
     }
     let address = lab.job("web").instances[0].address.unwrap();
     assert_eq!(endpoint.dig(&lab, &["+short", "v1.2.far.service.consul"]), format!("shop.service.consul.\n{address}\n"));
-    assert_eq!(endpoint.ask("GET", "/v1/agent/health/service/name/shop?format=text", "").text, "passing");
+    assert_eq!(endpoint.request("GET", "/v1/agent/health/service/name/shop?format=text", "").text, "passing");
     for (tag, why) in [("", "is empty"), ("a\nb", "line break"), (&"a".repeat(4097), "limit is 4096")] {
         for command in [["service", "add", "web", "shop", "80"].as_slice(), &["service", "publish", "far", "10.9.0.1:81"]] {
-            let out = lab.refused(&[command, &["-t", tag]].concat(), 2);
+            let out = lab.fails(&[command, &["-t", tag]].concat(), 2);
             assert!(out.stderr.contains(why), "{out}");
         }
     }
@@ -37,9 +37,9 @@ fn tags_are_free_text_and_checks_change_with_their_instance() {
     let checks = || endpoint.get("/v1/health/state/any");
     let first = checks();
     tagged(&["service", "add", "web", "shop", "8080"]);
-    eventually(SOON, "a new port changes the check", || checks()[0]["ModifyIndex"] != first[0]["ModifyIndex"]);
+    eventually(TIMEOUT, "a new port changes the check", || checks()[0]["ModifyIndex"] != first[0]["ModifyIndex"]);
     lab.ok(&["job", "upgrade", "web", "-e", "VERSION=2"]);
     let is_replaced = |now: Value| now.as_array().unwrap().len() == 1 && now[0]["CheckID"] != first[0]["CheckID"];
-    eventually(SOON, "the new instance has a new check", || is_replaced(checks()));
+    eventually(TIMEOUT, "the new instance has a new check", || is_replaced(checks()));
     assert_eq!(checks()[0]["ServiceID"], "web/1:shop");
 }

@@ -2,9 +2,9 @@
 //! information.
 
 use super::Pebble;
-use crate::{SOON, balancers::outside, cluster, curl, file, ok, serve, words};
+use crate::{TIMEOUT, balancers::external_address, cluster, curl, file, ok, start_backend, words};
 use api::noun::https::CertificateView;
-use lab::{Background, Lab, OUTSIDE, Typed, eventually, unpacked};
+use lab::{Background, Lab, OUTSIDE, TestCommand, eventually, unpack_debs};
 use std::fs;
 
 /// HMAC keys as the CA has them, in Base64url.
@@ -25,37 +25,37 @@ struct Setup {
 
 impl Setup {
     fn start() -> Self {
-        let program = unpacked("trixie", &["pebble"]).join("usr/bin/pebble");
+        let program = unpack_debs("trixie", &["pebble"]).join("usr/bin/pebble");
         let lab = cluster(1, &["nginx"]);
         let dns = "pebble-challtestsrv -defaultIPv4=10.200.0.1 -defaultIPv6= -http01= -https01= -tlsalpn01=";
-        let dns = lab.inside(OUTSIDE, &words(dns)).start();
+        let dns = lab.exec_on(OUTSIDE, &words(dns)).start();
         let settings = serde_json::json!({"certificateValidityPeriod": 90 * DAY / 1000, "retryAfter": {"order": 2},
             "externalAccountBindingRequired": true, "externalAccountMACKeys": {"first": FIRST_KEY, "second": SECOND_KEY}});
         let pebble = Pebble::start_with(&lab, 14_000, &format!("{} -dnsserver 127.0.0.1:8053", program.display()), settings);
         let config = file(&lab, "proxy.conf");
         fs::write(&config, include_str!("proxy.conf").replace("FILES", &lab.files().display().to_string())).unwrap();
-        let proxy = lab.inside(OUTSIDE, &["/usr/sbin/nginx", "-e", "stderr", "-c", &config]).start();
-        let directory = format!("https://{}:14443/dir", outside(&lab));
-        eventually(SOON, "the proxy answers", || curl(&lab, &format!("-k {directory}")).contains("renewalInfo"));
-        serve(&lab, "run -d --name a tiny");
+        let proxy = lab.exec_on(OUTSIDE, &["/usr/sbin/nginx", "-e", "stderr", "-c", &config]).start();
+        let directory = format!("https://{}:14443/dir", external_address(&lab));
+        eventually(TIMEOUT, "the proxy answers", || curl(&lab, &format!("-k {directory}")).contains("renewalInfo"));
+        start_backend(&lab, "run -d --name a tiny");
         ok(&lab, "addws s1");
         Self { pebble, _helpers: [dns, proxy], directory, lab }
     }
 
     /// `pubapp` for a host name, with a key identifier and its key on standard input.
-    fn publish(&self, host: &str, binding: Option<(&str, &str)>) -> Typed {
+    fn publish(&self, host: &str, binding: Option<(&str, &str)>) -> TestCommand {
         let (directory, root) = (&self.directory, file(&self.lab, "pebble14000.crt"));
         let flags = binding.map(|(id, _)| format!("--acme-eab-kid {id} --acme-eab-key-file -")).unwrap_or_default();
         let line = format!("pubapp nginx1 {host} a.app:80 --acme me@example.org --acme-url {directory} --acme-ca {root} {flags}");
-        self.lab.typed(&words(&line)).stdin(binding.map_or("", |(_, key)| key)).limit(SOON)
+        self.lab.command(&words(&line)).stdin(binding.map_or("", |(_, key)| key)).timeout(TIMEOUT)
     }
 
     fn view(&self, host: &str) -> CertificateView {
         self.lab.get::<Vec<CertificateView>>(&["certificates"]).into_iter().find(|view| view.host == host).unwrap()
     }
 
-    fn served(&self) -> String {
-        self.pebble.verified(&self.lab, "s1", "a.example")
+    fn served_certificate(&self) -> String {
+        self.pebble.verified_certificate(&self.lab, "s1", "a.example")
     }
 
     /// The time in seconds and the status of each request whose path contains this text.
@@ -74,8 +74,8 @@ impl Setup {
             file(lab, end)
         });
         let revoke = ["python3", "-", &self.directory, &file(lab, "pebble14000.crt"), &chain, &key];
-        lab.inside(OUTSIDE, &revoke).stdin(include_str!("revoke.py")).run().must(0);
-        let serial = lab.inside(OUTSIDE, &["openssl", "x509", "-noout", "-serial", "-in", &chain]).run().must(0);
+        lab.exec_on(OUTSIDE, &revoke).stdin(include_str!("revoke.py")).run().assert_code(0);
+        let serial = lab.exec_on(OUTSIDE, &["openssl", "x509", "-noout", "-serial", "-in", &chain]).run().assert_code(0);
         serial.text().trim_start_matches("serial=").to_owned()
     }
 }
@@ -97,12 +97,12 @@ fn a_missing_or_wrong_binding_is_reported(setup: &Setup) {
         (Some(("first", SECOND_KEY)), 6, "verification error"),
         (Some(("first", "hmac: hunter2")), 2, "not in Base64"),
     ] {
-        let out = setup.publish("a.example", binding).run().must(code);
+        let out = setup.publish("a.example", binding).run().assert_code(code);
         assert!(out.stderr.contains(says) && !out.stderr.contains("hunter2"), "{out}");
     }
     let line =
         format!("pubapp nginx1 a.example a.app:80 --acme a@b.example --acme-eab-kid first --acme-eab-key-file {FIRST_KEY}");
-    let out = setup.lab.refused(&words(&line), 2);
+    let out = setup.lab.fails(&words(&line), 2);
     assert!(out.stderr.contains("does not exist") && !out.stderr.contains(FIRST_KEY), "{out}");
 }
 
@@ -110,9 +110,9 @@ fn an_order_waits_for_a_busy_ca(setup: &Setup) {
     let busy = file(&setup.lab, "busy");
     fs::write(&busy, "").unwrap();
     let command = setup.publish("a.example", Some(("first", FIRST_KEY_PADDED))).start();
-    eventually(SOON, "the CA refuses an order", || !setup.requests("/order-plz").is_empty());
+    eventually(TIMEOUT, "the CA refuses an order", || !setup.requests("/order-plz").is_empty());
     fs::remove_file(&busy).unwrap();
-    command.wait(SOON).must(0);
+    command.wait(TIMEOUT).assert_code(0);
     let orders = setup.requests("/order-plz");
     assert!(orders[0].1 == 503 && orders[1].0 - orders[0].0 > 2.9, "{orders:?}");
     let (finalized, polls) = (setup.requests("/finalize-order/")[0].0, setup.requests("/my-order/"));
@@ -121,24 +121,24 @@ fn an_order_waits_for_a_busy_ca(setup: &Setup) {
 
 fn a_revoked_certificate_is_renewed_early(setup: &Setup) {
     let lab = &setup.lab;
-    eventually(SOON, "the manager has a window", || ok(lab, "events").stdout.contains("the CA suggests renewal"));
-    let (first, view) = (setup.served(), setup.view("a.example"));
+    eventually(TIMEOUT, "the manager has a window", || ok(lab, "events").stdout.contains("the CA suggests renewal"));
+    let (first, view) = (setup.served_certificate(), setup.view("a.example"));
     let left = view.expires.unwrap().since(view.renews.unwrap()).0;
     assert!(left.abs_diff(30 * DAY) <= DAY, "pebble's window is a day around two thirds of the life: {view:?}");
     let serial = setup.revoke();
-    eventually(SOON, "the site has a new certificate", || setup.served() != first);
+    eventually(TIMEOUT, "the site has a new certificate", || setup.served_certificate() != first);
     let checks = setup.requests("/renewalInfo/");
     assert!(checks[1].0 - checks[0].0 > 9.9, "{checks:?}");
     // This pebble cannot find one serial number in 256 as a replaced one: those that DER pads with a zero byte.
-    let log = setup.pebble.running.stdout();
+    let log = setup.pebble.process.stdout();
     assert!(log.contains("is a replacement of") || serial.as_str() >= "8", "{serial}\n{log}");
 }
 
 /// The CA rejects `replaces` from an account that did not order the old certificate.
 fn another_account_replaces_the_certificate(setup: &Setup) {
-    let (before, orders) = (setup.served(), setup.requests("/order-plz").len());
-    setup.publish("a.example", Some(("second", SECOND_KEY))).run().must(0);
-    eventually(SOON, "the site has the other account's certificate", || setup.served() != before);
+    let (before, orders) = (setup.served_certificate(), setup.requests("/order-plz").len());
+    setup.publish("a.example", Some(("second", SECOND_KEY))).run().assert_code(0);
+    eventually(TIMEOUT, "the site has the other account's certificate", || setup.served_certificate() != before);
     let statuses: Vec<_> = setup.requests("/order-plz")[orders..].iter().map(|(_, status)| *status).collect();
     assert!(matches!(statuses[..], [400..500, 201]), "{statuses:?}");
 }
@@ -146,13 +146,13 @@ fn another_account_replaces_the_certificate(setup: &Setup) {
 fn a_rate_limit_postpones_the_order(setup: &Setup) {
     fs::write(file(&setup.lab, "limited"), "").unwrap();
     let (orders, began) = (setup.requests("/order-plz").len(), base::env::now_millis());
-    let out = setup.publish("b.example", Some(("first", FIRST_KEY))).run().must(6);
+    let out = setup.publish("b.example", Some(("first", FIRST_KEY))).run().assert_code(6);
     assert!(out.stderr.contains("429 Too Many Requests: too many certificates"), "{out}");
     let renews = setup.view("b.example").renews.unwrap().0;
     assert!((began + 2 * HOUR - 1000..base::env::now_millis() + 2 * HOUR + 1000).contains(&renews), "{began} {renews}");
     assert_eq!(setup.requests("/order-plz").len(), orders + 1);
     // Some CAs accept a key only once, so the second site uses the first one's account.
-    assert_eq!(setup.pebble.running.stdout().matches(r#"using kid "first""#).count(), 1);
+    assert_eq!(setup.pebble.process.stdout().matches(r#"using kid "first""#).count(), 1);
 }
 
 fn the_key_is_neither_shown_nor_stored_in_plain_text(lab: &Lab) {
@@ -167,7 +167,7 @@ fn the_key_is_neither_shown_nor_stored_in_plain_text(lab: &Lab) {
     let search = |text: &str| {
         let mut grep = std::process::Command::new("grep");
         grep.args(["-rlF", "--devices=skip", "--exclude-dir=images", text]).arg(&state);
-        Typed::new(grep).limit(SOON).run().stdout
+        TestCommand::new(grep).timeout(TIMEOUT).run().stdout
     };
     assert_ne!(search("hmac_key"), "", "the search does not reach the store");
     assert_eq!(forms.map(search), ["", "", ""]);

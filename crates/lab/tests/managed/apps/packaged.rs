@@ -3,7 +3,7 @@
 use super::*;
 
 /// What somebody who installs WordPress types into its first page.
-const FIRST_PAGE: &str = "weblog_title=Birds+of+the+town&user_name=admin&admin_password=Correct-Horse-9&admin_password2=Correct-Horse-9&pw_weak=1&\
+const INSTALL_FORM: &str = "weblog_title=Birds+of+the+town&user_name=admin&admin_password=Correct-Horse-9&admin_password2=Correct-Horse-9&pw_weak=1&\
      admin_email=admin%40blog.example&blog_public=0&Submit=Install+WordPress&language=";
 
 /// In one cluster, for the base system below all of them is made once.
@@ -12,45 +12,45 @@ fn apps_from_packages_are_installed_answer_and_keep_their_data() {
     let lab = Lab::up(2);
     if !is_long() {
         // Other tests need these images too, so each is made once for all. `get` makes those of WordPress and memcached.
-        ["mariadb", "postgresql", "nginx", "keepalived"].into_iter().for_each(|app| lab.with_packaged(app));
+        ["mariadb", "postgresql", "nginx", "keepalived"].into_iter().for_each(|app| lab.import_app_image(app));
     }
     wordpress_keeps_its_data(&lab);
-    for one in PACKAGED.iter().filter(|(app, ..)| lab::is_long() || SHORT.contains(app)) {
-        is_installed_and_answers(&lab, one);
+    for one in PACKAGED.iter().filter(|(app, ..)| lab::is_long() || DEFAULT_APPS.contains(app)) {
+        install_and_check(&lab, one);
     }
 }
 
 fn wordpress_keeps_its_data(lab: &Lab) {
     let words = ["get", "wordpress", "blog", "-u", "blog.example", "--from", "packages"];
-    let got = lab.typed(&words).limit(MADE).run().must(0);
-    assert_ne!(home(lab, "blog"), home(lab, "blog-db"), "{got}");
-    let first = page(lab, "s2", ("blog.example", "/wp-admin/install.php")).must(0);
+    let got = lab.command(&words).timeout(BUILD_TIMEOUT).run().assert_code(0);
+    assert_ne!(server_of(lab, "blog"), server_of(lab, "blog-db"), "{got}");
+    let first = fetch_page(lab, "s2", ("blog.example", "/wp-admin/install.php")).assert_code(0);
     assert!(first.stdout.contains("WordPress"), "{first}");
     let address = lab.dig("s1", "blog.example")[0];
     let resolve = format!("blog.example:80:{address}");
     let url = "http://blog.example/wp-admin/install.php?step=2";
-    let install = ["curl", "-sS", "--fail", "--max-time", "60", "--resolve", &resolve, "--data", FIRST_PAGE, url];
-    let installed = lab.inside(OUTSIDE, &install).limit(SOON * 2).run().must(0);
+    let install = ["curl", "-sS", "--fail", "--max-time", "60", "--resolve", &resolve, "--data", INSTALL_FORM, url];
+    let installed = lab.exec_on(OUTSIDE, &install).timeout(TIMEOUT * 2).run().assert_code(0);
     assert!(installed.stdout.contains("Success!"), "{installed}");
     for server in lab.servers() {
-        let shown = page(lab, &server, ("blog.example", "/")).must(0);
+        let shown = fetch_page(lab, &server, ("blog.example", "/")).assert_code(0);
         assert!(shown.stdout.contains("Birds of the town"), "{shown}");
     }
     // The data is on the other server after a promotion. Older data stays where the database began.
-    let other = home(lab, "blog");
+    let other = server_of(lab, "blog");
     for line in [&["replica", "blog-db", other.as_str()][..], &["stop", "blog-db"], &["promote", "blog-db"]] {
-        lab.typed(&[&["db"], line].concat()).limit(SOON * 2).run().must(0);
+        lab.command(&[&["db"], line].concat()).timeout(TIMEOUT * 2).run().assert_code(0);
     }
-    let changed = lab.roost(&["db", "password", "blog-db", "blog", "--dry-run"]).must(2);
+    let changed = lab.roost(&["db", "password", "blog-db", "blog", "--dry-run"]).assert_code(2);
     assert!(changed.stderr.contains("app blog keeps the old password"), "{changed}");
     let homes = [other.clone(), other];
     lab.ok(&["rm", "-f", "blog"]);
     lab.ok(&["deldb", "blog-db"]);
-    lab.typed(&words[..3]).limit(MADE).run().must(0);
-    assert_eq!([home(lab, "blog"), home(lab, "blog-db")], homes);
-    let shown = page(lab, "s2", ("blog.example", "/")).must(0);
+    lab.command(&words[..3]).timeout(BUILD_TIMEOUT).run().assert_code(0);
+    assert_eq!([server_of(lab, "blog"), server_of(lab, "blog-db")], homes);
+    let shown = fetch_page(lab, "s2", ("blog.example", "/")).assert_code(0);
     assert!(shown.stdout.contains("Birds of the town") && shown.stdout.contains("Hello world!"), "{shown}");
-    let refused = lab.refused(&["get", "wordpress", "blog"], 4);
+    let refused = lab.fails(&["get", "wordpress", "blog"], 4);
     assert!(refused.stderr.starts_with("error: app blog is there already\n"), "{refused}");
     lab.ok(&["rm", "-f", "blog"]);
     lab.ok(&["deldb", "blog-db"]);
@@ -59,24 +59,24 @@ fn wordpress_keeps_its_data(lab: &Lab) {
 }
 
 /// How an app of packages shows that it works.
-enum Answers {
+enum SmokeTest {
     /// A page of its web port, with this in it.
     Page(&'static str, &'static str),
     /// A command inside, with this in what it says.
     Command(&'static [&'static str], &'static str),
 }
-use Answers::{Command as Says, Page};
+use SmokeTest::{Command as Prints, Page};
 
 /// Each app that can be made of packages, save WordPress and MariaDB, which are got above: what it is told, and how it answers.
-const PACKAGED: &[(&str, &[&str], Answers)] = &[
+const PACKAGED: &[(&str, &[&str], SmokeTest)] = &[
     ("nginx", &[], Page("/", "nginx runs")),
     ("httpd", &[], Page("/", "httpd runs")),
     ("haproxy", &[], Page("/", "Statistics Report")),
-    ("redis", &[], Says(&["redis-cli", "set", "a", "b"], "OK")),
+    ("redis", &[], Prints(&["redis-cli", "set", "a", "b"], "OK")),
     (
         "memcached",
         &[],
-        Says(
+        Prints(
             &[
                 "sh",
                 "-c",
@@ -88,9 +88,12 @@ const PACKAGED: &[(&str, &[&str], Answers)] = &[
     (
         "postgresql",
         &["-s", "POSTGRES_DB=birds"],
-        Says(&["setpriv", "--reuid=postgres", "--clear-groups", "psql", "-c", "create table t(a int)", "birds"], "CREATE TABLE"),
+        Prints(
+            &["setpriv", "--reuid=postgres", "--clear-groups", "psql", "-c", "create table t(a int)", "birds"],
+            "CREATE TABLE",
+        ),
     ),
-    ("mosquitto", &[], Says(&["mosquitto_sub", "-t", "$SYS/broker/version", "-C", "1", "-W", "5"], "mosquitto version")),
+    ("mosquitto", &[], Prints(&["mosquitto_sub", "-t", "$SYS/broker/version", "-C", "1", "-W", "5"], "mosquitto version")),
     ("prometheus", &[], Page("/-/ready", "Ready")),
     ("registry", &[], Page("/v2/", "{}")),
     ("adminer", &[], Page("/", "Adminer")),
@@ -110,29 +113,29 @@ const PACKAGED: &[(&str, &[&str], Answers)] = &[
             "-s",
             "KEEPALIVED_UNICAST_PEERS=10.200.0.101",
         ],
-        Says(&["/usr/local/bin/state"], "MASTER"),
+        Prints(&["/usr/local/bin/state"], "MASTER"),
     ),
 ];
 
 /// The apps that are got each time; all are with `ROOST_LONG=1`.
-const SHORT: [&str; 4] = ["nginx", "memcached", "postgresql", "keepalived"];
+const DEFAULT_APPS: [&str; 4] = ["nginx", "memcached", "postgresql", "keepalived"];
 
-fn is_installed_and_answers(lab: &Lab, (app, told, answers): &(&str, &[&str], Answers)) {
-    let publish: &[&str] = if matches!(answers, Page(..)) { &["-u", "app.example"] } else { &[] };
+fn install_and_check(lab: &Lab, (app, flags, smoke_test): &(&str, &[&str], SmokeTest)) {
+    let publish: &[&str] = if matches!(smoke_test, Page(..)) { &["-u", "app.example"] } else { &[] };
     // One finds out by itself that no registry can be reached from a sandbox.
     let by_itself = *app == "memcached";
     let from: &[&str] = if by_itself { &[] } else { &["--from", "packages"] };
-    let got = lab.typed(&[&["get", *app], from, *told, publish].concat()).limit(MADE).run().must(0);
+    let got = lab.command(&[&["get", *app], from, *flags, publish].concat()).timeout(BUILD_TIMEOUT).run().assert_code(0);
     assert_eq!(got.stderr.contains("cannot be pulled"), by_itself, "{got}");
-    eprintln!("{app} was got in {:?}", got.took);
-    match answers {
+    eprintln!("{app} was got in {:?}", got.elapsed);
+    match smoke_test {
         Page(path, text) => {
-            let shown = page(lab, "s1", ("app.example", path)).must(0);
+            let shown = fetch_page(lab, "s1", ("app.example", path)).assert_code(0);
             assert!(shown.stdout.contains(text), "{app}: {shown}");
         }
-        Says(command, text) => {
+        Prints(command, text) => {
             let says = || lab.roost(&[&["exec", *app, "--"], *command].concat());
-            eventually(SOON, app, || says().stdout.contains(text));
+            eventually(TIMEOUT, app, || says().stdout.contains(text));
         }
     }
     if *app == "dokuwiki" {
@@ -146,7 +149,7 @@ fn is_installed_and_answers(lab: &Lab, (app, told, answers): &(&str, &[&str], An
 fn only_the_generated_password_opens_the_wiki(lab: &Lab) {
     let opens = |password: &str| {
         let path = format!("/doku.php?u=admin&p={password}");
-        page(lab, "s1", ("app.example", &path)).stdout.contains("Logged in as")
+        fetch_page(lab, "s1", ("app.example", &path)).stdout.contains("Logged in as")
     };
     let generated = lab.ok(&["exec", "dokuwiki", "printenv", "DOKUWIKI_ADMIN_PASSWORD"]);
     assert!(opens(generated.text()) && !opens("fix-your-debconf-settings"));

@@ -1,15 +1,15 @@
 //! Checks that every site and balancer passes.
 
-use super::Front;
-use crate::{SOON, file, ok, words};
+use super::Frontend;
+use crate::{TIMEOUT, file, ok, words};
 use lab::{OUTSIDE, eventually};
 use serde_json::json;
 
-pub fn check_all(front: &Front<'_>) {
-    speaks_http2(front);
+pub fn check_all(front: &Frontend<'_>) {
+    supports_http2(front);
     redirects_keep_the_request(front);
     changes_headers(front);
-    believes_only_trusted_proxies(front);
+    honours_only_trusted_proxies(front);
     strips_a_prefix(front);
     times_out(front);
     reloads_under_http2(front);
@@ -17,34 +17,36 @@ pub fn check_all(front: &Front<'_>) {
     passes_grpc(front);
 }
 
-fn speaks_http2(front: &Front<'_>) {
+fn supports_http2(front: &Frontend<'_>) {
     let setup = front.setup;
     let out = setup.curl(&["--http2", "-o", "/dev/null", "-w", "%{http_version} %{http_code}", &front.url("/")]);
     assert_eq!(out.text(), "2 200", "{out}");
-    front.client("websocket", 0).run().must(0);
-    let seen = setup.seen(&["--http1.1", "-H", "Connection: Upgrade", "-H", "Upgrade: h2c", &front.url("/")]);
+    front.client("websocket", 0).run().assert_code(0);
+    let seen = setup.echo(&["--http1.1", "-H", "Connection: Upgrade", "-H", "Upgrade: h2c", &front.url("/")]);
     assert!(seen["headers"]["upgrade"].is_null(), "{seen}");
 }
 
-fn redirects_keep_the_request(front: &Front<'_>) {
+fn redirects_keep_the_request(front: &Frontend<'_>) {
     let (setup, from, to) = (front.setup, front.plain_url("/a%2Fb?c=%20"), front.url("/a%2Fb?c=%20"));
     for (flags, status) in [("", 301), ("-I", 301), ("-X DELETE", 308), ("-d a", 308)] {
         assert_eq!(setup.status(&[&words(flags)[..], &[&from]].concat()), format!("{status} {to}"));
     }
-    let seen = setup.seen(&["-L", "-d", "order=7", &from]);
+    let seen = setup.echo(&["-L", "-d", "order=7", &from]);
     assert_eq!((&seen["method"], &seen["body"]), (&json!("POST"), &json!("order=7")));
 }
 
-fn changes_headers(front: &Front<'_>) {
+fn changes_headers(front: &Frontend<'_>) {
     const TEXT: &str = r#"a "b" 'c' $host ${d}  %[src] 100% \n\; # {e}"#;
     let (setup, url, policy) = (front.setup, front.url("/"), "p".repeat(2_000));
     let (request, response, long) =
         (format!("X-Auth-User: {TEXT}"), format!("X-Frame-Options: {TEXT}"), format!("X-Long: {policy}"));
     let set = ["--request-header", &request, "--response-header", &response, "--response-header", &long];
-    front.command(&[&set[..], &words("--remove-request-header cookie --remove-response-header x-powered-by")].concat()).must(0);
+    front
+        .try_set(&[&set[..], &words("--remove-request-header cookie --remove-response-header x-powered-by")].concat())
+        .assert_code(0);
     let sent = "-H X-Auth-User:evil -H X_Auth-User:evil -H Cookie:evil -H X_Real_IP:evil -H X-Forwarded_For:evil -H api_key:k";
     for version in ["--http1.1", "--http2"] {
-        let seen = setup.seen(&[&words(sent)[..], &[version, &url]].concat());
+        let seen = setup.echo(&[&words(sent)[..], &[version, &url]].concat());
         assert_eq!((&seen["headers"]["x-auth-user"], &seen["headers"]["api_key"]), (&json!(TEXT), &json!("k")));
         assert!(!seen.to_string().contains("evil"), "{seen}");
     }
@@ -52,18 +54,18 @@ fn changes_headers(front: &Front<'_>) {
     assert!(head.contains(&format!("x-frame-options: {TEXT}\r\n")) && head.contains(&policy), "{head}");
     assert!(head.starts_with("HTTP/2 200") && !head.contains(": old") && !head.contains("x-powered-by"), "{head}");
     assert!(setup.curl(&["-I", &front.plain_url("/")]).stdout.contains(TEXT));
-    front.client("websocket", 0).run().must(0);
-    assert!(front.command(&["--request-header", "X-A: b\nX-C: d"]).must(2).stderr.contains("line break"));
+    front.client("websocket", 0).run().assert_code(0);
+    assert!(front.try_set(&["--request-header", "X-A: b\nX-C: d"]).assert_code(2).stderr.contains("line break"));
     front.set("--request-header none --request-header Host:inner.example --response-header none");
-    let seen = setup.seen(&[&url]);
+    let seen = setup.echo(&[&url]);
     assert!(seen["headers"]["host"] == "inner.example" && seen["headers"]["x-auth-user"].is_null(), "{seen}");
     front.set("--request-header none");
 }
 
-fn believes_only_trusted_proxies(front: &Front<'_>) {
+fn honours_only_trusted_proxies(front: &Frontend<'_>) {
     let (setup, own) = (front.setup, front.setup.outside.as_str());
     let told = |url: &str, chain: &str, scheme: &str| {
-        let seen = setup.seen(&["-H", &format!("X-Forwarded-For: {chain}"), "-H", &format!("X-Forwarded-Proto: {scheme}"), url]);
+        let seen = setup.echo(&["-H", &format!("X-Forwarded-For: {chain}"), "-H", &format!("X-Forwarded-Proto: {scheme}"), url]);
         ["x-real-ip", "x-forwarded-for", "x-forwarded-proto"].map(|name| seen["headers"][name].as_str().unwrap().to_owned())
     };
     let (plain, secure) = (front.plain_url("/"), front.url("/"));
@@ -87,13 +89,13 @@ fn believes_only_trusted_proxies(front: &Front<'_>) {
         ok(&setup.lab, &format!("lb set {} log on", front.name));
     }
     told(&secure, "203.0.113.77", "https");
-    eventually(SOON, "the log has the client", || {
+    eventually(TIMEOUT, "the log has the client", || {
         ok(&setup.lab, &format!("logs {}", front.name)).stdout.contains("203.0.113.77")
     });
     front.set("--trusted-proxy none");
 }
 
-fn strips_a_prefix(front: &Front<'_>) {
+fn strips_a_prefix(front: &Frontend<'_>) {
     let setup = front.setup;
     match front.name {
         "site" => ok(&setup.lab, &format!("site add site app.example/my.tool {}:8000 --strip-prefix", setup.outside)),
@@ -107,7 +109,7 @@ fn strips_a_prefix(front: &Front<'_>) {
         ("/my.tools", "/my.tools"),
         ("/my-tool/a", "/my-tool/a"),
     ] {
-        let seen = setup.seen(&[&front.url(asked)]);
+        let seen = setup.echo(&[&front.url(asked)]);
         assert_eq!(seen["path"], sent);
         assert_eq!(seen["headers"]["x-forwarded-prefix"] == "/my.tool", asked != sent, "{seen}");
     }
@@ -129,23 +131,23 @@ fn strips_a_prefix(front: &Front<'_>) {
     }
 }
 
-fn times_out(front: &Front<'_>) {
+fn times_out(front: &Frontend<'_>) {
     front.set("--idle-timeout 1s --connect-timeout 5s");
     let paused = front.client("upload", 3).start();
     assert_eq!(front.setup.status(&["-H", "X-Sleep: 3", &front.url("/")]), "504");
-    paused.wait(SOON).must(1);
+    paused.wait(TIMEOUT).assert_code(1);
     front.set("--idle-timeout none");
 }
 
-fn reloads_under_http2(front: &Front<'_>) {
+fn reloads_under_http2(front: &Frontend<'_>) {
     let (setup, stop) = (front.setup, file(&front.setup.lab, &format!("stop-{}", front.name)));
     let curl = "curl -vsSk --http2 --connect-to ::10.200.0.1: -d a -H X-Sleep:0.005 -w '\\nstatus %{http_code}\\n'";
     let script = format!("for _ in $(seq 200); do {curl} '{}'; [ -e {stop} ] && break; done", front.url("/?[1-50]"));
-    let load = setup.lab.inside(OUTSIDE, &["sh", "-c", &script]).start();
-    eventually(SOON, "requests are under way", || load.stdout().contains("status"));
+    let load = setup.lab.exec_on(OUTSIDE, &["sh", "-c", &script]).start();
+    eventually(TIMEOUT, "requests are under way", || load.stdout().contains("status"));
     (1..=3).for_each(|round| front.set(&format!("--response-header X-Round:{round}")));
     std::fs::write(stop, "").unwrap();
-    let out = load.wait(SOON);
+    let out = load.wait(TIMEOUT);
     // Nginx's GOAWAY can cross a new request, which Nginx then has not read. RFC 9113 lets the client repeat it, but curl 7.88 does not.
     let lines: Vec<&str> = out.stderr.lines().collect();
     let errors: Vec<&[&str]> = lines.windows(5).filter(|trace| trace[4].starts_with("curl: (")).collect();
@@ -154,42 +156,44 @@ fn reloads_under_http2(front: &Front<'_>) {
     assert_eq!(out.stdout.matches("status 200").count() + unread, out.stdout.matches("\nstatus ").count(), "{errors:#?}");
 }
 
-fn reaches_tls_backends(front: &Front<'_>) {
+fn reaches_tls_backends(front: &Frontend<'_>) {
     let (setup, url) = (front.setup, front.url("/"));
     let (root, other) = (file(&setup.lab, "root.crt"), &setup.certificate[0]);
     let is_reached = |name: &str| {
-        eventually(SOON, "the backend answers", || setup.status(&[&url]) == "200");
-        assert_eq!(setup.seen(&[&url])["sni"], name);
+        eventually(TIMEOUT, "the backend answers", || setup.status(&[&url]) == "200");
+        assert_eq!(setup.echo(&[&url])["sni"], name);
     };
     let is_refused = || assert!(["502", "503"].contains(&setup.status(&[&url]).as_str()));
-    front.point_at(&format!("https://{}:8001", setup.outside));
+    front.set_backend(&format!("https://{}:8001", setup.outside));
     is_reached("app.example");
     front.set(&format!("--backend-ca {root}"));
     is_refused();
     front.set("--backend-name backend.example");
     is_reached("backend.example");
-    front.client("websocket", 0).run().must(0);
-    front.point_at("https://box.internal:8001");
+    front.client("websocket", 0).run().assert_code(0);
+    front.set_backend("https://box.internal:8001");
     front.set("--backend-name none");
     is_reached("box.internal");
-    front.client("websocket", 0).run().must(0);
+    front.client("websocket", 0).run().assert_code(0);
     front.set(&format!("--backend-ca {other}"));
     is_refused();
     front.set(&format!("--backend-ca {root} --backend-name backend.example"));
 }
 
-fn passes_grpc(front: &Front<'_>) {
+fn passes_grpc(front: &Frontend<'_>) {
     let outside = &front.setup.outside;
     for (scheme, port) in [("grpcs", 8003), ("grpc", 8002)] {
         for host in [outside.as_str(), "box.internal"] {
-            front.point_at(&format!("{scheme}://{host}:{port}"));
-            eventually(SOON, "the backend is up", || !["502", "503"].contains(&front.setup.status(&[&front.url("/")]).as_str()));
-            assert_eq!(front.client("grpc", 0).run().must(0).text(), format!("hello from {outside}"));
+            front.set_backend(&format!("{scheme}://{host}:{port}"));
+            eventually(TIMEOUT, "the backend is up", || {
+                !["502", "503"].contains(&front.setup.status(&[&front.url("/")]).as_str())
+            });
+            assert_eq!(front.client("grpc", 0).run().assert_code(0).text(), format!("hello from {outside}"));
         }
         front.set("--backend-ca none --backend-name none");
     }
     if front.name != "site" {
         ok(&front.setup.lab, &format!("lb set {} cert none", front.name));
-        front.setup.client("grpc", front.http, "-", 0).run().must(0);
+        front.setup.client("grpc", front.http, "-", 0).run().assert_code(0);
     }
 }

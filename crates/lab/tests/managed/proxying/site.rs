@@ -1,31 +1,31 @@
 //! Checks of what only web servers have: several hosts, paths and redirects.
 
 use super::Setup;
-use crate::{ok, refused, words};
+use crate::{assert_rejected, ok, words};
 
 pub fn check_all(setup: &Setup) {
     a_wildcard_never_answers_for_another_site(setup);
     redirects_to_paths(setup);
     paths_have_their_own_options(setup);
-    stands_behind_a_balancer(setup);
+    works_behind_a_balancer(setup);
 }
 
 /// Publishes the echo backend with a header that names the site.
-fn add(setup: &Setup, url: &str, flags: &str) {
+fn add_site(setup: &Setup, url: &str, flags: &str) {
     ok(&setup.lab, &format!("site add site {url} {}:8000 --request-header X-Site:{url} {flags}", setup.outside));
 }
 
 fn a_wildcard_never_answers_for_another_site(setup: &Setup) {
-    add(setup, "*.w.example", "-s");
+    add_site(setup, "*.w.example", "-s");
     ["shop.w.example", "a.b.w.example", "*.c.w.example", "part.w.example/only", "apart.example"]
         .iter()
-        .for_each(|url| add(setup, url, ""));
+        .for_each(|url| add_site(setup, url, ""));
     let through_wildcard = |host: &str| [format!("-HHost:{host}"), "https://any.w.example:1443/".to_owned()];
-    assert_eq!(setup.seen(&["https://any.w.example:1443/"])["headers"]["x-site"], "*.w.example");
-    assert_eq!(setup.seen(&["https://SHOP.w.example.:1443/"])["headers"]["x-site"], "shop.w.example");
+    assert_eq!(setup.echo(&["https://any.w.example:1443/"])["headers"]["x-site"], "*.w.example");
+    assert_eq!(setup.echo(&["https://SHOP.w.example.:1443/"])["headers"]["x-site"], "shop.w.example");
     for version in ["--http1.1", "--http2"] {
         let [header, url] = through_wildcard("shop.w.example");
-        assert_eq!(setup.seen(&[version, &header, &url])["headers"]["x-site"], "shop.w.example");
+        assert_eq!(setup.echo(&[version, &header, &url])["headers"]["x-site"], "shop.w.example");
         for (host, status) in
             [("a.b.w.example", "421"), ("x.c.w.example", "421"), ("apart.example", "421"), ("part.w.example", "404")]
         {
@@ -34,13 +34,13 @@ fn a_wildcard_never_answers_for_another_site(setup: &Setup) {
         }
     }
     for host in ["a.b.w.example", "x.c.w.example"] {
-        setup.curl(&[&format!("https://{host}:1443/")]).must(35);
+        setup.curl(&[&format!("https://{host}:1443/")]).assert_code(35);
         assert_eq!(setup.status(&[&format!("http://{host}:1080/")]), "200");
     }
 }
 
 fn redirects_to_paths(setup: &Setup) {
-    add(setup, "r.example", "");
+    add_site(setup, "r.example", "");
     for (from, to) in
         [("r.example/old", "/new?a=1#b"), ("r.example/docs", "/docs/v2/"), ("r.example/app", "/app/"), ("all.example", "/start")]
     {
@@ -62,16 +62,16 @@ fn redirects_to_paths(setup: &Setup) {
 
 fn paths_have_their_own_options(setup: &Setup) {
     let (lab, outside) = (&setup.lab, &setup.outside);
-    add(setup, "p.example", "--request-header X-All:1");
+    add_site(setup, "p.example", "--request-header X-All:1");
     ok(lab, &format!("site add site p.example/tool http://{outside}:8000/ --remove-request-header x-site"));
     ok(lab, "site add site p.example/v2 https://box.internal:8001/api/v2/");
-    let (tool, base) = (setup.seen(&["p.example:1080/tool/a"]), setup.seen(&["p.example:1080/v2/a%2Fb?c"]));
+    let (tool, base) = (setup.echo(&["p.example:1080/tool/a"]), setup.echo(&["p.example:1080/v2/a%2Fb?c"]));
     assert!(tool["path"] == "/a" && tool["headers"]["x-all"] == "1" && tool["headers"]["x-site"].is_null(), "{tool}");
     assert!(base["path"] == "/api/v2/a%2Fb?c" && base["headers"]["x-site"] == "p.example", "{base}");
     assert_eq!(setup.status(&["-H", "X-Location: /api/v2/b", "p.example:1080/v2/"]), "302 /v2/b");
     assert_eq!(setup.status(&["p.example:1080/secret/../v2/a"]), "400");
     ok(lab, "site delete site p.example/tool");
-    refused(
+    assert_rejected(
         lab,
         &[
             ("site add site g.example grpc://forward:8002", 2, "only over HTTPS"),
@@ -87,13 +87,13 @@ fn paths_have_their_own_options(setup: &Setup) {
     );
 }
 
-fn stands_behind_a_balancer(setup: &Setup) {
+fn works_behind_a_balancer(setup: &Setup) {
     let (lab, outside) = (&setup.lab, &setup.outside);
     ok(lab, &format!("webserver add s1 -n inner -p 4080:80 --trusted-proxy {}/24", lab.resolver("s1")));
     ok(lab, &format!("site add inner app.example {outside}:8000 -s --rate 1"));
     ok(lab, &format!("lb add haproxy s1 -n outer -b inner:80 -p 5443:443 -s --trusted-proxy {outside}"));
     for client in ["203.0.113.1", "203.0.113.2", "203.0.113.3", "203.0.113.4"] {
-        let seen = setup.seen(&["-H", &format!("X-Forwarded-For: {client}"), "https://app.example:5443/"]);
+        let seen = setup.echo(&["-H", &format!("X-Forwarded-For: {client}"), "https://app.example:5443/"]);
         assert!(seen["headers"]["x-real-ip"] == client && seen["headers"]["x-forwarded-proto"] == "https", "{seen}");
     }
     assert!(setup.curl(&["https://app.example:5443/?[1-10]"]).stdout.contains("429"));

@@ -1,35 +1,35 @@
 //! `roost restore` on bare servers.
 
-use super::{await_volumes, file, idle, points, repository, sh, view};
-use crate::{SOON, ok, refused, tree, volume, words};
+use super::{backup_view, file, repository, restore_points, run_idle, sh, wait_for_volumes};
+use crate::{TIMEOUT, fails, ok, tree, volume_dir, words};
 use lab::{Lab, Output, eventually};
 
-fn on(lab: &Lab, server: &str, line: &str) -> Output {
-    lab.typed_on(server, &words(line)).run()
+fn run_on(lab: &Lab, server: &str, line: &str) -> Output {
+    lab.command_on(server, &words(line)).run()
 }
 
 #[track_caller]
-fn reads(lab: &Lab, server: &str, container: &str, files: &str, text: &str) {
-    eventually(SOON, &format!("{container} has {text}"), || {
-        on(lab, server, &format!("exec {container} cat {files}")).stdout == text
+fn wait_for_content(lab: &Lab, server: &str, container: &str, files: &str, text: &str) {
+    eventually(TIMEOUT, &format!("{container} has {text}"), || {
+        run_on(lab, server, &format!("exec {container} cat {files}")).stdout == text
     });
 }
 
 #[track_caller]
-fn all_is_there(lab: &Lab, server: &str) {
-    reads(lab, server, "one", "/own /same/file", "1\none\n");
-    reads(lab, server, "two", "/own /same/file", "2\ntwo\n");
-    reads(lab, server, "web/1", "/run/secrets/word /web/file", "sesame-web\n");
+fn assert_all_restored(lab: &Lab, server: &str) {
+    wait_for_content(lab, server, "one", "/own /same/file", "1\none\n");
+    wait_for_content(lab, server, "two", "/own /same/file", "2\ntwo\n");
+    wait_for_content(lab, server, "web/1", "/run/secrets/word /web/file", "sesame-web\n");
 }
 
 #[test]
-fn a_cluster_comes_back_with_the_passphrase_alone() {
+fn a_cluster_is_restored_with_only_the_passphrase() {
     let lab = &Lab::with_tiny(2);
     let from = repository(lab);
-    lab.typed(&words("secret add word -")).stdin("sesame-").run().must(0);
+    lab.command(&words("secret add word -")).stdin("sesame-").run().assert_code(0);
     ok(lab, "volume add tree --driver btrfs --size 256M --server s2");
-    idle(lab, "s1:one", "-v same:/same -p 8080:80", "echo 1 > /own; echo one > /same/file");
-    idle(
+    run_idle(lab, "s1:one", "-v same:/same -p 8080:80", "echo 1 > /own; echo one > /same/file");
+    run_idle(
         lab,
         "s2:two",
         "-v same:/same -v tree:/tree -p 8080:80 -l roost.backup.check=true",
@@ -37,57 +37,57 @@ fn a_cluster_comes_back_with_the_passphrase_alone() {
     );
     ok(lab, "addjob tiny 1 --name web --on s2 --stop-timeout 0 --secret word -v web:/web -- /bin/sleep 3000");
     crate::script(lab, "exec web/1", "echo web > /web/file");
-    tree::fill(&volume(lab, "s2", "tree"));
-    let fixture = tree::describe(&volume(lab, "s2", "tree"));
-    await_volumes(lab, 4);
+    tree::fill(&volume_dir(lab, "s2", "tree"));
+    let fixture = tree::describe(&volume_dir(lab, "s2", "tree"));
+    wait_for_volumes(lab, 4);
     assert!(ok(lab, &format!("backup add cluster --to {from}")).stderr.contains("checked two"));
-    refused(lab, "backup restore cluster --only volume/same --as x", 2, "--from");
-    assert!(on(lab, "s1", &format!("restore {from}")).must(4).stderr.contains("bare"));
+    fails(lab, "backup restore cluster --only volume/same --as x", 2, "--from");
+    assert!(run_on(lab, "s1", &format!("restore {from}")).assert_code(4).stderr.contains("bare"));
     for line in ["exec two rm /tree/program", "stop two", "backup restore cluster --only volume/tree --replace", "start two"] {
         ok(lab, line);
     }
-    assert_eq!(tree::describe(&volume(lab, "s2", "tree")), fixture);
-    lost_manager(lab, &from);
-    let from = lost_server(lab, &from);
+    assert_eq!(tree::describe(&volume_dir(lab, "s2", "tree")), fixture);
+    restore_lost_manager(lab, &from);
+    let from = restore_lost_server(lab, &from);
 
     // Everything is lost, and the one new machine does not have the manager's address.
-    lab.sandbox(&["kill", "s1"]).run().must(0);
-    on(lab, "s2", "down -y").must(0);
-    let out = on(lab, "s2", &format!("restore {from} --advertise 10.200.0.2")).must(0);
+    lab.sandbox(&["kill", "s1"]).run().assert_code(0);
+    run_on(lab, "s2", "down -y").assert_code(0);
+    let out = run_on(lab, "s2", &format!("restore {from} --advertise 10.200.0.2")).assert_code(0);
     let began = base::env::instant();
-    all_is_there(lab, "s2");
+    assert_all_restored(lab, "s2");
     eprintln!("{out}everything ran {:?} later", began.elapsed());
     assert!(out.stderr.contains("is now same.s2") && out.stderr.contains("two no longer publishes port 8080"));
-    assert_eq!(tree::describe(&volume(lab, "s2", "tree")), fixture);
-    assert_eq!(on(lab, "s2", "server list -q").text(), "s1");
+    assert_eq!(tree::describe(&volume_dir(lab, "s2", "tree")), fixture);
+    assert_eq!(run_on(lab, "s2", "server list -q").text(), "s1");
 }
 
-fn lost_manager(lab: &Lab, from: &str) {
+fn restore_lost_manager(lab: &Lab, from: &str) {
     let survivor = || ok(lab, "inspect two --format {{.State.Pid}}").stdout;
     let before = survivor();
-    on(lab, "s1", "down -y").must(0);
-    let wrong = lab.typed_on("s1", &["restore", &file(lab, "repository"), "--passphrase-file", "-"]).stdin("wrong").run();
-    assert!(wrong.must(1).stderr.contains("wrong password"));
-    assert!(on(lab, "s1", &format!("restore {from}")).must(4).stderr.contains("s2 still answers"));
-    on(lab, "s1", &format!("restore {from} --server s1 --dry-run")).must(2);
+    run_on(lab, "s1", "down -y").assert_code(0);
+    let wrong = lab.command_on("s1", &["restore", &file(lab, "repository"), "--passphrase-file", "-"]).stdin("wrong").run();
+    assert!(wrong.assert_code(1).stderr.contains("wrong password"));
+    assert!(run_on(lab, "s1", &format!("restore {from}")).assert_code(4).stderr.contains("s2 still answers"));
+    run_on(lab, "s1", &format!("restore {from} --server s1 --dry-run")).assert_code(2);
     assert_eq!(sh(lab, "s1", "ls -A /var/lib/roost").stdout, "");
     // As a restore leaves it that was killed.
     sh(lab, "s1", "mkdir -p /var/lib/roost/restoring /var/lib/roost/agent/volumes/same");
-    on(lab, "s1", &format!("restore {from} --server s1")).must(0);
-    all_is_there(lab, "s1");
-    eventually(SOON, "the survivor's container still runs", || survivor() == before);
-    assert_eq!(view(lab, "cluster").next, None, "a restored backup is paused");
-    idle(lab, "s2:later", "--rm", "true");
+    run_on(lab, "s1", &format!("restore {from} --server s1")).assert_code(0);
+    assert_all_restored(lab, "s1");
+    eventually(TIMEOUT, "the survivor's container still runs", || survivor() == before);
+    assert_eq!(backup_view(lab, "cluster").next, None, "a restored backup is paused");
+    run_idle(lab, "s2:later", "--rm", "true");
 }
 
 /// Returns the arguments for the complete restore point.
-fn lost_server(lab: &Lab, from: &str) -> String {
-    on(lab, "s2", "down -y").must(0);
-    refused(lab, "backup run cluster", 1, "is incomplete");
-    assert!(on(lab, "s2", &format!("restore {from} --server s2")).must(2).stderr.contains("--point"));
-    let from = format!("{from} --point {}", points(lab, "cluster")[0].id);
-    on(lab, "s2", &format!("restore {from} --server s2")).must(0);
-    all_is_there(lab, "s1");
+fn restore_lost_server(lab: &Lab, from: &str) -> String {
+    run_on(lab, "s2", "down -y").assert_code(0);
+    fails(lab, "backup run cluster", 1, "is incomplete");
+    assert!(run_on(lab, "s2", &format!("restore {from} --server s2")).assert_code(2).stderr.contains("--point"));
+    let from = format!("{from} --point {}", restore_points(lab, "cluster")[0].id);
+    run_on(lab, "s2", &format!("restore {from} --server s2")).assert_code(0);
+    assert_all_restored(lab, "s1");
     from
 }
 
@@ -96,25 +96,25 @@ fn volumes_that_moved_after_the_backup_are_never_replaced_by_empty_ones() {
     let lab = &Lab::with_tiny(3);
     let from = repository(lab);
     ok(lab, "volume add copied --server s2 --copies 2 --copy-on s3 --lease 5s");
-    refused(lab, "create box tiny --type system -v copied:/v -- /bin/sleep 9", 2, "would lose its own files");
+    fails(lab, "create box tiny --type system -v copied:/v -- /bin/sleep 9", 2, "would lose its own files");
     let names = ["plain", "copied"];
     for name in names {
-        idle(lab, &format!("s2:{name}"), &format!("-v {name}:/v"), "true");
+        run_idle(lab, &format!("s2:{name}"), &format!("-v {name}:/v"), "true");
     }
-    await_volumes(lab, 2);
+    wait_for_volumes(lab, 2);
     ok(lab, &format!("backup add cluster --to {from}"));
-    refused(lab, "volume move copied s3 --adopt", 4, "its holder has none");
+    fails(lab, "volume move copied s3 --adopt", 4, "its holder has none");
     for name in names {
         ok(lab, &format!("move {name} s3"));
         crate::script(lab, &format!("exec {name}"), "echo newer > /v/file");
     }
-    on(lab, "s1", "down -y").must(0);
-    on(lab, "s1", &format!("restore {from} --server s1")).must(0);
+    run_on(lab, "s1", "down -y").assert_code(0);
+    run_on(lab, "s1", &format!("restore {from} --server s1")).assert_code(0);
     for name in names {
         let repair = format!("volume move {name} s3 --adopt");
-        eventually(SOON, "the repair is named", || lab.roost(&["why", name]).stdout.contains(&repair));
+        eventually(TIMEOUT, "the repair is named", || lab.roost(&["why", name]).stdout.contains(&repair));
         ok(lab, "volume prune --all --force");
         ok(lab, &repair);
-        reads(lab, "s1", name, "/v/file", "newer\n");
+        wait_for_content(lab, "s1", name, "/v/file", "newer\n");
     }
 }

@@ -1,7 +1,7 @@
 //! Containers and databases: consistency, hooks, and checks in throw-away copies.
 
-use super::{await_volumes, file, nothing_is_left, points, repository, sh, view};
-use crate::{SOON, ok, refused, script, volume, words};
+use super::{assert_no_leftovers, backup_view, file, repository, restore_points, sh, wait_for_volumes};
+use crate::{TIMEOUT, fails, ok, script, volume_dir, words};
 use lab::{Lab, eventually};
 use nix::{sys::signal, unistd::Pid};
 use std::fs;
@@ -22,47 +22,49 @@ fn a_container_is_saved_at_one_moment_and_checked_in_a_copy() {
     ok(lab, &format!("build -t counter {}", file(lab, "image")));
     ok(lab, "run -d --name app --stop-timeout 0 -v data:/data -p 8080:80 --health-tcp 80 counter");
     script(lab, "exec app", "rm /etc/group; until test -s /data/count; do sleep 0.1; done");
-    await_volumes(lab, 1);
+    wait_for_volumes(lab, 1);
     assert!(ok(lab, &format!("backup add app --to {}", repository(lab))).stderr.contains("checked app"));
-    crate::refused(lab, "rename app other", 4, "backup app saves app");
-    hooks(lab);
-    checks(lab);
-    restores(lab);
-    nothing_is_left(lab, "s1");
+    crate::fails(lab, "rename app other", 4, "backup app saves app");
+    check_hooks(lab);
+    check_proofs(lab);
+    check_restores(lab);
+    assert_no_leftovers(lab, "s1");
 }
 
-fn hooks(lab: &Lab) {
-    let is_locked = || volume(lab, "s1", "data").join("locked").exists();
+fn check_hooks(lab: &Lab) {
+    let is_locked = || volume_dir(lab, "s1", "data").join("locked").exists();
     lab.ok(&["backup", "set", "app", "--before", "touch /data/locked; exit 9"]);
-    refused(lab, "backup run app", 1, "before hook of app failed");
+    fails(lab, "backup run app", 1, "before hook of app failed");
     assert!(!is_locked());
     lab.ok(&["backup", "set", "app", "--before", "touch /data/locked; sleep 600"]);
-    let kill = |part| signal::kill(Pid::from_raw(lab.own("s1", part).unwrap().pid), signal::SIGKILL).unwrap();
+    let kill = |part| signal::kill(Pid::from_raw(lab.roost_process("s1", part).unwrap().pid), signal::SIGKILL).unwrap();
     let interruptions: [&dyn Fn(); 3] = [&|| drop(ok(lab, "backup cancel app")), &|| kill("agent"), &|| kill("manager")];
     for interrupt in interruptions {
         ok(lab, "backup run app --detach");
-        eventually(SOON, "the before hook runs", is_locked);
-        refused(lab, "backup run app", 4, "is busy");
+        eventually(TIMEOUT, "the before hook runs", is_locked);
+        fails(lab, "backup run app", 4, "is busy");
         interrupt();
-        eventually(SOON, "the after hook runs", || !is_locked() && lab.roost(&words("backup points app")).code == 0);
-        eventually(SOON, "the run ends", || view(lab, "app").activity.is_none() && ok(lab, "ls").stdout.contains("running"));
+        eventually(TIMEOUT, "the after hook runs", || !is_locked() && lab.roost(&words("backup points app")).code == 0);
+        eventually(TIMEOUT, "the run ends", || {
+            backup_view(lab, "app").activity.is_none() && ok(lab, "ls").stdout.contains("running")
+        });
     }
-    assert_eq!(points(lab, "app").len(), 1);
+    assert_eq!(restore_points(lab, "app").len(), 1);
 }
 
-fn checks(lab: &Lab) {
+fn check_proofs(lab: &Lab) {
     let alone = format!("{CONSISTENT} && test \"$(ls /sys/class/net | grep eth)\" = '' && touch /data/checked");
     lab.ok(&["backup", "set", "app", "--before", r#"["touch", "/data/locked"]"#, "--check", &alone]);
     ok(lab, "backup run app");
-    assert!(!volume(lab, "s1", "data").join("checked").exists());
+    assert!(!volume_dir(lab, "s1", "data").join("checked").exists());
     // The hooks of a stopped container are skipped.
     ok(lab, "stop app");
     ok(lab, "backup set app --before false --check false --hook-timeout 2s");
-    refused(lab, "backup run app", 1, "the restored copy of app fails its check");
+    fails(lab, "backup run app", 1, "the restored copy of app fails its check");
 }
 
-fn restores(lab: &Lab) {
-    let point = points(lab, "app").remove(0).id;
+fn check_restores(lab: &Lab) {
+    let point = restore_points(lab, "app").remove(0).id;
     let restore = |flags: &str, name: &str| {
         ok(lab, format!("backup restore app --point {point} {flags}").trim());
         ok(lab, &format!("start {name}"));
@@ -71,10 +73,10 @@ fn restores(lab: &Lab) {
     restore("--replace", "app");
     restore("--as old", "old");
     for line in ["rm -f app old", "volume delete data", "image delete counter", "image prune"] {
-        eventually(SOON, line, || lab.roost(&words(line)).code == 0);
+        eventually(TIMEOUT, line, || lab.roost(&words(line)).code == 0);
     }
     restore("", "app");
-    eventually(SOON, "its port answers", || lab.curl("http://10.200.0.1:8080/").text() == "tiny");
+    eventually(TIMEOUT, "its port answers", || lab.curl("http://10.200.0.1:8080/").text() == "tiny");
 }
 
 #[test]
@@ -83,19 +85,19 @@ fn a_database_is_proven_by_its_own_engine() {
     let lab = &Lab::up(1);
     let to = repository(lab);
     for (app, engine) in [("postgresql", "postgresql"), ("mariadb", "mysql")] {
-        lab.with_packaged(app);
-        let slow = |line: &str| lab.typed(&words(line)).limit(SOON * 3);
-        let sql = |text: &str| slow(&format!("db shell {app} shop")).stdin(text).run().must(0).stdout;
-        slow(&format!("db add {engine} s1 ann shop -n {app}")).run().must(0);
+        lab.import_app_image(app);
+        let slow = |line: &str| lab.command(&words(line)).timeout(TIMEOUT * 3);
+        let sql = |text: &str| slow(&format!("db shell {app} shop")).stdin(text).run().assert_code(0).stdout;
+        slow(&format!("db add {engine} s1 ann shop -n {app}")).run().assert_code(0);
         sql("CREATE TABLE t (n INT); INSERT INTO t VALUES (4711);");
-        assert!(slow(&format!("backup add {app} --to {to}")).run().must(0).stderr.contains(&format!("checked {app}")));
+        assert!(slow(&format!("backup add {app} --to {to}")).run().assert_code(0).stderr.contains(&format!("checked {app}")));
         sql("DROP TABLE t;");
         for line in ["db stop", "backup restore --replace", "db start"] {
-            slow(&format!("{line} {app}")).run().must(0);
+            slow(&format!("{line} {app}")).run().assert_code(0);
         }
         assert!(sql("SELECT n FROM t;").contains("4711"));
     }
     ok(lab, "db stop postgresql");
     sh(lab, "s1", "echo damaged > /var/lib/roost/agent/volumes/postgresql.db/postgresql/global/pg_control");
-    refused(lab, "backup run postgresql", 1, "fails its check");
+    fails(lab, "backup run postgresql", 1, "fails its check");
 }

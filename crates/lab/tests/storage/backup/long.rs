@@ -1,14 +1,14 @@
 //! Tests of `make test-long`: S3 against moto, shared volumes, and figures beside restic alone.
 
-use super::{await_volumes, file, idle, sh, view, with_key};
-use crate::{SOON, ok, tree, volume, words};
-use lab::{Lab, Typed, eventually};
+use super::{backup_view, file, run_idle, sh, wait_for_volumes, with_passphrase};
+use crate::{TIMEOUT, ok, tree, volume_dir, words};
+use lab::{Lab, TestCommand, eventually};
 use std::{fs, process::Command};
 
 fn with_volume() -> Lab {
     let lab = Lab::with_tiny(1);
-    idle(&lab, "user", "-v data:/data", "true");
-    await_volumes(&lab, 1);
+    run_idle(&lab, "user", "-v data:/data", "true");
+    wait_for_volumes(&lab, 1);
     lab
 }
 
@@ -21,30 +21,30 @@ fn a_bucket_is_a_repository() {
         "[ -e $0/bin/moto_server ] || { python3 -m venv $0; $0/bin/pip -q install 'moto[s3]' flask flask-cors; }",
         tools,
     ]);
-    Typed::new(install).limit(SOON * 5).run().must(0);
+    TestCommand::new(install).timeout(TIMEOUT * 5).run().assert_code(0);
     let lab = &with_volume();
-    let _server = lab.inside("s1", &[&format!("{tools}/bin/moto_server"), "-p", "9000"]).start();
+    let _server = lab.exec_on("s1", &[&format!("{tools}/bin/moto_server"), "-p", "9000"]).start();
     let anonymous =
-        |path| lab.inside("s1", &words(&format!("curl -so /dev/null -w %{{http_code}} http://127.0.0.1:9000/{path}"))).run();
-    eventually(SOON, "moto listens", || anonymous("").code == 0);
-    tree::fill(&volume(lab, "s1", "data"));
+        |path| lab.exec_on("s1", &words(&format!("curl -so /dev/null -w %{{http_code}} http://127.0.0.1:9000/{path}"))).run();
+    eventually(TIMEOUT, "moto listens", || anonymous("").code == 0);
+    tree::fill(&volume_dir(lab, "s1", "data"));
     fs::write(file(lab, "aws"), "[default]\naws_access_key_id = roost\naws_secret_access_key = secret\n").unwrap();
-    let to = with_key(lab, "s3:http://127.0.0.1:9000/bucket/roost");
+    let to = with_passphrase(lab, "s3:http://127.0.0.1:9000/bucket/roost");
     ok(lab, &format!("backup add data --to {to} --s3-credentials {}", file(lab, "aws")));
     assert_eq!(anonymous("bucket/roost/config").stdout, "403", "so restic has used the credentials");
     ok(lab, "backup restore data --as back");
-    assert_eq!(tree::describe(&volume(lab, "s1", "back")), tree::describe(&volume(lab, "s1", "data")));
+    assert_eq!(tree::describe(&volume_dir(lab, "s1", "back")), tree::describe(&volume_dir(lab, "s1", "data")));
 }
 
 /// `ROOST_FILES` sets another number than a million.
 #[test]
 #[ignore = "long: saves and restores a million files"]
-fn many_small_files_beside_restic_alone() {
+fn many_small_files_compared_with_plain_restic() {
     let (lab, count) = (&with_volume(), std::env::var("ROOST_FILES").map_or(1_000_000, |text| text.parse().unwrap()));
-    let data = volume(lab, "s1", "data");
+    let data = volume_dir(lab, "s1", "data");
     (0..=count / 1000).for_each(|folder| fs::create_dir(data.join(folder.to_string())).unwrap());
-    let restic = |line: &str| sh(lab, "s1", &format!("restic -q --cache-dir cache -r alone -p passphrase {line}")).took;
-    ok(lab, &format!("backup add data --paused --prove-every 1d --to {}", with_key(lab, &file(lab, "ours"))));
+    let restic = |line: &str| sh(lab, "s1", &format!("restic -q --cache-dir cache -r alone -p passphrase {line}")).elapsed;
+    ok(lab, &format!("backup add data --paused --prove-every 1d --to {}", with_passphrase(lab, &file(lab, "ours"))));
     restic("init");
     for (what, step) in [("all", 1), ("1 %", 100)] {
         (0..count)
@@ -52,22 +52,24 @@ fn many_small_files_beside_restic_alone() {
             .for_each(|n| fs::write(data.join(format!("{}/{n}", n / 1000)), format!("{n}{what}").repeat(20)).unwrap());
         sh(lab, "s1", "sync -f /var/lib/roost");
         let alone = restic("backup /var/lib/roost/agent/volumes/data");
-        lab.typed(&words("backup run data")).limit(SOON * 40).run().must(0);
-        let ours = view(lab, "data").status.run.unwrap().took.duration();
+        lab.command(&words("backup run data")).timeout(TIMEOUT * 40).run().assert_code(0);
+        let ours = backup_view(lab, "data").status.run.unwrap().took.duration();
         eprintln!("{what} of {count} files written: roost {ours:.1?}, restic alone {alone:.1?}");
     }
-    let (ours, alone) =
-        (view(lab, "data").status.proof.unwrap().took, restic("check --read-data") + restic("restore latest --verify -t back"));
+    let (ours, alone) = (
+        backup_view(lab, "data").status.proof.unwrap().took,
+        restic("check --read-data") + restic("restore latest --verify -t back"),
+    );
     eprintln!("proof: roost {:.1?}, restic's check and verified restore {alone:.1?}", ours.duration());
 }
 
 #[test]
 #[ignore = "long: starts a share and pools"]
-fn shared_volumes_come_back_in_place_and_as_local_ones() {
+fn shared_volumes_are_restored_in_place_and_as_local_ones() {
     let lab = &Lab::with_tiny(1);
     let from = super::repository(lab);
     ok(lab, &format!("addshare files s1 {}", file(lab, "files")));
-    idle(lab, "user", "-v files:/files", "echo kept > /files/file");
+    run_idle(lab, "user", "-v files:/files", "echo kept > /files/file");
     tree::fill(&lab.files().join("files"));
     let fixture = tree::describe(&lab.files().join("files"));
     ok(lab, &format!("backup add cluster --to {from}"));
@@ -83,10 +85,10 @@ fn shared_volumes_come_back_in_place_and_as_local_ones() {
     assert!(is_back());
     assert_eq!(tree::describe(&lab.files().join("files")), fixture);
     ok(lab, "volume add inner --source files");
-    crate::refused(lab, "backup restore cluster --only volume/files --replace", 4, "also holds volume inner");
+    crate::fails(lab, "backup restore cluster --only volume/files --replace", 4, "also holds volume inner");
     for line in ["down -y", &format!("restore {from}")] {
-        lab.typed_on("s1", &words(line)).run().must(0);
+        lab.command_on("s1", &words(line)).run().assert_code(0);
     }
-    eventually(SOON, "the container has its data", is_back);
-    assert_eq!(tree::describe(&volume(lab, "s1", "files")), fixture);
+    eventually(TIMEOUT, "the container has its data", is_back);
+    assert_eq!(tree::describe(&volume_dir(lab, "s1", "files")), fixture);
 }

@@ -1,44 +1,50 @@
 //! Retention by age, and restore points that are held because a volume lost its data.
 
-use super::{RESTIC, await_volumes, idle, points, remove, repository, says, sh, shows, view};
-use crate::{ok, script, volume};
+use super::{
+    RESTIC, assert_prints, backup_view, repository, restore_points, retry_until_ok, run_idle, sh, wait_for_content,
+    wait_for_volumes,
+};
+use crate::{ok, script, volume_dir};
 use api::{Timestamp, backup::Loss};
 use lab::{Lab, Output};
 use std::{collections::BTreeSet, fs};
 
-fn held(lab: &Lab, backup: &str) -> Vec<(String, Loss)> {
-    view(lab, backup).status.held.into_iter().map(|hold| (hold.volume, hold.loss)).collect()
+fn holds(lab: &Lab, backup: &str) -> Vec<(String, Loss)> {
+    backup_view(lab, backup).status.held.into_iter().map(|hold| (hold.volume, hold.loss)).collect()
 }
 
 #[test]
 fn the_last_point_with_data_outlives_an_emptied_or_replaced_volume() {
     let lab = &Lab::with_tiny(1);
     let mounts = "-v marks:/marks -v orders:/orders -v notes:/notes";
-    idle(lab, "shop", mounts, "touch /marks/paid; echo 4711 > /orders/all; echo first > /notes/today");
-    await_volumes(lab, 3);
-    assert!(!says(lab, &format!("backup add shop --keep 1 --prove-every 1d --to {}", repository(lab)), &[]).contains("warning"));
+    run_idle(lab, "shop", mounts, "touch /marks/paid; echo 4711 > /orders/all; echo first > /notes/today");
+    wait_for_volumes(lab, 3);
+    assert!(
+        !assert_prints(lab, &format!("backup add shop --keep 1 --prove-every 1d --to {}", repository(lab)), &[])
+            .contains("warning")
+    );
     script(lab, "exec shop", "echo 4712 >> /orders/all");
     ok(lab, "backup run shop");
-    let last = points(lab, "shop").pop().unwrap().id;
+    let last = restore_points(lab, "shop").pop().unwrap().id;
 
     // One volume is emptied, one is replaced by another with more data, and one is only edited.
-    remove(lab, &["rm -f shop", "volume delete orders"]);
-    idle(lab, "shop", mounts, "rm /marks/paid; echo a-new-and-longer-file > /orders/all; echo 2 > /notes/today");
-    await_volumes(lab, 3);
+    retry_until_ok(lab, &["rm -f shop", "volume delete orders"]);
+    run_idle(lab, "shop", mounts, "rm /marks/paid; echo a-new-and-longer-file > /orders/all; echo 2 > /notes/today");
+    wait_for_volumes(lab, 3);
     ok(lab, "backup run shop");
-    says(lab, "backup run shop", &["volume marks on s1 lost all", "volume orders on s1 was replaced", &last]);
-    assert_eq!(held(lab, "shop"), [("marks".to_owned(), Loss::Emptied), ("orders".to_owned(), Loss::Replaced)]);
-    assert_eq!(points(lab, "shop").iter().map(|point| point.held).collect::<Vec<_>>(), [false, true, false]);
+    assert_prints(lab, "backup run shop", &["volume marks on s1 lost all", "volume orders on s1 was replaced", &last]);
+    assert_eq!(holds(lab, "shop"), [("marks".to_owned(), Loss::Emptied), ("orders".to_owned(), Loss::Replaced)]);
+    assert_eq!(restore_points(lab, "shop").iter().map(|point| point.held).collect::<Vec<_>>(), [false, true, false]);
     let list = ok(lab, "backup list");
     assert!(list.stdout.contains(" holding ") && list.stderr.contains("roost backup release shop"), "{list}");
     assert!(ok(lab, "metrics").stdout.contains("roost_backup_held_points{name=\"shop\"} 1"));
-    says(lab, "backup restore shop --only volume/orders --as newest", &[&format!("use --point {last}")]);
+    assert_prints(lab, "backup restore shop --only volume/orders --as newest", &[&format!("use --point {last}")]);
     ok(lab, &format!("backup restore shop --point {last} --path /orders/all --replace"));
-    shows(lab, "shop", "/orders/all", "4711\n4712\n");
+    wait_for_content(lab, "shop", "/orders/all", "4711\n4712\n");
 
-    says(lab, "backup release shop", &[&last]);
-    assert!(!says(lab, "backup run shop", &[]).contains("warning"));
-    assert!(points(lab, "shop").iter().all(|point| point.id != last));
+    assert_prints(lab, "backup release shop", &[&last]);
+    assert!(!assert_prints(lab, "backup run shop", &[]).contains("warning"));
+    assert!(restore_points(lab, "shop").iter().all(|point| point.id != last));
 }
 
 /// The times of earlier runs. They cross the ends of weeks, months and a year.
@@ -53,7 +59,7 @@ const TIMES: [&str; 8] = [
     "2021-01-04 18:00:00",
 ];
 
-fn ids(out: &Output, pointer: &str) -> BTreeSet<String> {
+fn snapshot_ids(out: &Output, pointer: &str) -> BTreeSet<String> {
     let json: serde_json::Value = serde_json::from_str(&out.stdout).unwrap();
     json.pointer(pointer).unwrap().as_array().unwrap().iter().map(|one| one["short_id"].as_str().unwrap().to_owned()).collect()
 }
@@ -61,10 +67,10 @@ fn ids(out: &Output, pointer: &str) -> BTreeSet<String> {
 #[test]
 fn points_of_an_earlier_release_expire_as_restic_would_expire_them_and_are_held_too() {
     let lab = &Lab::with_tiny(1);
-    idle(lab, "user", "-v data:/data", "echo old > /data/file");
-    await_volumes(lab, 1);
+    run_idle(lab, "user", "-v data:/data", "echo old > /data/file");
+    wait_for_volumes(lab, 1);
     ok(lab, &format!("backup add data --keep 1 --prove-every 1d --to {}", repository(lab)));
-    let first = points(lab, "data").remove(0);
+    let first = restore_points(lab, "data").remove(0);
     // Earlier releases wrote only these tags.
     let mut lines = vec![format!("{RESTIC} restore latest --target copy")];
     for time in TIMES {
@@ -75,19 +81,19 @@ fn points_of_an_earlier_release_expire_as_restic_would_expire_them_and_are_held_
     let policy = "--keep-daily 2 --keep-weekly 4 --keep-monthly 4";
     sh(lab, "s1", &lines.join("\n"));
     let forget = format!("TZ=UTC {RESTIC} forget --dry-run --json --group-by host --keep-last 1 {policy}");
-    let expected = ids(&sh(lab, "s1", &forget), "/0/keep");
+    let expected = snapshot_ids(&sh(lab, "s1", &forget), "/0/keep");
     ok(lab, &format!("backup set data {policy}"));
     assert!(ok(lab, "backup list").stdout.contains(" 1+2d+4w+4m "));
     ok(lab, "backup run data");
-    let mut kept = points(lab, "data");
+    let mut kept = restore_points(lab, "data");
     let newest = kept.pop().unwrap();
     assert_eq!(kept.iter().map(|point| point.id.clone()).collect::<BTreeSet<_>>(), expected);
     assert_eq!(kept.len(), 6);
 
     // Only snapshots without the new tags have the data now.
     sh(lab, "s1", &format!("{RESTIC} forget {} {}", first.id, newest.id));
-    fs::remove_file(volume(lab, "s1", "data").join("file")).unwrap();
+    fs::remove_file(volume_dir(lab, "s1", "data").join("file")).unwrap();
     ok(lab, "backup set data --keep-daily 0 --keep-weekly 0 --keep-monthly 0");
-    says(lab, "backup run data", &["volume data on s1 lost all", &kept[4].id]);
-    assert_eq!(points(lab, "data").iter().map(|point| point.held).collect::<Vec<_>>(), [true, false]);
+    assert_prints(lab, "backup run data", &["volume data on s1 lost all", &kept[4].id]);
+    assert_eq!(restore_points(lab, "data").iter().map(|point| point.held).collect::<Vec<_>>(), [true, false]);
 }

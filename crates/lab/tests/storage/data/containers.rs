@@ -1,12 +1,12 @@
 //! `cp`, `clone`, `--volumes-from` and `snapshot restore` treat the data of lone containers as the user expects, or say otherwise.
 
-use super::{IDLE, build, mark, marks, says};
-use crate::{ok, refused, script};
+use super::{IDLE, assert_prints, build, read_marks, write_marks};
+use crate::{fails, ok, script};
 use lab::Lab;
 use std::fs;
 
 #[test]
-fn commands_on_containers_keep_data_or_say_what_they_do() {
+fn commands_on_containers_keep_data_or_warn() {
     let lab = Lab::with_tiny(2);
     cp_reaches_the_mounts_of_a_container_that_does_not_run(&lab);
     a_clone_has_its_own_copies(&lab);
@@ -24,26 +24,26 @@ fn cp_reaches_the_mounts_of_a_container_that_does_not_run(lab: &Lab) {
     let mounts = format!("-v site:/www -v deep:/srv/deep -v /run/new:/host -v {}:/etc/conf", conf.display());
     ok(lab, &format!("create filled tiny --userns {mounts} {IDLE}"));
     ok(lab, &format!("cp {}/. filled:/", tree.display()));
-    refused(lab, &format!("cp {} filled:/etc/", conf.display()), 4, "/etc/conf is not copied");
+    fails(lab, &format!("cp {} filled:/etc/", conf.display()), 4, "/etc/conf is not copied");
     ok(lab, &format!("cp filled:/srv {}", out.display()));
     assert_eq!(fs::read_to_string(out.join("deep/mark")).unwrap(), "copied\n");
     ok(lab, "start filled");
-    assert_eq!(marks(lab, "filled", "/www /srv/deep /host"), "copied copied copied");
+    assert_eq!(read_marks(lab, "filled", "/www /srv/deep /host"), "copied copied copied");
     assert_eq!(script(lab, "exec filled", "cat /www/index.html; busybox stat -c %u /www/mark"), "tiny\n0\n");
 }
 
 fn a_clone_has_its_own_copies(lab: &Lab) {
     ok(lab, "volume add recorded --server s1");
     ok(lab, &format!("run -d s1:original tiny -v plain:/a -v recorded:/b -v /c {IDLE}"));
-    mark(lab, "original", "/a /b /c", "first");
+    write_marks(lab, "original", "/a /b /c", "first");
     for (place, name) in [("near", "near"), ("s2:far", "far")] {
-        says(lab, &format!("clone original {place} --start"), &format!("volume plain is copied as {name}-plain"));
-        assert_eq!(marks(lab, name, "/a /b /c"), "first first first");
-        mark(lab, name, "/a /b /c", name);
+        assert_prints(lab, &format!("clone original {place} --start"), &format!("volume plain is copied as {name}-plain"));
+        assert_eq!(read_marks(lab, name, "/a /b /c"), "first first first");
+        write_marks(lab, name, "/a /b /c", name);
     }
-    assert_eq!(marks(lab, "original", "/a /b /c"), "first first first");
-    says(lab, "rm -f near", "the data in /c is deleted with near");
-    refused(lab, "clone original near", 4, "has a volume near-plain already");
+    assert_eq!(read_marks(lab, "original", "/a /b /c"), "first first first");
+    assert_prints(lab, "rm -f near", "the data in /c is deleted with near");
+    fails(lab, "clone original near", 4, "has a volume near-plain already");
 }
 
 fn volumes_from_includes_anonymous_volumes(lab: &Lab) {
@@ -51,30 +51,30 @@ fn volumes_from_includes_anonymous_volumes(lab: &Lab) {
     ok(lab, &format!("create s2:store store -v /extra {IDLE}"));
     assert_eq!(script(lab, "run --rm --volumes-from store tiny", "cat /www/index.html"), "tiny\n");
     ok(lab, "start store");
-    mark(lab, "store", "/www /extra", "live");
-    says(lab, &format!("run -d reader tiny --volumes-from store {IDLE}"), "/www is a read-only copy");
-    assert_eq!(marks(lab, "reader", "/www /extra"), "live live");
+    write_marks(lab, "store", "/www /extra", "live");
+    assert_prints(lab, &format!("run -d reader tiny --volumes-from store {IDLE}"), "/www is a read-only copy");
+    assert_eq!(read_marks(lab, "reader", "/www /extra"), "live live");
     assert_ne!(lab.roost(&["exec", "reader", "--", "/bin/touch", "/www/lost"]).code, 0);
-    mark(lab, "store", "/www", "later");
+    write_marks(lab, "store", "/www", "later");
     ok(lab, "stop store");
     ok(lab, "restart reader");
-    assert_eq!(marks(lab, "reader", "/www /extra"), "later live");
-    refused(lab, "create --server s1 --volumes-from store tiny sh", 2, "is on s2");
+    assert_eq!(read_marks(lab, "reader", "/www /extra"), "later live");
+    fails(lab, "create --server s1 --volumes-from store tiny sh", 2, "is on s2");
     ok(lab, "rm -f reader");
-    assert_eq!(lab.inside("s2", &["ls", "/var/lib/roost/agent/volume-copies"]).run().must(0).stdout, "");
+    assert_eq!(lab.exec_on("s2", &["ls", "/var/lib/roost/agent/volume-copies"]).run().assert_code(0).stdout, "");
 }
 
 fn a_restore_names_the_volumes(lab: &Lab) {
     ok(lab, &format!("run -d neighbour tiny -v plain:/a {IDLE}"));
     ok(lab, "snapshot original files");
     ok(lab, "snapshot original all --volumes");
-    mark(lab, "original", "/a /b /c", "second");
+    write_marks(lab, "original", "/a /b /c", "second");
     let out = ok(lab, "snapshot restore original files");
     assert!(out.stderr.contains("volume plain is not restored") && !out.stderr.contains("is as it was"), "{out}");
-    assert_eq!(marks(lab, "original", "/a /b /c"), "second second first");
-    says(lab, "snapshot restore original all", "volume plain is also rolled back for neighbour");
-    assert_eq!(marks(lab, "original", "/a /b /c"), "first first first");
+    assert_eq!(read_marks(lab, "original", "/a /b /c"), "second second first");
+    assert_prints(lab, "snapshot restore original all", "volume plain is also rolled back for neighbour");
+    assert_eq!(read_marks(lab, "original", "/a /b /c"), "first first first");
     ok(lab, "rename original renamed");
     ok(lab, &format!("create s1:original tiny {IDLE}"));
-    refused(lab, "snapshot restore original all", 4, "which original does not mount");
+    fails(lab, "snapshot restore original all", 4, "which original does not mount");
 }

@@ -1,7 +1,7 @@
 //! The instances of a job keep their data through upgrades, replacements, scaling and deletion.
 
-use super::{IDLE, build, mark, marks, says};
-use crate::{SOON, ok, refused, script};
+use super::{IDLE, assert_prints, build, read_marks, write_marks};
+use crate::{TIMEOUT, fails, ok, script};
 use lab::{Lab, eventually, line::words};
 
 #[test]
@@ -10,11 +10,15 @@ fn an_instance_keeps_every_kind_of_data() {
     let all = "/srv/state /anonymous /host";
     build(&lab, "db", "VOLUME /srv/state/ /tmp");
     let add = format!("job add db 2 --per-server 1 -v /anonymous -v /run/db:/host {IDLE}");
-    says(&lab, &add, "temporary files in /tmp are not kept");
-    mark(&lab, "db/1", all, "one");
-    mark(&lab, "db/2", all, "two");
+    assert_prints(&lab, &add, "temporary files in /tmp are not kept");
+    write_marks(&lab, "db/1", all, "one");
+    write_marks(&lab, "db/2", all, "two");
     let is_kept = |after: &str| {
-        assert_eq!([marks(&lab, "db/1", all), marks(&lab, "db/2", all)], ["one one one", "two two two"], "after {after}");
+        assert_eq!(
+            [read_marks(&lab, "db/1", all), read_marks(&lab, "db/2", all)],
+            ["one one one", "two two two"],
+            "after {after}"
+        );
     };
     // The tag moves to an image that declares the parent directory instead, so the old image has no name any more.
     build(&lab, "db", "VOLUME /srv");
@@ -22,17 +26,17 @@ fn an_instance_keeps_every_kind_of_data() {
         ok(&lab, line);
         is_kept(line);
     }
-    lab.refused(&words("job upgrade db --monitor 1s -- /bin/missing"), 7);
+    lab.fails(&words("job upgrade db --monitor 1s -- /bin/missing"), 7);
     ok(&lab, "job scale db 2");
     is_kept("an upgrade that failed");
     ok(&lab, "job scale db 0");
-    eventually(SOON, "the instances are gone", || lab.containers().is_empty());
+    eventually(TIMEOUT, "the instances are gone", || lab.containers().is_empty());
     assert_eq!(ok(&lab, "volume prune --all --force").stdout, "");
     ok(&lab, "job scale db 2");
     is_kept("scaling to 0 and pruning");
     build(&lab, "db", "VOLUME /srv/state");
-    says(&lab, "job delete db", "stays in the volumes db.*");
-    says(&lab, &add, "does not mount volume db.1.srv.");
+    assert_prints(&lab, "job delete db", "stays in the volumes db.*");
+    assert_prints(&lab, &add, "does not mount volume db.1.srv.");
     is_kept("adding it again");
     other_containers_reach_an_instances_volumes(&lab);
     ok(&lab, "job delete db");
@@ -41,37 +45,37 @@ fn an_instance_keeps_every_kind_of_data() {
 
 fn other_containers_reach_an_instances_volumes(lab: &Lab) {
     assert_eq!(script(lab, "run --rm --volumes-from db/2 tiny", "cat /anonymous/mark; echo shared >/srv/state/mark"), "two\n");
-    assert_eq!(marks(lab, "db/2", "/srv/state"), "shared");
-    says(lab, "clone db/1 twin --start", "writes to the original's directory");
-    assert_eq!(marks(lab, "twin", "/srv/state /anonymous"), "one one");
-    mark(lab, "twin", "/srv/state /anonymous", "twin");
-    assert_eq!(marks(lab, "db/1", "/srv/state /anonymous"), "one one");
+    assert_eq!(read_marks(lab, "db/2", "/srv/state"), "shared");
+    assert_prints(lab, "clone db/1 twin --start", "writes to the original's directory");
+    assert_eq!(read_marks(lab, "twin", "/srv/state /anonymous"), "one one");
+    write_marks(lab, "twin", "/srv/state /anonymous", "twin");
+    assert_eq!(read_marks(lab, "db/1", "/srv/state /anonymous"), "one one");
 }
 
 #[test]
-fn a_job_goes_to_its_volumes_or_says_why_it_cannot() {
+fn a_job_is_placed_with_its_volumes_or_reports_why_not() {
     let lab = Lab::with_tiny(3);
     for (server, volume) in [("s1", "many"), ("s2", "many"), ("s2", "left"), ("s3", "right")] {
         script(&lab, &format!("run --rm --server {server} -v {volume}:/v tiny"), &format!("echo {server} >/v/mark"));
     }
-    refused(&lab, &format!("job add tiny 1 -v many:/v {IDLE}"), 2, "s1 and s2 each have a volume many");
+    fails(&lab, &format!("job add tiny 1 -v many:/v {IDLE}"), 2, "s1 and s2 each have a volume many");
     for command in ["job add tiny 1", "job add tiny 3", "run -d both tiny"] {
-        refused(&lab, &format!("{command} -v left:/l -v right:/r {IDLE}"), 6, "volume left is on s2; volume right is on s3");
+        fails(&lab, &format!("{command} -v left:/l -v right:/r {IDLE}"), 6, "volume left is on s2; volume right is on s3");
     }
-    says(&lab, "run --rm -v left:/l -v /run/other:/o tiny /bin/true", "mounts /run/other of s2, not of s1");
-    says(&lab, &format!("job add tiny 1 --name away --on s3 -v many:/v {IDLE}"), "the data of volume many is on s1, s2");
+    assert_prints(&lab, "run --rm -v left:/l -v /run/other:/o tiny /bin/true", "mounts /run/other of s2, not of s1");
+    assert_prints(&lab, &format!("job add tiny 1 --name away --on s3 -v many:/v {IDLE}"), "the data of volume many is on s1, s2");
     ok(&lab, &format!("job add tiny 1 --name pair -v many:/v -v left:/l {IDLE}"));
-    assert_eq!(marks(&lab, "pair/1", "/v /l"), "s2 s2");
+    assert_eq!(read_marks(&lab, "pair/1", "/v /l"), "s2 s2");
     // A job of another name takes over each slot's data too.
     ok(&lab, &format!("job add tiny 3 --name old --per-server 1 -v own:/v {IDLE}"));
-    (1..=3).for_each(|slot| mark(&lab, &format!("old/{slot}"), "/v", &slot.to_string()));
+    (1..=3).for_each(|slot| write_marks(&lab, &format!("old/{slot}"), "/v", &slot.to_string()));
     ok(&lab, "job delete old");
     ok(&lab, &format!("job add tiny 1 --name new --per-server 1 -v own:/v {IDLE}"));
     ok(&lab, "job scale new 3");
-    assert_eq!([1, 2, 3].map(|slot| marks(&lab, &format!("new/{slot}"), "/v")), ["1", "2", "3"]);
+    assert_eq!([1, 2, 3].map(|slot| read_marks(&lab, &format!("new/{slot}"), "/v")), ["1", "2", "3"]);
     ok(&lab, "job scale away 0");
-    lab.sandbox(&["kill", "s3"]).run().must(0);
-    eventually(SOON, "the loss of its data refuses the removal", || {
+    lab.sandbox(&["kill", "s3"]).run().assert_code(0);
+    eventually(TIMEOUT, "the loss of its data refuses the removal", || {
         lab.roost(&words("server delete s3 --no-uninstall --dry-run")).stderr.contains("server s3 has the data of away/1")
     });
 }
@@ -83,7 +87,7 @@ fn data_in_the_writable_layer_of_an_older_instance_is_saved() {
     script(&lab, "exec db/1", "echo old >/srv/mark; ln /srv/mark /srv/link; chmod 750 /srv; busybox chown -R 1000:1000 /srv");
     // Earlier versions recorded an anonymous volume in this way, and mounted nothing there.
     let edit = r#"sed -i -E 's|"volumes": ?\[\],?||; s|"workdir"|"volumes":["/srv"],&|' $(find /var/lib/roost -name pod.json)"#;
-    lab.inside("s1", &["sh", "-c", edit]).run().must(0);
+    lab.exec_on("s1", &["sh", "-c", edit]).run().assert_code(0);
     ok(&lab, "job delete db");
     ok(&lab, &format!("job add tiny 1 --name db --userns -u 1000 -v /srv -v /fresh {IDLE}"));
     let check = "cat /srv/mark; busybox stat -c '%u %a' /srv; busybox stat -c '%u %h' /srv/link; touch /fresh/writable";

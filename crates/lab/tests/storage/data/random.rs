@@ -1,9 +1,9 @@
 //! Random sequences of commands on containers and jobs with marked data. After each command every mark is still there, unless the
 //! command said that it would not be. `ROOST_DATA_SEED` repeats a sequence.
 
-use super::{IDLE, build, mark, marks};
+use super::{IDLE, build, read_marks, write_marks};
 use crate::{ok, script};
-use lab::{Dice, Lab, Output, line::words};
+use lab::{Lab, Output, Rng, line::words};
 use std::{collections::BTreeMap, fs};
 
 /// The directories with data: a named volume, `-v /path`, the image's `VOLUME`, and a directory of the server.
@@ -35,7 +35,7 @@ impl Workload {
     }
 
     /// The line that creates it. `verb` is `run -d` or `create` for a container.
-    fn line(&self, verb: &str) -> String {
+    fn create_line(&self, verb: &str) -> String {
         let Self { name, volume, count, .. } = self;
         let flag = |directory: &&str| match *directory {
             "/named" => format!("-v {volume}:/named "),
@@ -52,10 +52,10 @@ impl Workload {
     }
 }
 
-struct Run {
+struct Scenario {
     lab: Lab,
-    dice: Dice,
-    all: Vec<Workload>,
+    rng: Rng,
+    workloads: Vec<Workload>,
     /// Makes names and marks unique.
     serial: u32,
 }
@@ -64,7 +64,7 @@ struct Run {
 fn marked_data_survives_random_commands() {
     let seed = std::env::var("ROOST_DATA_SEED").map_or_else(|_| base::env::seed(), |text| text.parse().unwrap());
     eprintln!("ROOST_DATA_SEED={seed}");
-    let mut run = Run { lab: Lab::with_tiny(3), dice: Dice(seed), all: Vec::new(), serial: 0 };
+    let mut run = Scenario { lab: Lab::with_tiny(3), rng: Rng(seed), workloads: Vec::new(), serial: 0 };
     build(&run.lab, "declares", "VOLUME /declared");
     run.add(false);
     run.add(true);
@@ -74,14 +74,14 @@ fn marked_data_survives_random_commands() {
     }
 }
 
-impl Run {
+impl Scenario {
     fn unique(&mut self, prefix: &str) -> String {
         self.serial += 1;
         format!("{prefix}{}", self.serial)
     }
 
-    fn below(&mut self, most: usize) -> usize {
-        usize::try_from(self.dice.below(most as u64)).unwrap()
+    fn random_below(&mut self, bound: usize) -> usize {
+        usize::try_from(self.rng.next_below(bound as u64)).unwrap()
     }
 
     fn ok(&self, line: &str) -> Output {
@@ -90,16 +90,16 @@ impl Run {
     }
 
     fn step(&mut self) {
-        let at = self.below(self.all.len());
-        let is_job = self.all[at].is_job;
-        let has_room = self.all.iter().filter(|one| one.is_job == is_job).count() < WORKLOADS_MAX;
-        match (self.below(10), is_job) {
+        let at = self.random_below(self.workloads.len());
+        let is_job = self.workloads[at].is_job;
+        let has_room = self.workloads.iter().filter(|one| one.is_job == is_job).count() < WORKLOADS_MAX;
+        match (self.random_below(10), is_job) {
             (0, _) if has_room => self.add(is_job),
-            (0, _) => self.retire(at),
+            (0, _) => self.remove(at),
             (1, _) => drop(self.ok("volume prune --all --force")),
             (2, _) => self.drain(),
             (3, _) => self.clone_and_remove(at),
-            (4, _) => self.read_through_another(at),
+            (4, _) => self.read_with_volumes_from(at),
             (5 | 6, true) => self.upgrade(at),
             (7, true) => self.scale(at),
             (_, true) => self.add_job_again(at),
@@ -112,10 +112,10 @@ impl Run {
 
     /// Compares all marks, and writes new ones so that stale data cannot pass for the present data.
     fn check(&mut self) {
-        for at in 0..self.all.len() {
-            for index in 0..self.all[at].count {
-                if let Some(expected) = self.all[at].marks.get(index) {
-                    self.expect(&self.all[at].instance(index), expected);
+        for at in 0..self.workloads.len() {
+            for index in 0..self.workloads[at].count {
+                if let Some(expected) = self.workloads[at].marks.get(index) {
+                    self.expect(&self.workloads[at].instance(index), expected);
                 }
                 self.write(at, index);
             }
@@ -126,24 +126,24 @@ impl Run {
     fn expect(&self, instance: &str, expected: &Marks) {
         let directories = Vec::from_iter(expected.keys().copied()).join(" ");
         let wanted = Vec::from_iter(expected.values().cloned()).join(" ");
-        assert_eq!(marks(&self.lab, instance, &directories), wanted, "{directories} of {instance}");
+        assert_eq!(read_marks(&self.lab, instance, &directories), wanted, "{directories} of {instance}");
     }
 
     fn write(&mut self, at: usize, index: usize) {
         let text = self.unique("mark");
-        let one = &mut self.all[at];
-        mark(&self.lab, &one.instance(index), &one.directories.join(" "), &text);
+        let one = &mut self.workloads[at];
+        write_marks(&self.lab, &one.instance(index), &one.directories.join(" "), &text);
         one.marks.resize(one.marks.len().max(index + 1), Marks::new());
         one.marks[index] = one.directories.iter().map(|directory| (*directory, text.clone())).collect();
     }
 
     /// Adds a job, or a container into which `cp` puts the first marks before it starts.
     fn add(&mut self, is_job: bool) {
-        let (name, chosen) = (self.unique(if is_job { "job" } else { "box" }), 1 + self.below(15));
+        let (name, chosen) = (self.unique(if is_job { "job" } else { "box" }), 1 + self.random_below(15));
         let directories = DIRECTORIES.into_iter().enumerate().filter(|(bit, _)| chosen >> bit & 1 == 1).map(|(_, path)| path);
-        let count = if is_job { 1 + self.below(2) } else { 1 };
+        let count = if is_job { 1 + self.random_below(2) } else { 1 };
         let one = Workload { volume: name.clone(), name, directories: directories.collect(), marks: Vec::new(), count, is_job };
-        self.ok(&one.line("create"));
+        self.ok(&one.create_line("create"));
         if !is_job {
             let folder = self.lab.files().join("marked");
             fs::create_dir_all(&folder).unwrap();
@@ -154,17 +154,17 @@ impl Run {
             self.ok(&format!("start {}", one.name));
             self.expect(&one.name, &one.directories.iter().map(|directory| (*directory, "copied".to_owned())).collect());
         }
-        self.all.push(one);
-        (0..count).for_each(|index| self.write(self.all.len() - 1, index));
+        self.workloads.push(one);
+        (0..count).for_each(|index| self.write(self.workloads.len() - 1, index));
     }
 
-    fn retire(&mut self, at: usize) {
-        let one = self.all.remove(at);
+    fn remove(&mut self, at: usize) {
+        let one = self.workloads.remove(at);
         self.ok(&format!("{} {}", if one.is_job { "job delete" } else { "rm -f" }, one.name));
     }
 
     fn drain(&mut self) {
-        let server = *self.dice.of(&SERVERS);
+        let server = *self.rng.choose(&SERVERS);
         // Instances stay with their data, so the drain may time out.
         let out = self.lab.roost(&["drain", server, "--timeout", "1s"]);
         assert!(matches!(out.code, 0 | 6), "{out}");
@@ -173,7 +173,7 @@ impl Run {
 
     /// The clone has the original's marks. What it writes must not reach the original, which the next check verifies.
     fn clone_and_remove(&mut self, at: usize) {
-        let (one, name, server) = (self.all[at].clone(), self.unique("twin"), *self.dice.of(&SERVERS));
+        let (one, name, server) = (self.workloads[at].clone(), self.unique("twin"), *self.rng.choose(&SERVERS));
         let place = if one.is_job { name.clone() } else { format!("{server}:{name}") };
         let out = self.ok(&format!("clone {} {place} --start", one.instance(0)));
         let mut expected = one.marks[0].clone();
@@ -181,13 +181,13 @@ impl Run {
             assert!(out.stderr.contains(&format!("/run/data/{} of", one.volume)), "{out}");
         }
         self.expect(&name, &expected);
-        mark(&self.lab, &name, &Vec::from_iter(expected.keys().copied()).join(" "), "twin");
+        write_marks(&self.lab, &name, &Vec::from_iter(expected.keys().copied()).join(" "), "twin");
         self.ok(&format!("rm -f {name}"));
     }
 
-    fn read_through_another(&mut self, at: usize) {
-        let index = self.below(self.all[at].count);
-        let one = &self.all[at];
+    fn read_with_volumes_from(&mut self, at: usize) {
+        let index = self.random_below(self.workloads[at].count);
+        let one = &self.workloads[at];
         let read = format!("for d in {}; do cat $d/mark; done", one.directories.join(" "));
         let line = format!("run --rm --volumes-from {} tiny", one.instance(index));
         eprintln!("roost {line}");
@@ -197,50 +197,50 @@ impl Run {
 
     /// Upgrades to an image with or without the `VOLUME`, and sometimes rolls back.
     fn upgrade(&mut self, at: usize) {
-        let (name, image) = (self.all[at].name.clone(), *self.dice.of(&["tiny", "declares"]));
+        let (name, image) = (self.workloads[at].name.clone(), *self.rng.choose(&["tiny", "declares"]));
         self.ok(&format!("job upgrade {name} --image {image} --monitor 0 --parallel 3"));
-        if self.below(2) == 0 {
+        if self.random_below(2) == 0 {
             self.ok(&format!("job rollback {name}"));
         }
     }
 
     fn scale(&mut self, at: usize) {
-        let (name, down, up) = (self.all[at].name.clone(), self.below(2), 1 + self.below(3));
+        let (name, down, up) = (self.workloads[at].name.clone(), self.random_below(2), 1 + self.random_below(3));
         self.ok(&format!("job scale {name} {down}"));
         self.ok("volume prune --all --force");
         self.ok(&format!("job scale {name} {up}"));
-        self.all[at].count = up;
+        self.workloads[at].count = up;
     }
 
     fn add_job_again(&mut self, at: usize) {
-        self.ok(&format!("job delete {}", self.all[at].name));
-        self.all[at].count = 1 + self.below(3);
-        self.ok(&self.all[at].line(""));
+        self.ok(&format!("job delete {}", self.workloads[at].name));
+        self.workloads[at].count = 1 + self.random_below(3);
+        self.ok(&self.workloads[at].create_line(""));
     }
 
     fn rename(&mut self, at: usize) {
         let name = self.unique("box");
-        self.ok(&format!("rename {} {name}", self.all[at].name));
-        self.all[at].name = name;
+        self.ok(&format!("rename {} {name}", self.workloads[at].name));
+        self.workloads[at].name = name;
     }
 
     /// A container with a directory of its server is not moved.
     fn relocate(&mut self, at: usize) {
-        let line = format!("move {} {}", self.all[at].name, self.dice.of(&SERVERS));
+        let line = format!("move {} {}", self.workloads[at].name, self.rng.choose(&SERVERS));
         eprintln!("roost {line}");
         let out = self.lab.roost(&words(&line));
         assert!(out.code == 0 || out.stderr.contains("/run/data/"), "{out}");
     }
 
     fn run_again(&mut self, at: usize) {
-        let removed = self.ok(&format!("rm -f {}", self.all[at].name));
-        self.ok(&self.all[at].line("run -d"));
-        self.all[at].marks[0].retain(|directory, _| !removed.stderr.contains(directory));
+        let removed = self.ok(&format!("rm -f {}", self.workloads[at].name));
+        self.ok(&self.workloads[at].create_line("run -d"));
+        self.workloads[at].marks[0].retain(|directory, _| !removed.stderr.contains(directory));
     }
 
     /// After a restore each directory has the older mark, or the command has said that it was not restored.
     fn restore(&mut self, at: usize) {
-        let (before, snapshot, flag) = (self.all[at].clone(), self.unique("snap"), *self.dice.of(&["", "--volumes"]));
+        let (before, snapshot, flag) = (self.workloads[at].clone(), self.unique("snap"), *self.rng.choose(&["", "--volumes"]));
         self.ok(&format!("snapshot {} {snapshot} {flag}", before.name));
         self.write(at, 0);
         let said = self.ok(&format!("snapshot restore {} {snapshot}", before.name)).stderr;
@@ -251,7 +251,7 @@ impl Run {
                 _ => false,
             };
             if !is_excepted {
-                self.all[at].marks[0].insert(directory, text.clone());
+                self.workloads[at].marks[0].insert(directory, text.clone());
             }
         }
     }

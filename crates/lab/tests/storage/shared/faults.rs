@@ -1,7 +1,7 @@
 //! Servers, daemons and mounts fail under a writer that says which writes were acknowledged.
 
-use super::{POOLS, cluster, daemons, health, is_healthy, on, part, parts, until};
-use crate::{SOON, ok, refused, script, words};
+use super::{POOLS, cluster, daemons, health, is_healthy, part, parts, run_on, wait_for_health};
+use crate::{TIMEOUT, fails, ok, script, words};
 use api::noun::health::StorageState;
 use lab::{Lab, eventually};
 use nix::sys::signal::Signal;
@@ -13,7 +13,7 @@ echo $id | busybox dd of=/v/$id conv=fsync 2>/dev/null && echo $id; sleep 0.3; d
 pub fn start_writer(lab: &Lab, source: &str) {
     ok(lab, &format!("volume add {source}-log --source {source}"));
     script(lab, &format!("run -d --name {source}-writer --server s1 -v {source}-log:/v tiny"), WRITER);
-    writes_on(lab, source);
+    wait_for_writes(lab, source);
 }
 
 fn acknowledged(lab: &Lab, source: &str) -> BTreeSet<String> {
@@ -21,52 +21,52 @@ fn acknowledged(lab: &Lab, source: &str) -> BTreeSet<String> {
 }
 
 #[track_caller]
-pub fn writes_on(lab: &Lab, source: &str) {
+pub fn wait_for_writes(lab: &Lab, source: &str) {
     let before = acknowledged(lab, source).len();
-    until(lab, source, |_| acknowledged(lab, source).len() > before + 1);
+    wait_for_health(lab, source, |_| acknowledged(lab, source).len() > before + 1);
 }
 
 /// Reads on another server than the writer's, past that one's caches.
 #[track_caller]
-pub fn nothing_is_lost(lab: &Lab, source: &str, server: &str) {
+pub fn assert_nothing_lost(lab: &Lab, source: &str, server: &str) {
     let all = acknowledged(lab, source);
     let mut read = vec!["cat".to_owned()];
     read.extend(all.iter().map(|id| format!("/run/roost/mounts/{source}/.volumes/{source}-log/{id}")));
-    assert!(lab.inside(server, &read).limit(SOON).run().must(0).stdout.lines().eq(&all));
+    assert!(lab.exec_on(server, &read).timeout(TIMEOUT).run().assert_code(0).stdout.lines().eq(&all));
     eprintln!("{source}: {} acknowledged writes are there", all.len());
 }
 
 pub fn fault(lab: &Lab, verb: &str, server: &str) {
-    lab.sandbox(&[verb, server]).run().must(0);
+    lab.sandbox(&[verb, server]).run().assert_code(0);
 }
 
 /// Each of these commands ends only when the agent has reported.
-pub fn others_start_and_stop(lab: &Lab) {
-    let took = ["run -d --name other --server s1 tiny -- /bin/sleep 600", "rm -f other"].map(|line| ok(lab, line).took);
+pub fn assert_agent_responds(lab: &Lab) {
+    let took = ["run -d --name other --server s1 tiny -- /bin/sleep 600", "rm -f other"].map(|line| ok(lab, line).elapsed);
     eprintln!("another container was started and removed in {took:?}");
 }
 
 fn metric(lab: &Lab, series: &str) -> f64 {
-    let page = on(lab, "s1", "curl -sf --unix-socket /run/roost/api.sock http://roost/metrics").must(0).stdout;
+    let page = run_on(lab, "s1", "curl -sf --unix-socket /run/roost/api.sock http://roost/metrics").assert_code(0).stdout;
     page.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok()).unwrap()
 }
 
-fn no_split_brain(lab: &Lab) {
+fn assert_no_split_brain(lab: &Lab) {
     let program = format!("/usr/lib/{}-linux-gnu/glusterfs/glfsheal", std::env::consts::ARCH);
-    let info = on(lab, "s1", &format!("{program} pool info-summary volfile-path /run/roost/shared/gl/mount.vol"));
+    let info = run_on(lab, "s1", &format!("{program} pool info-summary volfile-path /run/roost/shared/gl/mount.vol"));
     assert_eq!(info.stdout.matches("in split-brain: 0\n").count(), health(lab, "gl").parts.len(), "{info}");
 }
 
 /// A FUSE client crashes, and somebody unmounts a pool. The next agent mounts both again, and restarts the writers.
-fn mounts_vanish(lab: &Lab) {
+fn check_lost_mounts(lab: &Lab) {
     let pids = |server| daemons(lab, server).iter().map(|daemon| daemon.pid).collect::<BTreeSet<_>>();
     let before = pids("s3");
     daemons(lab, "s1").iter().find(|daemon| daemon.argv[0] == "glusterfs").unwrap().signal(Signal::SIGKILL);
-    on(lab, "s1", "umount -l /run/roost/mounts/moo").must(0);
-    ["s1", "s3"].into_iter().for_each(|server| lab.own(server, "agent").unwrap().signal(Signal::SIGKILL));
+    run_on(lab, "s1", "umount -l /run/roost/mounts/moo").assert_code(0);
+    ["s1", "s3"].into_iter().for_each(|server| lab.roost_process(server, "agent").unwrap().signal(Signal::SIGKILL));
     for pool in POOLS {
-        until(lab, pool, |health| is_healthy(health) && lab.container(&format!("{pool}-writer")).restarts == 1);
-        writes_on(lab, pool);
+        wait_for_health(lab, pool, |health| is_healthy(health) && lab.container(&format!("{pool}-writer")).restarts == 1);
+        wait_for_writes(lab, pool);
     }
     assert_eq!(pids("s3"), before, "daemons outlive their agent");
 }
@@ -77,56 +77,58 @@ fn copies_go_through_a_worker(lab: &Lab) {
     ok(lab, "cp /bin/busybox moo-writer:/v/program");
     ok(lab, &format!("cp moo-writer:/v/program {}", back.display()));
     assert!(fs::read(back).unwrap() == fs::read("/bin/busybox").unwrap());
-    refused(lab, "cp moo-writer:/v/nothing -", 3, "does not exist");
+    fails(lab, "cp moo-writer:/v/nothing -", 3, "does not exist");
     ok(lab, "exec moo-writer busybox truncate -s 1G /v/program");
     let mut unread = std::process::Command::new("sh");
     unread.args(["-c", "mkfifo pipe; exec $0 cp moo-writer:/v/program - 1<>pipe"]).arg(lab::binary()).current_dir(lab.files());
-    let copy = lab::Typed::new(unread).env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).start();
+    let copy = lab::TestCommand::new(unread).env("ROOST_SOCKET", &lab.socket("s1").display().to_string()).start();
     // Stopped, it makes as little progress as on a pool that hangs.
-    lab::eventually_some(SOON, "a worker copies", || lab.own("s1", "cp-worker")).signal(Signal::SIGSTOP);
+    lab::eventually_some(TIMEOUT, "a worker copies", || lab.roost_process("s1", "cp-worker")).signal(Signal::SIGSTOP);
     drop(copy);
-    eventually(SOON, "the worker is gone", || lab.own("s1", "cp-worker").is_none());
+    eventually(TIMEOUT, "the worker is gone", || lab.roost_process("s1", "cp-worker").is_none());
     ok(lab, "exec moo-writer rm /v/program");
 }
 
 /// s2 has a brick and the master of MooseFS.
-pub fn one_server_dies(lab: &Lab) {
+pub fn check_server_loss(lab: &Lab) {
     POOLS.into_iter().for_each(|pool| start_writer(lab, pool));
     copies_go_through_a_worker(lab);
-    mounts_vanish(lab);
+    check_lost_mounts(lab);
     fault(lab, "cut", "s2");
-    until(lab, "moo", |health| health.state == StorageState::Down && health.mounted.is_empty());
-    others_start_and_stop(lab);
+    wait_for_health(lab, "moo", |health| health.state == StorageState::Down && health.mounted.is_empty());
+    assert_agent_responds(lab);
     assert!(ok(lab, "why moo-writer").stdout.contains("pool moo is down"));
     assert!(
         ok(lab, "why gl").stdout.contains("roost pool replace gl s2")
             && ok(lab, "pool show gl").stdout.contains("its server is down")
     );
     assert_eq!(metric(lab, r#"roost_storage_parts_down{name="gl",driver="gluster"}"#), 1.0);
-    refused(lab, "cp moo-writer:/v -", 6, "waits for moo");
-    refused(lab, "pool promote moo", 4, "--i-have-stopped s2");
-    refused(lab, &format!("pool replace gl s3 {}", part(lab, "s1", "gl")), 4, "is down");
-    writes_on(lab, "gl");
+    fails(lab, "cp moo-writer:/v -", 6, "waits for moo");
+    fails(lab, "pool promote moo", 4, "--i-have-stopped s2");
+    fails(lab, &format!("pool replace gl s3 {}", part(lab, "s1", "gl")), 4, "is down");
+    wait_for_writes(lab, "gl");
     fault(lab, "kill", "s2");
-    until(lab, "moo", |health| health.parts.iter().all(|part| part.fault.is_some()));
+    wait_for_health(lab, "moo", |health| health.parts.iter().all(|part| part.fault.is_some()));
     let repairs = ["pool promote moo --i-have-stopped s2".to_owned(), format!("pool replace gl s2 {}", part(lab, "s1", "gl"))];
-    for repair in repairs.map(|line| lab.typed(&words(&line)).start()) {
-        repair.wait(SOON * 2).must(0);
+    for repair in repairs.map(|line| lab.command(&words(&line)).start()) {
+        repair.wait(TIMEOUT * 2).assert_code(0);
     }
     let (brick, early) = (lab.files().join("gl-s1/brick/.volumes/gl-log"), acknowledged(lab, "gl"));
-    eventually(SOON, "the new brick is filled", || {
+    eventually(TIMEOUT, "the new brick is filled", || {
         early.iter().all(|id| fs::read_to_string(brick.join(id)).is_ok_and(|text| text.trim() == id))
     });
     ok(lab, &format!("pool grow gl {}", parts(lab, "s3 s4 s1", "more")));
     ok(lab, &format!("pool grow moo {}", part(lab, "s1", "moo")));
-    until(lab, "gl", |_| fs::read_dir(lab.files().join("more-s3/brick/.volumes/gl-log")).is_ok_and(|files| files.count() > 0));
+    wait_for_health(lab, "gl", |_| {
+        fs::read_dir(lab.files().join("more-s3/brick/.volumes/gl-log")).is_ok_and(|files| files.count() > 0)
+    });
     for pool in POOLS {
-        writes_on(lab, pool);
-        nothing_is_lost(lab, pool, "s4");
+        wait_for_writes(lab, pool);
+        assert_nothing_lost(lab, pool, "s4");
         // On a server that had mounted the volume before the pool changed.
         ok(lab, &format!("run --rm --server s1 -v {pool}-log:/v tiny -- /bin/true"));
     }
-    no_split_brain(lab);
+    assert_no_split_brain(lab);
     assert_eq!(lab.container("gl-writer").restarts, 1, "a GlusterFS mount follows its pool");
     ok(lab, "rm -f gl-writer moo-writer");
 }
@@ -146,17 +148,17 @@ fn every_server_is_killed_and_cut_in_turn() {
             std::thread::sleep(Duration::from_millis(500));
         }
         assert!(silence < 2.0, "{silence}");
-        others_start_and_stop(lab);
-        POOLS.into_iter().filter(|pool| (*pool, server) != ("moo", "s2")).for_each(|pool| writes_on(lab, pool));
+        assert_agent_responds(lab);
+        POOLS.into_iter().filter(|pool| (*pool, server) != ("moo", "s2")).for_each(|pool| wait_for_writes(lab, pool));
         eprintln!("{harm} {server}: s1 was silent for {silence} s at most; writes went on within {:?}", begun.elapsed());
         fault(lab, cure, server);
         for pool in POOLS {
-            writes_on(lab, pool);
-            until(lab, pool, is_healthy);
-            nothing_is_lost(lab, pool, server);
+            wait_for_writes(lab, pool);
+            wait_for_health(lab, pool, is_healthy);
+            assert_nothing_lost(lab, pool, server);
         }
-        until(lab, "media", is_healthy);
-        no_split_brain(lab);
+        wait_for_health(lab, "media", is_healthy);
+        assert_no_split_brain(lab);
     }
 }
 
@@ -166,21 +168,21 @@ fn missing_disks_split_brain_and_a_former_master_are_handled() {
     let lab = &cluster(3);
     POOLS.into_iter().for_each(|pool| start_writer(lab, pool));
     disks_are_missing_after_a_reboot(lab);
-    split_a_file(lab);
+    forge_split_brain(lab);
     fault(lab, "cut", "s2");
-    until(lab, "moo", |health| health.mounted.is_empty() && health.parts.iter().all(|part| part.fault.is_some()));
-    eprintln!("a hung writer was stopped in {:?}", ok(lab, "stop moo-writer").took);
+    wait_for_health(lab, "moo", |health| health.mounted.is_empty() && health.parts.iter().all(|part| part.fault.is_some()));
+    eprintln!("a hung writer was stopped in {:?}", ok(lab, "stop moo-writer").elapsed);
     ok(lab, "pool promote moo --i-have-stopped s2");
     fault(lab, "heal", "s2");
-    eventually(SOON, "the former master ends", || {
+    eventually(TIMEOUT, "the former master ends", || {
         daemons(lab, "s2").iter().all(|daemon| !daemon.argv[0].starts_with("mfsmaster"))
     });
-    until(lab, "moo", is_healthy);
-    nothing_is_lost(lab, "moo", "s2");
-    until(lab, "gl", |health| health.damaged == 1);
-    lab.typed_on("s3", &["down", "--yes"]).limit(SOON).run().must(0);
+    wait_for_health(lab, "moo", is_healthy);
+    assert_nothing_lost(lab, "moo", "s2");
+    wait_for_health(lab, "gl", |health| health.damaged == 1);
+    lab.command_on("s3", &["down", "--yes"]).timeout(TIMEOUT).run().assert_code(0);
     assert!(daemons(lab, "s3").is_empty());
-    writes_on(lab, "gl");
+    wait_for_writes(lab, "gl");
 }
 
 fn disks_are_missing_after_a_reboot(lab: &Lab) {
@@ -192,17 +194,17 @@ fn disks_are_missing_after_a_reboot(lab: &Lab) {
         .for_each(|path| fs::rename(path, path.with_extension("away")).and_then(|()| fs::create_dir(path)).unwrap());
     fault(lab, "start", "s4");
     for pool in POOLS {
-        until(lab, pool, |health| health.problems.iter().any(|problem| problem.contains("its data is missing")));
+        wait_for_health(lab, pool, |health| health.problems.iter().any(|problem| problem.contains("its data is missing")));
         assert_eq!(fs::read_dir(path(pool)).unwrap().count(), 0);
         ok(lab, &format!("pool replace {pool} s4 {}", part(lab, "s4", pool)));
-        until(lab, pool, is_healthy);
-        nothing_is_lost(lab, pool, "s4");
+        wait_for_health(lab, pool, is_healthy);
+        assert_nothing_lost(lab, pool, "s4");
     }
 }
 
 /// Quorum prevents split brain, so it is forged on the bricks: each blames the others.
-fn split_a_file(lab: &Lab) {
-    on(lab, "s1", "cp /etc/passwd /run/roost/mounts/gl/split").must(0);
+fn forge_split_brain(lab: &Lab) {
+    run_on(lab, "s1", "cp /etc/passwd /run/roost/mounts/gl/split").assert_code(0);
     let bricks = ["s2", "s3", "s4"].map(|server| lab.files().join(format!("gl-{server}/brick")));
     for (brick, blamed) in (0..3).flat_map(|own| [1, 2].map(|step| (&bricks[own], (own + step) % 3))) {
         xattr::set(brick.join("split"), format!("trusted.afr.pool-client-{blamed}"), &[0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0])

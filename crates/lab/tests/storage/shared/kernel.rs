@@ -1,72 +1,73 @@
 //! Shares with the kernel's NFS client and server, in a virtual machine.
 
 use super::{
-    faults::{fault, nothing_is_lost, others_start_and_stop, start_writer, writes_on},
-    health, is_healthy, on, suite, until,
+    check_driver,
+    faults::{assert_agent_responds, assert_nothing_lost, fault, start_writer, wait_for_writes},
+    health, is_healthy, run_on, wait_for_health,
 };
-use crate::{SOON, ok, refused, script, words};
+use crate::{TIMEOUT, fails, ok, script, words};
 use lab::{Lab, Vm};
 use std::process::Command;
 
 #[test]
 #[ignore = "long: runs a cluster under emulation"]
 fn the_kernels_client_mounts_shares() {
-    if std::env::var_os(lab::INSIDE).is_some() {
-        inside();
+    if std::env::var_os(lab::IN_VM_ENV).is_some() {
+        run_in_vm();
     } else {
         let own = std::env::current_exe().unwrap();
         let out = Vm::new()
             .run(&[own.to_str().unwrap(), "the_kernels_client_mounts_shares", "--ignored", "--nocapture", "--color=never"])
-            .must(0);
+            .assert_code(0);
         assert!(out.stdout.contains("1 passed"), "{out}");
         eprintln!("{}", out.stdout);
     }
 }
 
-fn inside() {
+fn run_in_vm() {
     // The machine's root is an overlay, which cannot be exported.
     let disk = "busybox modprobe -a loop crc32c_generic ext4 && mkfs.ext4 -q /run/disk 64M && mount -o loop /run/disk /srv";
     assert!(Command::new("sh").args(["-c", disk]).status().unwrap().success());
     let lab = &Lab::with_tiny(2);
-    lab.typed(&words("addshare media s2 /srv/media")).limit(SOON * 2).run().must(0);
+    lab.command(&words("addshare media s2 /srv/media")).timeout(TIMEOUT * 2).run().assert_code(0);
     ok(lab, "share media s1");
-    assert!(on(lab, "s1", "cat /proc/mounts").stdout.contains("/run/roost/mounts/media nfs4"));
-    suite(lab, "media", ["s1", "s2"]);
+    assert!(run_on(lab, "s1", "cat /proc/mounts").stdout.contains("/run/roost/mounts/media nfs4"));
+    check_driver(lab, "media", ["s1", "s2"]);
     start_writer(lab, "media");
-    refused(lab, "unshare media s1", 4, "used by media-writer");
+    fails(lab, "unshare media s1", 4, "used by media-writer");
     for (harm, cure) in [("kill", "start"), ("cut", "heal")] {
         fault(lab, harm, "s2");
-        until(lab, "media", |health| health.mounted.is_empty());
-        others_start_and_stop(lab);
+        wait_for_health(lab, "media", |health| health.mounted.is_empty());
+        assert_agent_responds(lab);
         fault(lab, cure, "s2");
-        until(lab, "media", is_healthy);
-        writes_on(lab, "media");
-        nothing_is_lost(lab, "media", "s2");
+        wait_for_health(lab, "media", is_healthy);
+        wait_for_writes(lab, "media");
+        assert_nothing_lost(lab, "media", "s2");
     }
     assert_eq!(lab.container("media-writer").restarts, 0);
     fault(lab, "cut", "s2");
-    until(lab, "media", |health| health.mounted.is_empty());
-    eprintln!("a hung writer was removed in {:?}", ok(lab, "rm -f media-writer").took);
+    wait_for_health(lab, "media", |health| health.mounted.is_empty());
+    eprintln!("a hung writer was removed in {:?}", ok(lab, "rm -f media-writer").elapsed);
     fault(lab, "heal", "s2");
     ok(lab, "unshare media s1");
-    until(lab, "media", is_healthy);
-    kernel_server(lab);
+    wait_for_health(lab, "media", is_healthy);
+    check_kernel_server(lab);
 }
 
-fn kernel_server(lab: &Lab) {
+fn check_kernel_server(lab: &Lab) {
     // An overlay cannot even be the root that NFS 4 clients walk through.
     let start = "printf '[exports]\\nrootdir=/srv\\n' >/etc/nfs.conf && mkdir -p /etc/exports.d /srv/srv /srv/docs && mount --bind /srv /srv/srv &&
         mount -t nfsd nfsd /proc/fs/nfsd && exportfs -r && rpc.mountd -N 3 && rpc.nfsd -N 3 -G 10 2";
-    on(lab, "s2", "busybox modprobe nfsd").must(0);
-    lab.inside("s2", &["sh", "-c", start]).run().must(0);
+    run_on(lab, "s2", "busybox modprobe nfsd").assert_code(0);
+    lab.exec_on("s2", &["sh", "-c", start]).run().assert_code(0);
     ok(lab, "addshare docs s2 /srv/docs");
     assert_eq!(health(lab, "docs").parts[0].role, "kernel nfsd");
     ok(lab, "share docs s1");
     script(lab, "run --rm --server s1 -v docs:/d tiny", "echo hello >/d/file");
     assert_eq!(std::fs::read_to_string("/srv/docs/file").unwrap(), "hello\n");
-    lab::eventually(SOON, "the container is gone", || lab.containers().is_empty());
+    lab::eventually(TIMEOUT, "the container is gone", || lab.containers().is_empty());
     ok(lab, "unshare docs s1");
-    until(lab, "docs", is_healthy);
-    assert!(!on(lab, "s2", "exportfs").stdout.contains("10.200.0.1"));
-    on(lab, "s2", "rpc.nfsd 0").must(0);
+    wait_for_health(lab, "docs", is_healthy);
+    assert!(!run_on(lab, "s2", "exportfs").stdout.contains("10.200.0.1"));
+    run_on(lab, "s2", "rpc.nfsd 0").assert_code(0);
 }

@@ -1,14 +1,14 @@
 //! Wrong input, full disks and hostile containers.
 
-use super::{on, part, parts};
-use crate::{SOON, ok, refused, words};
+use super::{part, parts, run_on};
+use crate::{TIMEOUT, fails, ok, words};
 use lab::{Lab, eventually};
 use std::fs;
 
-pub fn wrong_input(lab: &Lab) {
+pub fn check_invalid_input(lab: &Lab) {
     let (top, two, three) = (lab.files().display(), parts(lab, "s1 s2", "x"), parts(lab, "s1 s2 s3", "x"));
     ["small", "used/file"].into_iter().for_each(|name| fs::create_dir_all(lab.files().join(name)).unwrap());
-    on(lab, "s3", &format!("mount -t tmpfs -o size=1m small {top}/small")).must(0);
+    run_on(lab, "s3", &format!("mount -t tmpfs -o size=1m small {top}/small")).assert_code(0);
     for (line, code, says) in [
         (format!("pool add x gluster {two} --replicas 2"), 2, "split brain"),
         (format!("pool add x gluster {two} {}", part(lab, "s2", "y")), 2, "on three servers"),
@@ -23,7 +23,7 @@ pub fn wrong_input(lab: &Lab) {
         (format!("pool replace moo s2 {}", part(lab, "s1", "x")), 4, "has the master"),
         (format!("addshare x s3 {top}/small"), 2, "is on tmpfs"),
     ] {
-        refused(lab, &line, code, says);
+        fails(lab, &line, code, says);
     }
     for (line, code, says) in [
         ("addshare x s1 /var/lib", 2, "overlaps /var/lib/roost"),
@@ -39,7 +39,7 @@ pub fn wrong_input(lab: &Lab) {
         ("volume add x --source gl --driver nfs", 3, "driver nfs"),
         ("volume add x --source gl --size 1G", 2, "cannot limit"),
     ] {
-        refused(lab, line, code, says);
+        fails(lab, line, code, says);
     }
     let mounting = lab.roost(&words("share media s1 --dry-run"));
     let has_client = fs::read_to_string("/proc/filesystems").unwrap().contains("nfs4");
@@ -50,16 +50,16 @@ pub fn wrong_input(lab: &Lab) {
 }
 
 /// A container with the whole share can put a link in the place of a volume. The server follows it neither to mount nor to delete.
-pub fn planted_links(lab: &Lab) {
+pub fn check_planted_links(lab: &Lab) {
     ok(lab, "volume add inner --source media");
     let (inner, secret) = (lab.files().join("media/.volumes/inner"), lab.files().join("used"));
     fs::remove_dir(&inner).and_then(|()| std::os::unix::fs::symlink(&secret, &inner)).unwrap();
-    let starting = lab.typed(&words("run -d --name thief -v inner:/v tiny -- /bin/sleep 600")).start();
-    eventually(SOON, "the start fails", || lab.roost(&words("why thief")).stdout.contains("cannot open .volumes/inner"));
+    let starting = lab.command(&words("run -d --name thief -v inner:/v tiny -- /bin/sleep 600")).start();
+    eventually(TIMEOUT, "the start fails", || lab.roost(&words("why thief")).stdout.contains("cannot open .volumes/inner"));
     drop(starting);
-    refused(lab, "delshare media --force", 4, "used by thief");
+    fails(lab, "delshare media --force", 4, "used by thief");
     ok(lab, "rm -f thief");
-    refused(lab, "delshare media", 4, "has the volume inner");
+    fails(lab, "delshare media", 4, "has the volume inner");
     ok(lab, "volume delete inner");
     assert!(secret.join("file").exists());
 }

@@ -31,14 +31,14 @@ pub fn pseudo_header(ip: &[u8], protocol: u8, length: usize) -> u64 {
 }
 
 /// Writes the checksum of an IPv4 header.
-pub fn seal_ipv4(header: &mut [u8]) {
+pub fn write_ipv4_checksum(header: &mut [u8]) {
     header[10..12].fill(0);
     let checksum = !fold(sum(header));
     header[10..12].copy_from_slice(&checksum.to_ne_bytes());
 }
 
 /// Whether a TCP segment behind an IP header of so many bytes is as it was sent.
-pub fn is_whole_tcp(packet: &[u8], ip_length: usize) -> bool {
+pub fn is_valid_tcp(packet: &[u8], ip_length: usize) -> bool {
     let segment = &packet[ip_length..];
     fold(pseudo_header(packet, 6, segment.len()) + sum(segment)) == 0xffff
 }
@@ -56,9 +56,9 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_is_sealed_adds_up_to_ones() {
+    fn a_header_with_its_checksum_adds_up_to_ones() {
         let mut header = [0x45, 0, 0, 60, 1, 2, 0x40, 0, 64, 6, 9, 9, 10, 0, 0, 1, 10, 0, 0, 2];
-        seal_ipv4(&mut header);
+        write_ipv4_checksum(&mut header);
         assert_eq!(fold(sum(&header)), 0xffff);
     }
 }

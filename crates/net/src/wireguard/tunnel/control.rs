@@ -3,7 +3,7 @@
 
 use crate::{
     error::{Error, Result},
-    wireguard::state::{Answer, Request},
+    wireguard::state::{Request, Response},
 };
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::{
@@ -19,9 +19,9 @@ use std::{
 };
 
 /// A question is never longer: ten thousand peers with ten subnets each.
-const QUESTION_MAX: u64 = 16 << 20;
+const MAX_REQUEST_BYTES: u64 = 16 << 20;
 /// Who has connected asks at once.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The socket, before anybody is heard.
 pub struct Control(UnixListener);
@@ -29,12 +29,12 @@ pub struct Control(UnixListener);
 /// One question, and where its answer goes.
 pub struct Call {
     pub request: Request,
-    answer: mpsc::Sender<Answer>,
+    answer: mpsc::Sender<Response>,
 }
 
 impl Call {
     /// Answers. Who has gone meanwhile misses it.
-    pub fn answer(self, answer: Answer) {
+    pub fn respond(self, answer: Response) {
         let _ = self.answer.send(answer);
     }
 }
@@ -42,21 +42,21 @@ impl Call {
 /// Questions that wait to be answered by the thread that moves packets.
 pub struct Calls {
     calls: mpsc::Receiver<Call>,
-    bell: Arc<EventFd>,
+    wakeup: Arc<EventFd>,
 }
 
 impl Calls {
     pub fn next(&self) -> Option<Call> {
         let call = self.calls.try_recv().ok()?;
         // It never blocks; nothing there means that it has been read already.
-        let _ = self.bell.read();
+        let _ = self.wakeup.read();
         Some(call)
     }
 }
 
 impl AsFd for Calls {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.bell.as_fd()
+        self.wakeup.as_fd()
     }
 }
 
@@ -76,8 +76,8 @@ impl Control {
         let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
         let bell = EventFd::from_value_and_flags(0, flags).map_err(|e| Error::kernel("make an event descriptor", e))?;
         let (sender, calls) = mpsc::channel();
-        let bell = Arc::new(bell);
-        let own = Arc::clone(&bell);
+        let wakeup = Arc::new(bell);
+        let own = Arc::clone(&wakeup);
         let listen = move || {
             for stream in self.0.incoming().flatten() {
                 // Who asks nonsense, or goes before the answer, has no harm but his own.
@@ -85,20 +85,20 @@ impl Control {
             }
         };
         thread::Builder::new().name("control".into()).spawn(listen).map_err(|e| Error::kernel("start a thread", e))?;
-        Ok(Calls { calls, bell })
+        Ok(Calls { calls, wakeup })
     }
 }
 
-fn serve(mut stream: &UnixStream, calls: &mpsc::Sender<Call>, bell: &EventFd) -> io::Result<()> {
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+fn serve(mut stream: &UnixStream, calls: &mpsc::Sender<Call>, wakeup: &EventFd) -> io::Result<()> {
+    stream.set_read_timeout(Some(CLIENT_TIMEOUT))?;
+    stream.set_write_timeout(Some(CLIENT_TIMEOUT))?;
     let mut line = String::new();
-    BufReader::new(stream.take(QUESTION_MAX)).read_line(&mut line)?;
+    BufReader::new(stream.take(MAX_REQUEST_BYTES)).read_line(&mut line)?;
     let request = serde_json::from_str(&line)?;
     let (answer, answered) = mpsc::channel();
     let ended = || io::Error::from(io::ErrorKind::BrokenPipe);
     calls.send(Call { request, answer }).map_err(|_| ended())?;
-    bell.write(1)?;
+    wakeup.write(1)?;
     let answer = answered.recv().map_err(|_| ended())?;
     stream.write_all(serde_json::to_string(&answer)?.as_bytes())
 }

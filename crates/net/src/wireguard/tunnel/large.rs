@@ -1,14 +1,14 @@
 //! Large packets: the kernel hands over up to 64 KiB of a TCP connection as one, with a header that says how to divide it
 //! (`linux/virtio_net.h`), and takes as much. So one system call, and one way through the kernel, does for forty packets.
 
-use super::checksum::{TCP_CHECKSUM, fold, pseudo_header, seal_ipv4, sum};
+use super::checksum::{TCP_CHECKSUM, fold, pseudo_header, sum, write_ipv4_checksum};
 
 /// Bytes of the header before each packet.
 pub const HEADER: usize = 10;
 /// The checksum is left to whoever sends the packet on (`VIRTIO_NET_HDR_F_NEEDS_CSUM`).
 const NEEDS_CHECKSUM: u8 = 1;
 /// A whole packet (`VIRTIO_NET_HDR_GSO_NONE`), or one to be divided.
-const WHOLE: u8 = 0;
+const GSO_NONE: u8 = 0;
 const TCP_V4: u8 = 1;
 const TCP_V6: u8 = 4;
 /// Set beside the kind if the connection knows of congestion (`VIRTIO_NET_HDR_GSO_ECN`).
@@ -22,27 +22,27 @@ const CONGESTION_WINDOW_REDUCED: u8 = 0x80;
 
 /// How a packet is to be divided, and what its checksum lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Division {
+pub struct GsoHeader {
     flags: u8,
     kind: u8,
     /// Bytes of all headers.
     headers: u16,
     /// Bytes of content in each part but the last.
-    pub each: u16,
+    pub segment_size: u16,
     /// Where TCP or UDP begin.
     start: u16,
     /// Where they have their checksum.
     checksum: u16,
 }
 
-impl Division {
+impl GsoHeader {
     /// That of a TCP packet which is to be divided again, and whose checksum is but begun.
-    pub const fn of_tcp(ip_length: usize, headers: usize, each: usize, is_v6: bool) -> Self {
+    pub const fn for_tcp(ip_length: usize, headers: usize, each: usize, is_v6: bool) -> Self {
         Self {
             flags: NEEDS_CHECKSUM,
             kind: if is_v6 { TCP_V6 } else { TCP_V4 },
             headers: headers as u16,
-            each: each as u16,
+            segment_size: each as u16,
             start: ip_length as u16,
             checksum: TCP_CHECKSUM as u16,
         }
@@ -50,23 +50,30 @@ impl Division {
 
     pub fn read(bytes: [u8; HEADER]) -> Self {
         let number = |at: usize| u16::from_ne_bytes([bytes[at], bytes[at + 1]]);
-        Self { flags: bytes[0], kind: bytes[1], headers: number(2), each: number(4), start: number(6), checksum: number(8) }
+        Self {
+            flags: bytes[0],
+            kind: bytes[1],
+            headers: number(2),
+            segment_size: number(4),
+            start: number(6),
+            checksum: number(8),
+        }
     }
 
     pub fn write(self) -> [u8; HEADER] {
         let mut bytes = [self.flags, self.kind, 0, 0, 0, 0, 0, 0, 0, 0];
-        for (at, number) in [(2, self.headers), (4, self.each), (6, self.start), (8, self.checksum)] {
+        for (at, number) in [(2, self.headers), (4, self.segment_size), (6, self.start), (8, self.checksum)] {
             bytes[at..at + 2].copy_from_slice(&number.to_ne_bytes());
         }
         bytes
     }
 
     /// Hands out the packets that this one stands for, each with its own checksum. What makes no sense is left out.
-    pub fn divide(self, packet: &mut [u8], mut each: impl FnMut(&[u8])) {
+    pub fn segment(self, packet: &mut [u8], mut each: impl FnMut(&[u8])) {
         match self.kind & !ECN {
-            WHOLE if self.flags & NEEDS_CHECKSUM == 0 => each(packet),
-            WHOLE if self.complete(packet).is_some() => each(packet),
-            TCP_V4 | TCP_V6 => self.divide_tcp(packet, each).unwrap_or_default(),
+            GSO_NONE if self.flags & NEEDS_CHECKSUM == 0 => each(packet),
+            GSO_NONE if self.complete(packet).is_some() => each(packet),
+            TCP_V4 | TCP_V6 => self.segment_tcp(packet, each).unwrap_or_default(),
             _ => {}
         }
     }
@@ -82,8 +89,8 @@ impl Division {
     }
 
     /// Each part's headers are written right before its content, over content that has been handed out already: nothing is copied.
-    fn divide_tcp(self, packet: &mut [u8], mut each: impl FnMut(&[u8])) -> Option<()> {
-        let (start, size) = (usize::from(self.start), usize::from(self.each));
+    fn segment_tcp(self, packet: &mut [u8], mut each: impl FnMut(&[u8])) -> Option<()> {
+        let (start, size) = (usize::from(self.start), usize::from(self.segment_size));
         let headers = start + usize::from(packet.get(start + 12)? >> 4) * 4;
         if size == 0 || headers > HEADERS_MAX || headers >= packet.len() || start < 20 || headers < start + 20 {
             return None;
@@ -94,27 +101,27 @@ impl Division {
         for (number, at) in (headers..end).step_by(size).enumerate() {
             let part = &mut packet[at - headers..end.min(at + size)];
             part[..headers].copy_from_slice(&first[..headers]);
-            self.furnish(part, number, at + size >= end);
+            self.fix_headers(part, number, at + size >= end);
             each(part);
         }
         Some(())
     }
 
     /// Makes a copy of the large packet's headers those of its part `number`.
-    fn furnish(self, part: &mut [u8], number: usize, is_last: bool) {
+    fn fix_headers(self, part: &mut [u8], number: usize, is_last: bool) {
         let (start, length) = (usize::from(self.start), part.len());
         if part[0] >> 4 == 4 {
             part[2..4].copy_from_slice(&(length as u16).to_be_bytes());
             let id = u16::from_be_bytes([part[4], part[5]]).wrapping_add(number as u16);
             part[4..6].copy_from_slice(&id.to_be_bytes());
-            seal_ipv4(&mut part[..start]);
+            write_ipv4_checksum(&mut part[..start]);
         } else {
             part[4..6].copy_from_slice(&((length - 40) as u16).to_be_bytes());
         }
         let pseudo = pseudo_header(part, 6, length - start);
         let tcp = &mut part[start..];
         let sequence = u32::from_be_bytes([tcp[4], tcp[5], tcp[6], tcp[7]]);
-        let sequence = sequence.wrapping_add(number as u32 * u32::from(self.each));
+        let sequence = sequence.wrapping_add(number as u32 * u32::from(self.segment_size));
         tcp[4..8].copy_from_slice(&sequence.to_be_bytes());
         if !is_last {
             tcp[13] &= !(FIN | PUSH);

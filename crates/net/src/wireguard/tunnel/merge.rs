@@ -3,8 +3,8 @@
 //! They stay where they were decrypted; the kernel is handed the first one's headers and everybody's content.
 
 use super::{
-    checksum::{TCP_CHECKSUM, fold, is_whole_tcp, pseudo_header, seal_ipv4},
-    large::{Division, PUSH},
+    checksum::{TCP_CHECKSUM, fold, is_valid_tcp, pseudo_header, write_ipv4_checksum},
+    large::{GsoHeader, PUSH},
 };
 use std::{io::IoSlice, ops::Range};
 
@@ -17,7 +17,7 @@ const PARTS_MAX: usize = 64;
 
 /// Takes what is to be written: headers of a large packet, if it is one, and its pieces.
 pub trait Sink {
-    fn write(&mut self, division: Division, parts: &[IoSlice<'_>]);
+    fn write(&mut self, header: GsoHeader, parts: &[IoSlice<'_>]);
 }
 
 /// A TCP packet that others may be joined to.
@@ -57,7 +57,7 @@ impl Merger {
     }
 
     /// Where the next packet is to be put.
-    pub fn room(&mut self) -> &mut [u8] {
+    pub fn spare_buffer(&mut self) -> &mut [u8] {
         &mut self.buffer[self.end..]
     }
 
@@ -66,12 +66,12 @@ impl Merger {
         let at = self.end;
         let Some(segment) = Segment::read(&self.buffer[at..at + length]) else {
             self.flush(sink);
-            return sink.write(Division::default(), &[IoSlice::new(&self.buffer[at..at + length])]);
+            return sink.write(GsoHeader::default(), &[IoSlice::new(&self.buffer[at..at + length])]);
         };
-        if !self.joins(at, segment) {
+        if !self.can_append(at, segment) {
             self.flush(sink);
             self.buffer.copy_within(at..at + length, 0);
-            self.begin(length, segment);
+            self.start_batch(length, segment);
             return;
         }
         // Of a large packet only the last part is pushed, so the mark is the whole's.
@@ -84,14 +84,14 @@ impl Merger {
         self.end = at + length;
     }
 
-    fn begin(&mut self, length: usize, segment: Segment) {
+    fn start_batch(&mut self, length: usize, segment: Segment) {
         self.first = Some((length, segment));
         (self.end, self.length) = (length, length);
         self.next_sequence = segment.sequence.wrapping_add(segment.content as u32);
         self.closed = self.buffer[segment.ip_length + 13] & PUSH != 0;
     }
 
-    fn joins(&self, at: usize, segment: Segment) -> bool {
+    fn can_append(&self, at: usize, segment: Segment) -> bool {
         let Some((length, first)) = self.first else { return false };
         let fits = !self.closed
             && self.parts.len() + 1 < PARTS_MAX
@@ -101,35 +101,35 @@ impl Merger {
             && segment.headers == first.headers;
         let (before, own) = (&self.buffer[..length], &self.buffer[at..at + segment.headers + segment.content]);
         // A large packet's checksum is made by the kernel: what is wrong now would be right then.
-        fits && are_alike(before, own, first)
-            && is_whole_tcp(own, segment.ip_length)
-            && (!self.parts.is_empty() || is_whole_tcp(before, first.ip_length))
+        fits && headers_match(before, own, first)
+            && is_valid_tcp(own, segment.ip_length)
+            && (!self.parts.is_empty() || is_valid_tcp(before, first.ip_length))
     }
 
     /// Writes what waits.
     pub fn flush(&mut self, sink: &mut impl Sink) {
         let Some((length, first)) = self.first.take() else { return };
-        let division = if self.parts.is_empty() { Division::default() } else { self.enlarge(first) };
+        let header = if self.parts.is_empty() { GsoHeader::default() } else { self.enlarge(first) };
         let mut parts = Vec::with_capacity(1 + self.parts.len());
         parts.push(IoSlice::new(&self.buffer[..length]));
         parts.extend(self.parts.iter().map(|part| IoSlice::new(&self.buffer[part.clone()])));
-        sink.write(division, &parts);
+        sink.write(header, &parts);
         self.parts.clear();
         self.end = 0;
     }
 
     /// Makes the first packet's headers those of the whole.
-    fn enlarge(&mut self, first: Segment) -> Division {
+    fn enlarge(&mut self, first: Segment) -> GsoHeader {
         let (start, length, is_v6) = (first.ip_length, self.length, self.buffer[0] >> 4 == 6);
         if is_v6 {
             self.buffer[4..6].copy_from_slice(&((length - start) as u16).to_be_bytes());
         } else {
             self.buffer[2..4].copy_from_slice(&(length as u16).to_be_bytes());
-            seal_ipv4(&mut self.buffer[..start]);
+            write_ipv4_checksum(&mut self.buffer[..start]);
         }
         let begun = fold(pseudo_header(&self.buffer, 6, length - start));
         self.buffer[start + TCP_CHECKSUM..start + TCP_CHECKSUM + 2].copy_from_slice(&begun.to_ne_bytes());
-        Division::of_tcp(start, first.headers, first.content, is_v6)
+        GsoHeader::for_tcp(start, first.headers, first.content, is_v6)
     }
 }
 
@@ -152,7 +152,7 @@ impl Segment {
 }
 
 /// Whether two packets' headers differ in nothing but what differs within a connection: lengths, checksums, numbers.
-fn are_alike(one: &[u8], other: &[u8], shape: Segment) -> bool {
+fn headers_match(one: &[u8], other: &[u8], shape: Segment) -> bool {
     let same = |range: Range<usize>| one[range.clone()] == other[range];
     let ip = if shape.ip_length == 20 { same(0..2) && same(6..10) && same(12..20) } else { same(0..4) && same(6..40) };
     let tcp = shape.ip_length;

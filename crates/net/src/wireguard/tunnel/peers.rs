@@ -3,7 +3,7 @@
 use super::{outbox::Outbox, subnets::Subnets, udp::Udp};
 use crate::wireguard::{
     keys::PrivateKey,
-    state::{PeerOrder, PeerState},
+    state::{PeerState, PeerUpdate},
 };
 use api::wireguard::PublicKey;
 use boringtun::{
@@ -61,26 +61,26 @@ impl Peers {
         self.limiter = Arc::new(RateLimiter::new(&self.public, HANDSHAKES_PER_SECOND));
         for peer in self.peers.iter_mut().flatten() {
             peer.tunnel.set_static_private(self.private.clone(), self.public, Some(Arc::clone(&self.limiter)));
-            peer.greet(udp);
+            peer.start_handshake(udp);
         }
     }
 
     /// Does what is asked of one peer. One that is new is greeted at once, so that it forgets a session that we know nothing of.
-    pub fn order(&mut self, order: &PeerOrder, udp: &mut Udp) {
+    pub fn apply_update(&mut self, order: &PeerUpdate, udp: &mut Udp) {
         match order {
-            PeerOrder::Remove(key) => self.remove(key),
-            PeerOrder::Put { key, endpoint, allowed, keep_alive } => {
+            PeerUpdate::Remove(key) => self.remove(key),
+            PeerUpdate::Put { key, endpoint, allowed, keep_alive } => {
                 let known = self.numbers.get(key).copied();
                 let alike = |number: &usize| self.peers[*number].as_ref().is_some_and(|peer| peer.keep_alive == *keep_alive);
                 let kept = known.filter(alike);
                 let number = kept.or_else(|| self.add(*key, *keep_alive, known));
                 let Some(number) = number else { return };
-                self.subnets.take(number);
-                allowed.iter().for_each(|subnet| self.subnets.give(*subnet, number));
+                self.subnets.remove_peer(number);
+                allowed.iter().for_each(|subnet| self.subnets.assign(*subnet, number));
                 let Some(peer) = &mut self.peers[number] else { return };
                 peer.endpoint = endpoint.or(peer.endpoint);
                 if kept.is_none() || endpoint.is_some() {
-                    peer.greet(udp);
+                    peer.start_handshake(udp);
                 }
             }
         }
@@ -104,13 +104,13 @@ impl Peers {
 
     fn remove(&mut self, key: &PublicKey) {
         if let Some(number) = self.numbers.remove(key) {
-            self.subnets.take(number);
+            self.subnets.remove_peer(number);
             self.peers[number] = None;
         }
     }
 
     /// The peer to which a packet goes.
-    pub fn towards(&mut self, packet: &[u8]) -> Option<&mut Peer> {
+    pub fn route_packet(&mut self, packet: &[u8]) -> Option<&mut Peer> {
         let number = self.subnets.find(Tunn::dst_address(packet)?)?;
         self.peers.get_mut(number)?.as_mut()
     }
@@ -126,13 +126,13 @@ impl Peers {
             Packet::PacketData(data) => data.receiver_idx as usize >> 8,
             Packet::HandshakeResponse(answer) => answer.receiver_idx as usize >> 8,
             Packet::PacketCookieReply(cookie) => cookie.receiver_idx as usize >> 8,
-            Packet::HandshakeInit(_) => self.caller(from, datagram, udp)?,
+            Packet::HandshakeInit(_) => self.identify_initiator(from, datagram, udp)?,
         };
         Some((number, self.peers.get_mut(number)?.as_mut()?))
     }
 
     /// Who wants to begin a session. What is not meant for us costs a hash; who asks too often is told to prove its address.
-    fn caller(&self, from: SocketAddr, datagram: &[u8], udp: &mut Udp) -> Option<usize> {
+    fn identify_initiator(&self, from: SocketAddr, datagram: &[u8], udp: &mut Udp) -> Option<usize> {
         let mut answer = [0; MESSAGE_MAX];
         match self.limiter.verify_packet(Some(from.ip()), datagram, &mut answer) {
             Ok(Packet::HandshakeInit(message)) => {
@@ -161,7 +161,7 @@ impl Peers {
             let (since, sent, received, ..) = peer.tunnel.stats();
             let state = PeerState {
                 endpoint: peer.endpoint,
-                allowed: self.subnets.of(number).into_iter().collect(),
+                allowed: self.subnets.assigned_to(number).into_iter().collect(),
                 keep_alive: peer.keep_alive,
                 session_seconds: since.map(|since| since.as_secs()),
                 received: received as u64,
@@ -175,7 +175,7 @@ impl Peers {
 
 impl Peer {
     /// Begins a session. A handshake that is under way may have the wrong key or endpoint, and is not waited for.
-    fn greet(&mut self, udp: &mut Udp) {
+    fn start_handshake(&mut self, udp: &mut Udp) {
         let mut message = [0; MESSAGE_MAX];
         let Some(to) = self.endpoint else { return };
         if let TunnResult::WriteToNetwork(greeting) = self.tunnel.format_handshake_initiation(&mut message, true) {
@@ -192,18 +192,18 @@ impl Peer {
                 }
             }
             // It has not answered for a minute and a half. Who wants a way kept open wants it again; others wait for a packet.
-            TunnResult::Err(WireGuardError::ConnectionExpired) if self.keep_alive > 0 => self.greet(udp),
+            TunnResult::Err(WireGuardError::ConnectionExpired) if self.keep_alive > 0 => self.start_handshake(udp),
             _ => {}
         }
     }
 
     /// Encrypts a packet.
     pub fn send(&mut self, packet: &[u8], outbox: &mut Outbox, udp: &mut Udp) {
-        outbox.seal(&mut self.tunnel, self.endpoint, udp, |tunnel, room| tunnel.encapsulate(packet, room));
+        outbox.enqueue(&mut self.tunnel, self.endpoint, udp, |tunnel, room| tunnel.encapsulate(packet, room));
     }
 
     /// Encrypts what waited for a session.
     pub fn send_waiting(&mut self, outbox: &mut Outbox, udp: &mut Udp) {
-        while outbox.seal(&mut self.tunnel, self.endpoint, udp, |tunnel, room| tunnel.decapsulate(None, &[], room)) {}
+        while outbox.enqueue(&mut self.tunnel, self.endpoint, udp, |tunnel, room| tunnel.decapsulate(None, &[], room)) {}
     }
 }

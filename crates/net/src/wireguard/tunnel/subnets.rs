@@ -16,13 +16,13 @@ pub struct Subnets {
 
 impl Subnets {
     /// Gives a subnet to a peer, whoever had it.
-    pub fn give(&mut self, subnet: IpNet, peer: usize) {
+    pub fn assign(&mut self, subnet: IpNet, peer: usize) {
         self.lengths[usize::from(subnet.addr().is_ipv6())].insert(subnet.prefix_len());
         self.peers.insert(subnet.trunc(), peer);
     }
 
     /// Takes everything from a peer. Lengths that nobody has any more cost a look each.
-    pub fn take(&mut self, peer: usize) {
+    pub fn remove_peer(&mut self, peer: usize) {
         self.peers.retain(|_, owner| *owner != peer);
     }
 
@@ -33,7 +33,7 @@ impl Subnets {
     }
 
     /// What a peer has.
-    pub fn of(&self, peer: usize) -> Vec<IpNet> {
+    pub fn assigned_to(&self, peer: usize) -> Vec<IpNet> {
         self.peers.iter().filter(|(_, owner)| **owner == peer).map(|(subnet, _)| *subnet).collect()
     }
 }
@@ -46,7 +46,7 @@ mod tests {
     fn the_smallest_subnet_counts() {
         let mut subnets = Subnets::default();
         for (subnet, peer) in [("10.0.0.0/8", 1), ("10.1.0.0/16", 2), ("10.1.2.3/32", 3), ("fd00::/8", 4), ("0.0.0.0/0", 5)] {
-            subnets.give(subnet.parse().unwrap(), peer);
+            subnets.assign(subnet.parse().unwrap(), peer);
         }
         let find = |subnets: &Subnets, address: &str| subnets.find(address.parse().unwrap());
         assert_eq!(
@@ -54,10 +54,10 @@ mod tests {
             [1, 2, 3, 4, 5].map(Some)
         );
         assert_eq!(find(&subnets, "fe80::1"), None);
-        subnets.take(2);
+        subnets.remove_peer(2);
         assert_eq!(find(&subnets, "10.1.2.4"), Some(1));
-        subnets.give("10.0.0.0/8".parse().unwrap(), 3);
-        assert_eq!(subnets.of(3).len(), 2);
-        assert_eq!(subnets.of(1), []);
+        subnets.assign("10.0.0.0/8".parse().unwrap(), 3);
+        assert_eq!(subnets.assigned_to(3).len(), 2);
+        assert_eq!(subnets.assigned_to(1), []);
     }
 }

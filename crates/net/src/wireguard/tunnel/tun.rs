@@ -1,7 +1,7 @@
 //! The link as the kernel sees it: what is sent through it is read here, what came from peers is written.
 
 use super::{
-    large::{Division, HEADER},
+    large::{GsoHeader, HEADER},
     merge::Sink,
 };
 use crate::error::{Error, Result};
@@ -36,18 +36,18 @@ impl Tun {
     pub fn open(name: &str) -> Result<Self> {
         let failed = |source: io::Error| Error::kernel(format!("take link {name} at {DEVICE}"), source);
         let file = OpenOptions::new().read(true).write(true).custom_flags(libc::O_NONBLOCK).open(DEVICE).map_err(failed)?;
-        take(&file, name).map_err(failed)?;
+        attach_device(&file, name).map_err(failed)?;
         Ok(Self { file, buffer: vec![0; PACKET_MAX] })
     }
 
     /// The next packet, which may be a large one; None while there is none.
-    pub fn read(&mut self) -> Result<Option<(Division, &mut [u8])>> {
+    pub fn read(&mut self) -> Result<Option<(GsoHeader, &mut [u8])>> {
         let mut header = [0; HEADER];
         let mut parts = [IoSliceMut::new(&mut header), IoSliceMut::new(&mut self.buffer)];
         match readv(&self.file, &mut parts) {
             Ok(length) => {
                 let packet = &mut self.buffer[..length.saturating_sub(HEADER)];
-                Ok(Some((Division::read(header), packet)))
+                Ok(Some((GsoHeader::read(header), packet)))
             }
             Err(Errno::EAGAIN | Errno::EINTR) => Ok(None),
             // Also when somebody has removed the link: then there is nothing left to do.
@@ -56,7 +56,7 @@ impl Tun {
     }
 }
 
-fn take(file: &File, name: &str) -> io::Result<()> {
+fn attach_device(file: &File, name: &str) -> io::Result<()> {
     // SAFETY: plain numbers and bytes, of which all zero is a value.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     for (to, from) in request.ifr_name.iter_mut().take(libc::IFNAMSIZ - 1).zip(name.bytes()) {
@@ -74,7 +74,7 @@ fn take(file: &File, name: &str) -> io::Result<()> {
 }
 
 impl Sink for &File {
-    fn write(&mut self, division: Division, parts: &[IoSlice<'_>]) {
+    fn write(&mut self, division: GsoHeader, parts: &[IoSlice<'_>]) {
         let header = division.write();
         let mut all = Vec::with_capacity(parts.len() + 1);
         all.push(IoSlice::new(&header));

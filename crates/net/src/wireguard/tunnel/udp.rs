@@ -18,14 +18,14 @@ use std::{
 /// Room for what comes while we are busy: some milliseconds at 10 Gbit/s.
 const SOCKET_BUFFER: usize = 8 << 20;
 /// The longest datagram, or several of them.
-const BUFFER: usize = 65_536;
+const BUFFER_BYTES: usize = 65_536;
 
 /// A UDP socket for IPv6 and IPv4.
 pub struct Udp {
     socket: OwnedFd,
     is_v6: bool,
     /// The kernel divides what is sent. Not if a link on the way cannot make checksums.
-    divides: bool,
+    has_gso: bool,
 }
 
 /// What was received: datagrams of one size, the last of which may be shorter.
@@ -47,8 +47,8 @@ impl Udp {
         let _ = setsockopt(&socket, sockopt::RcvBufForce, &SOCKET_BUFFER);
         let _ = setsockopt(&socket, sockopt::SndBufForce, &SOCKET_BUFFER);
         let _ = setsockopt(&socket, sockopt::UdpGroSegment, &true);
-        may_be_divided(&socket);
-        Ok(Self { socket, is_v6, divides: true })
+        allow_fragmentation(&socket);
+        Ok(Self { socket, is_v6, has_gso: true })
     }
 
     fn bind_v6(port: u16) -> nix::Result<OwnedFd> {
@@ -72,10 +72,10 @@ impl Udp {
 
     /// Sends datagrams of `each` bytes, the last of which may be shorter. What cannot be sent is lost, as everywhere on its way.
     pub fn send(&mut self, to: SocketAddr, datagrams: &[u8], each: usize) {
-        if datagrams.len() > each && self.divides {
+        if datagrams.len() > each && self.has_gso {
             match self.send_once(to, datagrams, Some(each as u16)) {
                 // A link that makes no checksums says so each time; a way that is too narrow may get wider.
-                Err(Errno::EIO) => self.divides = false,
+                Err(Errno::EIO) => self.has_gso = false,
                 Err(Errno::EINVAL | Errno::EMSGSIZE) => {}
                 _ => return,
             }
@@ -103,7 +103,7 @@ impl AsFd for Udp {
 }
 
 /// Lets routers divide what is too long for a way between servers, as the kernel's WireGuard does. Best effort.
-fn may_be_divided(socket: &OwnedFd) {
+fn allow_fragmentation(socket: &OwnedFd) {
     let no = libc::IP_PMTUDISC_DONT;
     let length = size_of_val(&no) as libc::socklen_t;
     // SAFETY: the option is an `int`, and `no` outlives the call.
@@ -118,7 +118,7 @@ pub struct Inbox {
 
 impl Inbox {
     pub fn new() -> Self {
-        Self { buffer: vec![0; BUFFER], control: cmsg_space!(i32) }
+        Self { buffer: vec![0; BUFFER_BYTES], control: cmsg_space!(i32) }
     }
 
     /// The next datagrams; None while there are none.

@@ -14,13 +14,13 @@ fn series(cluster: u64, subject: &str) -> Series {
     Series { cluster: Timestamp(cluster), backup: "b".into(), subject: subject.into() }
 }
 
-fn keeping(keep: u32, [keep_daily, keep_weekly, keep_monthly]: [u32; 3]) -> Backup {
+fn retention_spec(keep: u32, [keep_daily, keep_weekly, keep_monthly]: [u32; 3]) -> Backup {
     Backup { keep, keep_daily, keep_weekly, keep_monthly, ..Backup::new(Subject::Cluster, "/b".into()) }
 }
 
-fn saved(series: &Series, time: u64, parts: Option<usize>) -> Saved {
+fn saved_snapshot(series: &Series, time: u64, parts: Option<usize>) -> ResticSnapshot {
     let tags = series.tags(Timestamp(time)).into_iter().chain(parts.map(Point::closing_tag)).collect();
-    Saved { id: format!("{time:08}"), hostname: "s1".into(), tags }
+    ResticSnapshot { id: format!("{time:08}"), hostname: "s1".into(), tags }
 }
 
 /// The volume `data` with one file, or none if it is empty. Its content differs from that of every other run.
@@ -34,19 +34,25 @@ struct History {
     series: Series,
     spec: Backup,
     status: Status,
-    snapshots: Vec<Saved>,
+    snapshots: Vec<ResticSnapshot>,
     now: u64,
 }
 
 impl History {
     fn new(subject: &str, keep: u32) -> Self {
-        Self { series: series(1, subject), spec: keeping(keep, [0; 3]), status: Status::default(), snapshots: Vec::new(), now: 0 }
+        Self {
+            series: series(1, subject),
+            spec: retention_spec(keep, [0; 3]),
+            status: Status::default(),
+            snapshots: Vec::new(),
+            now: 0,
+        }
     }
 
     fn run_on(&mut self, server: &str, parts: usize, mut volume: Option<VolumeStats>) {
         self.now += 1;
         volume.iter_mut().filter(|one| one.digest.is_empty()).for_each(|one| one.digest = self.now.to_string());
-        let mut snapshot = Saved { hostname: server.into(), ..saved(&self.series, self.now, Some(parts)) };
+        let mut snapshot = ResticSnapshot { hostname: server.into(), ..saved_snapshot(&self.series, self.now, Some(parts)) };
         snapshot.tags.extend(VolumeStats::tags(volume.as_slice()));
         self.snapshots.push(snapshot);
         self.prune(self.now);
@@ -63,21 +69,21 @@ impl History {
         self.status.held = expiry.held;
     }
 
-    fn kept(&self) -> Vec<u64> {
-        Point::all(&self.snapshots).iter().map(|point| point.time.0).collect()
+    fn retained_times(&self) -> Vec<u64> {
+        Point::from_snapshots(&self.snapshots).iter().map(|point| point.time.0).collect()
     }
 
-    fn held(&self) -> Vec<(u64, Loss)> {
+    fn holds(&self) -> Vec<(u64, Loss)> {
         self.status.held.iter().map(|hold| (hold.time.0, hold.loss)).collect()
     }
 }
 
 #[test]
-fn expiry_spares_what_is_foreign_proven_or_the_newest_complete() {
-    let (own, spec) = (series(1, "cluster"), keeping(1, [0; 3]));
-    let foreign = [Saved::default(), saved(&series(2, "cluster"), 1, Some(1))];
+fn foreign_proven_and_newest_complete_points_do_not_expire() {
+    let (own, spec) = (series(1, "cluster"), retention_spec(1, [0; 3]));
+    let foreign = [ResticSnapshot::default(), saved_snapshot(&series(2, "cluster"), 1, Some(1))];
     let runs = [(2, Some(1)), (3, Some(1)), (4, Some(1)), (5, Some(2)), (6, Some(2)), (7, None)];
-    let all = [&foreign[..], &runs.map(|(time, parts)| saved(&own, time, parts))].concat();
+    let all = [&foreign[..], &runs.map(|(time, parts)| saved_snapshot(&own, time, parts))].concat();
     let status = Status { proven_point: Some("00000002".into()), ..Status::default() };
     let expiry = Retention { series: &own, spec: &spec, status: &status, now: Timestamp(9) }.apply(&all);
     assert_eq!(expiry.expired, ["00000003", "00000005", "00000007"]);
@@ -86,21 +92,21 @@ fn expiry_spares_what_is_foreign_proven_or_the_newest_complete() {
 #[test]
 fn points_from_the_future_displace_no_others() {
     let mut history = History::new("volume/data", 2);
-    history.snapshots = [900, 901].map(|time| saved(&history.series, time, Some(1))).to_vec();
+    history.snapshots = [900, 901].map(|time| saved_snapshot(&history.series, time, Some(1))).to_vec();
     history.run(vec![volume(1, 5); 3]);
-    assert_eq!(history.kept(), [2, 3, 900, 901]);
+    assert_eq!(history.retained_times(), [2, 3, 900, 901]);
 }
 
 #[test]
 fn a_hold_lasts_after_the_volume_has_filled_up_again_and_until_it_is_released() {
     let mut history = History::new("volume/data", 1);
     history.run([5 << 20, 6 << 20, 100, 100].map(|size| volume(1, size)));
-    assert_eq!((history.kept(), history.held()), (vec![2, 4], vec![(2, Loss::Emptied)]));
+    assert_eq!((history.retained_times(), history.holds()), (vec![2, 4], vec![(2, Loss::Emptied)]));
     history.run([7 << 20, 8 << 20].map(|size| volume(1, size)));
-    assert_eq!((history.kept(), history.held()), (vec![2, 4, 6], vec![(2, Loss::Emptied)]));
+    assert_eq!((history.retained_times(), history.holds()), (vec![2, 4, 6], vec![(2, Loss::Emptied)]));
     history.status.released = Some(Timestamp(2));
     history.run([volume(1, 8 << 20)]);
-    assert_eq!((history.kept(), history.held()), (vec![7], vec![]));
+    assert_eq!((history.retained_times(), history.holds()), (vec![7], vec![]));
 }
 
 #[test]
@@ -110,33 +116,33 @@ fn edits_moves_and_restores_hold_nothing() {
     let recorded = |born| VolumeStats { record: Some(Timestamp(7)), digest: format!("at{born}"), ..volume(born, 1 << 18) };
     history.run([recorded(1)]);
     history.run_on("s2", 1, Some(recorded(2)));
-    assert_eq!((history.kept(), history.held()), (vec![6], vec![]));
+    assert_eq!((history.retained_times(), history.holds()), (vec![6], vec![]));
     history.run([volume(3, 0)]);
-    assert_eq!(history.held(), [(6, Loss::Replaced)]);
+    assert_eq!(history.holds(), [(6, Loss::Replaced)]);
     history.run([VolumeStats { digest: "at2".into(), ..volume(4, 1 << 18) }]);
-    assert_eq!((history.kept(), history.held()), (vec![8], vec![]));
+    assert_eq!((history.retained_times(), history.holds()), (vec![8], vec![]));
 }
 
 #[test]
 fn a_queue_holds_only_its_largest_and_its_newest_point() {
     let mut history = History::new("volume/data", 1);
     history.run([5, 0, 9, 0, 7, 0, 6, 0].map(|size| volume(1, size)));
-    assert_eq!(history.held(), [(3, Loss::Emptied), (7, Loss::Emptied)]);
+    assert_eq!(history.holds(), [(3, Loss::Emptied), (7, Loss::Emptied)]);
 }
 
 #[test]
-fn a_cluster_holds_a_deleted_volume_for_thirty_days_and_a_recreated_one_for_good() {
+fn a_cluster_holds_a_deleted_volume_for_thirty_days_and_a_recreated_one_forever() {
     for (is_recreated, held) in [(false, vec![]), (true, vec![(1, Loss::Replaced)])] {
         let mut history = History::new("cluster", 1);
         history.run([volume(1, 5)]);
         history.run_on("s2", 2, None);
-        assert_eq!(history.held(), [], "an incomplete point that lacks the server shows no loss");
+        assert_eq!(history.holds(), [], "an incomplete point that lacks the server shows no loss");
         history.run_on("s1", 1, None);
         history.prune(30 * DAY);
-        assert_eq!(history.held(), [(1, Loss::Gone)]);
+        assert_eq!(history.holds(), [(1, Loss::Gone)]);
         history.run_on("s2", 1, is_recreated.then(|| volume(2, 0)));
         history.prune(31 * DAY);
-        assert_eq!(history.held(), held);
+        assert_eq!(history.holds(), held);
     }
 }
 
@@ -178,14 +184,14 @@ fn times() -> impl Strategy<Value = Vec<Timestamp>> {
 }
 
 fn policies() -> impl Strategy<Value = Backup> {
-    (1..4u32, [0..9u32, 0..6u32, 0..6u32]).prop_map(|(keep, periods)| keeping(keep, periods))
+    (1..4u32, [0..9u32, 0..6u32, 0..6u32]).prop_map(|(keep, periods)| retention_spec(keep, periods))
 }
 
 proptest! {
     #[test]
     fn the_policy_keeps_what_restic_would_keep(times in times(), spec in policies()) {
         let expected: BTreeSet<_> = times.iter().copied().filter(|time| restic_keeps(*time, &times, &spec)).collect();
-        prop_assert_eq!(by_policy(&times, &spec), expected);
+        prop_assert_eq!(retained_by_policy(&times, &spec), expected);
     }
 
     #[test]
@@ -193,9 +199,9 @@ proptest! {
         let mut kept = BTreeSet::new();
         for time in times.iter().rev() {
             kept.insert(*time);
-            kept = by_policy(&kept.into_iter().rev().collect::<Vec<_>>(), &spec);
+            kept = retained_by_policy(&kept.into_iter().rev().collect::<Vec<_>>(), &spec);
         }
-        prop_assert_eq!(kept, by_policy(&times, &spec));
+        prop_assert_eq!(kept, retained_by_policy(&times, &spec));
     }
 
     /// Each step may replace the volume, and leaves it empty or with data.
@@ -209,10 +215,10 @@ proptest! {
             let losses = (1u64..).zip(runs.windows(2)).filter(|(_, pair)| pair[0].1 > 0 && (pair[0].0 != pair[1].0 || pair[1].1 == 0));
             let (replaced, emptied): (Vec<_>, Vec<_>) = losses.partition(|(_, pair)| pair[0].0 != pair[1].0);
             for (time, _) in replaced.iter().chain(emptied.last()) {
-                prop_assert!(history.kept().contains(time), "point {} expired", time);
-                prop_assert!(history.held().iter().any(|(held, _)| held == time), "point {} has no warning", time);
+                prop_assert!(history.retained_times().contains(time), "point {} expired", time);
+                prop_assert!(history.holds().iter().any(|(held, _)| held == time), "point {} has no warning", time);
             }
-            prop_assert!(history.kept().len() <= keep as usize + 2 * history.held().len());
+            prop_assert!(history.retained_times().len() <= keep as usize + 2 * history.holds().len());
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Finds new backends that name no job, container or service.
 
-use super::{service_of, workload_of};
+use super::{service_name, workload_name};
 use crate::workload;
 use api::{
-    Name, Snapshot,
-    noun::{Site, Spec, backend::Place, webserver::Destination},
+    ClusterState, Name,
+    noun::{Site, Spec, backend::BackendTarget, webserver::Destination},
 };
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 #[derive(Debug, PartialEq, Eq)]
 pub struct MissingBackend<'a> {
     /// The backend.
-    pub place: Place,
+    pub place: BackendTarget,
     /// The name in it.
     pub name: String,
     /// Whether it names a service. Otherwise it names a job or a container.
@@ -31,29 +31,29 @@ enum Reference {
 }
 
 /// None: the backend is an IP address or a name outside the cluster.
-fn reference(snapshot: &Snapshot, place: &Place) -> Option<Reference> {
+fn reference(state: &ClusterState, place: &BackendTarget) -> Option<Reference> {
     match place {
-        Place::Address(_) => None,
-        Place::Job(name, _) => Some(Reference::Workload(name.to_string())),
-        Place::Service(name, _) => Some(Reference::Service(name.to_string())),
-        Place::Host(host, _) => match service_of(host) {
+        BackendTarget::Address(_) => None,
+        BackendTarget::Job(name, _) => Some(Reference::Workload(name.to_string())),
+        BackendTarget::Service(name, _) => Some(Reference::Service(name.to_string())),
+        BackendTarget::Host(host, _) => match service_name(host) {
             Some(service) => Some(Reference::Service(service.to_string())),
-            None => workload_of(snapshot, host).map(|name| Reference::Workload(name.to_owned())),
+            None => workload_name(state, host).map(|name| Reference::Workload(name.to_owned())),
         },
     }
 }
 
-fn places(site: &Site) -> impl Iterator<Item = (&str, Place)> {
+fn site_targets(site: &Site) -> impl Iterator<Item = (&str, BackendTarget)> {
     site.destinations()
         .filter_map(|(path, to)| if let Destination::Backend(backend) = to { Some((path, backend.place)) } else { None })
 }
 
 /// The backends that refer to something which their balancer, site or path did not refer to before.
-fn added(snapshot: &Snapshot, spec: &Spec, before: Option<&Spec>) -> Vec<(Place, Reference)> {
-    let new = |now: Vec<(&str, Place)>, old: Vec<(&str, Place)>| -> Vec<(Place, Reference)> {
+fn added_backends(state: &ClusterState, spec: &Spec, before: Option<&Spec>) -> Vec<(BackendTarget, Reference)> {
+    let new = |now: Vec<(&str, BackendTarget)>, old: Vec<(&str, BackendTarget)>| -> Vec<(BackendTarget, Reference)> {
         let old: BTreeSet<_> =
-            old.iter().filter_map(|(path, place)| Some((path.to_string(), reference(snapshot, place)?))).collect();
-        let now = now.into_iter().filter_map(|(path, place)| Some(((path.to_owned(), reference(snapshot, &place)?), place)));
+            old.iter().filter_map(|(path, place)| Some((path.to_string(), reference(state, place)?))).collect();
+        let now = now.into_iter().filter_map(|(path, place)| Some(((path.to_owned(), reference(state, &place)?), place)));
         now.filter(|(route, _)| !old.contains(route)).map(|((_, reference), place)| (place, reference)).collect()
     };
     let balanced = |spec: Option<&Spec>| match spec {
@@ -66,21 +66,21 @@ fn added(snapshot: &Snapshot, spec: &Spec, before: Option<&Spec>) -> Vec<(Place,
         _ => (site, None),
     });
     let changed = sites.filter(|(site, old)| Some(*site) != *old);
-    changed.flat_map(|(site, old)| new(places(site).collect(), old.into_iter().flat_map(places).collect())).collect()
+    changed.flat_map(|(site, old)| new(site_targets(site).collect(), old.into_iter().flat_map(site_targets).collect())).collect()
 }
 
 /// The first backend that `spec` adds to `before`, and that names nothing in the cluster nor one of the `registered` services.
 ///
 /// A stopped container, a job without instances and a service without healthy instances all exist.
 pub fn missing_backend<'a>(
-    snapshot: &'a Snapshot,
+    state: &'a ClusterState,
     registered: impl Iterator<Item = &'a str>,
     spec: &Spec,
     before: Option<&Spec>,
 ) -> Option<MissingBackend<'a>> {
-    let added = Some(added(snapshot, spec, before)).filter(|added| !added.is_empty())?;
+    let added = Some(added_backends(state, spec, before)).filter(|added| !added.is_empty())?;
     let (mut workloads, mut aliases, mut services) = (BTreeSet::new(), BTreeSet::new(), registered.collect::<BTreeSet<_>>());
-    for workload in workload::expand(snapshot) {
+    for workload in workload::workloads(state) {
         let template = workload.template();
         let attached = template.attachments.iter().flat_map(|attachment| &attachment.aliases);
         workloads.insert(workload.name.as_str());
@@ -92,7 +92,7 @@ pub fn missing_backend<'a>(
     added.into_iter().find_map(|(place, reference)| {
         let (name, is_service, known, other) = match reference {
             Reference::Service(name) => (name, true, &services, &workloads),
-            Reference::Workload(name) if matches!(place, Place::Job(..)) => (name, false, &workloads, &services),
+            Reference::Workload(name) if matches!(place, BackendTarget::Job(..)) => (name, false, &workloads, &services),
             Reference::Workload(name) => (name, false, &hosts, &services),
         };
         let is_other_kind = other.contains(name.as_str());
@@ -107,8 +107,8 @@ mod tests {
 
     fn missing(kind: &str, spec: &Value, before: Option<&Value>) -> Option<String> {
         let parse = |spec: &Value| serde_json::from_value::<Spec>(json!({"kind": kind, "spec": spec})).unwrap();
-        let snapshot = Snapshot::default();
-        missing_backend(&snapshot, ["shop"].into_iter(), &parse(spec), before.map(parse).as_ref()).map(|missing| missing.name)
+        let state = ClusterState::default();
+        missing_backend(&state, ["shop"].into_iter(), &parse(spec), before.map(parse).as_ref()).map(|missing| missing.name)
     }
 
     #[test]

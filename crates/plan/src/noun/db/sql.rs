@@ -6,7 +6,7 @@ use api::noun::Db;
 use ipnet::Ipv4Net;
 
 /// The user that a replica connects as.
-const REPLICA: &str = "roost_replica";
+const REPLICA_USER: &str = "roost_replica";
 
 /// MariaDB's own rule about who connects from where: the statement that it runs for each new connection. `replica` is the subnet of the
 /// replica's server.
@@ -20,7 +20,7 @@ pub fn init_connect(spec: &Db, replica: Option<Ipv4Net>) -> String {
             range.broadcast()
         )
     };
-    let replica = replica.map(|range| format!("CURRENT_USER() = '{REPLICA}@%' AND {}", within(&range)));
+    let replica = replica.map(|range| format!("CURRENT_USER() = '{REPLICA_USER}@%' AND {}", within(&range)));
     let allowed: String = spec.allow.iter().map(within).chain(replica).map(|one| format!(" OR {one}")).collect();
     format!(
         "IF (USER() LIKE '%@localhost'{allowed}) IS NOT TRUE THEN SIGNAL SQLSTATE '28000' SET MESSAGE_TEXT = 'address not allowed'; END IF"
@@ -31,7 +31,7 @@ pub fn init_connect(spec: &Db, replica: Option<Ipv4Net>) -> String {
 pub fn mysql(spec: &Db) -> String {
     let mut text = "CREATE TABLE IF NOT EXISTS roost_users (user VARCHAR(32) PRIMARY KEY) ENGINE = InnoDB;\n".to_owned();
     text.extend(spec.databases.iter().map(|database| format!("CREATE DATABASE IF NOT EXISTS `{database}`;\n")));
-    let users: Vec<&str> = spec.users.keys().map(String::as_str).chain(spec.replica.as_ref().map(|_| REPLICA)).collect();
+    let users: Vec<&str> = spec.users.keys().map(String::as_str).chain(spec.replica.as_ref().map(|_| REPLICA_USER)).collect();
     text.extend(users.iter().map(|user| {
         format!(
             "INSERT IGNORE INTO roost_users VALUES ('{user}');\nCREATE USER IF NOT EXISTS `{user}` ACCOUNT LOCK;\n\
@@ -39,8 +39,9 @@ pub fn mysql(spec: &Db) -> String {
         )
     }));
     if spec.replica.is_some() {
-        text +=
-            &format!("GRANT REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, EVENT, TRIGGER ON *.* TO {REPLICA};\n");
+        text += &format!(
+            "GRANT REPLICATION SLAVE, BINLOG MONITOR, RELOAD, SELECT, SHOW VIEW, EVENT, TRIGGER ON *.* TO {REPLICA_USER};\n"
+        );
     }
     for (user, own) in &spec.users {
         // In a grant, `_` stands for any character.
@@ -49,16 +50,16 @@ pub fn mysql(spec: &Db) -> String {
         );
         let stale = format!(
             "SELECT db FROM db WHERE user = '{user}' AND host = '%' AND REPLACE(db, '\\\\', '') NOT IN {}",
-            list(&own.databases)
+            in_list(&own.databases)
         );
         text += &for_each(&stale, &format!("CONCAT('REVOKE ALL ON `', found.db, '`.* FROM `{user}`')"));
     }
-    let stale = format!("SELECT user FROM roost_users WHERE user NOT IN {}", list(&users));
+    let stale = format!("SELECT user FROM roost_users WHERE user NOT IN {}", in_list(&users));
     text + &for_each(&stale, "CONCAT('ALTER USER IF EXISTS `', found.user, '` ACCOUNT LOCK')")
 }
 
 /// A list for `IN`, which takes no empty one.
-fn list(names: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
+fn in_list(names: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
     format!("(''{})", names.into_iter().map(|name| format!(", '{name}'")).collect::<String>())
 }
 
@@ -66,7 +67,7 @@ fn for_each(query: &str, statement: &str) -> String {
     format!("DELIMITER //\nFOR found IN ({query}) DO EXECUTE IMMEDIATE {statement}; END FOR //\nDELIMITER ;\n")
 }
 
-fn role(name: &str, rights: &str) -> String {
+fn ensure_role(name: &str, rights: &str) -> String {
     format!("SELECT 'CREATE ROLE \"{name}\"' WHERE to_regrole('\"{name}\"') IS NULL \\gexec\nALTER ROLE \"{name}\" {rights};\n")
 }
 
@@ -75,11 +76,11 @@ pub fn postgresql(spec: &Db) -> String {
     // The script reads the first line, and takes over those of these databases that an administrator has created.
     let names: Vec<&str> = spec.databases.iter().map(String::as_str).collect();
     let mut text = format!("-- databases: {}\n", names.join(" "));
-    text += &[role(REPLICA, "LOGIN REPLICATION"), role("roost_users", "NOLOGIN")].concat();
+    text += &[ensure_role(REPLICA_USER, "LOGIN REPLICATION"), ensure_role("roost_users", "NOLOGIN")].concat();
     // A client of the template blocks new databases, and what it leaves there would be in them.
     text += "REVOKE ALL ON DATABASE template1 FROM PUBLIC;\n";
     for database in &spec.databases {
-        text += &role(&format!("roost_owner_{database}"), "NOLOGIN");
+        text += &ensure_role(&format!("roost_owner_{database}"), "NOLOGIN");
         text += &format!(
             "SELECT 'CREATE DATABASE \"{database}\" OWNER \"roost_owner_{database}\"' \
              WHERE NOT EXISTS (SELECT FROM pg_database WHERE datname = '{database}') \\gexec\n\
@@ -91,18 +92,18 @@ pub fn postgresql(spec: &Db) -> String {
              FROM pg_auth_members WHERE pg_get_userbyid(roleid) LIKE 'roost\\_%' \
              AND member IN (SELECT member FROM pg_auth_members WHERE roleid = 'roost_users'::regrole) \\gexec\n";
     for (user, own) in &spec.users {
-        text += &format!("{}GRANT roost_users TO \"{user}\";\n", role(user, "LOGIN"));
+        text += &format!("{}GRANT roost_users TO \"{user}\";\n", ensure_role(user, "LOGIN"));
         text.extend(own.databases.iter().map(|database| {
             let owner = format!("\"roost_owner_{database}\"");
             format!("GRANT {owner} TO \"{user}\";\nALTER ROLE \"{user}\" IN DATABASE \"{database}\" SET role TO {owner};\n")
         }));
     }
-    text + "COMMIT;\n" + &slot(spec.replica.is_some())
+    text + "COMMIT;\n" + &replication_slot(spec.replica.is_some())
 }
 
 /// The slot that keeps the log for the replica. One that has lost its log is made anew, for the next replica.
-fn slot(is_wanted: bool) -> String {
-    let slot = format!("FROM pg_replication_slots WHERE slot_name = '{REPLICA}'");
+fn replication_slot(is_wanted: bool) -> String {
+    let slot = format!("FROM pg_replication_slots WHERE slot_name = '{REPLICA_USER}'");
     if !is_wanted {
         return format!(
             "SELECT pg_terminate_backend(active_pid, 5000) {slot};\nSELECT pg_drop_replication_slot(slot_name) {slot};\n"
@@ -110,7 +111,7 @@ fn slot(is_wanted: bool) -> String {
     }
     format!(
         "SELECT pg_drop_replication_slot(slot_name) {slot} AND wal_status = 'lost';\n\
-         SELECT pg_create_physical_replication_slot('{REPLICA}', true) WHERE NOT EXISTS (SELECT {slot});\n"
+         SELECT pg_create_physical_replication_slot('{REPLICA_USER}', true) WHERE NOT EXISTS (SELECT {slot});\n"
     )
 }
 
@@ -120,6 +121,6 @@ const LOCAL_RULES: &str = "local roost_scratch roost_loader trust\nlocal all all
 /// PostgreSQL's own rules about who connects from where.
 pub fn hba(spec: &Db, replica: Option<Ipv4Net>) -> String {
     let clients = spec.allow.iter().map(|range| format!("host all all {range} scram-sha-256\n"));
-    let replica = replica.map(|range| format!("host replication {REPLICA} {range} scram-sha-256\n"));
+    let replica = replica.map(|range| format!("host replication {REPLICA_USER} {range} scram-sha-256\n"));
     std::iter::once(LOCAL_RULES.to_owned()).chain(clients).chain(replica).collect()
 }

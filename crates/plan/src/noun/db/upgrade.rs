@@ -4,9 +4,9 @@
 //! version, the primary then restarts without a network, and the helper converts a copy of its data. The firewall keeps clients out until
 //! the new version is healthy, so a failure in any phase can return to the old data without losing a write.
 
-use super::{is_serving, part_name, report};
+use super::{current_report, is_ready, part_name};
 use api::{
-    Error, Name, Result, Snapshot, Span, Timestamp,
+    ClusterState, Error, Name, Result, Span, Timestamp,
     noun::{
         Db, Record, Spec,
         db::{Previous, Upgrade, UpgradeAction, UpgradePhase},
@@ -24,12 +24,12 @@ pub fn upgrade_helper(name: &Name) -> Result<Name> {
 }
 
 /// Starts the upgrade that a changed image asks for, or carries out the requested action. Refuses changes that would disturb an upgrade.
-pub(super) fn admit(snapshot: &Snapshot, record: &Record, mut spec: Db, before: &Db) -> Result<Db> {
+pub(super) fn admit(state: &ClusterState, record: &Record, mut spec: Db, before: &Db) -> Result<Db> {
     let (name, action) = (&record.name, spec.upgrades.action);
     spec.upgrades = before.upgrades.clone();
     if let Some(upgrade) = before.upgrades.active() {
         spec.upgrades.action = action;
-        return admit_during(name, upgrade, spec, before);
+        return admit_during_upgrade(name, upgrade, spec, before);
     }
     if spec.server != before.server {
         // The old version's data stays behind on the old primary's server.
@@ -38,18 +38,18 @@ pub(super) fn admit(snapshot: &Snapshot, record: &Record, mut spec: Db, before: 
     match action {
         Some(UpgradeAction::Cancel) => Err(Error::conflict(format!("no upgrade of {name} is running"))),
         Some(UpgradeAction::Rollback) => roll_back(record, spec),
-        Some(UpgradeAction::Finalize) if !is_serving(snapshot, name) => Err(not_ready(name, before)),
+        Some(UpgradeAction::Finalize) if !is_ready(state, name) => Err(not_ready(name, before)),
         Some(UpgradeAction::Finalize) => {
             let latest = Some(new_upgrade(record.changed, &spec, UpgradePhase::Finalized));
             (spec.upgrades.latest, spec.upgrades.previous) = (latest, None);
             Ok(spec)
         }
         None if spec.image.digest == before.image.digest => Ok(spec),
-        None => begin(snapshot, record, spec, before),
+        None => start_upgrade(state, record, spec, before),
     }
 }
 
-fn admit_during(name: &Name, upgrade: &Upgrade, mut spec: Db, before: &Db) -> Result<Db> {
+fn admit_during_upgrade(name: &Name, upgrade: &Upgrade, mut spec: Db, before: &Db) -> Result<Db> {
     if spec.image.digest == upgrade.image.digest {
         spec.image = before.image.clone();
     }
@@ -76,17 +76,17 @@ fn not_ready(name: &Name, db: &Db) -> Error {
     Error::conflict(format!("{name} is not ready")).hint(format!("see: roost why {name}"))
 }
 
-fn begin(snapshot: &Snapshot, record: &Record, mut spec: Db, before: &Db) -> Result<Db> {
+fn start_upgrade(state: &ClusterState, record: &Record, mut spec: Db, before: &Db) -> Result<Db> {
     let name = &record.name;
-    let is_crashing = report(snapshot, name)
-        .is_some_and(|report| !report.serves() && (is_down(report.phase) || report.exit_code.is_some_and(|code| code != 0)));
+    let is_crashing = current_report(state, name)
+        .is_some_and(|report| !report.is_ready() && (is_down(report.phase) || report.exit_code.is_some_and(|code| code != 0)));
     if is_crashing && !before.stopped {
         // Another image may be the repair. The container refuses data that its engine cannot read.
         spec.history.upgrades += 1;
         spec.upgrades.latest = Some(new_upgrade(record.changed, &spec, UpgradePhase::Done));
         return Ok(spec);
     }
-    if spec.stopped || spec.server != before.server || !is_serving(snapshot, name) {
+    if spec.stopped || spec.server != before.server || !is_ready(state, name) {
         return Err(not_ready(name, before));
     }
     spec.upgrades.latest = Some(new_upgrade(record.changed, &spec, UpgradePhase::Checking));
@@ -118,8 +118,8 @@ const fn is_down(phase: Phase) -> bool {
 }
 
 /// Why a container does not run, if it has failed.
-fn crash(snapshot: &Snapshot, container: &Name) -> Option<String> {
-    let report = report(snapshot, container).filter(|report| is_down(report.phase))?;
+fn crash_message(state: &ClusterState, container: &Name) -> Option<String> {
+    let report = current_report(state, container).filter(|report| is_down(report.phase))?;
     let lines: Vec<&str> = report.message.iter().chain(&report.last_lines).map(String::as_str).collect();
     Some(format!("{container} does not start\n{}", lines.join("\n")))
 }
@@ -127,25 +127,25 @@ fn crash(snapshot: &Snapshot, container: &Name) -> Option<String> {
 /// The instance after the next step of its running upgrade, or None if there is no step to take now.
 ///
 /// `helper_state` is the output of the helper's `upgrade_state`: a word, followed by lines with a message or with settings.
-pub fn advance_upgrade(snapshot: &Snapshot, record: &Record, helper_state: Option<&str>, now: Timestamp) -> Option<Db> {
+pub fn advance_upgrade(state: &ClusterState, record: &Record, helper_state: Option<&str>, now: Timestamp) -> Option<Db> {
     let Spec::Db(db) = &record.spec else { return None };
     let (name, upgrade) = (&record.name, db.upgrades.active()?);
-    if upgrade.phase == UpgradePhase::Starting && is_serving(snapshot, name) {
+    if upgrade.phase == UpgradePhase::Starting && is_ready(state, name) {
         return Some(complete(db.clone(), upgrade, now));
     }
-    let is_lost = !snapshot.servers.contains_key(&db.server) || snapshot.liveness(&db.server) == Liveness::Lost;
+    let is_lost = !state.servers.contains_key(&db.server) || state.liveness(&db.server) == Liveness::Lost;
     let is_late = upgrade.phase != UpgradePhase::Converting && now > record.changed.after(STEP_TIMEOUT);
     let failure = (is_lost.then(|| format!("server {} does not answer", db.server)))
-        .or_else(|| crash(snapshot, name))
-        .or_else(|| crash(snapshot, &upgrade_helper(name).ok()?).filter(|_| upgrade.phase != UpgradePhase::Starting))
+        .or_else(|| crash_message(state, name))
+        .or_else(|| crash_message(state, &upgrade_helper(name).ok()?).filter(|_| upgrade.phase != UpgradePhase::Starting))
         .or_else(|| is_late.then(|| format!("the upgrade made no progress for {STEP_TIMEOUT}")));
     match failure {
         Some(reason) => Some(fail(db.clone(), reason.trim())),
-        None => follow_helper(db.clone(), helper_state?).filter(|next| next != db),
+        None => apply_helper_state(db.clone(), helper_state?).filter(|next| next != db),
     }
 }
 
-fn follow_helper(mut db: Db, state: &str) -> Option<Db> {
+fn apply_helper_state(mut db: Db, state: &str) -> Option<Db> {
     let (word, text) = state.split_once('\n')?;
     let upgrade = db.upgrades.latest.as_mut()?;
     let (phase, message) = match (upgrade.phase, word) {
@@ -200,11 +200,11 @@ mod tests {
 
     #[test]
     fn a_major_upgrade_changes_the_image_and_the_replica_only_at_its_end() {
-        assert_eq!(follow_helper(checking(), "converted\n"), None, "the primary still takes writes");
-        let converting = follow_helper(checking(), "checked\nstopping\n").unwrap();
+        assert_eq!(apply_helper_state(checking(), "converted\n"), None, "the primary still takes writes");
+        let converting = apply_helper_state(checking(), "checked\nstopping\n").unwrap();
         assert_eq!(phase(&converting), (UpgradePhase::Converting, 1));
-        assert_eq!(follow_helper(converting.clone(), "checked\nstopping\n"), None);
-        let starting = follow_helper(converting, "converted\ncollation_server=a\n").unwrap();
+        assert_eq!(apply_helper_state(converting.clone(), "checked\nstopping\n"), None);
+        let starting = apply_helper_state(converting, "converted\ncollation_server=a\n").unwrap();
         assert_eq!((phase(&starting), starting.image.name.as_str()), ((UpgradePhase::Starting, 2), "old"));
         let done = complete(starting.clone(), starting.upgrades.active().unwrap(), Timestamp(9));
         assert_eq!(
@@ -217,16 +217,16 @@ mod tests {
 
     #[test]
     fn a_failure_restarts_only_a_primary_that_has_stopped_serving() {
-        assert_eq!(phase(&follow_helper(checking(), "failed\nwhy\n").unwrap()), (UpgradePhase::Failed, 0));
-        let converting = follow_helper(checking(), "checked\n").unwrap();
-        assert_eq!(phase(&follow_helper(converting, "failed\nwhy\n").unwrap()), (UpgradePhase::Failed, 2));
+        assert_eq!(phase(&apply_helper_state(checking(), "failed\nwhy\n").unwrap()), (UpgradePhase::Failed, 0));
+        let converting = apply_helper_state(checking(), "checked\n").unwrap();
+        assert_eq!(phase(&apply_helper_state(converting, "failed\nwhy\n").unwrap()), (UpgradePhase::Failed, 2));
     }
 
     #[test]
     fn a_running_upgrade_admits_new_users_and_no_new_settings() {
         let (name, before) = ("db".parse().unwrap(), checking());
         let upgrade = before.upgrades.active().unwrap();
-        let admitted = |spec: Db| admit_during(&name, upgrade, spec, &before);
+        let admitted = |spec: Db| admit_during_upgrade(&name, upgrade, spec, &before);
         assert_eq!(admitted(Db { image: upgrade.image.clone(), ..checking() }).unwrap(), before);
         assert!(admitted(Db { databases: ["shop".to_owned()].into(), ..checking() }).is_ok());
         assert!(admitted(Db { settings: [("a".to_owned(), "1".to_owned())].into(), ..checking() }).is_err());

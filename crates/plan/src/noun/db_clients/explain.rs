@@ -1,12 +1,12 @@
 //! Describes which clients a database admits, and says when its firewall blocks one.
 
-use super::{databases, server_sources, sources, template};
+use super::{databases, instance_sources, server_sources, template};
 use api::{
-    Name, Snapshot, Target,
+    ClusterState, Name, Target,
     chain::{Link, Part},
     noun::{Db, DbClient, Kind, Spec},
     plan::{Owner, Placement, Wanted},
-    view::Why,
+    view::Explanation,
 };
 use ipnet::Ipv4Net;
 use std::net::Ipv4Addr;
@@ -30,12 +30,12 @@ pub(crate) struct Refusal {
 }
 
 /// Each entry of a database's list, with the containers that it stands for if that is known.
-fn entries(snapshot: &Snapshot, db: &Db) -> Vec<(String, Option<String>)> {
+fn entries(state: &ClusterState, db: &Db) -> Vec<(String, Option<String>)> {
     let of_range = |range: &Ipv4Net| {
-        if snapshot.cluster.as_ref().is_some_and(|cluster| range.contains(&cluster.range)) {
+        if state.cluster.as_ref().is_some_and(|cluster| range.contains(&cluster.range)) {
             return Some("containers on every server".to_owned());
         }
-        let inside = snapshot.servers.values().filter(|server| range.contains(&server.subnet));
+        let inside = state.servers.values().filter(|server| range.contains(&server.subnet));
         let names: Vec<&str> = inside.map(|server| server.name.as_str()).collect();
         (!names.is_empty()).then(|| format!("containers on {}", names.join(", ")))
     };
@@ -43,7 +43,7 @@ fn entries(snapshot: &Snapshot, db: &Db) -> Vec<(String, Option<String>)> {
         DbClient::Cluster => "containers on every server".to_owned(),
         DbClient::Network(name) => format!("containers in network {name}"),
         DbClient::Server(name) => format!("containers on {name}"),
-        DbClient::Job(name) if snapshot.jobs.contains_key(name) => format!("the instances of job {name}"),
+        DbClient::Job(name) if state.jobs.contains_key(name) => format!("the instances of job {name}"),
         DbClient::Job(name) => format!("a future job {name}"),
         DbClient::Container(name) | DbClient::Named(name) => format!("container {name}"),
     };
@@ -52,53 +52,54 @@ fn entries(snapshot: &Snapshot, db: &Db) -> Vec<(String, Option<String>)> {
 }
 
 /// The addresses that the firewall of a container or job admits. None: it has no firewall.
-fn firewall<'a>(snapshot: &'a Snapshot, name: &Name) -> Option<&'a [Ipv4Net]> {
-    let lone = snapshot.containers.get(name).map(|spec| &spec.template);
-    let template = lone.or_else(|| snapshot.jobs.get(name).map(|spec| &spec.template))?;
+fn firewall<'a>(state: &'a ClusterState, name: &Name) -> Option<&'a [Ipv4Net]> {
+    let lone = state.containers.get(name).map(|spec| &spec.template);
+    let template = lone.or_else(|| state.jobs.get(name).map(|spec| &spec.template))?;
     Some(template.allow.as_slice()).filter(|allow| !allow.is_empty())
 }
 
 /// The first of a client's addresses, if the firewall admits none of them.
-fn dropped(firewall: &[Ipv4Net], own: &[Ipv4Addr]) -> Option<Ipv4Addr> {
+fn blocked_address(firewall: &[Ipv4Net], own: &[Ipv4Addr]) -> Option<Ipv4Addr> {
     let is_admitted = own.iter().any(|address| firewall.iter().any(|range| range.contains(address)));
     own.first().copied().filter(|_| !is_admitted)
 }
 
-fn blocked_instance(snapshot: &Snapshot, firewall: &[Ipv4Net], owner: Owner<'_>, placement: &Placement) -> Option<Blocked> {
-    let address = dropped(firewall, &sources(snapshot, owner, placement)).filter(|_| placement.wanted == Wanted::Run)?;
+fn blocked_instance(state: &ClusterState, firewall: &[Ipv4Net], owner: Owner<'_>, placement: &Placement) -> Option<Blocked> {
+    let address =
+        blocked_address(firewall, &instance_sources(state, owner, placement)).filter(|_| placement.wanted == Wanted::Run)?;
     let client = match owner {
         Owner::Job(name) => DbClient::Job(name.clone()),
-        Owner::Container(name) => DbClient::Container(snapshot.owners.get(name).map_or(name, |(_, owner)| owner).clone()),
+        Owner::Container(name) => DbClient::Container(state.owners.get(name).map_or(name, |(_, owner)| owner).clone()),
     };
-    Some(Blocked { label: owner.instance(placement), address, client })
+    Some(Blocked { label: owner.instance_name(placement), address, client })
 }
 
 /// The instances that a target stands for: a container, one instance of a job, or all of them.
-pub(crate) fn instances<'a>(snapshot: &'a Snapshot, target: &'a Target) -> impl Iterator<Item = (Owner<'a>, &'a Placement)> {
-    snapshot.placements().filter(move |(owner, placement)| {
+pub(crate) fn instances<'a>(state: &'a ClusterState, target: &'a Target) -> impl Iterator<Item = (Owner<'a>, &'a Placement)> {
+    state.placements().filter(move |(owner, placement)| {
         let is_slot = target.slot.is_none_or(|slot| matches!(owner, Owner::Job(_)) && placement.slot == slot);
         *owner.name() == target.name && is_slot && target.server.as_ref().is_none_or(|server| *server == placement.server)
     })
 }
 
 /// Why the firewall of `container` drops connections of a server, a container or any instance of a job.
-pub(crate) fn refusal(snapshot: &Snapshot, container: &Name, client: &Target) -> Option<Refusal> {
-    let firewall = firewall(snapshot, container)?;
-    let Blocked { label, address, client } = match snapshot.servers.get(&client.name) {
+pub(crate) fn refusal(state: &ClusterState, container: &Name, client: &Target) -> Option<Refusal> {
+    let firewall = firewall(state, container)?;
+    let Blocked { label, address, client } = match state.servers.get(&client.name) {
         Some(server) => Blocked {
             label: server.name.to_string(),
-            address: dropped(firewall, &server_sources(server))?,
+            address: blocked_address(firewall, &server_sources(server))?,
             client: DbClient::Server(server.name.clone()),
         },
-        None => instances(snapshot, client).find_map(|(owner, at)| blocked_instance(snapshot, firewall, owner, at))?,
+        None => instances(state, client).find_map(|(owner, at)| blocked_instance(state, firewall, owner, at))?,
     };
-    let record = snapshot.owners.get(container).and_then(|(_, name)| snapshot.records.get(Kind::Db, name));
+    let record = state.owners.get(container).and_then(|(_, name)| state.records.get(Kind::Db, name));
     let (allowed, hint): (Vec<String>, _) = match record.map(|record| (&record.name, &record.spec)) {
         Some((name, Spec::Db(db))) => {
             let described = |(entry, meaning): (String, Option<String>)| {
                 meaning.map_or_else(|| entry.clone(), |meaning| format!("{entry} ({meaning})"))
             };
-            (entries(snapshot, db).into_iter().map(described).collect(), format!("roost db allow {name} --add {client}"))
+            (entries(state, db).into_iter().map(described).collect(), format!("roost db allow {name} --add {client}"))
         }
         _ => (firewall.iter().map(ToString::to_string).collect(), format!("add {address} to the allowed ranges of {container}")),
     };
@@ -108,35 +109,34 @@ pub(crate) fn refusal(snapshot: &Snapshot, container: &Name, client: &Target) ->
 }
 
 /// The same for the container at an address, in one sentence.
-pub(crate) fn refusal_at(snapshot: &Snapshot, address: Ipv4Addr, client: &Name) -> Option<String> {
-    let (owner, _) = snapshot.placements().find(|(_, placement)| placement.address == address)?;
-    let Refusal { message, hint } = refusal(snapshot, owner.name(), &Target { server: None, name: client.clone(), slot: None })?;
+pub(crate) fn refusal_at(state: &ClusterState, address: Ipv4Addr, client: &Name) -> Option<String> {
+    let (owner, _) = state.placements().find(|(_, placement)| placement.address == address)?;
+    let Refusal { message, hint } = refusal(state, owner.name(), &Target { server: None, name: client.clone(), slot: None })?;
     Some(format!("{message}; {hint}"))
 }
 
 /// Adds the databases that block a container or job to its explanation. Those that its template mentions come first.
-pub(crate) fn with_refusals(snapshot: &Snapshot, target: &Target, mut why: Why) -> Why {
-    let Some((owner, placement)) = instances(snapshot, target).next().filter(|_| !snapshot.owners.contains_key(&target.name))
-    else {
+pub(crate) fn with_refusals(state: &ClusterState, target: &Target, mut why: Explanation) -> Explanation {
+    let Some((owner, placement)) = instances(state, target).next().filter(|_| !state.owners.contains_key(&target.name)) else {
         return why;
     };
-    let text = template(snapshot, owner, placement).and_then(|own| serde_json::to_string(own.as_ref()).ok()).unwrap_or_default();
-    let mut names: Vec<&Name> = databases(snapshot).map(|(name, _)| name).collect();
+    let text = template(state, owner, placement).and_then(|own| serde_json::to_string(own.as_ref()).ok()).unwrap_or_default();
+    let mut names: Vec<&Name> = databases(state).map(|(name, _)| name).collect();
     names.sort_by_key(|name| !text.contains(name.as_str()));
-    let refusals = names.into_iter().filter_map(|name| refusal(snapshot, name, target)).take(EXAMPLES_MAX);
+    let refusals = names.into_iter().filter_map(|name| refusal(state, name, target)).take(EXAMPLES_MAX);
     why.facts.extend(refusals.map(|Refusal { message, hint }| format!("database {message}; if it is a client: {hint}")));
     why
 }
 
 /// The links of a database's firewall: each allowed entry, and last all other clients.
-pub(crate) fn links(snapshot: &Snapshot, name: &Name, db: &Db) -> Vec<Link> {
+pub(crate) fn links(state: &ClusterState, name: &Name, db: &Db) -> Vec<Link> {
     let link = |(entry, meaning): (String, Option<String>)| {
         Link::new(Part::Firewall, entry, format!("{}may connect", meaning.map(|meaning| meaning + " ").unwrap_or_default()))
     };
-    let unmanaged = snapshot.placements().filter(|(owner, _)| !snapshot.owners.contains_key(owner.name()));
-    let blocked = unmanaged.filter_map(|(owner, at)| blocked_instance(snapshot, firewall(snapshot, name)?, owner, at));
+    let unmanaged = state.placements().filter(|(owner, _)| !state.owners.contains_key(owner.name()));
+    let blocked = unmanaged.filter_map(|(owner, at)| blocked_instance(state, firewall(state, name)?, owner, at));
     let examples: Vec<String> = blocked.take(EXAMPLES_MAX).map(|one| format!("{} at {}", one.label, one.address)).collect();
     let examples = if examples.is_empty() { String::new() } else { format!(", such as {}", examples.join(", ")) };
     let others = Link::new(Part::Firewall, "others", format!("get no answer{examples}"));
-    entries(snapshot, db).into_iter().map(link).chain([others]).collect()
+    entries(state, db).into_iter().map(link).chain([others]).collect()
 }

@@ -18,7 +18,7 @@ pub fn trusted_file(options: &HttpOptions) -> Option<(String, String)> {
 }
 
 /// Rules that set `txn.scheme` and the source address to those of the client.
-pub fn client(options: &HttpOptions) -> Vec<String> {
+pub fn client_rules(options: &HttpOptions) -> Vec<String> {
     let mut rules = vec!["set-var(txn.scheme) ssl_fc,iif(https,http)".to_owned()];
     if let Some((file, _)) = trusted_file(options) {
         let trusted = format!("{{ src -f {file} }}");

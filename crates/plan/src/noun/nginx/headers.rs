@@ -3,7 +3,7 @@
 //! A block that has one `proxy_set_header`, `proxy_hide_header` or `add_header` inherits none of that kind, so each function writes a
 //! complete set.
 
-use super::trust::Trust;
+use super::trust::TrustedProxies;
 use api::noun::proxy::{CONNECT_TIMEOUT, HeaderRules, HttpOptions, IDLE_TIMEOUT, canonical};
 
 /// Headers that apps trust and that a client could write. Their spellings with underscores are removed too.
@@ -20,7 +20,7 @@ pub enum Module {
 
 impl Module {
     /// The first word of its directives.
-    pub const fn word(self) -> &'static str {
+    pub const fn directive_prefix(self) -> &'static str {
         match self {
             Self::Proxy => "proxy",
             Self::Grpc => "grpc",
@@ -29,7 +29,7 @@ impl Module {
 }
 
 /// The headers of requests to a backend. `prefix` is the path that was removed from the request.
-pub fn request(module: Module, trust: &Trust, rules: &HeaderRules, prefix: Option<&str>) -> String {
+pub fn request(module: Module, trust: &TrustedProxies, rules: &HeaderRules, prefix: Option<&str>) -> String {
     let scheme = trust.scheme();
     let mut own = vec![
         ("Host", "$host$asked_port"),
@@ -45,7 +45,7 @@ pub fn request(module: Module, trust: &Trust, rules: &HeaderRules, prefix: Optio
     own.retain(|(name, _)| rules.keys().all(|rule| canonical(rule) != canonical(name)));
     let own = own.into_iter().map(|(name, value)| (name, value.to_owned()));
     let asked = rules.iter().map(|(name, value)| (name.as_str(), value.as_deref().map_or_else(|| "''".to_owned(), quoted)));
-    let line = |name: &str, value: &str| format!("{}_set_header {name} {value};\n", module.word());
+    let line = |name: &str, value: &str| format!("{}_set_header {name} {value};\n", module.directive_prefix());
     let mut text = String::new();
     for (name, value) in own.chain(asked) {
         text += &line(name, &value);
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn a_rule_replaces_every_spelling_of_its_header() {
         let rules = [("x_real-ip".to_owned(), Some("a \"$b\" \\".to_owned()))].into();
-        let text = request(Module::Grpc, &Trust::default(), &rules, None);
+        let text = request(Module::Grpc, &TrustedProxies::default(), &rules, None);
         let lines: Vec<&str> = text.lines().filter(|line| line.to_lowercase().contains("real")).collect();
         let expected = [r#"x_real-ip "a \"${dollar}b\" \\";"#, "x-real-ip '';", "x-real_ip '';", "x_real_ip '';"];
         assert_eq!(lines, expected.map(|line| format!("grpc_set_header {line}")));

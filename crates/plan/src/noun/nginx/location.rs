@@ -4,7 +4,7 @@ use super::{
     Host, Route, block, fingerprint,
     headers::{self, Module},
     permanent_redirect,
-    trust::Trust,
+    trust::TrustedProxies,
     upstream::Upstream,
 };
 use api::noun::{proxy::HttpOptions, webserver::target_path};
@@ -18,7 +18,7 @@ pub struct Rewrite<'a> {
 
 impl<'a> Rewrite<'a> {
     /// The change that a route at this path makes, if any.
-    pub fn of(path: &'a str, route: &'a Route) -> Option<Self> {
+    pub fn for_route(path: &'a str, route: &'a Route) -> Option<Self> {
         let Route::Pool(pool) = route else { return None };
         let base = pool.path.as_deref()?.trim_end_matches('/');
         (path != base).then_some(Self { prefix: path, base })
@@ -39,7 +39,7 @@ impl<'a> Rewrite<'a> {
     }
 
     /// Makes the opposite change in the backend's redirects, unless the app has added the prefix itself.
-    fn redirects(self, trust: &Trust) -> String {
+    fn redirects(self, trust: &TrustedProxies) -> String {
         let Self { prefix, base } = self;
         let own = format!("{}://$host$asked_port", trust.scheme());
         let mut text = "proxy_redirect // //;\n".to_owned();
@@ -58,7 +58,7 @@ fn escaped(path: &str) -> String {
 }
 
 /// The locations of a host. `inherited` is the trust that the request headers of the `http` block were written for.
-pub fn all(host: &Host<'_>, trust: &Trust, inherited: &Trust) -> String {
+pub fn all(host: &Host<'_>, trust: &TrustedProxies, inherited: &TrustedProxies) -> String {
     let mut text = String::new();
     if host.routes.iter().all(|(path, _)| !path.is_empty()) {
         text += &block("location /", "return 404;\n");
@@ -69,7 +69,7 @@ pub fn all(host: &Host<'_>, trust: &Trust, inherited: &Trust) -> String {
             Route::Redirect(target) => redirect(host, path, target),
             Route::Pool(pool) if pool.members.is_empty() => "return 503;\n".to_owned(),
             Route::Pool(pool) => {
-                let (upstream, rewrite) = (Upstream::new(pool, &options, host.name), Rewrite::of(path, route));
+                let (upstream, rewrite) = (Upstream::new(pool, &options, host.name), Rewrite::for_route(path, route));
                 let prefix = rewrite.map(|rewrite| rewrite.prefix).filter(|prefix| !prefix.is_empty());
                 let is_inherited = upstream.module() == Module::Proxy
                     && trust == inherited
@@ -92,7 +92,7 @@ fn settings(options: &HttpOptions) -> String {
     timeouts.into_iter().chain(response).collect()
 }
 
-fn pass(upstream: &Upstream<'_>, rewrite: Option<Rewrite<'_>>, trust: &Trust) -> String {
+fn pass(upstream: &Upstream<'_>, rewrite: Option<Rewrite<'_>>, trust: &TrustedProxies) -> String {
     let Some(rewrite) = rewrite else { return upstream.pass("") };
     let uri = rewrite.variable();
     block(&format!("if ({uri} = '')"), "return 400;\n") + &rewrite.redirects(trust) + &upstream.pass(&uri)

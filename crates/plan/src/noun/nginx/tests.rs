@@ -17,7 +17,7 @@ fn https_servers(hosts: &[(&str, bool)]) -> Vec<String> {
     let summary = |server: &str| {
         Some(format!("{} {}", value(server, "server_name ")?, value(server, "ssl_certificate ").unwrap_or("refused".to_owned())))
     };
-    text.split("\nserver {").filter(|server| server.contains(HTTPS)).filter_map(summary).collect()
+    text.split("\nserver {").filter(|server| server.contains(LISTEN_HTTPS)).filter_map(summary).collect()
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn every_host_below_a_wildcard_with_a_certificate_has_its_own_https_server() {
 
 #[test]
 fn connections_are_shared_only_between_routes_that_verify_alike() {
-    let member = Member { at: "10.0.0.1:443".to_owned(), label: None, weight: 1, vacant: false };
+    let member = Member { target: "10.0.0.1:443".to_owned(), label: None, weight: 1, vacant: false };
     let pass = |scheme, options: &HttpOptions| {
         let pool = Pool { members: vec![member.clone()], scheme, path: None };
         Upstream::new(&pool, options, "a.example").pass("").rsplit("://").next().map(str::to_owned)

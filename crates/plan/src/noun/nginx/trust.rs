@@ -5,14 +5,14 @@ use ipnet::IpNet;
 
 /// A set of trusted proxies. Each set has its own variables, which are named after its ranges.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Trust {
+pub struct TrustedProxies {
     ranges: Vec<IpNet>,
     id: String,
 }
 
-impl Trust {
+impl TrustedProxies {
     /// The union of these lists.
-    pub fn of(lists: &[&[IpNet]]) -> Self {
+    pub fn from_lists(lists: &[&[IpNet]]) -> Self {
         let ranges = IpNet::aggregate(&lists.concat());
         let text: String = ranges.iter().map(|range| format!("{range} ")).collect();
         Self { id: format!("{:016x}", fingerprint(text.as_bytes())), ranges }

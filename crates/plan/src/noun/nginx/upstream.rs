@@ -32,9 +32,9 @@ impl<'a> Upstream<'a> {
         let (scheme, tls) = if self.relays_all {
             (if self.pool.scheme.is_grpc() { "grpc" } else { "http" }, String::new())
         } else {
-            (self.pool.scheme.word(), self.tls(None))
+            (self.pool.scheme.as_str(), self.tls(None))
         };
-        format!("{tls}{}_pass {scheme}://{}{uri};\n", self.module().word(), self.name())
+        format!("{tls}{}_pass {scheme}://{}{uri};\n", self.module().directive_prefix(), self.name())
     }
 
     /// The `upstream` block and those of its relays. Equal blocks have equal names.
@@ -54,7 +54,7 @@ impl<'a> Upstream<'a> {
 
     /// Routes with the same name share open connections. So the name depends on the protocol and on how a connection was verified.
     fn name(&self) -> String {
-        let identity = format!("{}{}{}", self.pool.scheme.word(), self.tls(None), self.members());
+        let identity = format!("{}{}{}", self.pool.scheme.as_str(), self.tls(None), self.members());
         format!("pool{:016x}", fingerprint(identity.as_bytes()))
     }
 
@@ -62,7 +62,7 @@ impl<'a> Upstream<'a> {
     fn members(&self) -> String {
         let any = self.pool.members.iter().any(|member| !member.vacant);
         let line = |member: &Member| {
-            let at = self.relay(member).map_or_else(|| member.at.clone(), |body| socket(&body));
+            let at = self.relay(member).map_or_else(|| member.target.clone(), |body| socket(&body));
             let down = if member.vacant && any { " down" } else { "" };
             format!("server {at} weight={} max_fails=3 fail_timeout=3s{down};\n", member.weight)
         };
@@ -81,7 +81,7 @@ impl<'a> Upstream<'a> {
             lines.extend(["verify on".to_owned(), format!("verify_depth {CHAIN_DEPTH_MAX}")]);
             lines.push(format!("trusted_certificate {}", ca_file(ca)));
         }
-        lines.iter().map(|line| format!("{}_ssl_{line};\n", self.module().word())).collect()
+        lines.iter().map(|line| format!("{}_ssl_{line};\n", self.module().directive_prefix())).collect()
     }
 
     /// The body of a member's relay server, if it needs one.
@@ -93,12 +93,12 @@ impl<'a> Upstream<'a> {
         if member.address().is_some() && !self.relays_all {
             return None;
         }
-        let module = self.module().word();
-        let mut location = format!("set $backend {};\n{module}_set_header Host $host$asked_port;\n", member.at);
+        let module = self.module().directive_prefix();
+        let mut location = format!("set $backend {};\n{module}_set_header Host $host$asked_port;\n", member.target);
         if self.module() == Module::Proxy {
             location += "proxy_set_header Upgrade $asked_upgrade;\nproxy_set_header Connection $connection_upgrade;\n";
         }
-        location += &format!("{}{module}_pass {}://$backend;\n", self.tls(member.dns_name()), self.pool.scheme.word());
+        location += &format!("{}{module}_pass {}://$backend;\n", self.tls(member.dns_name()), self.pool.scheme.as_str());
         let timeouts = HttpOptions {
             idle_timeout: Some(IDLE_TIMEOUT_MAX),
             connect_timeout: self.options.connect_timeout,

@@ -27,19 +27,19 @@ const WITH_A_CAPABILITY: [(&str, &str); 14] = [
 ];
 
 /// Allowed by the profile to nobody. All others are allowed to everybody, some with certain arguments only.
-const TO_NOBODY: &str = "_sysctl add_key afs_syscall create_module file_getattr file_setattr get_kernel_syms getpmsg io_uring_enter
+const ALWAYS_DENIED: &str = "_sysctl add_key afs_syscall create_module file_getattr file_setattr get_kernel_syms getpmsg io_uring_enter
     io_uring_register io_uring_setup kexec_file_load kexec_load keyctl migrate_pages move_pages nfsservctl open_tree_attr pivot_root putpmsg
     query_module request_key security swapoff swapon sysfs tuxcall uprobe uselib userfaultfd ustat vserver";
 
 /// Where we differ: calls that we allow and the profile does not, and why.
-const WE_ALLOW: [(&str, &str); 4] = [
+const EXTRA_ALLOWED: [(&str, &str); 4] = [
     ("file_getattr file_setattr uprobe", "newer than the profile, which allows the older ways to the same: ioctl, uretprobe"),
     ("open_tree_attr", "newer than the profile; open_tree and mount_setattr in one, for who has these"),
     ("pivot_root", "who may mount reaches the same with mount and chroot; programs that make containers want it"),
     ("chroot", "without its capability the kernel refuses it itself"),
 ];
 
-fn lists(list: &str, call: &str) -> bool {
+fn is_listed(list: &str, call: &str) -> bool {
     list.split_whitespace().any(|one| one == call)
 }
 
@@ -48,25 +48,25 @@ fn bit(capability: &str) -> u64 {
 }
 
 fn profile_allows(call: &str, held: u64) -> bool {
-    let mut with = WITH_A_CAPABILITY.iter().filter(|(_, calls)| lists(calls, call)).peekable();
-    !lists(TO_NOBODY, call) && (with.peek().is_none() || with.any(|(capability, _)| held & bit(capability) != 0))
+    let mut with = WITH_A_CAPABILITY.iter().filter(|(_, calls)| is_listed(calls, call)).peekable();
+    !is_listed(ALWAYS_DENIED, call) && (with.peek().is_none() || with.any(|(capability, _)| held & bit(capability) != 0))
 }
 
 /// Nothing, what containers have, that and one more of each, and everything.
-fn holders() -> Vec<u64> {
+fn capability_masks() -> Vec<u64> {
     let more = (0..CAPABILITIES.len()).map(|number| caps::DEFAULT | 1 << number);
     [0, caps::DEFAULT, ALL_CAPABILITIES].into_iter().chain(more).collect()
 }
 
 #[test]
-fn every_call_is_allowed_to_whom_docker_allows_it() {
+fn every_call_has_the_same_verdict_as_in_docker() {
     let (mut unexplained, mut used) = (Vec::new(), std::collections::BTreeSet::new());
-    for held in holders() {
-        let code = program_for(&X86_64, held, false);
+    for held in capability_masks() {
+        let code = compile_for(&X86_64, held, false);
         for call in syscalls::x86_64::Sysno::iter() {
-            let ours = run(&code, call.id().cast_unsigned(), X86_64.machine, [0; 6]) == ALLOW;
+            let ours = run(&code, call.id().cast_unsigned(), X86_64.arch, [0; 6]) == ALLOW;
             let theirs = profile_allows(call.name(), held);
-            let reason = WE_ALLOW.iter().position(|(calls, _)| ours && lists(calls, call.name()));
+            let reason = EXTRA_ALLOWED.iter().position(|(calls, _)| ours && is_listed(calls, call.name()));
             match reason {
                 _ if ours == theirs => {}
                 Some(reason) => drop(used.insert(reason)),
@@ -75,14 +75,14 @@ fn every_call_is_allowed_to_whom_docker_allows_it() {
         }
     }
     assert!(unexplained.is_empty(), "{unexplained:#?}");
-    assert_eq!(used.len(), WE_ALLOW.len(), "a difference is gone, and its line can go too");
+    assert_eq!(used.len(), EXTRA_ALLOWED.len(), "a difference is gone, and its line can go too");
 }
 
 /// What the profile says of a call's first argument.
-fn same_for(call: u32, held: u64, values: impl IntoIterator<Item = u32>, theirs: impl Fn(u32) -> bool) {
-    let code = program_for(&X86_64, held, false);
+fn assert_same_verdicts(call: u32, held: u64, values: impl IntoIterator<Item = u32>, theirs: impl Fn(u32) -> bool) {
+    let code = compile_for(&X86_64, held, false);
     for value in values {
-        let ours = run(&code, call, X86_64.machine, [u64::from(value), 0, 0, 0, 0, 0]) == ALLOW;
+        let ours = run(&code, call, X86_64.arch, [u64::from(value), 0, 0, 0, 0, 0]) == ALLOW;
         assert_eq!(ours, theirs(value), "call {call} with {value:#x}, held {held:x}");
     }
 }
@@ -90,25 +90,25 @@ fn same_for(call: u32, held: u64, values: impl IntoIterator<Item = u32>, theirs:
 #[test]
 fn arguments_decide_as_they_do_in_docker() {
     let bits = || (0..32).map(|bit| 1 << bit);
-    for held in holders() {
+    for held in capability_masks() {
         let admin = held & bit("SYS_ADMIN") != 0;
-        same_for(X86_64.clone, held, bits(), |flag| admin || flag & 0x7E02_0000 == 0);
+        assert_same_verdicts(X86_64.clone, held, bits(), |flag| admin || flag & 0x7E02_0000 == 0);
         let harmless = [0, 8, 0x20000, 0x20008, u32::MAX];
-        same_for(X86_64.personality, held, bits().chain(harmless), |value| harmless.contains(&value));
+        assert_same_verdicts(X86_64.personality, held, bits().chain(harmless), |value| harmless.contains(&value));
         // DECnet, Econet, ATM, IrDA, WANPIPE, ISDN, CAIF, ciphers, the hypervisor, and what there is not yet.
         let refused = [12, 19, 20, 23, 25, 34, 37, 38, 40];
-        same_for(X86_64.socket, held, 0..100, |family| family < 46 && !refused.contains(&family));
+        assert_same_verdicts(X86_64.socket, held, 0..100, |family| family < 46 && !refused.contains(&family));
     }
 }
 
 #[test]
-fn of_nodes_we_refuse_devices_and_docker_none() {
+fn device_nodes_are_denied_unlike_in_docker() {
     // There the device cgroup alone stands between a container and the disk whose node it has made.
     for (call, mode_argument) in X86_64.nodes {
         for (kind, allowed) in [(libc::S_IFIFO, true), (libc::S_IFREG, true), (libc::S_IFBLK, false), (libc::S_IFCHR, false)] {
             let mut arguments = [0; 6];
             arguments[*mode_argument as usize] = u64::from(kind | 0o600);
-            let says = |nodes| run(&program_for(&X86_64, caps::DEFAULT, nodes), *call, X86_64.machine, arguments);
+            let says = |nodes| run(&compile_for(&X86_64, caps::DEFAULT, nodes), *call, X86_64.arch, arguments);
             assert_eq!((says(false) == ALLOW, says(true)), (allowed, ALLOW), "{call} {kind:o}");
         }
     }

@@ -1,9 +1,9 @@
 //! What clients say: requests to actions, consoles to the programs they lead to, and the farewell.
 
-use super::{Attending, Output};
+use super::{EventLoop, Output};
 use crate::shim::{
-    client::{Client, Nonsense, Said},
-    control::{Answer, Opened, Request},
+    client::{Client, Message, ProtocolError},
+    control::{ConsoleInfo, Request, Response},
 };
 use api::{Name, stream::FrameKind};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -14,7 +14,7 @@ const CLIENTS_MAX: usize = 32;
 /// Consoles among them: agents must always get through.
 const CONSOLES_MAX: usize = 16;
 
-impl Attending<'_> {
+impl EventLoop<'_> {
     pub(super) fn accept(&mut self) {
         while let Ok((stream, _)) = self.listener.accept() {
             if self.clients.len() < CLIENTS_MAX {
@@ -24,8 +24,8 @@ impl Attending<'_> {
     }
 
     /// Whether a client is listened to: a console is not while its program does not take what came before.
-    pub(super) fn hears(&self, client: &Client) -> bool {
-        let full = |container: &usize| self.pod.containers[*container].input.wants_room().is_some();
+    pub(super) fn should_read(&self, client: &Client) -> bool {
+        let full = |container: &usize| self.pod.containers[*container].input.pending_fd().is_some();
         client.console.as_ref().map(|console| console.container).as_ref().is_none_or(|container| !full(container))
     }
 
@@ -34,38 +34,38 @@ impl Attending<'_> {
         if !self.clients[index].flush(base::env::instant()) {
             return false;
         }
-        if !self.hears(&self.clients[index]) {
+        if !self.should_read(&self.clients[index]) {
             return true;
         }
-        if !self.clients[index].hear() {
+        if !self.clients[index].receive() {
             return false;
         }
         loop {
-            match self.clients[index].said() {
-                Ok(Some(said)) => {
-                    if !self.obey(index, said) {
+            match self.clients[index].next_message() {
+                Ok(Some(message)) => {
+                    if !self.handle_message(index, message) {
                         return false;
                     }
                 }
                 Ok(None) => return true,
-                Err(Nonsense) => return false,
+                Err(ProtocolError) => return false,
             }
         }
     }
 
-    fn obey(&mut self, index: usize, said: Said) -> bool {
+    fn handle_message(&mut self, index: usize, message: Message) -> bool {
         let container = self.clients[index].console.as_ref().map(|console| console.container);
         let container = container.map(|container| &mut self.pod.containers[container]);
-        match (said, container) {
-            (Said::Request(request), _) => return self.answer(index, &request),
-            (Said::Input(bytes), Some(container)) => container.input.give(&bytes),
-            (Said::End, Some(container)) => container.input.end(),
-            (Said::Resize(columns, rows), Some(container)) => container.input.resize(columns, rows),
-            (Said::Signal(libc::SIGPIPE), Some(container)) if !container.terminal => {
-                container.tell(libc::SIGPIPE);
-                self.forsake(index);
+        match (message, container) {
+            (Message::Request(request), _) => return self.respond(index, &request),
+            (Message::Input(bytes), Some(container)) => container.input.send(&bytes),
+            (Message::End, Some(container)) => container.input.end(),
+            (Message::Resize(columns, rows), Some(container)) => container.input.resize(columns, rows),
+            (Message::Signal(libc::SIGPIPE), Some(container)) if !container.terminal => {
+                container.send_signal(libc::SIGPIPE);
+                self.abandon_stdout(index);
             }
-            (Said::Signal(signal), Some(container)) => container.tell(signal),
+            (Message::Signal(signal), Some(container)) => container.send_signal(signal),
             _ => {}
         }
         true
@@ -73,94 +73,96 @@ impl Attending<'_> {
 
     /// Who ran the program in the foreground has nobody to show its output to any more. One that lives on after the signal that says so
     /// cannot write any more, as anywhere else.
-    fn forsake(&mut self, client: usize) {
+    fn abandon_stdout(&mut self, client: usize) {
         let client = &self.clients[client];
         let theirs = |output: &&mut Output| client.watches(output.container) && output.kind == FrameKind::Stdout;
-        self.outputs.iter_mut().filter(theirs).for_each(|output| output.forsaken = true);
+        self.outputs.iter_mut().filter(theirs).for_each(|output| output.abandoned = true);
     }
 
-    fn answer(&mut self, index: usize, request: &Request) -> bool {
-        let answer = self.act(index, request).unwrap_or_else(Answer::Refused);
-        self.clients[index].answer(&answer) && (!matches!(answer, Answer::Opened(_)) || self.show_unfinished(index))
+    fn respond(&mut self, index: usize, request: &Request) -> bool {
+        let response = self.handle_request(index, request).unwrap_or_else(Response::Refused);
+        self.clients[index].send_response(&response)
+            && (!matches!(response, Response::Opened(_)) || self.send_partial_lines(index))
     }
 
-    fn act(&mut self, client: usize, request: &Request) -> Result<Answer, String> {
+    fn handle_request(&mut self, client: usize, request: &Request) -> Result<Response, String> {
         match request {
-            Request::Status => return Ok(Answer::Running(self.pod.running(self.order))),
+            Request::Status => return Ok(Response::Running(self.pod.running(self.task))),
             Request::Signal(signal) => self.signal(None, *signal),
             Request::SignalOne(container, signal) => self.signal(Some(container), *signal),
             Request::Healthy(container) => {
                 self.pod.containers.iter_mut().filter(|one| one.name == *container).for_each(|one| one.healthy = true);
-                return Ok(Answer::Running(self.pod.running(self.order)));
+                return Ok(Response::Running(self.pod.running(self.task)));
             }
             Request::Stop(millis) => self.stop(Duration::from_millis(*millis)),
             Request::Console { container, whole } => {
                 let container = self.find(container.as_ref())?;
-                return self.open(client, container, *whole).map(Answer::Opened);
+                return self.open_console(client, container, *whole).map(Response::Opened);
             }
         }
-        Ok(Answer::Done)
+        Ok(Response::Done)
     }
 
     fn find(&self, name: Option<&Name>) -> Result<usize, String> {
-        let all = &self.order.pod.containers;
+        let all = &self.task.pod.containers;
         let wanted = all.iter().find(|container| name.is_none_or(|name| container.name == *name));
         let wanted = wanted.ok_or("the pod has no container of that name")?;
         let begun = self.pod.containers.iter().position(|container| container.name == wanted.name);
         begun.ok_or_else(|| {
-            let why = self.pod.waits_for(self.order, wanted).map(|after| format!(": {}", after.reason("it"))).unwrap_or_default();
+            let why =
+                self.pod.unmet_dependency(self.task, wanted).map(|after| format!(": {}", after.reason("it"))).unwrap_or_default();
             format!("container {} has not started yet{why}", wanted.name)
         })
     }
 
-    fn open(&mut self, client: usize, container: usize, whole: bool) -> Result<Opened, String> {
+    fn open_console(&mut self, client: usize, container: usize, whole: bool) -> Result<ConsoleInfo, String> {
         if self.clients.iter().filter(|client| client.console.is_some()).count() >= CONSOLES_MAX {
             return Err(format!("{CONSOLES_MAX} are attached to it already: end one of them first"));
         }
-        let told = &mut self.pod.containers[container];
+        let target = &mut self.pod.containers[container];
         if whole {
-            told.awaited = None;
+            target.attach_deadline = None;
         }
-        let opened = Opened { terminal: told.terminal, input: told.input.is_open(), logged: told.log.position() };
+        let opened = ConsoleInfo { terminal: target.terminal, input: target.input.is_open(), logged: target.log.position() };
         self.clients[client].open(container, whole, base::env::instant());
         Ok(opened)
     }
 
     /// A console begins with the line its program is at: a prompt, as a rule. Who reads the log before gets what is not in there.
-    fn show_unfinished(&mut self, index: usize) -> bool {
+    fn send_partial_lines(&mut self, index: usize) -> bool {
         let (outputs, client) = (&self.outputs, &mut self.clients[index]);
-        let whole = client.console.as_ref().is_some_and(|console| console.awaited);
+        let whole = client.console.as_ref().is_some_and(|console| console.foreground);
         let theirs = outputs.iter().filter(|output| client.watches(output.container));
         let begun: Vec<_> = theirs.map(|output| (output.kind, output.lines.unfinished(whole))).collect();
-        begun.into_iter().all(|(kind, text)| text.is_empty() || client.tell(kind, text, base::env::instant()))
+        begun.into_iter().all(|(kind, text)| text.is_empty() || client.send_output(kind, text, base::env::instant()))
     }
 
     /// Tells consoles how their programs ended. All others are let go first: nobody's news waits for a slow console.
-    pub(super) fn dismiss(&mut self, message: Option<&str>) {
+    pub(super) fn close_clients(&mut self, message: Option<&str>) {
         self.clients.retain(|client| client.console.is_some());
-        let codes: Vec<i32> = (0..self.pod.containers.len()).map(|index| self.code_of(index)).collect();
+        let codes: Vec<i32> = (0..self.pod.containers.len()).map(|index| self.container_exit_code(index)).collect();
         let began = base::env::instant();
         self.clients.retain_mut(|client| {
             let code = client.console.as_ref().and_then(|console| codes.get(console.container)).copied().unwrap_or_default();
             let bytes = [&code.to_be_bytes(), message.unwrap_or_default().as_bytes()].concat();
-            client.conclude(FrameKind::Exit, &bytes, began) && client.has_unsent()
+            client.send_final(FrameKind::Exit, &bytes, began) && client.has_unsent()
         });
         while !self.clients.is_empty() {
-            let left = self.clients.iter().map(Client::farewell).max().unwrap_or_default().saturating_sub(began.elapsed());
+            let left = self.clients.iter().map(Client::drain_timeout).max().unwrap_or_default().saturating_sub(began.elapsed());
             let mut all: Vec<PollFd<'_>> = self.clients.iter().map(|c| PollFd::new(c.as_fd(), PollFlags::POLLOUT)).collect();
             match poll(&mut all, PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO)) {
                 Ok(1..) | Err(nix::Error::EINTR) if !left.is_zero() => {}
                 _ => return,
             }
             self.clients.retain_mut(|client| {
-                client.flush(base::env::instant()) && client.has_unsent() && began.elapsed() < client.farewell()
+                client.flush(base::env::instant()) && client.has_unsent() && began.elapsed() < client.drain_timeout()
             });
         }
     }
 
     /// How one container ended.
-    fn code_of(&self, index: usize) -> i32 {
-        let first = self.order.pod.containers.first().map(|first| &first.name);
+    fn container_exit_code(&self, index: usize) -> i32 {
+        let first = self.task.pod.containers.first().map(|first| &first.name);
         let own = self.pod.containers.get(index).filter(|one| Some(&one.name) != first).and_then(|one| one.exit_code);
         own.unwrap_or_else(|| self.exit_code())
     }

@@ -13,8 +13,8 @@ fn console(awaited: bool) -> (Client, UnixStream) {
     (client, theirs)
 }
 
-fn all(client: &mut Client) -> Vec<Said> {
-    std::iter::from_fn(|| client.said().unwrap()).collect()
+fn all_messages(client: &mut Client) -> Vec<Message> {
+    std::iter::from_fn(|| client.next_message().unwrap()).collect()
 }
 
 /// Frames of a whole conversation, cut up: kind and payload.
@@ -32,54 +32,54 @@ fn frames(mut bytes: &[u8]) -> Vec<(u8, Vec<u8>)> {
 fn requests_come_in_lines_and_a_consoles_frames_in_pieces() {
     let (mut client, mut theirs) = pair();
     theirs.write_all(b"\"status\"\n{\"si").unwrap();
-    assert!(client.hear());
-    assert_eq!(all(&mut client), [Said::Request(Request::Status)]);
+    assert!(client.receive());
+    assert_eq!(all_messages(&mut client), [Message::Request(Request::Status)]);
     theirs.write_all(b"gnal\":9}\n").unwrap();
-    assert!(client.hear());
-    assert_eq!(all(&mut client), [Said::Request(Request::Signal(9))]);
+    assert!(client.receive());
+    assert_eq!(all_messages(&mut client), [Message::Request(Request::Signal(9))]);
     client.open(0, false, base::env::instant());
     let sent: Vec<u8> = frame(FrameKind::Stdin, b"word")
         .chain(frame(FrameKind::Resize, &[0, 80, 0, 24]))
         .chain(frame(FrameKind::Stdin, b""))
         .collect();
-    let mut said = Vec::new();
+    let mut message = Vec::new();
     for byte in sent {
         theirs.write_all(&[byte]).unwrap();
-        assert!(client.hear());
-        said.extend(all(&mut client));
+        assert!(client.receive());
+        message.extend(all_messages(&mut client));
     }
     let typed: Vec<u8> =
-        said.iter().flat_map(|said| if let Said::Input(bytes) = said { bytes.clone() } else { Vec::new() }).collect();
+        message.iter().flat_map(|message| if let Message::Input(bytes) = message { bytes.clone() } else { Vec::new() }).collect();
     assert_eq!(typed, b"word");
-    assert_eq!(said[4..], [Said::Resize(80, 24), Said::End]);
+    assert_eq!(message[4..], [Message::Resize(80, 24), Message::End]);
     drop(theirs);
-    assert!(!client.hear());
+    assert!(!client.receive());
 }
 
 #[test]
-fn nonsense_is_noticed_before_it_fills_memory() {
+fn invalid_data_is_rejected_before_it_fills_memory() {
     let (mut client, mut theirs) = pair();
     theirs.write_all(&[b'x'; LINE_MAX + 1]).unwrap();
-    assert!(client.hear() && client.said().is_ok_and(|said| said.is_none()));
-    assert!(client.hear() && client.said().is_err());
+    assert!(client.receive() && client.next_message().is_ok_and(|message| message.is_none()));
+    assert!(client.receive() && client.next_message().is_err());
     for bad in [[0, 0xff, 0, 0, 0], [3, 0, 0, 0, 99], [1, 0, 0, 0, 0], [99, 0, 0, 0, 0]] {
         let (mut client, mut theirs) = console(false);
         theirs.write_all(&bad).unwrap();
-        assert!(client.hear() && client.said().is_err(), "{bad:?}");
+        assert!(client.receive() && client.next_message().is_err(), "{bad:?}");
     }
 }
 
 #[test]
-fn a_slow_one_costs_one_read_and_is_told_what_it_missed() {
+fn a_slow_client_buffers_one_read_and_gets_the_missed_count() {
     let (mut client, mut theirs) = console(false);
     let (now, chunk) = (base::env::instant(), vec![b'x'; 30_000]);
     let rounds = 1000_u64;
     for _ in 0..rounds {
-        assert!(client.tell(FrameKind::Stdout, &chunk, now));
+        assert!(client.send_output(FrameKind::Stdout, &chunk, now));
         assert!(client.console.as_ref().unwrap().unsent.len() <= chunk.len() + HEADER);
     }
-    assert!(client.waited_for(now).is_none());
-    assert!(client.conclude(FrameKind::Exit, &[0; 4], now));
+    assert!(client.pauses_output_until(now).is_none());
+    assert!(client.send_final(FrameKind::Exit, &[0; 4], now));
     theirs.set_nonblocking(true).unwrap();
     let (mut got, mut buffer) = (Vec::new(), vec![0; 100_000]);
     loop {
@@ -99,21 +99,21 @@ fn a_slow_one_costs_one_read_and_is_told_what_it_missed() {
 }
 
 #[test]
-fn the_awaited_one_is_waited_for_but_not_for_ever() {
+fn the_foreground_client_pauses_output_until_a_timeout() {
     let (mut client, theirs) = console(true);
     let now = base::env::instant();
-    assert!(client.waited_for(now).is_none());
+    assert!(client.pauses_output_until(now).is_none());
     while !client.has_unsent() {
-        assert!(client.tell(FrameKind::Stderr, &[b'x'; 30_000], now));
+        assert!(client.send_output(FrameKind::Stderr, &[b'x'; 30_000], now));
     }
-    assert_eq!(client.waited_for(now), Some(now + PAUSE));
-    assert!(client.waited_for(now + PAUSE).is_none());
+    assert_eq!(client.pauses_output_until(now), Some(now + FOREGROUND_TIMEOUT));
+    assert!(client.pauses_output_until(now + FOREGROUND_TIMEOUT).is_none());
     // What is read nevertheless, since its program has ended, is kept: all that pipes can hold.
     while client.console.as_ref().unwrap().unsent.len() < UNSENT_MAX {
-        assert!(client.tell(FrameKind::Stdout, &[b'x'; 30_000], now));
+        assert!(client.send_output(FrameKind::Stdout, &[b'x'; 30_000], now));
         assert_eq!(client.console.as_ref().unwrap().missed, 0);
     }
-    assert!(client.tell(FrameKind::Stdout, &[b'x'; 30_000], now));
+    assert!(client.send_output(FrameKind::Stdout, &[b'x'; 30_000], now));
     assert_eq!(client.console.as_ref().unwrap().missed, 30_000);
     drop(theirs);
     assert!(!client.flush(now));

@@ -20,11 +20,11 @@ use std::{
 /// Program, version and procedure.
 const GETSPEC: [u32; 3] = [14_398_633, 2, 2];
 /// Marks the last fragment of a record.
-const LAST: u32 = 1 << 31;
+const LAST_FRAGMENT: u32 = 1 << 31;
 /// Largest call, in bytes. A real one has some 200.
 const CALL_MAX: u32 = 1 << 16;
 /// Pause after a connection could not be accepted.
-const RETRY: Duration = Duration::from_secs(1);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Serves the volfiles beside its socket until it is dropped.
 pub struct Server(UnixListener);
@@ -36,11 +36,11 @@ impl Server {
         Builder::new().spawn(move || {
             for stream in own.incoming() {
                 let socket = socket.clone();
-                match stream.and_then(|stream| Builder::new().spawn(move || converse(stream, &socket))) {
+                match stream.and_then(|stream| Builder::new().spawn(move || serve_connection(stream, &socket))) {
                     Ok(_) => {}
                     // The listener was shut down.
                     Err(error) if error.kind() == io::ErrorKind::InvalidInput => return,
-                    Err(_) => std::thread::sleep(RETRY),
+                    Err(_) => std::thread::sleep(ACCEPT_RETRY_DELAY),
                 }
             }
         })?;
@@ -54,28 +54,28 @@ impl Drop for Server {
     }
 }
 
-fn converse(mut stream: UnixStream, socket: &Path) -> io::Result<()> {
+fn serve_connection(mut stream: UnixStream, socket: &Path) -> io::Result<()> {
     loop {
         let mut mark = [0; 4];
         stream.read_exact(&mut mark)?;
-        let mut call = vec![0; (u32::from_be_bytes(mark) & !LAST).min(CALL_MAX) as usize];
+        let mut call = vec![0; (u32::from_be_bytes(mark) & !LAST_FRAGMENT).min(CALL_MAX) as usize];
         stream.read_exact(&mut call)?;
         let reply =
             reply(&call, |key| fs::read(socket.with_file_name(format!("{key}.vol"))).ok()).ok_or(io::ErrorKind::InvalidData)?;
-        stream.write_all(&[&(reply.len() as u32 | LAST).to_be_bytes(), &reply[..]].concat())?;
+        stream.write_all(&[&(reply.len() as u32 | LAST_FRAGMENT).to_be_bytes(), &reply[..]].concat())?;
     }
 }
 
 fn reply(mut call: &[u8], volfile: impl FnOnce(&str) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
     let call = &mut call;
-    let (id, _call, _rpc_version) = (word(call)?, word(call)?, word(call)?);
+    let (id, _call, _rpc_version) = (read_u32(call)?, read_u32(call)?, read_u32(call)?);
     // A reply that was accepted, with an empty verifier.
     let accepted = |rest: &[u32]| [id, 1, 0, 0, 0].iter().chain(rest).flat_map(|word| word.to_be_bytes()).collect::<Vec<_>>();
-    if [word(call)?, word(call)?, word(call)?] != GETSPEC {
+    if [read_u32(call)?, read_u32(call)?, read_u32(call)?] != GETSPEC {
         const PROC_UNAVAIL: u32 = 3;
         return Some(accepted(&[PROC_UNAVAIL]));
     }
-    let (_credentials, _verifier, key) = (tagged(call)?, tagged(call)?, tagged(call)?);
+    let (_credentials, _verifier, key) = (read_tagged_bytes(call)?, read_tagged_bytes(call)?, read_tagged_bytes(call)?);
     let text = volfile(str::from_utf8(key).ok().filter(|key| !key.contains('/'))?)?;
     // Success, op_ret, op_errno, the text, and no further data.
     let length = text.len() as u32;
@@ -84,12 +84,12 @@ fn reply(mut call: &[u8], volfile: impl FnOnce(&str) -> Option<Vec<u8>>) -> Opti
     Some(reply)
 }
 
-fn word(call: &mut &[u8]) -> Option<u32> {
+fn read_u32(call: &mut &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(call.split_off(..4)?.try_into().ok()?))
 }
 
 /// A word that is skipped, then bytes with their length and padding.
-fn tagged<'a>(call: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let (_, length) = (word(call)?, word(call)? as usize);
+fn read_tagged_bytes<'a>(call: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (_, length) = (read_u32(call)?, read_u32(call)? as usize);
     call.split_off(..length.next_multiple_of(4))?.get(..length)
 }

@@ -3,7 +3,7 @@
 use crate::shared::context::{Context, joined};
 use api::noun::{
     Pool,
-    pool::{Part, SET},
+    pool::{Part, REPLICA_SET_SIZE},
 };
 use std::net::Ipv4Addr;
 
@@ -15,7 +15,7 @@ pub const INDICES: &str = ".glusterfs/indices";
 const PING_TIMEOUT: u8 = 5;
 
 pub fn id(here: Context<'_>) -> u128 {
-    here.told.created.0.into()
+    here.assigned.created.0.into()
 }
 
 fn id_option(here: Context<'_>) -> String {
@@ -32,7 +32,7 @@ pub fn client_name(index: usize) -> String {
 }
 
 pub fn set_name(index: usize) -> String {
-    format!("{VOLUME}-replicate-{}", index / SET)
+    format!("{VOLUME}-replicate-{}", index / REPLICA_SET_SIZE)
 }
 
 /// It differs for a replacement, which makes clients connect anew.
@@ -47,7 +47,7 @@ fn translator(name: &str, kind: &str, below: &str, options: &[&str]) -> String {
 }
 
 /// With the options of a TCP connection that ends soon after its peer has vanished. A brick frees a client's locks only then.
-fn connected(name: &str, kind: &str, below: &str, options: &[&str]) -> String {
+fn tcp_translator(name: &str, kind: &str, below: &str, options: &[&str]) -> String {
     let timeout = format!("transport.tcp-user-timeout {}", 2 * PING_TIMEOUT);
     let tcp = [
         "transport-type tcp",
@@ -63,7 +63,7 @@ pub fn brick(here: Context<'_>, pool: &Pool, index: usize) -> String {
     let (part, id) = (&pool.parts[index], id_option(here));
     let (directory, export, is_arbiter) = (directory(part), export_name(part), pool.is_arbiter(index));
     let watched = format!("xattrop-pending-watchlist trusted.afr.{VOLUME}-");
-    let allowed = format!("auth.addr.{export}.allow {}", joined(here.told.addresses.values(), ","));
+    let allowed = format!("auth.addr.{export}.allow {}", joined(here.assigned.addresses.values(), ","));
     [
         translator("posix", "storage/posix", "", &[&format!("directory {directory}"), &id, "fips-mode-rchecksum on"]),
         if is_arbiter { translator("arbiter", "features/arbiter", "posix", &[]) } else { String::new() },
@@ -78,7 +78,7 @@ pub fn brick(here: Context<'_>, pool: &Pool, index: usize) -> String {
             &[&format!("index-base {directory}/{INDICES}"), "xattrop-dirty-watchlist trusted.afr.dirty", &watched],
         ),
         translator(&export, "debug/io-stats", "index", &[&id]),
-        connected(
+        tcp_translator(
             "server",
             "protocol/server",
             &export,
@@ -90,18 +90,23 @@ pub fn brick(here: Context<'_>, pool: &Pool, index: usize) -> String {
 
 /// The set that the part at `index` is in. Writes need a majority of its bricks.
 pub fn replica_set(here: Context<'_>, pool: &Pool, index: usize, more: &[&str]) -> String {
-    let members = index - index % SET..index - index % SET + SET;
+    let members = index - index % REPLICA_SET_SIZE..index - index % REPLICA_SET_SIZE + REPLICA_SET_SIZE;
     let client = |index: usize| {
         let part = &pool.parts[index];
         // A brick whose server has left keeps its place, at an address where nothing can answer.
         let host = format!("remote-host {}", here.address(&part.server).unwrap_or(Ipv4Addr::BROADCAST));
         let (port, export) = (format!("remote-port {}", part.port), format!("remote-subvolume {}", export_name(part)));
-        connected(&client_name(index), "protocol/client", "", &[&host, &port, &export, &format!("ping-timeout {PING_TIMEOUT}")])
+        tcp_translator(
+            &client_name(index),
+            "protocol/client",
+            "",
+            &[&host, &port, &export, &format!("ping-timeout {PING_TIMEOUT}")],
+        )
     };
     let names: Vec<_> = members.clone().map(client_name).collect();
     let (blamed, id) = (format!("afr-pending-xattr {}", names.join(",")), id_option(here));
     let mut options = [&["quorum-type auto", &blamed, &id], more].concat();
-    options.extend(pool.is_arbiter(SET - 1).then_some("arbiter-count 1"));
+    options.extend(pool.is_arbiter(REPLICA_SET_SIZE - 1).then_some("arbiter-count 1"));
     members.map(client).chain([translator(&set_name(index), "cluster/replicate", &names.join(" "), &options)]).collect()
 }
 
@@ -120,7 +125,7 @@ pub fn healer(here: Context<'_>, pool: &Pool, index: usize) -> String {
 
 /// Lookups ask every set, because files stay where they are when the pool grows. `close` waits for the writes before it.
 pub fn mount(here: Context<'_>, pool: &Pool) -> String {
-    let sets = (0..pool.parts.len()).step_by(SET);
+    let sets = (0..pool.parts.len()).step_by(REPLICA_SET_SIZE);
     let above = [
         translator("dht", "cluster/distribute", &joined(sets.clone().map(set_name), " "), &["lookup-optimize off"]),
         translator("utime", "features/utime", "dht", &[]),

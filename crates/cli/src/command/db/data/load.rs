@@ -7,11 +7,11 @@ use crate::{
 };
 use api::{
     Bytes, Error, Result,
-    chain::control,
+    chain::control_command,
     noun::{Db, Kind, db::Engine},
 };
 use base::supervise::Scope;
-use sqldump::{Facts, Options, Target};
+use sqldump::{InstanceFacts, Options, Target};
 use std::{
     convert::Infallible,
     fs::File,
@@ -24,14 +24,15 @@ use std::{
 };
 use tokio::io;
 use tokio_util::io::SyncIoBridge;
-use wire::exec::{self, Ended};
+use wire::exec::{self, CommandExit};
 
 /// Bytes of the script that may wait between the conversion and the connection.
-const BUFFER: usize = 256 << 10;
+const BUFFER_BYTES: usize = 256 << 10;
 /// Time between two lines of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
 /// Words in the engines' errors that say that the dump needs more rights than its database has.
-const DENIALS: [&str; 5] = ["permission denied", "must be superuser", "Access denied", "command denied", "only superuser"];
+const PERMISSION_ERRORS: [&str; 5] =
+    ["permission denied", "must be superuser", "Access denied", "command denied", "only superuser"];
 
 /// A dump that is being read.
 pub struct Input {
@@ -54,7 +55,7 @@ impl Input {
             return Err(Error::usage(format!("{file} is a directory"))
                 .hint("turn a directory of pg_dump into SQL with pg_restore --create --file dump.sql, and restore that file"));
         }
-        File::open(file).map(Self::new).map_err(|error| command::unreadable(file, &error))
+        File::open(file).map(Self::new).map_err(|error| command::read_error(file, &error))
     }
 }
 
@@ -67,8 +68,8 @@ impl Read for Input {
 }
 
 /// How a load ended in the instance, and the conversion's notes for the user.
-struct Loaded {
-    ended: Ended,
+struct LoadResult {
+    ended: CommandExit,
     notes: Vec<String>,
 }
 
@@ -76,27 +77,28 @@ impl Database<'_> {
     /// Runs SQL as the administrator, outside any database, and returns its rows. `failure` is the message if it fails.
     pub async fn query(&self, sql: &str, failure: &str) -> Result<String> {
         let bare_rows = if self.engine == Engine::Mysql { "--skip-column-names" } else { "-XqAt" };
-        let (stream, mut rows) = (stream::open(self.client, self.instance, control(&["shell", bare_rows])).await?, Vec::new());
-        exec::run(stream, sql.as_bytes(), &mut rows).await?.or(Error::failed(failure))?;
+        let (stream, mut rows) =
+            (stream::open_exec_stream(self.client, self.instance, control_command(&["shell", bare_rows])).await?, Vec::new());
+        exec::run(stream, sql.as_bytes(), &mut rows).await?.success_or(Error::failed(failure))?;
         Ok(String::from_utf8_lossy(&rows).into_owned())
     }
 
     /// Asks the instance what it supports, and which locale the database has.
-    pub async fn facts(&self) -> Result<Facts> {
+    pub async fn facts(&self) -> Result<InstanceFacts> {
         let failure = format!("{} does not answer", self.instance);
-        Ok(Facts::parse(&self.query(&Facts::query(self.engine, &self.name), &failure).await?))
+        Ok(InstanceFacts::parse(&self.query(&InstanceFacts::query(self.engine, &self.name), &failure).await?))
     }
 
     pub(super) async fn restore(&self, input: Input, options: Options) -> Result<()> {
         say::note("  loading the backup into a scratch database first");
         let is_trusted = options.trusted;
-        let Loaded { ended, notes } = self.load("restore", input, options).await?;
+        let LoadResult { ended, notes } = self.load("restore", input, options).await?;
         let mut failure = Error::failed("the backup cannot be restored");
-        if !is_trusted && DENIALS.iter().any(|words| ended.complaint.contains(words)) {
+        if !is_trusted && PERMISSION_ERRORS.iter().any(|words| ended.stderr.contains(words)) {
             failure = failure.hint(format!("a dump has rights only in {}; if you trust the file, add --trusted", self.name));
         }
-        let warnings = ended.complaint.clone();
-        ended.or(failure)?;
+        let warnings = ended.stderr.clone();
+        ended.success_or(failure)?;
         notes.iter().for_each(|note| say::note(&format!("  {note}")));
         warnings.lines().for_each(say::note);
         say::done(&format!("{} of {} is restored", self.name, self.instance));
@@ -108,7 +110,7 @@ impl Database<'_> {
         let unusable =
             Error::failed("the backup could not be restored, and was not kept").hint("--no-check keeps it all the same");
         match self.load("verify", Input::new(backup), Options { trusted: true, ..Options::default() }).await {
-            Ok(loaded) => loaded.ended.or(unusable),
+            Ok(loaded) => loaded.ended.success_or(unusable),
             Err(error) if error.kind == api::Kind::Failed => Err(unusable.detail(error.message)),
             Err(error) => Err(error),
         }
@@ -128,11 +130,12 @@ impl Database<'_> {
     }
 
     /// The instance receives the whole script before it loads any of it, so an error of the conversion changes nothing.
-    async fn load(&self, verb: &str, input: Input, options: Options) -> Result<Loaded> {
+    async fn load(&self, verb: &str, input: Input, options: Options) -> Result<LoadResult> {
         let target = self.target(options).await?;
-        let stream = stream::open(self.client, self.instance, control(&[verb, &self.name, &target.nonce])).await?;
-        let ((reader, writer), count) = (io::duplex(BUFFER), Arc::clone(&input.count));
-        let mut script = BufWriter::with_capacity(BUFFER, SyncIoBridge::new(writer));
+        let stream =
+            stream::open_exec_stream(self.client, self.instance, control_command(&[verb, &self.name, &target.nonce])).await?;
+        let ((reader, writer), count) = (io::duplex(BUFFER_BYTES), Arc::clone(&input.count));
+        let mut script = BufWriter::with_capacity(BUFFER_BYTES, SyncIoBridge::new(writer));
         let converting = Scope::blocking(move || sqldump::convert(input, &mut script, &target));
         let running = exec::run(stream, reader, io::sink());
         let progress = show_progress(&count);
@@ -145,10 +148,10 @@ impl Database<'_> {
                     let unknown = "the restore may be unfinished: repeat it, above all after a promotion";
                     let ended = ended.map_err(|error| if verb == "restore" { error.detail(unknown) } else { error })?;
                     // A conversion that fails closes the script, and the instance may refuse that before the error arrives here.
-                    if notes.is_none() && ended.complaint.contains("did not arrive whole") {
+                    if notes.is_none() && ended.stderr.contains("did not arrive whole") {
                         (&mut converting).await.map_err(Error::failed)??;
                     }
-                    return Ok(Loaded { ended, notes: notes.unwrap_or_default() });
+                    return Ok(LoadResult { ended, notes: notes.unwrap_or_default() });
                 }
                 never = &mut progress => match never {},
             }

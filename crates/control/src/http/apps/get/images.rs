@@ -1,12 +1,12 @@
 //! Where an app's image is from: its makers' registry, or a distribution's packages.
 
-use super::Tell;
+use super::ProgressSender;
 use crate::{
     Control, admit,
     commits::Progress,
     http::{
-        images::{self, LINES, build, telling},
-        write::Trying,
+        images::{self, PROGRESS_BUFFER, build, stream_task},
+        write::DryRun,
     },
 };
 use api::{
@@ -17,7 +17,7 @@ use api::{
     view::{BootstrapRequest, Login, PullRequest},
 };
 use axum::{extract::State, response::Response};
-use catalogue::{App, Catalogue, Order, Packages, Part, no_packages};
+use catalogue::{App, Catalogue, Installation, Packages, Part, no_packages_error};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{self, Cursor},
@@ -41,10 +41,10 @@ pub async fn get(State(control): State<Control>, Body(request): Body<AppImageReq
         packages.release = Packages::RELEASES.into_iter().find(|release| *release == asked).ok_or_else(unknown)?;
     }
     let logins = request.login.into_iter().map(|login| (app.image.clone(), login)).collect();
-    Ok(telling(&control.clone(), GetProgress::Failed, |tell| async move {
-        let store = Store { control: &control, logins: &logins, tell: &tell };
+    Ok(stream_task(&control.clone(), GetProgress::Failed, |tell| async move {
+        let store = ImageProvider { control: &control, logins: &logins, progress: &tell };
         let name = store.image(&app, request.from).await?;
-        let image = admit::image::find(&control.world.now().snapshot, &name)?.clone();
+        let image = admit::image::find(&control.cache.current().state, &name)?.clone();
         Ok(GetProgress::Image { name, progress: ImageProgress::Done { image: Box::new(image) } })
     }))
 }
@@ -52,26 +52,31 @@ pub async fn get(State(control): State<Control>, Body(request): Body<AppImageReq
 /// Every app there is for somebody who has these files.
 pub fn catalogue(files: &BTreeMap<String, String>) -> Result<Catalogue> {
     let files = files.iter().map(|(id, text)| (id.as_str(), text.as_str()));
-    Ok(Catalogue::compiled()?.extended(files)?)
+    Ok(Catalogue::builtin()?.extended(files)?)
 }
 
 /// Where images of apps come from, and to whom it is said.
-pub struct Store<'a> {
+pub struct ImageProvider<'a> {
     /// Where they go.
     pub control: &'a Control,
     /// Who pulls, by image.
     pub logins: &'a BTreeMap<String, Login>,
     /// To whoever asked.
-    pub tell: &'a Tell,
+    pub progress: &'a ProgressSender,
 }
 
-impl Store<'_> {
+impl ImageProvider<'_> {
     /// The parts with what each is made from, which is in the cluster then. What was made before of one thing is not made of another.
-    pub async fn obtained(&self, order: &Order<'_>, parts: Vec<Part>, standing: &BTreeSet<Name>) -> Result<Vec<Part>> {
+    pub async fn obtain_for_parts(
+        &self,
+        order: &Installation<'_>,
+        parts: Vec<Part>,
+        existing: &BTreeSet<Name>,
+    ) -> Result<Vec<Part>> {
         let mut out = Vec::new();
         for part in parts {
             let origin = order.origin(&part)?;
-            let stands = standing.contains(&part.container);
+            let stands = existing.contains(&part.container);
             let packages = if stands { origin == Some(Origin::Packages) } else { self.obtain(&part.app, origin).await? };
             out.push(Part { packages, ..part });
         }
@@ -85,10 +90,10 @@ impl Store<'_> {
     }
 
     /// Whether it is made of packages, once what it is made from is in the cluster; `asked` when that is settled already.
-    async fn obtain(&self, app: &App, asked: Option<Origin>) -> Result<bool> {
-        match (asked, &app.packages) {
-            (Some(Origin::Packages), Some(packages)) => self.make(app, packages).await.map(|()| true),
-            (Some(Origin::Packages), None) => Err(no_packages(app)),
+    async fn obtain(&self, app: &App, origin: Option<Origin>) -> Result<bool> {
+        match (origin, &app.packages) {
+            (Some(Origin::Packages), Some(packages)) => self.build_from_packages(app, packages).await.map(|()| true),
+            (Some(Origin::Packages), None) => Err(no_packages_error(app)),
             (Some(Origin::Image), _) | (None, None) => self.pull(app).await.map(|()| false),
             (None, Some(packages)) => match self.pull(app).await {
                 Ok(()) => Ok(false),
@@ -96,43 +101,43 @@ impl Store<'_> {
                 Err(error) => {
                     let (image, id) = (&app.image, &app.id);
                     let message = format!("image {image} cannot be pulled ({error}): {id} is made of Debian's packages");
-                    let _ = self.tell.send(GetProgress::Note(message)).await;
-                    self.make(app, packages).await.map(|()| true)
+                    let _ = self.progress.send(GetProgress::Note(message)).await;
+                    self.build_from_packages(app, packages).await.map(|()| true)
                 }
             },
         }
     }
 
-    fn is_there(&self, image: &str) -> bool {
-        admit::image::find(&self.control.world.now().snapshot, image).is_ok()
+    fn has_image(&self, image: &str) -> bool {
+        admit::image::find(&self.control.cache.current().state, image).is_ok()
     }
 
     async fn pull(&self, app: &App) -> Result<()> {
-        if self.is_there(&app.image) {
+        if self.has_image(&app.image) {
             return Ok(());
         }
         let login = self.logins.get(&app.image).cloned();
-        let request = PullRequest { login, ..PullRequest::of(&app.image) };
+        let request = PullRequest { login, ..PullRequest::new(&app.image) };
         let pulled = async |progress| images::pull_through_outage(self.control, &request, &progress).await;
-        shown(self.tell, &app.image, pulled).await
+        with_progress(self.progress, &app.image, pulled).await
     }
 
     /// Makes the image: what all such apps share, packages, files. What is there already is not made again.
-    async fn make(&self, app: &App, packages: &Packages) -> Result<()> {
+    async fn build_from_packages(&self, app: &App, packages: &Packages) -> Result<()> {
         let name = packages.image(&app.id);
-        if self.is_there(&name) {
+        if self.has_image(&name) {
             return Ok(());
         }
         let _turn = BASE_IN_USE.lock().await;
-        if self.is_there(&name) {
+        if self.has_image(&name) {
             return Ok(());
         }
-        let was_there = self.is_there(&packages.base());
+        let was_there = self.has_image(&packages.base());
         match self.build_on_base(&name, packages).await {
-            Err(error) if was_there && !self.is_there(&packages.base()) => {
+            Err(error) if was_there && !self.has_image(&packages.base()) => {
                 let message = format!("{} cannot install packages, so it is made again", packages.base());
                 tracing::warn!(%error, "{message}");
-                let _ = self.tell.send(GetProgress::Note(message)).await;
+                let _ = self.progress.send(GetProgress::Note(message)).await;
                 self.build_on_base(&name, packages).await
             }
             outcome => outcome,
@@ -142,16 +147,18 @@ impl Store<'_> {
     /// Builds an image on the base image, which is made first if it is missing. A base that cannot install packages is deleted, so
     /// that the next attempt uses the sources that the server has then.
     async fn build_on_base(&self, name: &str, packages: &Packages) -> Result<()> {
-        if !self.is_there(&packages.base()) {
-            let made =
-                async |progress| images::bootstrapping(self.control, base(packages)).await?.end(self.control, &progress).await;
-            shown(self.tell, &packages.base(), made).await?;
+        if !self.has_image(&packages.base()) {
+            let made = async |progress| {
+                images::start_bootstrap(self.control, base_image_request(packages)).await?.finish(self.control, &progress).await
+            };
+            with_progress(self.progress, &packages.base(), made).await?;
         }
-        let outcome = shown(self.tell, name, async |progress| built(self.control, name, packages, &progress).await).await;
+        let outcome =
+            with_progress(self.progress, name, async |progress| build_image(self.control, name, packages, &progress).await).await;
         if outcome.as_ref().is_err_and(is_fault_of_base) {
-            let record = admit::image::find(&self.control.world.now().snapshot, &packages.base()).cloned();
+            let record = admit::image::find(&self.control.cache.current().state, &packages.base()).cloned();
             if let Ok(record) = record
-                && let Err(ApiError(error)) = images::delete(self.control, &record, Trying::default()).await
+                && let Err(ApiError(error)) = images::delete(self.control, &record, DryRun::default()).await
             {
                 tracing::warn!(%error, "the broken base image cannot be deleted");
             }
@@ -168,7 +175,7 @@ fn is_fault_of_base(error: &Error) -> bool {
 }
 
 /// The system that all such apps share. Not a whole one.
-fn base(packages: &Packages) -> BootstrapRequest {
+fn base_image_request(packages: &Packages) -> BootstrapRequest {
     BootstrapRequest {
         distribution: Packages::DISTRIBUTION.to_owned(),
         release: packages.release.to_owned(),
@@ -179,13 +186,13 @@ fn base(packages: &Packages) -> BootstrapRequest {
     }
 }
 
-async fn built(control: &Control, name: &str, packages: &Packages, progress: &Progress) -> Result<ImageRecord> {
+async fn build_image(control: &Control, name: &str, packages: &Packages, progress: &Progress) -> Result<ImageRecord> {
     let (name, file) = (name.to_owned(), "Dockerfile".to_owned());
     let (text, secret) = packages.recipe_for_server();
     let text = text.replacen(Packages::BASE, &packages.base(), 1);
     let request = BuildRequest { name, file, text, secrets: [(secret, Secret(String::new()))].into(), ..BuildRequest::default() };
     let files = archive(&packages.context()).map_err(|error| Error::failed(format!("cannot pack an app's files: {error}")))?;
-    build::begin(control, None, request, Cursor::new(files)).await?.end(control, progress).await
+    build::start(control, None, request, Cursor::new(files)).await?.finish(control, progress).await
 }
 
 /// What the recipe copies from, as a build takes it.
@@ -193,19 +200,23 @@ fn archive(files: &[(String, Vec<u8>)]) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut out = Packer::new(&mut bytes, Options::default());
     for (path, content) in files {
-        out.bytes(Path::new(&format!("{CONTEXT}{path}")), content)?;
+        out.add_bytes(Path::new(&format!("{CONTEXT}{path}")), content)?;
     }
     out.finish()?;
     Ok(bytes)
 }
 
 /// Does work on an image, and shows how it goes and how it ends.
-async fn shown(tell: &Tell, name: &str, work: impl AsyncFnOnce(Progress) -> Result<ImageRecord>) -> Result<()> {
-    let (sender, mut lines) = mpsc::channel(LINES);
+async fn with_progress(
+    client: &ProgressSender,
+    name: &str,
+    work: impl AsyncFnOnce(Progress) -> Result<ImageRecord>,
+) -> Result<()> {
+    let (sender, mut lines) = mpsc::channel(PROGRESS_BUFFER);
     let line = |progress| GetProgress::Image { name: name.to_owned(), progress };
     let passing = async {
         while let Some(progress) = lines.recv().await {
-            let _ = tell.send(line(progress)).await;
+            let _ = client.send(line(progress)).await;
         }
     };
     let (outcome, ()) = tokio::join!(work(sender), passing);
@@ -213,6 +224,6 @@ async fn shown(tell: &Tell, name: &str, work: impl AsyncFnOnce(Progress) -> Resu
         Ok(image) => ImageProgress::Done { image: Box::new(image.clone()) },
         Err(error) => ImageProgress::Failed { error: error.clone() },
     };
-    let _ = tell.send(line(last)).await;
+    let _ = client.send(line(last)).await;
     outcome.map(drop)
 }

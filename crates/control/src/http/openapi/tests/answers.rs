@@ -8,70 +8,70 @@ use api::{
     image::ImageProgress,
     report::{InstanceStats, Report, Sample},
     stream::{AttachRequest, ExecRequest, LogLine},
-    view::{ContainerRequest, JobRequest, JoinAnswer, JoinRequest, ScaleRequest, Settled, StatsView, UpgradeRequest},
+    view::{ContainerRequest, JobRequest, JoinRequest, JoinResponse, PropagationStatus, ScaleRequest, StatsView, UpgradeRequest},
 };
 use axum::{Router, body::Body, http::Request};
 use boon::{Compiler, Schemas};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
-use wire::identity::Who;
+use wire::identity::Principal;
 
 /// Where the document is said to be. Nothing is fetched.
-const HERE: &str = "https://roost.invalid/openapi.json";
+const DOCUMENT_URL: &str = "https://roost.invalid/openapi.json";
 
 /// The described schemas, which are checked against the rules of JSON Schema as they are read.
-struct Described {
+struct Validator {
     compiler: Compiler,
     schemas: Schemas,
 }
 
-impl Described {
+impl Validator {
     /// With objects closed, so that a field nobody described is found.
     fn closed() -> Self {
         let mut document = describe();
         for schema in document["components"]["schemas"].as_object_mut().unwrap().values_mut() {
-            close(schema);
+            forbid_unknown_fields(schema);
         }
         let mut compiler = Compiler::new();
         compiler.enable_format_assertions();
-        compiler.add_resource(HERE, document).unwrap();
+        compiler.add_resource(DOCUMENT_URL, document).unwrap();
         Self { compiler, schemas: Schemas::new() }
     }
 
     /// What a value has against the schema at this pointer.
-    fn complaints(&mut self, pointer: &str, value: &Value) -> Option<String> {
-        let schema = self.compiler.compile(&format!("{HERE}#{pointer}"), &mut self.schemas);
+    fn validation_errors(&mut self, pointer: &str, value: &Value) -> Option<String> {
+        let schema = self.compiler.compile(&format!("{DOCUMENT_URL}#{pointer}"), &mut self.schemas);
         let schema = schema.unwrap_or_else(|error| panic!("{pointer}: {error:#}"));
         self.schemas.validate(value, schema).err().map(|error| format!("{error:#}"))
     }
 
-    fn fits(&mut self, pointer: &str, value: &Value) {
-        if let Some(why) = self.complaints(pointer, value) {
+    fn assert_valid(&mut self, pointer: &str, value: &Value) {
+        if let Some(why) = self.validation_errors(pointer, value) {
             panic!("{pointer} does not describe {value:#}\n{why}");
         }
     }
 
     /// A type's value, as serde writes it.
-    fn component<T: Serialize>(&mut self, name: &str, value: &T) {
-        self.fits(&format!("/components/schemas/{name}"), &serde_json::to_value(value).unwrap());
+    fn assert_matches_component<T: Serialize>(&mut self, name: &str, value: &T) {
+        self.assert_valid(&format!("/components/schemas/{name}"), &serde_json::to_value(value).unwrap());
     }
 }
 
-fn close(schema: &mut Value) {
+fn forbid_unknown_fields(schema: &mut Value) {
     if schema.get("properties").is_some() {
         // Fields of the alternative that fits count as described.
         schema["unevaluatedProperties"] = false.into();
         return;
     }
     let alternatives = schema.get_mut("oneOf").and_then(Value::as_array_mut).into_iter().flatten();
-    alternatives.for_each(close);
+    alternatives.for_each(forbid_unknown_fields);
 }
 
-async fn ask(router: &Router, method: &str, path: &str, body: &Value) -> (u16, Value) {
+async fn send_request(router: &Router, method: &str, path: &str, body: &Value) -> (u16, Value) {
     let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
     let mut request = Request::builder().method(method).uri(path).body(body).unwrap();
-    request.extensions_mut().insert(Who::Root);
+    request.extensions_mut().insert(Principal::Root);
     let answer = router.clone().oneshot(request).await.unwrap();
     let status = answer.status().as_u16();
     let bytes = axum::body::to_bytes(answer.into_body(), 1 << 20).await.unwrap();
@@ -83,9 +83,9 @@ fn escaped(path: &str) -> String {
 }
 
 #[tokio::test]
-async fn what_is_answered_is_what_is_described() {
+async fn responses_match_their_schemas() {
     let router = super::super::super::router(sample::control().await);
-    let mut described = Described::closed();
+    let mut described = Validator::closed();
     let template = sample::template();
     let plain = json!({"containers": [{"name": "main", "image": {"name": "web"}}]});
     for (method, path, real, body) in [
@@ -127,13 +127,13 @@ async fn what_is_answered_is_what_is_described() {
     ] {
         let operation = format!("/paths/{}/{method}", escaped(path));
         if !body.is_null() {
-            described.fits(&format!("{operation}/requestBody/content/application~1json/schema"), &body);
+            described.assert_valid(&format!("{operation}/requestBody/content/application~1json/schema"), &body);
         }
-        let (status, answer) = ask(&router, &method.to_uppercase(), real, &body).await;
+        let (status, answer) = send_request(&router, &method.to_uppercase(), real, &body).await;
         assert_eq!(status, 200, "{method} {real}: {answer}");
         // Lists of apps leave secrets out; whoever asks for one of them has them.
         assert_eq!(answer.to_string().contains(r#""hidden""#), real == "/v1/apps/blog" && method == "get", "{method} {real}");
-        described.fits(&format!("{operation}/responses/200/content/application~1json/schema"), &answer);
+        described.assert_valid(&format!("{operation}/responses/200/content/application~1json/schema"), &answer);
     }
     for (method, path, refused) in [
         ("GET", "/v1/apps/none", 404),
@@ -145,46 +145,57 @@ async fn what_is_answered_is_what_is_described() {
         ("PUT", "/v1/jobs", 405),
         ("GET", "/v2", 404),
     ] {
-        let (status, answer) = ask(&router, method, path, &Value::Null).await;
+        let (status, answer) = send_request(&router, method, path, &Value::Null).await;
         assert_eq!(status, refused, "{method} {path}: {answer}");
-        described.fits("/components/schemas/Error", &answer);
+        described.assert_valid("/components/schemas/Error", &answer);
     }
 }
 
 /// Reads JSON as the type does, and checks what the type writes.
-fn written<T: Serialize + DeserializeOwned>(described: &mut Described, name: &str, json: Value) {
-    described.component(name, &json);
+fn assert_round_trip<T: Serialize + DeserializeOwned>(described: &mut Validator, name: &str, json: Value) {
+    described.assert_matches_component(name, &json);
     let value: T = serde_json::from_value(json).unwrap_or_else(|e| panic!("{name}: {e}"));
-    described.component(name, &value);
+    described.assert_matches_component(name, &value);
 }
 
 #[tokio::test]
-async fn what_agents_and_clients_send_is_what_is_described() {
-    let mut described = Described::closed();
+async fn messages_of_agents_and_clients_match_their_schemas() {
+    let mut described = Validator::closed();
     let control = sample::control().await;
-    let world = control.world.now();
-    let assignment: Assignment = plan::assignment(&world.snapshot, &Name::parse("test", "s1").unwrap(), &world.names()).unwrap();
+    let cached = control.cache.current();
+    let assignment: Assignment = plan::assignment(&cached.state, &Name::parse("test", "s1").unwrap(), &cached.names()).unwrap();
     assert!(!assignment.pods.is_empty() && !assignment.network.peers.is_empty());
-    described.component("Assignment", &assignment);
-    written::<AppRecord>(&mut described, "AppRecord", sample::app());
-    written::<Report>(&mut described, "Report", sample::report());
-    let spec = world.snapshot.containers.values().next().unwrap();
-    described.component("ContainerRequest", &ContainerRequest { spec: spec.as_ref().clone(), dry_run: true });
+    described.assert_matches_component("Assignment", &assignment);
+    assert_round_trip::<AppRecord>(&mut described, "AppRecord", sample::app());
+    assert_round_trip::<Report>(&mut described, "Report", sample::report());
+    let spec = cached.state.containers.values().next().unwrap();
+    described.assert_matches_component("ContainerRequest", &ContainerRequest { spec: spec.as_ref().clone(), dry_run: true });
     // What is not said has its default, on both sides.
-    written::<JobRequest>(&mut described, "JobRequest", json!({"base": "web", "count": -1}));
-    written::<JobRequest>(&mut described, "JobRequest", json!({"base": "web", "count": 1, "template": sample::template()}));
-    written::<ScaleRequest>(&mut described, "ScaleRequest", json!({"count": -1, "relative": true, "group": "g"}));
-    written::<UpgradeRequest>(&mut described, "UpgradeRequest", json!({}));
-    written::<ExecRequest>(&mut described, "ExecRequest", json!({"command": ["sh"], "terminal": [80, 24]}));
-    written::<AttachRequest>(&mut described, "AttachRequest", json!({"whole": true}));
-    written::<LogLine>(&mut described, "LogLine", json!({"t": 1, "m": "x"}));
-    written::<LogLine>(&mut described, "LogLine", json!({"t": 1, "e": true, "m": "x", "p": true}));
-    let image = world.snapshot.images.values().next().unwrap();
-    written::<ImageProgress>(&mut described, "ImageProgress", json!({"step": "fetching", "what": "x", "done": 1, "total": 0}));
-    written::<ImageProgress>(&mut described, "ImageProgress", json!({"step": "working", "message": "unpacking"}));
-    described.component("ImageProgress", &ImageProgress::Done { image: Box::new(image.as_ref().clone()) });
-    described.component("ImageProgress", &ImageProgress::Failed { error: api::Error::failed("no").detail("why").hint("what") });
-    let server = world.snapshot.servers.values().next().unwrap().as_ref().clone();
+    assert_round_trip::<JobRequest>(&mut described, "JobRequest", json!({"base": "web", "count": -1}));
+    assert_round_trip::<JobRequest>(
+        &mut described,
+        "JobRequest",
+        json!({"base": "web", "count": 1, "template": sample::template()}),
+    );
+    assert_round_trip::<ScaleRequest>(&mut described, "ScaleRequest", json!({"count": -1, "relative": true, "group": "g"}));
+    assert_round_trip::<UpgradeRequest>(&mut described, "UpgradeRequest", json!({}));
+    assert_round_trip::<ExecRequest>(&mut described, "ExecRequest", json!({"command": ["sh"], "terminal": [80, 24]}));
+    assert_round_trip::<AttachRequest>(&mut described, "AttachRequest", json!({"whole": true}));
+    assert_round_trip::<LogLine>(&mut described, "LogLine", json!({"t": 1, "m": "x"}));
+    assert_round_trip::<LogLine>(&mut described, "LogLine", json!({"t": 1, "e": true, "m": "x", "p": true}));
+    let image = cached.state.images.values().next().unwrap();
+    assert_round_trip::<ImageProgress>(
+        &mut described,
+        "ImageProgress",
+        json!({"step": "fetching", "what": "x", "done": 1, "total": 0}),
+    );
+    assert_round_trip::<ImageProgress>(&mut described, "ImageProgress", json!({"step": "working", "message": "unpacking"}));
+    described.assert_matches_component("ImageProgress", &ImageProgress::Done { image: Box::new(image.as_ref().clone()) });
+    described.assert_matches_component(
+        "ImageProgress",
+        &ImageProgress::Failed { error: api::Error::failed("no").detail("why").hint("what") },
+    );
+    let server = cached.state.servers.values().next().unwrap().as_ref().clone();
     let stats = StatsView {
         name: "web/1".into(),
         server: server.name.clone(),
@@ -193,16 +204,21 @@ async fn what_agents_and_clients_send_is_what_is_described() {
         at: api::Timestamp(1),
         samples: vec![Sample { at: api::Timestamp(1), cpu_milli: 1, memory: api::Bytes(1) }],
     };
-    described.component("StatsView", &stats);
-    written::<Settled>(&mut described, "Settled", json!({"behind": ["s2"]}));
+    described.assert_matches_component("StatsView", &stats);
+    assert_round_trip::<PropagationStatus>(&mut described, "Settled", json!({"behind": ["s2"]}));
     let facts = serde_json::to_value(&server.facts).unwrap();
-    written::<JoinRequest>(&mut described, "JoinRequest", json!({"secret": "x", "name": "s3", "csr": "y", "facts": facts}));
-    described.component("JoinAnswer", &JoinAnswer { server, certificate: String::new(), authority: String::new() });
+    assert_round_trip::<JoinRequest>(
+        &mut described,
+        "JoinRequest",
+        json!({"secret": "x", "name": "s3", "csr": "y", "facts": facts}),
+    );
+    described
+        .assert_matches_component("JoinAnswer", &JoinResponse { server, certificate: String::new(), authority: String::new() });
 }
 
 #[test]
-fn what_is_described_otherwise_does_not_fit() {
-    let mut described = Described::closed();
+fn invalid_values_fail_validation() {
+    let mut described = Validator::closed();
     for (name, value) in [
         ("JobRequest", json!({"count": 1})),
         ("JobRequest", json!({"base": "web", "count": "1"})),
@@ -216,22 +232,22 @@ fn what_is_described_otherwise_does_not_fit() {
         ("Timestamp", json!("2025-11-21")),
         ("Report", json!({"server": "s1", "generation": 1, "instances": {"no hex": {"phase": "running", "health": "healthy"}}})),
     ] {
-        assert!(described.complaints(&format!("/components/schemas/{name}"), &value).is_some(), "{name} takes {value}");
+        assert!(described.validation_errors(&format!("/components/schemas/{name}"), &value).is_some(), "{name} takes {value}");
     }
 }
 
 #[test]
-fn patterns_say_what_parsers_say() {
-    let mut described = Described::closed();
+fn schema_patterns_agree_with_parsers() {
+    let mut described = Validator::closed();
     let long = "a".repeat(64);
     let texts = ["a", "web-1", "0", "-a", "a-", "A", "a.b", "a_b", "", "ä", &long[..63], &long, "s2:c1", "web/3", "s2:web/3"];
     for text in texts.into_iter().chain(["s2:", "web/", "web/x", "a:b:c", "a/1/2", "a\n"]) {
-        let mut fits = |name: &str| described.complaints(&format!("/components/schemas/{name}"), &json!(text)).is_none();
+        let mut fits = |name: &str| described.validation_errors(&format!("/components/schemas/{name}"), &json!(text)).is_none();
         assert_eq!(fits("Name"), text.parse::<Name>().is_ok(), "{text:?} as a name");
         assert_eq!(fits("Target"), text.parse::<Target>().is_ok(), "{text:?} as a target");
     }
     for text in ["0", "ab", "ffffffffffffffff", "10000000000000000", "", "x"] {
-        let fits = described.complaints("/components/schemas/InstanceId", &json!(text)).is_none();
+        let fits = described.validation_errors("/components/schemas/InstanceId", &json!(text)).is_none();
         assert_eq!(fits, text.parse::<api::InstanceId>().is_ok(), "{text:?} as an instance's id");
     }
 }

@@ -4,7 +4,7 @@
 //! A line is `METHOD PATH`, `METHOD PATH ?parameter`, or `METHOD PATH request|response|line STEPS`. The steps lead into the JSON value:
 //! `.field`, `.[]` for an item, `.*` for a value of a map, and `.=word` for a value of an enum. No line names a type, so types can be renamed.
 
-use super::{describe, described};
+use super::{describe, operation_objects};
 use serde_json::Value;
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -52,7 +52,7 @@ fn list_fields<'a>(
 
 fn list(document: &Value, lines: &mut BTreeSet<String>) {
     let mut seen = Vec::new();
-    for (route, operation) in described(document) {
+    for (route, operation) in operation_objects(document) {
         let query = operation["parameters"].as_array().unwrap().iter().filter(|parameter| parameter["in"] == "query");
         lines.extend(query.map(|parameter| format!("{route} ?{}", parameter["name"].as_str().unwrap())));
         // All operations have the same errors, so one of them stands for the others.

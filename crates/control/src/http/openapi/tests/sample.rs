@@ -1,7 +1,7 @@
 //! A small cluster with one of everything, and a control plane that has it in mind.
 
-use crate::{Control, agents::Agents, leader, mirror, world::World};
-use api::{Name, event::Noun, key};
+use crate::{Control, agents::Agents, leader, mirror, world::CachedState};
+use api::{Name, event::ObjectKind, key};
 use base::supervise::{Scope, Signal};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -76,7 +76,7 @@ pub fn app() -> Value {
 }
 
 /// What the store of the cluster holds.
-fn stored() -> Vec<(String, Value)> {
+fn store_entries() -> Vec<(String, Value)> {
     let cluster =
         json!({"name": "home", "domain": "internal", "range": "10.0.0.0/16", "server_prefix": 24, "vni": 1, "created": 1});
     let image = json!({
@@ -138,22 +138,22 @@ pub async fn control() -> Control {
     let control = Control {
         leader: leader::claim(&*memory, &name("s1")).await.unwrap(),
         store: memory,
-        world: Arc::default(),
+        cache: Arc::default(),
         secrets: wire::seal::SealKey::random().into(),
-        events: Arc::new(crate::events::Events::of(std::path::Path::new("none"))),
+        events: Arc::new(crate::events::Events::open(std::path::Path::new("none"))),
         agents: Arc::new(Agents::new(identity)),
-        beats: Arc::default(),
-        coming: Arc::default(),
-        uses: Arc::default(),
-        admitting: Arc::default(),
-        cuts: Arc::default(),
-        getting: Arc::default(),
+        heartbeats: Arc::default(),
+        prune_lock: Arc::default(),
+        token_usage: Arc::default(),
+        admission_lock: Arc::default(),
+        sent_revisions: Arc::default(),
+        installs: Arc::default(),
         transfers: Arc::default(),
         volumes: Arc::default(),
         authority: Arc::new(authority),
         server: name("s1"),
         port: 7443,
-        look: Signal::new(),
+        wake_planner: Signal::new(),
         meters: Arc::new(crate::metrics::Meters::new("none".into())),
         backups: Arc::default(),
         webhooks: Arc::default(),
@@ -161,22 +161,22 @@ pub async fn control() -> Control {
         scope: Scope::new(),
     };
     let put = |(key, value): (String, Value)| Write::Put { key, value: value.to_string().into() };
-    let writes = stored().into_iter().map(put).collect();
+    let writes = store_entries().into_iter().map(put).collect();
     control.store.commit(Commit { guards: Vec::new(), writes }).await.unwrap();
     mirror::start(&control).await.unwrap();
-    control.world.change(hear);
-    control.events.note(Noun::Server, "s1", "joined");
+    control.cache.update(add_reports);
+    control.events.record(ObjectKind::Server, "s1", "joined");
     control
 }
 
 /// What the servers say, which is stored nowhere.
-fn hear(world: &mut World) {
+fn add_reports(cached: &mut CachedState) {
     let report: api::report::Report = serde_json::from_value(report()).unwrap();
     let other = api::report::Report { server: name("s2"), instances: Default::default(), ..report.clone() };
     for report in [report, other] {
-        world.snapshot.reports.insert(report.server.clone(), Arc::new(report));
+        cached.state.reports.insert(report.server.clone(), Arc::new(report));
     }
     for server in ["s1", "s2"] {
-        world.snapshot.liveness.insert(name(server), api::server::Liveness::Alive);
+        cached.state.liveness.insert(name(server), api::server::Liveness::Alive);
     }
 }
